@@ -1,14 +1,14 @@
 //! What `REKINDLE_GROUP` gives a tool: the group's machines, its authority and a login.
 //!
 //! The authority and the login apply only to a port of one of the group's machines. The admin folder may be an old copy, so a machine
-//! that it does not list counts if the group names it, or if it has a certificate of the group's authority. Options take precedence.
+//! that it does not list counts if the group names it, or if it has a certificate of the group's own authority. Options take precedence.
 
 use crate::admin_folder::{FolderError, VARIABLE, address_of};
 use crate::listing::Address;
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
 use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
-use base::machine::MACHINES_MAX;
+use base::machine::{MACHINES_MAX, files};
 use base::rights::Role;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -92,6 +92,11 @@ impl KnownGroup {
         });
         answer.decision.flatten().unwrap_or_else(|| {
             let Some(tls) = self.folder.tls() else { return false };
+            // Any server of a company has a certificate of the company's authority, and must not get the group's password.
+            if !self.folder.read(files::AUTHORITY).is_ok_and(|pem| tls::own_authority::are_all_own(&pem)) {
+                return false;
+            }
+
             let secure = Target { is_secure: true, tls, ..Target::default() };
             Connection::target(&secure.at(&target.address()), MEMBERSHIP_WAIT).is_ok()
         })

@@ -514,7 +514,7 @@ pub(crate) fn load_identity(
 const TRUSTED_LABEL: &str = " TRUSTED CERTIFICATE-----";
 
 /// All certificates of a file in PEM, without their trust settings.
-fn parse_certificates(pem: &[u8]) -> Result<Vec<X509>, openssl::error::ErrorStack> {
+pub(crate) fn parse_certificates(pem: &[u8]) -> Result<Vec<X509>, openssl::error::ErrorStack> {
     X509::stack_from_pem(String::from_utf8_lossy(pem).replace(TRUSTED_LABEL, " CERTIFICATE-----").as_bytes())
 }
 

@@ -3,18 +3,19 @@
 //! Unlike the tools, most client libraries check the host name, and Python 3.13 also demands the extensions of RFC 5280. So a certificate
 //! names its hosts, and has key identifiers and key usages.
 
-use super::error::{BadAuthority, Error};
+use super::error::Error;
 use openssl::asn1::Asn1Time;
 use openssl::bn::{BigNum, MsbOption};
 use openssl::ec::{EcGroup, EcKey};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
 use openssl::nid::Nid;
-use openssl::pkey::{PKey, Private};
+use openssl::pkey::{Id, PKey, Private};
+use openssl::stack::Stack;
 use openssl::x509::extension::{
     AuthorityKeyIdentifier, BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAlternativeName, SubjectKeyIdentifier,
 };
-use openssl::x509::{X509, X509Builder, X509Name, X509NameRef};
+use openssl::x509::{X509, X509Builder, X509Extension, X509Name, X509NameRef, X509Req, X509v3Context};
 use std::net::IpAddr;
 use std::time::SystemTime;
 
@@ -66,8 +67,31 @@ fn self_signed(subject: &X509NameRef, key: &Key, days: u32) -> Result<X509, Erro
     let mut builder = begin(subject, subject, key, AUTHORITY_DAYS.max(days + 1))?;
     builder.append_extension(BasicConstraints::new().critical().ca().pathlen(0).build()?)?;
     builder.append_extension(KeyUsage::new().critical().key_cert_sign().crl_sign().build()?)?;
-    builder.sign(&key.0, MessageDigest::sha256())?;
+    builder.sign(&key.0, key.digest())?;
     Ok(builder.build())
+}
+
+fn server_extensions(hosts: &[&str], context: &X509v3Context) -> Result<[X509Extension; 4], ErrorStack> {
+    let mut names = SubjectAlternativeName::new();
+    for host in hosts {
+        match host.parse::<IpAddr>() {
+            Ok(_) => names.ip(host),
+            Err(_) => names.dns(host.trim_end_matches('.')),
+        };
+    }
+
+    Ok([
+        BasicConstraints::new().critical().build()?,
+        KeyUsage::new().critical().digital_signature().build()?,
+        ExtendedKeyUsage::new().server_auth().client_auth().build()?,
+        names.build(context)?,
+    ])
+}
+
+/// The whole days until a certificate expires, or 0 if it has.
+pub fn days_left(certificate: &X509) -> u32 {
+    let left = days_from_now(0).and_then(|now| now.diff(certificate.not_after()));
+    left.map_or(0, |left| left.days.max(0).unsigned_abs())
 }
 
 /// Whether these bytes are a certificate that is valid for at least so many more days.
@@ -82,9 +106,35 @@ impl Key {
         Ok(Self(PKey::from_ec_key(key?)?))
     }
 
-    /// Reads a key that has no passphrase.
-    pub fn from_pem(pem: &[u8]) -> Option<Self> {
-        PKey::private_key_from_pem_passphrase(pem, b"").ok().map(Self)
+    /// Reads a key. The passphrase matters only if the key is encrypted.
+    pub fn from_pem(pem: &[u8], passphrase: &[u8]) -> Option<Self> {
+        PKey::private_key_from_pem_passphrase(pem, passphrase).ok().map(Self)
+    }
+
+    /// Whether the certificate is for this key.
+    pub fn fits(&self, certificate: &X509) -> bool {
+        certificate.public_key().is_ok_and(|public| public.public_eq(&self.0))
+    }
+
+    /// A request in PEM for the certificate that [`Authority::issue`] would make.
+    pub fn request(&self, hosts: &[&str]) -> Result<Vec<u8>, Error> {
+        let mut request = X509Req::builder()?;
+        request.set_subject_name(subject("Rekindle", hosts[0])?.as_ref())?;
+        request.set_pubkey(&self.0)?;
+
+        let mut extensions = Stack::new()?;
+        for extension in server_extensions(hosts, &request.x509v3_context(None))? {
+            extensions.push(extension)?;
+        }
+        request.add_extensions(&extensions)?;
+
+        request.sign(&self.0, self.digest())?;
+        Ok(request.build().to_pem()?)
+    }
+
+    /// Keys on Edwards curves take no separate hash function.
+    fn digest(&self) -> MessageDigest {
+        if [Id::ED25519, Id::ED448].contains(&self.0.id()) { MessageDigest::null() } else { MessageDigest::sha256() }
     }
 
     pub fn to_pem(&self) -> Result<Vec<u8>, Error> {
@@ -96,18 +146,20 @@ impl Authority {
     /// A new authority, which outlasts certificates of so many days.
     pub fn generate(group: &str, days: u32) -> Result<Self, Error> {
         let key = Key::generate()?;
-        let certificate = subject("Rekindle authority", group).and_then(|name| self_signed(&name, &key, days));
+        let certificate =
+            subject(tls::own_authority::ORGANIZATION, group).and_then(|name| self_signed(&name, &key, days));
         Ok(Self { certificate: certificate?, key })
     }
 
-    /// Reads an authority.
-    pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, BadAuthority> {
-        let certificate = X509::from_pem(certificate).map_err(|_| BadAuthority::Certificate)?;
-        let key = Key::from_pem(key).ok_or(BadAuthority::Key)?;
-        if !certificate.public_key().is_ok_and(|public| public.public_eq(&key.0)) {
-            return Err(BadAuthority::Mismatch);
-        }
-        Ok(Self { certificate, key })
+    /// The authority among these certificates that has this key. Of several, it is the one that lasts longest.
+    pub fn among(certificates: &[X509], key: Key) -> Option<Self> {
+        let fitting = certificates.iter().filter(|certificate| key.fits(certificate));
+        Some(Self { certificate: fitting.max_by_key(|certificate| days_left(certificate))?.clone(), key })
+    }
+
+    /// Whether `init` has made this authority. No other one may be extended.
+    pub fn is_own(&self) -> bool {
+        tls::own_authority::is_own(&self.certificate)
     }
 
     /// Gives the authority a new certificate. Its name and key stay, so the old and the new certificate accept the same machines.
@@ -116,44 +168,25 @@ impl Authority {
         Ok(())
     }
 
-    /// When the authority's certificate expires, as OpenSSL words it.
-    pub fn expiry(&self) -> String {
-        self.certificate.not_after().to_string()
-    }
-
-    pub fn certificate_pem(&self) -> Result<Vec<u8>, Error> {
-        Ok(self.certificate.to_pem()?)
+    pub fn certificate(&self) -> &X509 {
+        &self.certificate
     }
 
     pub fn key(&self) -> &Key {
         &self.key
     }
 
-    /// A certificate in PEM for a server that has these names or addresses. The server also shows it when it connects to another.
-    pub fn issue(&self, key: &Key, hosts: &[&str], days: u32) -> Result<Vec<u8>, Error> {
-        Ok(self.sign(key, hosts, days)?)
-    }
-
-    fn sign(&self, key: &Key, hosts: &[&str], days: u32) -> Result<Vec<u8>, ErrorStack> {
+    /// A certificate for a server that has these names or addresses. The server also shows it when it connects to another.
+    pub fn issue(&self, key: &Key, hosts: &[&str], days: u32) -> Result<X509, Error> {
         let mut builder = begin(subject("Rekindle", hosts[0])?.as_ref(), self.certificate.subject_name(), key, days)?;
-        let mut names = SubjectAlternativeName::new();
-        for host in hosts {
-            match host.parse::<IpAddr>() {
-                Ok(_) => names.ip(host),
-                Err(_) => names.dns(host.trim_end_matches('.')),
-            };
-        }
         let context = builder.x509v3_context(Some(&self.certificate), None);
-        for extension in [
-            BasicConstraints::new().critical().build()?,
-            KeyUsage::new().critical().digital_signature().build()?,
-            ExtendedKeyUsage::new().server_auth().client_auth().build()?,
-            names.build(&context)?,
-            AuthorityKeyIdentifier::new().keyid(true).build(&context)?,
-        ] {
+        // The issuer's name stands in only if its certificate has no key identifier.
+        let issuer = AuthorityKeyIdentifier::new().keyid(false).issuer(false).build(&context)?;
+
+        for extension in server_extensions(hosts, &context)?.into_iter().chain([issuer]) {
             builder.append_extension(extension)?;
         }
-        builder.sign(&self.key.0, MessageDigest::sha256())?;
-        builder.build().to_pem()
+        builder.sign(&self.key.0, self.key.digest())?;
+        Ok(builder.build())
     }
 }

@@ -1,6 +1,8 @@
 //! Why `rekindle init` has written nothing, or why `rekindle group` cannot update the folders.
 
 use super::folders::ADMIN;
+use super::issuer::{AUTHORITY_KEY, PASSPHRASE};
+use super::kit::SIGNED;
 use crate::wording::{count, list};
 use base::machine::{MACHINES_MAX, Machine};
 use base::text::as_line;
@@ -60,8 +62,20 @@ pub enum Error {
     /// The group refuses the `server.password` of the admin folder.
     OldServerPassword,
     Folder(FolderError),
-    NoAuthorityKey(FolderError),
-    BadAuthority(PathBuf, BadAuthority),
+    BadAuthorityKey(PathBuf),
+    /// No certificate of the CAs has the key in this file.
+    ForeignKey(PathBuf),
+    /// Clients would refuse what this key signs for this host. `why` has OpenSSL's words.
+    CannotSign {
+        key: PathBuf,
+        host: String,
+        why: &'static str,
+    },
+    BadCertificate(PathBuf, BadCertificate),
+    /// These requests are written, and somebody else has to sign them.
+    Unsigned(Vec<PathBuf>),
+    /// This folder of a removed machine has a certificate, and the tool cannot sign another.
+    UsedKey(PathBuf),
     BadKey(PathBuf),
     Missing(PathBuf),
     NotUtf8(PathBuf),
@@ -77,12 +91,34 @@ pub enum Error {
     OpenSsl(ErrorStack),
 }
 
-/// What is wrong with the authority's two files.
-#[derive(Clone, Copy, Debug)]
-pub enum BadAuthority {
-    Certificate,
-    Key,
-    Mismatch,
+/// What is wrong with a file of certificates.
+#[derive(Debug)]
+pub enum BadCertificate {
+    Malformed,
+    NoRoot,
+    OtherKey,
+    /// `why` has OpenSSL's words.
+    Refused {
+        host: String,
+        why: &'static str,
+    },
+}
+
+impl fmt::Display for BadCertificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Malformed => f.write_str("has no readable certificate in PEM, DER or PKCS #7"),
+            Self::NoRoot => {
+                f.write_str("leads to no root CA. Add the certificates up to the root, which has signed itself")
+            }
+            Self::OtherKey => f.write_str("is not for the server.key beside it. It may be another machine's"),
+            Self::Refused { host, why } => write!(
+                f,
+                "would be refused by clients of {host}: {why}. It must be valid now for a TLS server with all names of \
+                 its request, and be followed by its intermediate certificates. Replace it, or delete it to get a request"
+            ),
+        }
+    }
 }
 
 impl From<FolderError> for Error {
@@ -191,15 +227,30 @@ impl fmt::Display for Error {
                  Copy the present one from a machine into the admin directory. Nothing was changed",
             ),
             Self::Folder(error) => error.fmt(f),
-            Self::NoAuthorityKey(error) => write!(f, "{error}. Only that key can sign a machine's certificate"),
-            Self::BadAuthority(folder, why) => {
-                let why = match why {
-                    BadAuthority::Certificate => "ca.crt is no certificate in PEM format",
-                    BadAuthority::Key => "ca.key is no private key in PEM format, or has a passphrase",
-                    BadAuthority::Mismatch => "ca.key is not the key of ca.crt",
-                };
-                write!(f, "in {}, {why}", folder.display())
-            }
+            Self::BadAuthorityKey(path) => write!(
+                f,
+                "{} is no private key in PEM format, or needs its passphrase in {PASSPHRASE}",
+                path.display()
+            ),
+            Self::ForeignKey(path) => write!(f, "{} is not the key of any of the CA's certificates", path.display()),
+            Self::CannotSign { key, host, why } => write!(
+                f,
+                "clients would refuse a certificate that {} signs for {host}: {why}. Name another CA with --ca and --ca-key of rekindle init",
+                key.display()
+            ),
+            Self::BadCertificate(path, why) => write!(f, "{} {why}", path.display()),
+            Self::Unsigned(requests) => write!(
+                f,
+                "there is no {AUTHORITY_KEY} to sign with, so no certificate has changed yet. Have your CA sign {}. \
+                 Save each certificate as {SIGNED} beside its request, and repeat this command",
+                list(requests.iter().map(|path| path.display()))
+            ),
+            Self::UsedKey(folder) => write!(
+                f,
+                "the machine of {} was removed, and may have left with its key. Delete server.key and server.crt there, \
+                 and repeat this command. If both are new, rename server.crt to {SIGNED} instead",
+                folder.display()
+            ),
             Self::BadKey(path) => {
                 write!(f, "{} is no private key in PEM format. Delete it to get a new one", path.display())
             }

@@ -93,6 +93,14 @@ pub fn remove(path: &Path) -> Result<(), Error> {
     }
 }
 
+/// Renames a file to `NAME.old-N`, with the first number that is free.
+pub fn set_aside(folder: &Path, name: &str) -> Result<(), Error> {
+    let path = folder.join(name);
+    let mut names = (1..u32::MAX).map(|number| folder.join(format!("{name}.old-{number}")));
+    let free = names.find(|path| path.symlink_metadata().is_err()).expect("no folder has so many files");
+    fs::rename(&path, free).map_err(|error| cannot("rename", &path, error))
+}
+
 /// A path as absolute text, for a configuration file.
 pub fn absolute(path: &Path) -> Result<String, Error> {
     let absolute = std::path::absolute(path).map_err(|error| cannot("find", path, error))?;

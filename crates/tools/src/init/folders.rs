@@ -8,8 +8,9 @@
 //!
 //! The operator may have edited these files, so an update replaces single lines. No tool writes a machine's `local.conf`.
 
-use super::certificates::{self, Authority};
+use super::certificates;
 use super::files::{self, Entry, Folder};
+use super::issuer::Issuer;
 use super::kit::{Kit, Place, Refresh};
 use super::zones::Zones;
 use super::{DAYS, Error, balancer};
@@ -34,7 +35,6 @@ pub const ARCHIVER: &str = "archiver";
 pub const SERVER_FILE: &str = client::admin_folder::SERVER_FILE;
 /// The file with the application's URL.
 pub const APP_URL: &str = "app.url";
-pub(super) const AUTHORITY_KEY: &str = "ca.key";
 const PROMETHEUS: &str = "prometheus.yml";
 
 /// The name of a machine's folder.
@@ -66,10 +66,16 @@ pub(super) fn secret_file(name: &str, secret: &str) -> Entry {
 }
 
 /// All folders of a new group, with new secrets. The admin folder is the last.
-pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u32) -> Result<Vec<Folder>, Error> {
+pub(super) fn of_new_group(
+    group: &GroupFile,
+    zones: Zones,
+    issuer: Option<Issuer>,
+    root: &Path,
+    days: u32,
+) -> Result<Vec<Folder>, Error> {
     let kit = Kit {
         group: group.clone(),
-        authority: group.has_tls.then(|| Authority::generate(&group.name, days)).transpose()?,
+        issuer,
         former_addresses: Vec::new(),
         root: root.to_owned(),
         server_password: new_secret()?,
@@ -79,7 +85,7 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
     let mut folders = Vec::new();
     for machine in &group.machines {
         let place = Place { zone: zones.get(machine).map(String::from), site: None };
-        folders.push((name_of(machine), kit.files_of(machine, Some(&place), days)?));
+        folders.push((name_of(machine), kit.files_of(machine, Some(&place), days, Refresh::Certificates)?));
     }
     let mut admin = vec![
         Entry::public(GROUP_FILE, group.to_string()),
@@ -97,10 +103,10 @@ pub(super) fn of_new_group(group: &GroupFile, zones: Zones, root: &Path, days: u
         admin.push(secret_file(&name, &password));
         archiver.extend((role == Role::Archiver).then(|| secret_file(&name, &password)));
     }
-    if let Some(authority) = &kit.authority {
-        admin.push(Entry::secret(AUTHORITY_KEY, authority.key().to_pem()?));
-        admin.push(Entry::public(AUTHORITY, authority.certificate_pem()?));
-        archiver.push(Entry::public(AUTHORITY, authority.certificate_pem()?));
+    if let Some(issuer) = &kit.issuer {
+        admin.extend(issuer.signing_files()?);
+        admin.push(issuer.roots_file()?);
+        archiver.push(issuer.roots_file()?);
     }
     folders.extend(group.archive.as_ref().map(|_| (ARCHIVER.to_owned(), archiver)));
     folders.push((ADMIN.to_owned(), admin));
@@ -204,13 +210,22 @@ pub fn prepare(
     former: &[&Machine],
 ) -> Result<(), Error> {
     let _lock = files::lock(admin.path());
-    let mut kit = Kit::read(admin)?;
+    let mut kit = Kit::read(admin, None)?;
     kit.group.machines = others.iter().chain(new.iter().map(|(machine, _)| machine)).cloned().collect();
     let folder_of = |machine: &Machine| kit.root.join(name_of(machine));
     let prepared_earlier: Vec<_> = new.iter().filter(|(machine, _)| folder_of(machine).exists()).collect();
-    former.iter().try_for_each(|machine| files::remove(&folder_of(machine).join(KEY)))?;
+
+    for folder in former.iter().map(|machine| folder_of(machine)) {
+        if !kit.needs_requests() {
+            files::remove(&folder.join(KEY))?;
+        } else if folder.join(CERTIFICATE).exists() {
+            // The operator may have just paid for this one, so it is not deleted.
+            return Err(Error::UsedKey(folder));
+        }
+    }
+
     let placed: Vec<_> = new.iter().map(|(machine, place)| (machine.clone(), Some(place.clone()))).collect();
-    kit.write(&placed, DAYS, Refresh::CertificatesAndSecrets)?;
+    kit.changes(&placed, DAYS, Refresh::CertificatesAndSecrets)?.write()?;
     for (machine, place) in prepared_earlier {
         let folder = folder_of(machine);
         set_group_line(&folder, SERVER_FILE, &kit.group)?;

@@ -1,8 +1,9 @@
 //! The files of one machine's folder, made from the secrets of the admin folder.
 
-use super::certificates::{Authority, Key};
-use super::files::{self, Entry};
-use super::folders::{AUTHORITY_KEY, SERVER_FILE, name_of, root_of, secret_file};
+use super::certificates::Key;
+use super::files::{self, Entry, Folder};
+use super::folders::{SERVER_FILE, name_of, root_of, secret_file};
+use super::issuer::Issuer;
 use super::{Error, machines};
 use crate::set_up::hash;
 use base::machine::Machine;
@@ -13,6 +14,10 @@ use client::admin_folder::{GroupFile, as_word, password_file};
 use std::path::PathBuf;
 
 const DATA_DIR: &str = "/var/lib/rekindle";
+/// A machine's request for a certificate, while somebody else has to sign it.
+pub(super) const REQUEST: &str = "server.csr";
+/// The answer to that request, until it has been checked and has become the machine's certificate.
+pub(super) const SIGNED: &str = "signed.crt";
 
 /// The site of machines that join a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +64,7 @@ pub(super) enum Refresh {
 pub(super) struct Kit {
     pub group: GroupFile,
     /// `None` without TLS.
-    pub authority: Option<Authority>,
+    pub issuer: Option<Issuer>,
     /// Earlier load balancers, through which applications may still connect.
     pub former_addresses: Vec<Machine>,
     pub root: PathBuf,
@@ -69,11 +74,15 @@ pub(super) struct Kit {
 }
 
 impl Kit {
-    /// Reads the secrets of an existing group.
-    pub fn read(admin: &AdminFolder) -> Result<Self, Error> {
+    /// Reads the secrets of an existing group. A new `issuer` takes the place of the folder's.
+    pub fn read(admin: &AdminFolder, mut issuer: Option<Issuer>) -> Result<Self, Error> {
+        if admin.file().has_tls && issuer.is_none() {
+            issuer = Some(Issuer::of_folder(admin.path())?);
+        }
+
         Ok(Self {
             group: admin.file().clone(),
-            authority: admin.file().has_tls.then(|| read_authority(admin)).transpose()?,
+            issuer,
             former_addresses: admin.former_addresses()?,
             root: root_of(admin),
             server_password: admin.secret(SERVER_PASSWORD)?,
@@ -84,7 +93,13 @@ impl Kit {
 
     /// The files of a machine's folder. If the folder has a key already, the certificate is for that key. Without a `place` there is no
     /// configuration file, since one that lacks the site or the zone would move the machine.
-    pub fn files_of(&self, machine: &Machine, place: Option<&Place>, days: u32) -> Result<Vec<Entry>, Error> {
+    pub fn files_of(
+        &self,
+        machine: &Machine,
+        place: Option<&Place>,
+        days: u32,
+        refresh: Refresh,
+    ) -> Result<Vec<Entry>, Error> {
         let mut entries = vec![
             secret_file(SERVER_PASSWORD, &self.server_password),
             secret_file(ADMIN_HASH, &hash(&self.admin_password)),
@@ -93,20 +108,32 @@ impl Kit {
         if let Some(place) = place {
             entries.push(Entry::public(SERVER_FILE, self.server_file(machine, place)?));
         }
-        let Some(authority) = &self.authority else { return Ok(entries) };
-        let path = self.root.join(name_of(machine)).join(KEY);
+
+        let Some(issuer) = &self.issuer else { return Ok(entries) };
+        let folder = self.root.join(name_of(machine));
+        let path = folder.join(KEY);
         let key = match files::read(&path)? {
-            Some(pem) => Key::from_pem(&pem).ok_or(Error::BadKey(path))?,
+            Some(pem) => Key::from_pem(&pem, b"").ok_or(Error::BadKey(path))?,
             None => Key::generate()?,
         };
         let address = self.group.address.as_deref().and_then(|address| address.parse::<Machine>().ok());
         let hosts: Vec<&str> =
             [machine].into_iter().chain(&address).chain(&self.former_addresses).map(Machine::host).collect();
-        entries.extend([
-            Entry::secret(KEY, key.to_pem()?),
-            Entry::public(AUTHORITY, authority.certificate_pem()?),
-            Entry::public(CERTIFICATE, authority.issue(&key, &hosts, days)?),
-        ]);
+
+        // A joining machine may bring a certificate along, but a renewal must not pass the old one off as new.
+        let prepared = match refresh {
+            Refresh::Certificates => &[SIGNED][..],
+            Refresh::CertificatesAndSecrets => &[SIGNED, CERTIFICATE],
+        };
+        let certificate = if let Some(pem) = issuer.issue(&key, &hosts, days)? {
+            Entry::public(CERTIFICATE, pem)
+        } else if let Some(path) = prepared.iter().map(|name| folder.join(name)).find(|path| path.exists()) {
+            Entry::public(CERTIFICATE, issuer.accept(&path, &key, &hosts)?)
+        } else {
+            Entry::public(REQUEST, key.request(&hosts)?)
+        };
+
+        entries.extend([Entry::secret(KEY, key.to_pem()?), issuer.roots_file()?, certificate]);
         Ok(entries)
     }
 
@@ -144,41 +171,84 @@ impl Kit {
         Ok(text)
     }
 
-    /// Writes the folders of these machines. Returns the machines that have got a new key.
-    pub fn write(
+    /// Whether somebody else signs the certificates.
+    pub fn needs_requests(&self) -> bool {
+        self.issuer.as_ref().is_some_and(|issuer| !issuer.has_key())
+    }
+
+    /// Makes and checks all files for the folders of these machines, and writes none.
+    pub fn changes(
         &self,
         machines: &[(Machine, Option<Place>)],
         days: u32,
         refresh: Refresh,
-    ) -> Result<Vec<Machine>, Error> {
-        let (mut new_folders, mut updates, mut rekeyed) = (Vec::new(), Vec::new(), Vec::new());
+    ) -> Result<Changes, Error> {
+        let mut changes = Changes { root: self.root.clone(), ..Changes::default() };
         for (machine, place) in machines {
-            let (entries, folder) = (self.files_of(machine, place.as_ref(), days)?, self.root.join(name_of(machine)));
-            rekeyed.extend((!folder.join(KEY).exists()).then(|| machine.clone()));
+            let entries = self.files_of(machine, place.as_ref(), days, refresh)?;
+            let folder = self.root.join(name_of(machine));
+            if !folder.join(KEY).exists() {
+                changes.rekeyed.push(machine.clone());
+            }
+            if entries.iter().any(|entry| entry.name() == REQUEST) {
+                changes.requests.push(folder.join(REQUEST));
+            } else if self.needs_requests() {
+                changes.used_up.extend([folder.join(REQUEST), folder.join(SIGNED)]);
+            }
+
             if !folder.exists() {
-                new_folders.push((name_of(machine), entries));
+                changes.new_folders.push((name_of(machine), entries));
                 continue;
             }
+
             files::check_writable(&folder)?;
             let is_due = |entry: &Entry| match entry.name() {
-                AUTHORITY | CERTIFICATE => true,
+                AUTHORITY | CERTIFICATE | REQUEST => true,
                 SERVER_PASSWORD | ADMIN_HASH | ADMIN_TOKEN if refresh == Refresh::CertificatesAndSecrets => true,
                 _ => !entry.exists_in(&folder),
             };
-            updates.extend(entries.into_iter().filter(is_due).map(|entry| (folder.clone(), entry)));
+            changes.updates.extend(entries.into_iter().filter(is_due).map(|entry| (folder.clone(), entry)));
         }
-        if !new_folders.is_empty() {
-            files::create_folders(&self.root, &new_folders)?;
-        }
-        updates.iter().try_for_each(|(folder, entry)| entry.write_into(folder))?;
-        Ok(rekeyed)
+        Ok(changes)
     }
 }
 
-fn read_authority(admin: &AdminFolder) -> Result<Authority, Error> {
-    let certificate = admin.read(AUTHORITY)?;
-    let key = admin.read(AUTHORITY_KEY).map_err(Error::NoAuthorityKey)?;
-    Authority::from_pem(&certificate, &key).map_err(|why| Error::BadAuthority(admin.path().to_owned(), why))
+/// What is about to be written into the machines' folders.
+#[derive(Default)]
+pub(super) struct Changes {
+    root: PathBuf,
+    new_folders: Vec<Folder>,
+    updates: Vec<(PathBuf, Entry)>,
+    /// The requests that have no answer yet.
+    requests: Vec<PathBuf>,
+    /// The other requests, and their answers.
+    used_up: Vec<PathBuf>,
+    /// The machines that get a new key.
+    pub rekeyed: Vec<Machine>,
+}
+
+impl Changes {
+    /// Whether each machine gets its certificate.
+    pub fn is_complete(&self) -> bool {
+        self.requests.is_empty()
+    }
+
+    /// Writes the files. While a request lacks its answer, no certificate changes, and the result is [`Error::Unsigned`].
+    pub fn write(&self) -> Result<(), Error> {
+        if !self.new_folders.is_empty() {
+            files::create_folders(&self.root, &self.new_folders)?;
+        }
+        for (folder, entry) in &self.updates {
+            if self.is_complete() || ![AUTHORITY, CERTIFICATE].contains(&entry.name()) {
+                entry.write_into(folder)?;
+            }
+        }
+
+        if !self.is_complete() {
+            return Err(Error::Unsigned(self.requests.clone()));
+        }
+        self.used_up.iter().try_for_each(|path| files::remove(path))
+    }
 }
 
 #[cfg(test)]
@@ -190,7 +260,7 @@ mod tests {
         let machine: Machine = "db4".parse().unwrap();
         let kit = Kit {
             group: GroupFile::new("shop".into(), vec![machine.clone()]),
-            authority: None,
+            issuer: None,
             former_addresses: Vec::new(),
             root: PathBuf::new(),
             server_password: String::new(),

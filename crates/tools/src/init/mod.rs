@@ -5,6 +5,8 @@
 //! | `machines.rs` | the checks of the hosts that the operator has typed |
 //! | `zones.rs` | `--zones` |
 //! | `certificates.rs` | the authority, and the certificates that it signs |
+//! | `chains.rs` | reading and checking the certificates of a company's CA |
+//! | `issuer.rs` | who signs, and the CA's files in the admin folder |
 //! | `kit.rs` | the files of one machine |
 //! | `folders.rs` | what each folder contains, and how `rekindle group` updates that |
 //! | `balancer.rs` | the configuration of HAProxy |
@@ -14,15 +16,17 @@
 
 mod balancer;
 mod certificates;
+mod chains;
 mod error;
 mod files;
 pub(crate) mod folders;
+mod issuer;
 pub(crate) mod kit;
 pub(crate) mod machines;
 pub(crate) mod renew;
 pub(crate) mod zones;
 
-use crate::wording::{list, say, warn};
+use crate::wording::{count, list, say, warn};
 use base::group_name::GroupName;
 use base::machine::Machine;
 use base::machine::files::AUTHORITY;
@@ -31,7 +35,9 @@ use client::admin_folder::{GroupFile, VARIABLE};
 use client::tool;
 pub(crate) use error::Error;
 use folders::{ADMIN, ARCHIVER, SERVER_FILE};
-use std::path::Path;
+use issuer::Issuer;
+use kit::{REQUEST, SIGNED};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use zones::Zones;
 
@@ -68,8 +74,16 @@ pub struct Options {
     #[arg(long, value_name = "ZONE,…", value_delimiter = ',', conflicts_with = "renew")]
     zones: Vec<String>,
     /// Encrypt nothing. Passwords and data then cross the network in the clear.
-    #[arg(long, conflicts_with_all = ["renew", "days"])]
+    #[arg(long, conflicts_with_all = ["renew", "days", "ca"])]
     no_tls: bool,
+    /// Use your company's CA. The file has its root certificate and any intermediate ones; repeat the option for several
+    /// files. Without --ca-key, each machine gets a request for that CA to sign.
+    #[arg(long, value_name = "FILE")]
+    ca: Vec<PathBuf>,
+    /// The key of a certificate in --ca, which then signs the machines' certificates. The admin directory gets a copy.
+    /// An encrypted key needs REKINDLE_CA_PASSPHRASE.
+    #[arg(long, value_name = "FILE", requires = "ca")]
+    ca_key: Option<PathBuf>,
     /// Prepare an archiver that stores every write in this directory or s3:// bucket.
     #[arg(long, value_name = "DEST", conflicts_with = "renew")]
     archive: Option<String>,
@@ -89,12 +103,31 @@ pub fn main(args: &[String]) -> ExitCode {
     tool::run(args, 1, |options: &Options| {
         if options.renew {
             let address = options.address.as_deref().map(checked_address).transpose()?;
-            renew::run(options.name.as_deref(), &machines::parse(&options.hosts)?, address, options.days)?;
+            let named = machines::parse(&options.hosts)?;
+            renew::run(options.name.as_deref(), &named, address, named_issuer(options)?, options.days)?;
         } else {
             create(options)?;
         }
         Ok::<_, Error>(0)
     })
+}
+
+/// The CA of `--ca`, if that option is given.
+fn named_issuer(options: &Options) -> Result<Option<Issuer>, Error> {
+    if options.ca.is_empty() {
+        return Ok(None);
+    }
+    Issuer::read(&options.ca, options.ca_key.as_deref()).map(Some)
+}
+
+/// For how many of the `wanted` days the new certificates are valid. Warns if those are not all.
+fn valid_days(issuer: &Issuer, wanted: u32) -> u32 {
+    let Some(days) = issuer.days_below(wanted) else { return wanted };
+    warn(format_args!(
+        "the CA ends in {}, and so do the certificates that it signs. Name its successor by then: rekindle init --renew --ca FILE --ca-key FILE",
+        count(days as usize, "day")
+    ));
+    days
 }
 
 /// The group that the options describe, with the zones of its machines. It neither reads nor writes a file.
@@ -133,8 +166,16 @@ fn create(options: &Options) -> Result<(), Error> {
             as_line(dir)
         ));
     }
-    files::create_folders(root, &folders::of_new_group(&group, zones, root, options.days)?)?;
-    say(next_steps(&group, root));
+
+    let mut issuer = named_issuer(options)?;
+    if group.has_tls && issuer.is_none() {
+        issuer = Some(Issuer::generate(&group.name, options.days)?);
+    }
+    let has_key = issuer.as_ref().is_some_and(Issuer::has_key);
+    let days = issuer.as_ref().map_or(options.days, |issuer| valid_days(issuer, options.days));
+
+    files::create_folders(root, &folders::of_new_group(&group, zones, issuer, root, days)?)?;
+    say(next_steps(&group, root, has_key));
     Ok(())
 }
 
@@ -176,12 +217,20 @@ fn checked_path(option: &'static str, path: &str, is_local: bool) -> Result<Stri
     }
 }
 
-fn next_steps(group: &GroupFile, root: &Path) -> String {
+fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     let mut names: Vec<String> = group.machines.iter().map(folders::name_of).collect();
     names.extend(group.archive.as_ref().map(|_| ARCHIVER.to_owned()));
     names.push(ADMIN.to_owned());
     let admin = root.join(ADMIN);
     let mut text = format!("Wrote {}.\n\n", list(names.iter().map(|name| root.join(name).display().to_string())));
+    if group.has_tls && !has_key {
+        text += &format!(
+            "The machines have no certificates yet. Have your CA sign each {}, and save the result as {SIGNED} beside it.\n\
+             Then check and install them:\n     rekindle init {} --renew\n\n",
+            root.join("HOST").join(REQUEST).display(),
+            group.name
+        );
+    }
     text += &format!("1. {}\n", how_to_start(root, &group.machines));
     text += &format!(
         "2. Bootstrap the group:\n     export {VARIABLE}=$PWD/{}\n     rekindle group found\n",
@@ -197,7 +246,7 @@ fn next_steps(group: &GroupFile, root: &Path) -> String {
     if group.address.is_some() {
         text += &format!("\n{}\n", how_to_balance(&admin, group));
     }
-    let secrets = if group.has_tls { "all passwords and the CA's key" } else { "all passwords" };
+    let secrets = if has_key { "all passwords and the CA's key" } else { "all passwords" };
     text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
     if group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
         text += &format!(

@@ -1,11 +1,13 @@
 //! `rekindle init --renew`: new certificates for the machines' existing keys, so that one file changes on each machine.
 
+use super::Error;
 use super::files::{self, Entry};
 use super::folders::{self, ADMIN, APP_URL, ARCHIVER, SERVER_FILE};
+use super::issuer::Issuer;
 use super::kit::{Kit, Place, Refresh, Site};
-use super::{Error, certificates};
 use crate::set_up;
 use crate::wording::{count, list, say, warn};
+use base::config_file::Text;
 use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
@@ -30,9 +32,32 @@ fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
     admin.ok_or(Error::NoGroup(here))
 }
 
+/// The configuration files of the listed machines, as far as they are beside the admin folder.
+fn server_files(admin: &AdminFolder) -> Vec<Vec<u8>> {
+    let root = folders::root_of(admin);
+    let paths = admin.file().machines.iter().map(|machine| root.join(folders::name_of(machine)).join(SERVER_FILE));
+    paths.filter_map(|path| std::fs::read(path).ok()).collect()
+}
+
+/// An admin folder that stands alone may be a backup from before the founding.
+fn may_be_founded(admin: &AdminFolder) -> bool {
+    admin.file().founded.is_some() || server_files(admin).is_empty()
+}
+
+/// Whether the group is new, and the files of its machines show that it has neither zones nor sites.
+fn has_no_places(admin: &AdminFolder) -> bool {
+    let names_place = |file: &Vec<u8>| {
+        Text::new(file).lines().any(|line| matches!(&line.keyword(0)[..], b"availability-zone" | b"site"))
+    };
+    !may_be_founded(admin) && !server_files(admin).iter().any(names_place)
+}
+
 /// The running group, if a server of it answers. It does not when its certificates have expired, and `--renew` has to work then.
 fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>, SetUp)> {
-    admin.file().founded.as_ref()?;
+    if !may_be_founded(admin) {
+        return None;
+    }
+
     let discovery = Discovery {
         first: admin.machines()[0].clone(),
         machines: admin.file().machines.iter().chain(named).map(address_of).collect(),
@@ -48,16 +73,13 @@ fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>
     group.id().is_some().then_some((group, set_up))
 }
 
-/// The machines that get a certificate, each with its place if that is known. The admin folder does not record zones and sites, so in a
-/// group that has been founded only a running server can tell its own.
+/// The machines that get a certificate, each with its place if that is known. The admin folder does not record zones and sites, so
+/// only a running server can tell its own.
 pub(crate) fn plan(file: &GroupFile, running: Option<&Picture>, named: &[Machine]) -> Vec<(Machine, Option<Place>)> {
     let mut machines =
         running.map_or(file.machines.clone(), |group| folders::present_machines(&file.machines, group, &[]));
     machines.extend(named.iter().filter(|machine| !machines.contains(machine)).cloned().collect::<Vec<_>>());
     let place = |machine: &Machine| {
-        if file.founded.is_none() {
-            return Some(Place::default());
-        }
         let (group, address) = (running?, address_of(machine));
         let server = group.server(&address).filter(|_| group.is_running(&address))?;
         let site = Site { name: server.site_or_default().to_owned(), is_standby: group.is_standby(&address) };
@@ -66,32 +88,130 @@ pub(crate) fn plan(file: &GroupFile, running: Option<&Picture>, named: &[Machine
     machines.iter().map(|machine| (machine.clone(), place(machine))).collect()
 }
 
-/// Keeps the present load balancer's name in the certificates, if `new` has another. Returns the sentence that says which names they keep.
-fn keep_former_address(admin: &AdminFolder, kit: &mut Kit, new: Option<&str>) -> Result<Option<String>, Error> {
-    let parse = |address: Option<&str>| address.and_then(|address| address.parse::<Machine>().ok());
-    if let (Some(old), Some(new)) = (parse(admin.file().address.as_deref()), parse(new))
-        && old.host() != new.host()
-    {
-        kit.former_addresses.retain(|former| ![old.host(), new.host()].contains(&former.host()));
-        kit.former_addresses.push(old);
-        let lines: String = kit.former_addresses.iter().map(|former| format!("{former}\n")).collect();
-        Entry::public(FORMER_ADDRESSES, lines).write_into(admin.path())?;
+/// Keeps the present load balancer's name in the certificates, if the kit has another. Returns the file that records that.
+fn keep_former_address(admin: &AdminFolder, kit: &mut Kit) -> Option<Entry> {
+    let old: Machine = admin.file().address.as_ref()?.parse().ok()?;
+    let new: Machine = kit.group.address.as_ref()?.parse().ok()?;
+    if old.host() == new.host() {
+        return None;
     }
-    Ok((!kit.former_addresses.is_empty()).then(|| {
-        format!(
+
+    kit.former_addresses.retain(|former| ![old.host(), new.host()].contains(&former.host()));
+    kit.former_addresses.push(old);
+    let lines: String = kit.former_addresses.iter().map(|former| format!("{former}\n")).collect();
+    Some(Entry::public(FORMER_ADDRESSES, lines))
+}
+
+/// Gives the operator and the archiver a new `ca.crt`.
+fn pass_roots_on(admin: &AdminFolder, roots: &Entry) -> Result<(), Error> {
+    let holders = [folders::root_of(admin).join(ARCHIVER), admin.path().to_owned()];
+    holders.iter().filter(|folder| folder.exists()).try_for_each(|folder| roots.write_into(folder))
+}
+
+/// Writes the certificates of a group with TLS, or the requests for them, and says what the operator has to copy.
+fn certify(
+    admin: &AdminFolder,
+    kit: &mut Kit,
+    placed: &[(Machine, Option<Place>)],
+    is_issuer_new: bool,
+    days: u32,
+) -> Result<(), Error> {
+    let Some(issuer) = &mut kit.issuer else { return Ok(()) };
+    // A machine's certificate is worthless after the authority's has expired.
+    let old_expiry = issuer.outlast(days)?;
+    let former_addresses = keep_former_address(admin, kit);
+    let changes = kit.changes(placed, days, Refresh::Certificates)?;
+    let issuer = kit.issuer.as_ref().expect("the group has TLS");
+
+    if changes.is_complete() {
+        former_addresses.iter().try_for_each(|file| file.write_into(admin.path()))?;
+        if is_issuer_new {
+            adopt(admin, issuer)?;
+        }
+    }
+    if !changes.rekeyed.is_empty() {
+        say(format_args!(
+            "The key of {} was not here, so copy the new {KEY} with the certificate.",
+            list(&changes.rekeyed)
+        ));
+    }
+    changes.write()?;
+
+    let machines = list(placed.iter().map(|(machine, _)| machine));
+    if issuer.has_key() {
+        let days = super::valid_days(issuer, days);
+        say(format_args!("Wrote certificates for {machines}, valid for {}.", count(days as usize, "day")));
+    } else {
+        say(format_args!("Checked and installed the certificates of {machines}."));
+    }
+    say(format_args!(
+        "Copy {} to each machine. The servers load it within a minute, without a restart.",
+        kit.root.join("HOST").join(CERTIFICATE).display()
+    ));
+
+    if let Some(expiry) = old_expiry {
+        pass_roots_on(admin, &issuer.roots_file()?)?;
+        say(format_args!(
+            "The CA's certificate ends on {expiry}, so it was renewed too. \
+             By then, give the new {AUTHORITY} to the machines, the applications, the archiver and Prometheus."
+        ));
+    }
+    mention_leftovers(admin, kit, placed);
+    Ok(())
+}
+
+/// Records the CA of `--ca` in the admin folder.
+fn adopt(admin: &AdminFolder, issuer: &Issuer) -> Result<(), Error> {
+    let Some(roots) = issuer.replace_in(admin.path())? else { return Ok(()) };
+    pass_roots_on(admin, &roots)?;
+
+    say(format_args!(
+        "The root CA is new. Before you copy any {CERTIFICATE}, give {}, which has both roots, to the machines, \
+         the applications, the archiver, the load balancer and Prometheus. docs/reference/certificates.md has the steps.",
+        admin.path().join(AUTHORITY).display()
+    ));
+    Ok(())
+}
+
+/// Says which old names the certificates keep, and which folders are incomplete.
+fn mention_leftovers(admin: &AdminFolder, kit: &Kit, placed: &[(Machine, Option<Place>)]) {
+    if !kit.former_addresses.is_empty() {
+        say(format_args!(
             "The certificates still name {}. When no application connects there any more, delete that from {}.",
             list(kit.former_addresses.iter().map(Machine::host)),
             admin.path().join(FORMER_ADDRESSES).display()
-        )
-    }))
+        ));
+    }
+
+    let lacks_file = |machine: &&Machine| !kit.root.join(folders::name_of(machine)).join(SERVER_FILE).exists();
+    let unknown = Vec::from_iter(placed.iter().map(|(machine, _)| machine).filter(lacks_file));
+    if !unknown.is_empty() {
+        say(format_args!(
+            "The zone and the site of {} are unknown, so no {SERVER_FILE} was written. Keep the one on the machine.",
+            list(unknown)
+        ));
+    }
 }
 
-pub fn run(name: Option<&str>, named: &[Machine], address: Option<String>, days: u32) -> Result<(), Error> {
+/// Renews the certificates. An `issuer` replaces the group's CA.
+pub(super) fn run(
+    name: Option<&str>,
+    named: &[Machine],
+    address: Option<String>,
+    issuer: Option<Issuer>,
+    days: u32,
+) -> Result<(), Error> {
     let admin = find(name)?;
+    let is_issuer_new = issuer.is_some();
     folders::check_writable(&admin)?;
-    if !Kit::read(&admin)?.group.has_tls && address.is_none() {
+    if !admin.file().has_tls && (address.is_none() || is_issuer_new) {
         return Err(Error::NothingToRenew(admin.name().to_owned()));
     }
+    if !is_issuer_new {
+        // An unusable secret must stop the command before the list of machines changes.
+        Kit::read(&admin, None)?;
+    }
+
     let (running, set_up) = ask_group(&admin, named).unzip();
     let lacks_password = |(machine, _): &(Machine, _)| {
         !folders::root_of(&admin).join(folders::name_of(machine)).join(SERVER_PASSWORD).exists()
@@ -100,65 +220,37 @@ pub fn run(name: Option<&str>, named: &[Machine], address: Option<String>, days:
     if is_withdrawn && plan(admin.file(), running.as_ref(), named).iter().any(lacks_password) {
         return Err(Error::OldServerPassword);
     }
-    let mut notes = Vec::new();
+
     match &running {
-        Some(group) => notes.extend(folders::record_machines(&admin, group, &[])?),
-        None if admin.file().founded.is_some() && admin.file().has_tls => warn(format_args!(
+        Some(group) => folders::record_machines(&admin, group, &[])?.iter().for_each(say),
+        None if may_be_founded(&admin) && admin.file().has_tls => warn(format_args!(
             "no server of the group answers, so the list of machines in this directory is unchecked. \
              If the group has further ones: rekindle init {} HOST… --renew",
             admin.name()
         )),
         None => {}
     }
+
     let _lock = files::lock(admin.path());
     let admin = AdminFolder::open(admin.path())?;
-    let (mut kit, root) = (Kit::read(&admin)?, folders::root_of(&admin));
+    let mut kit = Kit::read(&admin, issuer)?;
     kit.group.address = address.clone().or(kit.group.address);
-    if kit.group.has_tls {
-        notes.extend(keep_former_address(&admin, &mut kit, address.as_deref())?);
-    }
-    if let Some(authority) = &mut kit.authority {
-        // A machine's certificate is worthless after the authority's has expired.
-        let old_expiry = (!certificates::lasts(&authority.certificate_pem()?, days)).then(|| authority.expiry());
-        if old_expiry.is_some() {
-            authority.extend(days)?;
-        }
-        let authority_file = Entry::public(AUTHORITY, authority.certificate_pem()?);
-        let placed = plan(admin.file(), running.as_ref(), named);
-        let rekeyed = kit.write(&placed, days, Refresh::Certificates)?;
-        let machines: Vec<&Machine> = placed.iter().map(|(machine, _)| machine).collect();
-        notes.push(format!("Wrote certificates for {}, valid for {}.", list(&machines), count(days as usize, "day")));
-        notes.push(format!(
-            "Copy {} to each machine. The servers load it within a minute, without a restart.",
-            root.join("HOST").join(CERTIFICATE).display()
-        ));
-        if !rekeyed.is_empty() {
-            notes.push(format!("The key of {} was not here, so copy the new {KEY} too.", list(&rekeyed)));
-        }
-        let lacks_file = |machine: &&Machine| !root.join(folders::name_of(machine)).join(SERVER_FILE).exists();
-        if let unknown @ [_, ..] = &machines.into_iter().filter(lacks_file).collect::<Vec<_>>()[..] {
-            notes.push(format!(
-                "The zone and the site of {} are unknown, so no {SERVER_FILE} was written. Keep the one on the machine.",
-                list(unknown)
-            ));
-        }
-        if let Some(expiry) = old_expiry {
-            let holders = [root.join(ARCHIVER), admin.path().to_owned()];
-            holders.iter().filter(|folder| folder.exists()).try_for_each(|folder| authority_file.write_into(folder))?;
-            notes.push(format!(
-                "The CA's certificate ends on {expiry}, so it was renewed too. \
-                 By then, give the new {AUTHORITY} to the machines, the applications, the archiver and Prometheus."
-            ));
+
+    let mut placed = plan(admin.file(), running.as_ref(), named);
+    if has_no_places(&admin) {
+        for (_, place) in &mut placed {
+            *place = Some(Place::default());
         }
     }
+    certify(&admin, &mut kit, &placed, is_issuer_new, days)?;
+
     if let Some(address) = &address {
         folders::record_address(&admin, &kit.group, address)?;
-        notes.push(format!(
+        say(format_args!(
             "Applications connect through {address}. Their URL is in {} once the group is founded.",
             admin.path().join(APP_URL).display()
         ));
-        notes.push(super::how_to_balance(admin.path(), &kit.group));
+        say(super::how_to_balance(admin.path(), &kit.group));
     }
-    notes.iter().for_each(say);
     Ok(())
 }
