@@ -20,6 +20,7 @@ pub mod machine;
 mod mutant_switch;
 pub mod num;
 pub mod private;
+pub mod promises;
 pub mod restart_timers;
 pub mod rights;
 pub mod rng;

@@ -3,7 +3,7 @@
 use super::facts::Form;
 use super::file::{Place, Source};
 use super::values::{OptionValue, Words, one, text};
-use super::{Config, backlog, find};
+use super::{Config, OptionSpec, backlog, find};
 use base::group_name::GroupName;
 use base::machine::{MACHINES_MAX, Machine, files};
 use base::rights::Role;
@@ -110,6 +110,22 @@ pub struct Secrets {
 
 /// The options in which a server of a group keeps its state. The data folder has that state, so a rewrite leaves them out.
 const STATE: [&str; 3] = ["replicaof", "quorum-group", "quorum-voters"];
+
+impl OptionSpec {
+    /// Whether a server of a group keeps its state in this option, so that no file decides about it.
+    pub fn is_group_state(&self) -> bool {
+        STATE.contains(&self.name)
+    }
+
+    /// Whether the machines of a group usually have the same value. Addresses, paths and secrets do not count.
+    pub fn is_usually_alike(&self) -> bool {
+        let is_place = ["availability-zone", "bind", "dir", "replicaof", "repl-compression", "site"]
+            .contains(&self.name)
+            || ["-port", "file", "-ip", "-bind", "-addr", "socket"].iter().any(|end| self.name.ends_with(end))
+            || ["group", "port", "quorum-group"].iter().any(|beginning| self.name.starts_with(beginning));
+        !is_place && !self.mutability.is_secret()
+    }
+}
 
 impl Config {
     /// The first conflict of `group` or its companions, as the option to change and the reason.
@@ -250,15 +266,15 @@ impl Config {
     }
 
     /// Whether a rewrite adds no line for this option, because `group` gives it this value or the data folder keeps it.
-    pub(super) fn is_left_to_group(&self, option: &super::OptionSpec) -> bool {
+    pub(super) fn is_left_to_group(&self, option: &OptionSpec) -> bool {
         self.group.is_set()
-            && (STATE.contains(&option.name)
+            && (option.is_group_state()
                 || self.follows_maxmemory(option)
                 || self.implied.get(option.name) == Some(&option.show(self)))
     }
 
     /// Whether `group` would give this option another value than its default, so that even the default needs a line.
-    pub(super) fn is_implied_by_group(&self, option: &super::OptionSpec) -> bool {
+    pub(super) fn is_implied_by_group(&self, option: &OptionSpec) -> bool {
         self.implied.contains_key(option.name) || self.group.is_set() && option.name == backlog::OPTION
     }
 }
@@ -338,6 +354,24 @@ mod tests {
                 assert_eq!(option.show(&load(&text).unwrap()), option.show(&defaults), "{text}");
             }
         }
+    }
+
+    /// Whoever implies a further option has to decide what the verdict says of an override.
+    #[test]
+    fn each_implied_option_has_its_cost_or_is_known_to_weaken_no_promise() {
+        // A wrong address, login or certificate cuts the server off, which the verdict sees. Reads are never stale.
+        let is_harmless = |name: &str| {
+            ["tls-", "admin-", "master", "replica-announce-"].iter().any(|beginning| name.starts_with(beginning))
+                || ["group-name", "port", "primary-port-reads", "replicate-acl-local"].contains(&name)
+        };
+
+        let config = load(FROM_INIT).unwrap();
+        for name in config.implied.keys() {
+            let of_redis = base::promises::override_by(name, &value(&Config::default(), name));
+            assert_eq!(of_redis.is_none(), is_harmless(name), "{name}");
+            assert!(of_redis.is_none_or(|row| row.sound_value == value(&config, name)), "{name}");
+        }
+        assert!(OPTIONS.iter().all(|option| base::promises::override_by(option.name, &option.show(&config)).is_none()));
     }
 
     #[test]

@@ -108,6 +108,8 @@ pub struct Facts {
     pub started_ms: i64,
     /// The memory in use before any data was loaded, bytes.
     pub startup_memory: usize,
+    /// How to find the options of the next start, for a server from `rekindle init`.
+    pub next_start: Option<std::sync::Arc<crate::config::next_start::NextStart>>,
     /// Forty hexadecimal digits, new at each start.
     pub run_id: String,
     /// The I/O backend.

@@ -1,6 +1,7 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
 use crate::admin::AdminPort;
+use crate::config::next_start::NextStart;
 use crate::dispatch::{self, Membership};
 use crate::drivers::discovery::Discovery;
 use crate::drivers::migration::Migration;
@@ -103,7 +104,8 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    match start(config, driver) {
+    let next_start = NextStart::record(args, &config);
+    match start(config, driver, next_start) {
         Ok((server, quorum)) => {
             let code = server.run(quorum);
             log::flush();
@@ -132,6 +134,7 @@ fn program() -> String {
 fn start(
     config: Config,
     sentinel: Option<Box<crate::drivers::sentinel::Driver>>,
+    next_start: Option<NextStart>,
 ) -> Result<(EventLoop, quorum::Start), String> {
     let launch = Launch::record(&config);
     if sentinel.is_some() {
@@ -285,6 +288,7 @@ fn start(
             backend: net.backend(),
             executable: std::env::current_exe().map_or(String::new(), |p| p.display().to_string()),
             program,
+            next_start: next_start.map(|start| start.adapted_to(engine.config())),
         },
         cron_paused: false,
     };

@@ -80,6 +80,14 @@ impl Findings {
         &mut self.0[at]
     }
 
+    /// Makes a warning of the note whose reason begins like this. Returns whether there is one.
+    pub fn raise(&mut self, check: &str, beginning: &str) -> bool {
+        let mut notes = self.0.iter_mut().filter(|own| own.severity == Severity::Note && own.check == check);
+        let Some(note) = notes.find(|own| own.reason.starts_with(beginning)) else { return false };
+        note.severity = Severity::Warning;
+        true
+    }
+
     /// Whether one of these checks has a finding about this node.
     pub fn has(&self, checks: &[&str], node: usize) -> bool {
         self.0.iter().any(|finding| checks.contains(&finding.check) && finding.nodes.contains(&node))

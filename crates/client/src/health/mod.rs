@@ -1,7 +1,7 @@
 //! The one verdict on a group's health, which `rekindle group`, `doctor`, `top` and the page all show. This module has no I/O.
 //!
 //! The verdict rests on a [`Topology`], and on the admin folder where a tool has one ([`SetUp`]). It describes the group's present
-//! state. `doctor` adds findings about options and users. Each check has a row in docs/reference/checks.md.
+//! state. `doctor` adds further findings about options and users. Each check has a row in docs/reference/checks.md.
 //!
 //! Texts quote other machines: escape them for the place where they are shown.
 
@@ -14,6 +14,7 @@ mod scripts;
 mod sentinels;
 mod server;
 mod set_up;
+mod settings;
 mod sharing;
 mod sites;
 
@@ -25,6 +26,7 @@ pub use scripts::script_cure;
 pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
 pub use set_up::SetUp;
+pub use settings::{how_to_keep, how_to_set};
 pub use sites::DisasterCost;
 
 use crate::group::Picture;
@@ -86,6 +88,8 @@ pub struct Health {
     pub disaster_cost: Option<DisasterCost>,
     /// The findings, the most urgent first.
     pub findings: Vec<Finding>,
+    /// What the operator has traded away by options, in sentences.
+    weaker_promises: Vec<&'static str>,
     survives_zone_loss: bool,
     is_cluster: bool,
 }
@@ -118,6 +122,7 @@ impl Health {
         server::examine(topology, &mut found);
         sentinels::examine(topology, &mut found);
         sharing::examine(topology, drifts, &mut found);
+        let weaker_promises = settings::examine(topology, &mut found);
         set_up::examine(topology, &groups, set_up, &mut found);
 
         let findings = found.into_sorted();
@@ -139,14 +144,16 @@ impl Health {
             archive: topology.servers().filter_map(|seen| seen.server.archive).max_by_key(|lag| lag.ms),
             disaster_cost,
             findings,
+            weaker_promises,
             survives_zone_loss: quorum::survives_zone_loss(&groups),
             is_cluster: topology.is_cluster(),
         }
     }
 
-    /// The [`state`](Self::state), what a disaster would cost, and how far the archive is behind.
+    /// The [`state`](Self::state), the weaker promises, what a disaster would cost, and how far the archive is behind.
     pub fn headline(&self) -> String {
         let mut sentences = vec![self.state()];
+        sentences.extend(self.weaker_promises.iter().copied().map(String::from));
         sentences.extend(self.disaster_cost.map(DisasterCost::sentence));
         sentences.extend(self.archive.map(|lag| format!("The archive is {:.1} s behind.", lag.ms as f64 / 1000.0)));
         sentences.join(" ")

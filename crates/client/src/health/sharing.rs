@@ -1,7 +1,7 @@
 //! Servers that do not have the users and options which their group shares.
 
-use super::Findings;
 use super::Severity::Warning;
+use super::{Findings, how_to_set};
 use crate::topology::{Drift, Topology};
 
 const DIFFER: &str = "Users or settings differ";
@@ -14,7 +14,8 @@ pub(super) fn examine(topology: &Topology, drifts: &[(usize, Drift)], found: &mu
                 let reason = format!(
                     "{option} is off here and on elsewhere. This server ignores what the others share, and as a primary passes no change on."
                 );
-                let cure = format!("CONFIG SET {option} yes, then CONFIG REWRITE.");
+                let Some(server) = topology.nodes[at].server() else { continue };
+                let cure = how_to_set(server, option, "yes");
                 found.add(Warning, "sharing-off", &[at], &reason, &cure).summarize(DIFFER);
             }
             Drift::Lags(primary) => {

@@ -211,3 +211,32 @@ fn neither_a_risk_nor_the_fault_of_a_replica_hides_that_writes_fail() {
         }
     }
 }
+
+#[test]
+fn an_override_is_a_warning_if_it_can_lose_the_data_and_otherwise_a_weaker_promise() {
+    for (option, check, status, words) in [
+        ("appendonly,value=no", "unsafe-option", 1, "with appendonly no, data can be lost"),
+        ("appendonly,value=yes,lasts=0,next=no", "unsafe-option", 1, "a restart would set appendonly no"),
+        ("quorum-bootstrap,value=yes", "unsafe-option", 1, "quorum-bootstrap yes"),
+        ("appendfsync,value=everysec", "weaker-promise", 0, "last two seconds of writes"),
+        ("quorum-failover-after,value=0", "weaker-promise", 0, "not be replaced"),
+        ("shutdown-on-sigterm,value=nosave", "weaker-promise", 0, "interrupts writes"),
+        ("maxclients,value=500,lasts=0,next=10000", "setting-will-not-last", 0, "is healthy"),
+        ("maxclients,value=500,default=10000,is_compared=1", "settings-differ", 0, "is healthy"),
+    ] {
+        let fields = format!("group_has_local_file:1 group_option0:change=live,name={option}");
+        let health = Health::of(&group(["group_has_local_file:1", &fields, ""]));
+
+        assert_eq!((checks(&health), health.level.exit_status()), (vec![check], status), "{option}");
+        assert!(health.headline().contains(words), "{}", health.headline());
+        assert!(cure(&health, check).contains("local.conf"), "{option}");
+    }
+}
+
+#[test]
+fn of_an_earlier_release_only_a_missing_append_only_file_is_known() {
+    let new = "group_has_local_file:1 group_option0:name=appendonly,value=yes,default=no,is_compared=1";
+    for (old, expected) in [("aof_enabled:1", &[][..]), ("aof_enabled:0", &["unsafe-option"])] {
+        assert_eq!(checks(&Health::of(&group([new, new, &format!("group_machine:c:1 {old}")]))), expected);
+    }
+}

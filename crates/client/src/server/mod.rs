@@ -7,6 +7,7 @@ mod intake;
 mod quorum;
 mod replication;
 mod resources;
+mod settings;
 mod sharing;
 mod sighting;
 
@@ -14,6 +15,7 @@ pub use intake::{FileLoad, Intake, Pass};
 pub use quorum::{Ailment, Denial, Doubt, Lead, ListedVoter, Miss, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
 pub use replication::{FullSync, LinkState, Replica, Replication};
 pub use resources::{ArchiveLag, Certificates, Disk, Eviction, KeptCopies, Memory, Room};
+pub use settings::{Change, Setting, Settings};
 pub use sharing::{SHARING_OPTIONS, Sharing};
 pub use sighting::{Holding, Sighting};
 
@@ -87,6 +89,8 @@ pub struct Server {
     pub expects_archive: bool,
     /// The users and options that it shares with its group.
     pub sharing: Sharing,
+    /// Its options, if it has the option `group`.
+    pub settings: Option<Settings>,
     /// Its certificates.
     pub certificates: Certificates,
 }
@@ -183,6 +187,7 @@ impl Server {
             has_archiver: info.count("connected_archivers") > 0,
             expects_archive: info.is_on("archive_expected"),
             sharing: Sharing::of(info),
+            settings: Settings::of(info),
             certificates: Certificates::of(info),
         }
     }

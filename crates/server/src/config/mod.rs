@@ -4,6 +4,7 @@ pub mod cluster;
 pub mod group;
 mod logins;
 pub mod member;
+pub mod next_start;
 pub mod read;
 pub mod saved_users;
 
@@ -21,7 +22,9 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     let Some(path) = engine.config().file.clone() else {
         return Err(Error::fixed("ERR The server is running without a config file"));
     };
-    let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}"));
+    let has_local_file = !engine.config().group_secrets.get().is_empty();
+    let advice = if has_local_file { ". Put the options of this machine into local.conf instead" } else { "" };
+    let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}{advice}"));
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
     datafiles::files::replace(path.as_ref(), &engine.rewritten_config(&old, purpose)?).map_err(failed)?;
     engine.note_config_rewritten(purpose);

@@ -6,7 +6,7 @@
 use crate::os::log::log;
 use datafiles::disk::RealDisk;
 use datafiles::files;
-use options::{Config, RelativeDir, Source};
+use options::{Config, Include, RelativeDir, Source};
 use persist::Disk;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -18,12 +18,25 @@ const DEFAULTS: &str = "REKINDLE_DEFAULTS";
 ///
 /// # Errors
 /// A message for the operator: which line of which source is invalid, why, and what to do.
-pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
-    read_defaults(&mut config)?;
+pub fn read(args: &[String], config: Config) -> Result<Config, String> {
+    let mut config = read_sources(args, Path::new(""), config)?;
+    resolve_dir(&mut config)?;
+    check(config)
+}
+
+/// The options of a server that started now with these arguments in the folder `base`, but for a relative `dir`.
+pub(super) fn read_again(args: &[String], base: &Path) -> Result<Config, String> {
+    check(read_sources(args, base, Config::default())?)
+}
+
+/// Reads all sources, and adds what `group` implies. Relative paths begin at `base`.
+fn read_sources(args: &[String], base: &Path, mut config: Config) -> Result<Config, String> {
+    let mut include = |pattern: &str| include(&base.join(pattern).to_string_lossy());
+    read_defaults(&mut config, &mut include)?;
     let mut args = args;
     if let Some(path) = args.first().filter(|a| !a.starts_with('-')) {
         args = &args[1..];
-        read_file(path, &mut config)?;
+        read_file(&base.join(path).to_string_lossy(), &mut config, &mut include)?;
     }
     // A `-`, which asks to read options from standard input, may be the first or the last argument.
     let starts_with_dash = config.file.is_none() && args.first().is_some_and(|first| first == "-");
@@ -48,7 +61,11 @@ pub fn read(args: &[String], mut config: Config) -> Result<Config, String> {
     }
     let secrets = super::group::read_secrets(&config).map_err(|error| error.to_string())?;
     config.imply_group_settings(secrets.as_ref());
-    resolve_dir(&mut config)?;
+    Ok(config)
+}
+
+/// Refuses options that are unsupported, or that conflict with each other.
+fn check(mut config: Config) -> Result<Config, String> {
     config.reject_unsupported().map_err(|refusal| refusal.to_string())?;
     let of_cluster = config.cluster_conflicts().map(|conflict| (conflict.option, conflict.to_string()));
     let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
@@ -92,7 +109,7 @@ fn resolve_dir(config: &mut Config) -> Result<(), String> {
     }
 }
 
-fn read_defaults(config: &mut Config) -> Result<(), String> {
+fn read_defaults(config: &mut Config, include: Include) -> Result<(), String> {
     let Some(text) = std::env::var_os(DEFAULTS) else { return Ok(()) };
     let words = resp::split_args(text.as_encoded_bytes()).map_err(|_| format!("Unbalanced quotes in {DEFAULTS}"))?;
     let words: Result<Vec<_>, _> = words.iter().map(|word| str::from_utf8(word).map(str::to_owned)).collect();
@@ -101,10 +118,10 @@ fn read_defaults(config: &mut Config) -> Result<(), String> {
         return Err(format!("{DEFAULTS} takes only options: put the `-` on the command line"));
     }
     config.source = Source::Environment(DEFAULTS);
-    config.load_defaults(lines.as_bytes(), &mut include).map_err(|e| e.to_string())
+    config.load_defaults(lines.as_bytes(), include).map_err(|e| e.to_string())
 }
 
-fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
+fn read_file(path: &str, config: &mut Config, include: Include) -> Result<(), String> {
     let text =
         RealDisk.read(path.as_ref()).map_err(|e| format!("Fatal error, can't open config file '{path}': {e}"))?;
     let absolute = datafiles::disk::canonicalize(path).map_or_else(|_| path.to_owned(), |p| p.display().to_string());
@@ -123,7 +140,7 @@ fn read_file(path: &str, config: &mut Config) -> Result<(), String> {
         let name = file.display().to_string();
         let text = RealDisk.read(&file).map_err(|e| format!("Fatal error, can't open config file '{name}': {e}"))?;
         config.source = Source::File(name);
-        config.load(&text, &mut include).map_err(|e| e.to_string())?;
+        config.load(&text, include).map_err(|e| e.to_string())?;
     }
     Ok(())
 }

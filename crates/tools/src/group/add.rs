@@ -20,7 +20,6 @@ use client::group::{Picture, Stage};
 use client::listing::Address;
 use client::server::{QuorumState, Role, Server};
 use client::topology::Node;
-use options::OptionSpec;
 use std::time::{Duration, Instant};
 
 /// Within this time after a machine has caught up, each voter has called it, and a call that fails has ended.
@@ -266,15 +265,6 @@ pub(super) fn accepts_server_password(group: &Picture, replies: &Replies, hash: 
     }
 }
 
-/// Whether an option should be the same on all machines. Secrets are never asked for.
-fn is_compared(option: &OptionSpec) -> bool {
-    let of_one_machine = ["availability-zone", "bind", "dir", "replicaof", "repl-compression", "site"]
-        .contains(&option.name)
-        || ["-port", "-file", "-ip", "-bind"].iter().any(|end| option.name.ends_with(end))
-        || ["group", "port", "quorum-group"].iter().any(|beginning| option.name.starts_with(beginning));
-    !of_one_machine && !option.mutability.is_secret()
-}
-
 /// The options in which all machines but the `new` ones agree, and the one at `address` differs, each with the two values.
 pub(super) fn differing_options(
     group: &Picture,
@@ -283,7 +273,7 @@ pub(super) fn differing_options(
     new: &[Address],
 ) -> Decision<Vec<String>> {
     let names: Vec<&str> =
-        options::OPTIONS.iter().filter(|option| is_compared(option)).map(|option| option.name).collect();
+        options::OPTIONS.iter().filter(|option| option.is_usually_alike()).map(|option| option.name).collect();
     let values_of = |address: &Address| match group.node(address).filter(|_| group.is_running(address)) {
         Some(node) => match replies.to(Request::new(node, "config|get", &names)) {
             Ok(reply) => Ok(Some(reply)),

@@ -1,14 +1,14 @@
 //! `INFO group`: what the live picture of another server needs beyond the usual sections.
 
-use super::{Snapshot, Source, rows};
+use super::{Snapshot, Source, group_options, rows};
 use crate::dispatch::membership::client_of;
 use crate::services::NotReady;
 use crate::services::history::Event;
 use member::quorum::{Finding, Sighting};
 
-pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
+pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
     if out.is_for_prometheus() {
-        return;
+        return group_options::count_unsafe(source, out);
     }
     let is_busy = services.obstacles(e).any(|obstacle| obstacle == NotReady::Busy);
     let obstacle = if is_busy { Some("BUSY".into()) } else { e.write_obstacle() };
@@ -36,6 +36,7 @@ pub(super) fn group(Source { services, e, reader, .. }: Source, out: &mut Snapsh
     if let Ok(all) = services.membership.sightings() {
         sightings(all, out);
     }
+    group_options::list(source, out);
     for (i, entry) in services.history.entries().enumerate() {
         out.record("group_event", i, |out| {
             rows!(out, "at_ms" => entry.at_ms; "event" => entry.event.name(););

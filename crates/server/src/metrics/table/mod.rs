@@ -5,6 +5,7 @@
 mod cluster;
 mod commands;
 mod group;
+mod group_options;
 mod memory;
 mod persistence;
 mod quorum;

@@ -22,6 +22,8 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     if facts.topology.is_cluster() {
         settings(facts, &servers, &SHARED_BY_CLUSTER, &drifting, found);
     }
+    // After a failover all clients come to another machine.
+    found.raise("settings-differ", "maxclients is ");
     users(facts, &facts.trees().concat(), found);
     versions(facts, &servers, found);
 }
@@ -37,6 +39,12 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize
             Some((server.at, if name == "notify-keyspace-events" { flags() } else { value.to_owned() }))
         };
         if let Some((nodes, words)) = disagreement(&facts.topology, servers.iter().filter_map(value).collect()) {
+            // The verdict has compared the servers with `group` already, and knows how each option lasts there.
+            let is_reported = found.raise("settings-differ", &format!("{name} is "));
+            if is_reported {
+                continue;
+            }
+
             let can_share = options::find(name.as_bytes()).is_some_and(|option| option.is(Mark::Shared))
                 && servers.iter().all(|server| server.own.sharing.replicates_options().is_some())
                 && !servers.iter().any(|server| is_listed(*server, "replicate-config-local", name));

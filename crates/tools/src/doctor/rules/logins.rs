@@ -3,6 +3,7 @@
 use super::Findings;
 use super::Severity::{Critical, Warning};
 use crate::doctor::facts::{Facts, Server};
+use client::health::how_to_keep;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for tree in facts.trees() {
@@ -47,7 +48,10 @@ fn login_at_servers(facts: &Facts, server: Server, tree: &[Server], found: &mut 
                 facts.address(other.at),
                 login.user
             );
-            let cure = "Correct masteruser and masterauth, or that user, on every server. Then run CONFIG REWRITE.";
+            let cure = &format!(
+                "Correct masteruser and masterauth, or that user, on every server. {}",
+                how_to_keep(server.own)
+            );
             found.add(Critical, "masterauth-wrong", &[server.at], &reason, cure);
         }
     }
@@ -61,7 +65,8 @@ fn login_at_sentinels(facts: &Facts, server: Server, found: &mut Findings) {
             "After a restart the server could not ask a sentinel who the primary is: there the user {:.100} {why}.",
             login.user
         );
-        let cure = "Set sentinel-hint-user and sentinel-hint-pass on every server. Then run CONFIG REWRITE.";
+        let cure =
+            &format!("Set sentinel-hint-user and sentinel-hint-pass on every server. {}", how_to_keep(server.own));
         found.add(Warning, "sentinel-login-wrong", &[server.at], &reason, cure);
     }
 }

@@ -4,6 +4,7 @@ use super::Findings;
 use super::Severity::{Critical, Note, Warning};
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
+use client::health::how_to_set;
 use client::server::{Eviction, Memory};
 use client::tool::size;
 use client::topology::Role;
@@ -44,7 +45,7 @@ fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
     let at = &[server.at];
     // `aof_enabled` would not do: Redis reports 0 during a full sync.
     let (Some(save), Some("no")) = (server.setting("save"), server.setting("appendonly")) else { return };
-    let cure = "CONFIG SET appendonly yes, then CONFIG REWRITE.";
+    let cure = &how_to_set(server.own, "appendonly", "yes");
     let feeds_replicas = server.node.role == Role::Primary && !facts.topology.replicas_of(server.at).is_empty();
     if !save.is_empty() {
         found.add(Note, "snapshots-only", at, "A crash loses all writes since the last snapshot.", cure);

@@ -44,17 +44,21 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
 }
 
 fn files(server: Server, found: &mut Findings) {
-    let save = "ACL SAVE, or without an aclfile CONFIG REWRITE";
+    let save = if server.own.settings.as_ref().is_some_and(|settings| settings.has_local_file) {
+        "make the user lines of local.conf agree with ACL LIST, and run rekindle group restart"
+    } else {
+        "run ACL SAVE, or without an aclfile CONFIG REWRITE"
+    };
     if server.own.sharing.files_grant_more {
         let reason = "The server's files give a user a password or a right that the group's shared users do not have. The group's users win, \
             but a start without data would grant it.";
         let cure = format!(
-            "The log names a user, unless hide-user-data-from-log is on. To keep the group's, run {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
+            "The log names a user, unless hide-user-data-from-log is on. To keep the group's, {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
         );
         found.add(Warning, "shared-files-differ", &[server.at], reason, &cure);
     } else if server.own.sharing.files_grant_less {
         let reason = "The group's shared users have users or rights that the server's files lack. Removing them from a file does not revoke them.";
-        let cure = format!("To keep them, run {save}. To revoke them, run ACL DELUSER or ACL SETUSER on the primary.");
+        let cure = format!("To keep them, {save}. To revoke them, run ACL DELUSER or ACL SETUSER on the primary.");
         found.add(Note, "shared-files-differ", &[server.at], reason, &cure);
     }
 }

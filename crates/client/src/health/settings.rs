@@ -1,0 +1,135 @@
+//! The options of servers with `group`: those that weaken a promise, differ between machines, or will not last.
+
+use super::Severity::{Note, Warning};
+use super::{Findings, disagreement};
+use crate::server::{Change, Server, Setting, Settings};
+use crate::topology::{Seen, Topology};
+use base::promises::{Cost, override_by};
+use std::collections::BTreeMap;
+
+/// Reports the options, and returns the weaker promises that the operator has chosen.
+pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Vec<&'static str> {
+    let servers = Vec::from_iter(topology.servers().filter_map(|seen| Some((seen, seen.server.settings.as_ref()?))));
+
+    let mut trades = Vec::new();
+    for (seen, settings) in &servers {
+        overrides(*seen, settings, &mut trades, found);
+        next_start(seen.at, settings, found);
+    }
+    differences(topology, &servers, found);
+    trades
+}
+
+/// The steps that give an option a value which outlasts a restart.
+pub fn how_to_set(server: &Server, option: &str, value: &str) -> String {
+    let Some(settings) = &server.settings else { return format!("CONFIG SET {option} {value}, then CONFIG REWRITE.") };
+    let change = settings.listed.get(option).map_or(Change::Live, |setting| setting.change);
+    steps(settings, change, option, value)
+}
+
+/// The step that makes options last which `CONFIG SET` has changed on one server.
+pub fn how_to_keep(server: &Server) -> String {
+    match &server.settings {
+        Some(settings) => format!("Then put the options into {}.", file_of(settings)),
+        None => "Then run CONFIG REWRITE.".into(),
+    }
+}
+
+/// `CONFIG REWRITE` does not help a server with `group`: its file may be read-only, and `local.conf` overrides it.
+fn file_of(settings: &Settings) -> &'static str {
+    if settings.has_local_file { "local.conf" } else { "its configuration (with Helm, the chart's values)" }
+}
+
+fn steps(settings: &Settings, change: Change, option: &str, value: &str) -> String {
+    let line = format!("put the line {option} {value} at the end of {}", file_of(settings));
+    match change {
+        Change::Shared => {
+            format!("Run rekindle cli config set {option} {value}, which reaches all machines and lasts.")
+        }
+        Change::Live => {
+            format!(
+                "For each of these machines, run rekindle cli -h HOST -p PORT config set {option} {value}, and {line}."
+            )
+        }
+        Change::Restart => format!("On each of these machines, {line}. Then run rekindle group restart"),
+    }
+}
+
+fn shown(value: &str) -> &str {
+    if value.is_empty() { "\"\"" } else { value }
+}
+
+/// Whether the option only follows `appendonly no`, now or after a restart. That has a finding of its own.
+fn follows_appendonly(settings: &Settings, option: &str) -> bool {
+    let is_ever_off = |setting: &Setting| setting.value == "no" || setting.next.is_some();
+    option == "stop-writes-on-bgsave-error" && settings.listed.get("appendonly").is_some_and(is_ever_off)
+}
+
+fn overrides(seen: Seen, settings: &Settings, trades: &mut Vec<&'static str>, found: &mut Findings) {
+    for (option, Setting { value, .. }) in
+        settings.listed.iter().filter(|(name, _)| !follows_appendonly(settings, name))
+    {
+        let Some(row) = override_by(option, value) else { continue };
+        let reason = format!("{option} is {value}. {}", row.effect);
+        let cure = how_to_set(seen.server, option, row.sound_value);
+
+        match row.cost {
+            Cost::Data => {
+                let summary = format!("With {option} {value}, data can be lost");
+                found.add(Warning, "unsafe-option", &[seen.at], &reason, &cure).summarize(summary);
+            }
+            Cost::Trade => {
+                found.add(Note, "weaker-promise", &[seen.at], &reason, &format!("None, if that is intended. {cure}"));
+                if !trades.contains(&row.effect) {
+                    trades.push(row.effect);
+                }
+            }
+        }
+    }
+}
+
+fn next_start(at: usize, settings: &Settings, found: &mut Findings) {
+    if let Some(error) = &settings.files_error {
+        let reason = format!("This release could not start with the server's files as they are now. {error:.500}");
+        let cure = "Correct that file before a restart, and let the server's user read it (systemctl reload rekindle).";
+        found.add(Warning, "config-unusable", &[at], &reason, cure).summarize("A configuration file is unusable");
+    }
+
+    for (option, setting) in settings.listed.iter().filter(|(name, _)| !follows_appendonly(settings, name)) {
+        let Some(next) = &setting.next else { continue };
+        let value = shown(&setting.value);
+        let reason = format!("{option} is {value}, but the next start changes it to {}.", shown(next));
+        let cure = format!("To keep it, put the line {option} {value} at the end of {}.", file_of(settings));
+
+        if let Some(row) = override_by(option, next).filter(|row| row.cost == Cost::Data) {
+            let summary = format!("A restart would set {option} {next}");
+            found.add(Warning, "unsafe-option", &[at], &format!("{reason} {}", row.effect), &cure).summarize(summary);
+        } else {
+            let cure = format!("{cure} To apply the files instead, run rekindle group restart");
+            found.add(Note, "setting-will-not-last", &[at], &reason, &cure);
+        }
+    }
+}
+
+fn differences(topology: &Topology, servers: &[(Seen, &Settings)], found: &mut Findings) {
+    let servers = Vec::from_iter(servers.iter().filter(|(_, settings)| settings.is_complete));
+    let Some((first, first_settings)) = servers.first() else { return };
+    let options = BTreeMap::from_iter(servers.iter().flat_map(|(_, settings)| &settings.listed));
+    // A server that loads or lags gets the shared options by itself.
+    let is_in_step = servers.iter().all(|(seen, _)| seen.server.sharing.digest == first.server.sharing.digest);
+
+    for (option, model) in options {
+        let Some(default) = &model.compared_default else { continue };
+        let is_explained = servers.iter().any(|(_, settings)| follows_appendonly(settings, option));
+        if is_explained || model.change == Change::Shared && !is_in_step {
+            continue;
+        }
+
+        let value_in = |settings: &Settings| settings.listed.get(option).map_or(default, |own| &own.value).clone();
+        let values = servers.iter().map(|(seen, settings)| (seen.at, value_in(settings))).collect();
+        if let Some((nodes, words)) = disagreement(topology, values) {
+            let cure = steps(first_settings, model.change, option, "VALUE");
+            found.add(Note, "settings-differ", &nodes, &format!("{option} is {words}."), &cure);
+        }
+    }
+}

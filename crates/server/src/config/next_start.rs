@@ -1,0 +1,69 @@
+//! The options that a server from `rekindle init` would have after a restart. The verdict reports those that differ.
+
+use super::read::read_again;
+use crate::os::file_thread::{self, Latest};
+use options::{Config, OPTIONS};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// The value of each option, in the order of [`OPTIONS`].
+pub type Values = Vec<String>;
+
+/// How this process was started.
+#[derive(Debug)]
+pub struct NextStart {
+    args: Vec<String>,
+    working_folder: PathBuf,
+    as_read: Values,
+    /// A start adapts some options, such as `maxclients` to the limit of open files. The next one will do the same.
+    as_adapted: Values,
+}
+
+fn values(config: &Config) -> Values {
+    OPTIONS.iter().map(|option| option.show(config)).collect()
+}
+
+impl NextStart {
+    /// Call this before the working directory changes. Returns `None` for a server without `group-secrets`, whose files
+    /// a script may write for each start, and for sources that cannot be read twice.
+    pub fn record(args: &[String], config: &Config) -> Option<Self> {
+        let is_repeatable = Path::new(config.file.as_ref()?).is_file() && args.iter().all(|arg| arg != "-");
+        if config.group_secrets.get().is_empty() || !is_repeatable {
+            return None;
+        }
+
+        let working_folder = std::env::current_dir().ok()?;
+        let as_read = values(&read_again(args, &working_folder).ok()?);
+        Some(Self { args: args.to_vec(), working_folder, as_adapted: as_read.clone(), as_read })
+    }
+
+    /// Notes what the start has made of the options.
+    pub fn adapted_to(self, config: &Config) -> Arc<Self> {
+        Arc::new(Self { as_adapted: values(config), ..self })
+    }
+
+    /// Reads the files as they are now. While their disk hangs, returns the last result, if there is one.
+    pub fn values(self: &Arc<Self>) -> Option<Result<Values, String>> {
+        static LATEST: Latest<Result<Values, String>> = Latest::new(&file_thread::SECRETS);
+
+        let start = self.clone();
+        LATEST.refresh(move || start.read())
+    }
+
+    fn read(&self) -> Result<Values, String> {
+        let config = read_again(&self.args, &self.working_folder).map_err(|error| without_quote(&error))?;
+
+        let mut next = values(&config);
+        for (at, value) in next.iter_mut().enumerate() {
+            if *value == self.as_read[at] {
+                value.clone_from(&self.as_adapted[at]);
+            }
+        }
+        Ok(next)
+    }
+}
+
+/// An error up to the line that it quotes. That line may have a password, and any user with `INFO` reads the result.
+fn without_quote(error: &str) -> String {
+    Vec::from_iter(error.lines().take_while(|line| !line.starts_with(">>>"))).join(" ")
+}
