@@ -4,7 +4,7 @@ evaluation_interval: 1m
 tests:
   - interval: 1m
     input_series:
-      - {series: 'up{group="healthy",instance="healthy",job="rekindle"}', values: 1x40}
+      - &target {series: 'up{group="healthy",instance="healthy",job="rekindle"}', values: 1x40}
       - {series: 'up{group="sick",instance="sick",job="rekindle"}', values: 0x40}
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
@@ -16,6 +16,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_ready{group="healthy",instance="healthy"}', values: 0x8 1x32}
       - {series: 'rekindle_ready{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -25,6 +26,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="slave"}', values: 1x40}
       - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="slave"}', values: 1x40}
       - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="master"}', values: 1x40}
@@ -36,6 +38,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="master",run_id="a"}', values: 1x40}
       - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="master",run_id="a"}', values: 1x40}
       - {series: 'redis_instance_info{group="healthy",instance="healthy",job="rekindle",role="master",run_id="b"}', values: 1 stale}
@@ -48,6 +51,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_master_link_up{group="healthy",instance="healthy"}', values: 0x40}
       - {series: 'redis_master_link_up{group="sick",instance="sick"}', values: 0x40}
       - {series: 'redis_master_sync_in_progress{group="healthy",instance="healthy"}', values: 1x40}
@@ -59,6 +63,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_replica_lag_milliseconds{group="healthy",instance="healthy"}', values: 900x40}
       - {series: 'rekindle_replica_lag_milliseconds{group="sick",instance="sick"}', values: 6000x40}
     promql_expr_test:
@@ -68,6 +73,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_master_repl_offset{group="healthy",instance="healthy"}', values: 0+5000x40}
       - {series: 'redis_master_repl_offset{group="sick",instance="sick"}', values: 0+7000x40}
       - {series: 'redis_replication_backlog_bytes{group="healthy",instance="healthy"}', values: 1000x40}
@@ -81,6 +87,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_replica_resyncs_full{group="healthy",instance="healthy"}', values: 0x10 5x30}
       - {series: 'redis_replica_resyncs_full{group="sick",instance="sick"}', values: 0x10 5x30}
       - {series: 'redis_connected_slaves{group="healthy",instance="healthy"}', values: 5x40}
@@ -92,6 +99,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_backpressure_seconds_total{group="healthy",instance="healthy"}', values: 0+3x40}
       - {series: 'rekindle_backpressure_seconds_total{group="sick",instance="sick"}', values: 0+12x40}
     promql_expr_test:
@@ -101,6 +109,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_memory_used_bytes{group="healthy",instance="healthy"}', values: 95x40}
       - {series: 'redis_memory_used_bytes{group="sick",instance="sick"}', values: 95x40}
       - {series: 'redis_memory_max_bytes{group="healthy",instance="healthy"}', values: 0x40}
@@ -114,6 +123,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_evicted_keys_total{group="healthy",instance="healthy"}', values: 7x40}
       - {series: 'redis_evicted_keys_total{group="sick",instance="sick"}', values: 0+9x40}
     promql_expr_test:
@@ -123,6 +133,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_rejected_connections_total{group="healthy",instance="healthy"}', values: 7x40}
       - {series: 'redis_rejected_connections_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:
@@ -132,6 +143,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_rdb_last_bgsave_status{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'redis_rdb_last_bgsave_status{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -141,6 +153,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_aof_last_write_status{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'redis_aof_last_write_status{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -150,6 +163,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_aof_fsync_seconds_sum{group="healthy",instance="healthy"}', values: 0+1x40}
       - {series: 'rekindle_aof_fsync_seconds_sum{group="sick",instance="sick"}', values: 0+40x40}
       - {series: 'rekindle_aof_fsync_seconds_count{group="healthy",instance="healthy"}', values: 0+60x40}
@@ -161,6 +175,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_event_loop_round_seconds_sum{group="healthy",instance="healthy"}', values: 0+30x40}
       - {series: 'rekindle_event_loop_round_seconds_sum{group="sick",instance="sick"}', values: 0+55x40}
     promql_expr_test:
@@ -170,6 +185,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_certificate_expiry_timestamp_seconds{group="healthy",instance="healthy"}', values: 2000000x40}
       - {series: 'rekindle_certificate_expiry_timestamp_seconds{group="sick",instance="sick"}', values: 1000000x40}
     promql_expr_test:
@@ -179,6 +195,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_sentinel_master_status{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'redis_sentinel_master_status{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -188,6 +205,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_sentinel_master_ckquorum_status{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'redis_sentinel_master_ckquorum_status{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -197,6 +215,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_sentinel_tilt{group="healthy",instance="healthy"}', values: 0x40}
       - {series: 'redis_sentinel_tilt{group="sick",instance="sick"}', values: 1x40}
     promql_expr_test:
@@ -206,6 +225,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_sentinel_failovers_total{group="healthy",instance="healthy"}', values: 0 1x40}
       - {series: 'rekindle_sentinel_failovers_total{group="sick",instance="sick"}', values: 0x15 1x25}
     promql_expr_test:
@@ -215,6 +235,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_errors_total{group="healthy",instance="healthy",err="ERR"}', values: 0+1x40}
       - {series: 'redis_errors_total{group="sick",instance="sick",err="OOM"}', values: 0+1x40}
     promql_expr_test:
@@ -224,6 +245,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_epoch{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'rekindle_quorum_epoch{group="sick",instance="sick"}', values: 1x40}
       - {series: 'rekindle_quorum_state{group="healthy",instance="healthy",state="leading"}', values: 1x40}
@@ -235,6 +257,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_voters_wanted{group="healthy",instance="healthy"}', values: 3x40}
       - {series: 'rekindle_quorum_voters_wanted{group="sick",instance="sick"}', values: 3x40}
       - {series: 'rekindle_quorum_voters_up{group="healthy",instance="healthy"}', values: 3x17 2 3x20}
@@ -246,6 +269,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_survives_primary_loss{group="healthy",instance="healthy"}', values: 1x17 0 1x20}
       - {series: 'rekindle_quorum_survives_primary_loss{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -255,6 +279,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_survives_zone_loss{group="healthy",instance="healthy"}', values: 1x17 0 1x20}
       - {series: 'rekindle_quorum_survives_zone_loss{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -264,6 +289,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_site_lag_seconds{group="healthy",instance="healthy",site="far"}', values: 0.6x18 30 0.6x20}
       - {series: 'rekindle_site_lag_seconds{group="sick",instance="sick",site="far"}', values: 0+60x40}
     promql_expr_test:
@@ -273,6 +299,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_elections_total{group="healthy",instance="healthy"}', values: 0x15 2x25}
       - {series: 'rekindle_quorum_elections_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:
@@ -282,6 +309,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_commit_wait_seconds_count{group="healthy",instance="healthy"}', values: 0+1000x40}
       - {series: 'rekindle_quorum_commit_wait_seconds_count{group="sick",instance="sick"}', values: 0+1000x40}
       - {series: 'rekindle_quorum_commit_wait_seconds_sum{group="healthy",instance="healthy"}', values: 0+1x40}
@@ -293,6 +321,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_cluster_state{group="healthy",instance="healthy"}', values: 1x19 0 1x20}
       - {series: 'redis_cluster_state{group="sick",instance="sick"}', values: 0x40}
     promql_expr_test:
@@ -302,6 +331,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_cluster_slots_ok{group="healthy",instance="healthy"}', values: 16384x18 10923x1 16384x20}
       - {series: 'redis_cluster_slots_ok{group="sick",instance="sick"}', values: 10923x40}
       - {series: 'redis_cluster_state{group="healthy",instance="healthy"}', values: 1x40}
@@ -313,6 +343,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_connected_slaves{group="healthy",instance="healthy"}', values: 0x40}
       - {series: 'redis_connected_slaves{group="sick",instance="sick"}', values: 0x40}
       - {series: 'redis_cluster_enabled{group="healthy",instance="healthy"}', values: 1x40}
@@ -326,6 +357,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_cluster_known_nodes{group="healthy",instance="a"}', values: 6x15 7x25}
       - {series: 'redis_cluster_known_nodes{group="healthy",instance="b"}', values: 6x21 7x19}
       - {series: 'redis_cluster_known_nodes{group="sick",instance="c"}', values: 6x40}
@@ -337,6 +369,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_cluster_config_failed_saves_total{group="healthy",instance="healthy"}', values: 3x40}
       - {series: 'rekindle_cluster_config_failed_saves_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:
@@ -346,6 +379,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_cluster_bus_refused_packets_total{group="healthy",instance="healthy"}', values: 3x40}
       - {series: 'rekindle_cluster_bus_refused_packets_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:
@@ -355,6 +389,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_cluster_bus_dropped_messages_total{group="healthy",instance="healthy"}', values: 3x40}
       - {series: 'rekindle_cluster_bus_dropped_messages_total{group="sick",instance="sick"}', values: 0+1x40}
     promql_expr_test:
@@ -365,6 +400,7 @@ tests:
   # Only a cluster may have several primaries.
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_instance_info{group="healthy",instance="a",job="rekindle",role="master"}', values: 1x40}
       - {series: 'redis_cluster_enabled{group="healthy",instance="a",job="rekindle"}', values: 1x40}
       - {series: 'redis_instance_info{group="healthy",instance="b",job="rekindle",role="master"}', values: 1x40}
@@ -380,6 +416,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_archive_lag_seconds{group="healthy",instance="healthy"}', values: 1x18 90 1x20}
       - {series: 'rekindle_connected_archivers{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'rekindle_archive_lag_seconds{group="sick",instance="sick"}', values: 0+60x40}
@@ -391,6 +428,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_archive_base_overdue_seconds{group="healthy",instance="healthy"}', values: 0+60x15 0x25}
       - {series: 'rekindle_connected_archivers{group="healthy",instance="healthy"}', values: 1x40}
       - {series: 'rekindle_archive_base_overdue_seconds{group="sick",instance="sick"}', values: 7000+60x40}
@@ -403,6 +441,7 @@ tests:
   # One shard of a cluster has lost its archiver. The healthy group has never had one.
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_connected_archivers{group="healthy",instance="a"}', values: 0x40}
       - {series: 'rekindle_archive_lag_seconds{group="sick",instance="c"}', values: 1x40}
       - {series: 'rekindle_connected_archivers{group="sick",instance="c"}', values: 1x40}
@@ -416,6 +455,7 @@ tests:
   # Both groups fail over, and only the healthy one's archiver follows.
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_connected_archivers{group="healthy",instance="a"}', values: 1x10 stale}
       - {series: 'rekindle_connected_archivers{group="healthy",instance="b"}', values: 0x11 1x29}
       - {series: 'rekindle_connected_archivers{group="sick",instance="c"}', values: 1x10 stale}
@@ -427,6 +467,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_archive_expected{group="healthy",instance="a"}', values: 1x40}
       - {series: 'rekindle_connected_archivers{group="healthy",instance="a"}', values: 0x40}
       - {series: 'rekindle_connected_archivers{group="healthy",instance="b"}', values: 1x40}
@@ -439,6 +480,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'redis_memory_used_rss_bytes{group="healthy",instance="a"}', values: 700x40}
       - {series: 'rekindle_memory_ceiling_bytes{group="healthy",instance="a"}', values: 1000x40}
       - {series: 'redis_memory_used_rss_bytes{group="sick",instance="b"}', values: 800x40}
@@ -450,6 +492,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_disk_free_bytes{group="healthy",instance="a"}', values: 300x40}
       - {series: 'rekindle_disk_size_bytes{group="healthy",instance="a"}', values: 1000x40}
       - {series: 'redis_aof_base_size_bytes{group="healthy",instance="a"}', values: 90x40}
@@ -471,6 +514,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_tls_files_unusable{group="sick",instance="a"}', values: 1x40}
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
@@ -479,6 +523,7 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_damages_total{group="healthy",instance="a"}', values: 0x40}
       - {series: 'rekindle_quorum_disk_hangs{group="healthy",instance="a"}', values: 0x40}
       - {series: 'rekindle_quorum_damages_total{group="sick",instance="b"}', values: 1x40}
@@ -490,9 +535,86 @@ tests:
 
   - interval: 1m
     input_series:
+      - *target
       - {series: 'rekindle_quorum_unfit{group="healthy",instance="a"}', values: 0x40}
       - {series: 'rekindle_quorum_unfit{group="sick",instance="b"}', values: 1x40}
     promql_expr_test:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleMemberUnfit",group="sick"}', value: 1}]
+
+  # One group vanishes beside another.
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'up{group="sick",instance="sick",job="rekindle"}', values: 1x5 stale}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleTargetsGone",group="sick"}', value: 1}]
+
+  # The only group vanishes.
+  - interval: 1m
+    input_series:
+      - {series: 'up{group="sick",instance="sick",job="rekindle"}', values: 1x5 stale}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleTargetsGone",group="sick"}', value: 1}]
+
+  # There has never been a target.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="other"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleTargetsGone"}', value: 1}]
+
+  # One member loads after its start, and another after a rollback.
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'redis_instance_info{group="healthy",instance="a",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_instance_info{group="healthy",instance="b",job="rekindle",role="master"}', values: 1x40}
+      - {series: 'redis_loading_dump_file{group="healthy",instance="b",job="rekindle"}', values: 1x40}
+      - {series: 'redis_master_link_up{group="healthy",instance="c",job="rekindle",master_host="a"}', values: 0x40}
+      - {series: 'redis_loading_dump_file{group="healthy",instance="c",job="rekindle"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+
+  # A commit quorum is not told to promote a replica.
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'redis_instance_info{group="sick",instance="sick",job="rekindle",role="slave"}', values: 1x40}
+      - {series: 'rekindle_quorum_epoch{group="sick",instance="sick",job="rekindle"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleNoCommitQuorum",group="sick"}', value: 1}]
+
+  # A wrong clock is not blamed on the disk or the link.
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'rekindle_quorum_clock_offset_seconds{group="healthy",instance="healthy",job="rekindle"}', values: 3x40}
+      - {series: 'rekindle_quorum_clock_offset_seconds{group="sick",instance="sick",job="rekindle"}', values: -7200x40}
+      - {series: 'rekindle_quorum_unfit{group="sick",instance="sick",job="rekindle"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClockWrong",group="sick"}', value: 1}]
+
+  # An option such as appendonly no.
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'rekindle_group_unsafe_options{group="healthy",instance="healthy",job="rekindle"}', values: 0x40}
+      - {series: 'rekindle_group_unsafe_options{group="sick",instance="sick",job="rekindle"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleUnsafeOption",group="sick"}', value: 1}]

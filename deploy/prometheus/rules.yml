@@ -1,6 +1,6 @@
 # Alerts for Rekindle's servers and sentinels; `promtool test rules rules.test.yml` tests them.
 # They expect jobs whose names start with "rekindle". With several primaries, give the targets of each the label `group`.
-# All nodes of a cluster are one group.
+# All nodes of a cluster are one group. `rekindle group` and `rekindle cli` find a group through REKINDLE_GROUP.
 groups:
   - name: rekindle
     rules:
@@ -15,7 +15,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} does not answer scrapes"
-          description: Check whether the process runs, and read its log.
+          description: Start its server, or read its log. `rekindle group` says whether the group still serves, and how to replace the machine.
+
+      # Without targets, all other alerts are silent. Beside other groups, a vanished one is remembered for a day.
+      - alert: RekindleTargetsGone
+        expr: (count by (group) (count_over_time(up{job=~"rekindle.*"}[1d])) unless count by (group) (up{job=~"rekindle.*"})) or on () (absent(up{job=~"rekindle.*"}) and absent(rekindle_build_info))
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus has no target of the group {{ $labels.group }}"
+          description: No other alert can fire. Repair the service discovery, or restore the job from prometheus.yml in the admin directory. `rekindle group` shows whether the servers run.
 
       - alert: RekindleNotReady
         expr: rekindle_ready == 0
@@ -23,31 +32,33 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is not ready"
-          description: /readyz gives the reason.
+          description: /readyz gives the reason, and `rekindle group` shows the progress of a load or a full sync.
 
+      # A commit quorum has RekindleNoCommitQuorum instead.
       - alert: RekindleNoPrimary
-        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="slave"}) unless count by (group) (redis_instance_info{job=~"rekindle.*",role="master"})
+        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="slave"}) unless count by (group) (redis_instance_info{job=~"rekindle.*",role="master"}) unless count by (group) (rekindle_quorum_epoch)
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The group {{ $labels.group }} has replicas but no primary"
           description: Check the sentinels, or promote a replica with REPLICAOF NO ONE.
 
+      # A server that loads its files or has no majority takes no write, whatever role it reports.
       - alert: RekindleSeveralPrimaries
-        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="master"} unless on (job, instance) redis_cluster_enabled == 1) > 1
+        expr: count by (group) (redis_instance_info{job=~"rekindle.*",role="master"} unless on (job, instance) (redis_cluster_enabled == 1 or redis_loading_dump_file == 1 or rekindle_quorum_state{state=~"joining|no-quorum"} == 1)) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The group {{ $labels.group }} has more than one primary"
-          description: Writes to all but one will be lost. Look for a network partition.
+          description: Writes to all but one will be lost. Look for a network partition. `rekindle group` names the primaries.
 
       - alert: RekindleLinkDown
-        expr: redis_master_link_up == 0 unless redis_master_sync_in_progress == 1
+        expr: redis_master_link_up == 0 unless redis_master_sync_in_progress == 1 unless on (job, instance) redis_loading_dump_file == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no link to its primary"
-          description: Its log gives the reason.
+          description: Its log gives the reason. `rekindle group` shows whether the primary runs.
 
       - alert: RekindleReplicaLags
         expr: rekindle_replica_lag_milliseconds > 5000
@@ -55,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a replica that is more than 5 s behind"
-          description: Check the replica's CPU and network.
+          description: Check the replica's CPU and network. `rekindle group` shows the lag of each.
 
       - alert: RekindleBacklogTooSmall
         expr: rate(redis_master_repl_offset[5m]) * 10 > redis_replication_backlog_bytes and redis_connected_slaves > 0
@@ -63,14 +74,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps less than 10 s of writes in its backlog"
-          description: A short outage causes a full sync. Raise repl-backlog-size.
+          description: A short outage causes a full sync. Raise repl-backlog-size. `rekindle doctor` names a size, unless the disk has enough of the stream.
 
       - alert: RekindleRepeatedFullSyncs
         expr: increase(redis_replica_resyncs_full[30m]) > 2.5 + max_over_time(redis_connected_slaves[30m])
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} starts one full sync after another"
-          description: Raise repl-backlog-size and client-output-buffer-limit, and read the replicas' logs.
+          description: Raise repl-backlog-size and client-output-buffer-limit, and read the replicas' logs. `rekindle doctor` measures whether the backlog and the links suffice.
 
       - alert: RekindleWritersThrottled
         expr: rate(rekindle_backpressure_seconds_total[5m]) > 0.1
@@ -78,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} delays writes for a slow replica"
-          description: Find it by rekindle_replica_lag_bytes.
+          description: Find it by its lag in `rekindle group`, and check its CPU, disk and network.
 
       - alert: RekindleArchiveStalls
         expr: rekindle_archive_lag_seconds > 60 and rekindle_connected_archivers > 0
@@ -86,7 +97,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The archive of {{ $labels.instance }} is more than a minute behind"
-          description: Later writes cannot be restored. The archiver's log says what is wrong with its store.
+          description: Later writes cannot be restored. The archiver's log says what is wrong with its store. `rekindle group` shows the lag.
 
       # The age alone would fire for an idle server, which needs no new base.
       - alert: RekindleArchiveBaseOverdue
@@ -95,7 +106,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The archive of {{ $labels.instance }} has lacked a new base for two hours"
-          description: Restores get slower, and retention frees no room. The archiver's log says why its full syncs fail.
+          description: Restores get slower, and retention frees no room. The archiver's log says why its full syncs fail. `rekindle group` names the usual fix.
 
       # A server remembers its group's archiver until it restarts. For a day after that, only the group's history tells of one.
       - alert: RekindleArchiverGone
@@ -104,7 +115,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The group {{ $labels.group }} has lost its archiver"
-          description: Later writes cannot be restored. Start the archiver, or read its log. If it is gone for good, run CONFIG RESETSTAT on the primary.
+          description: Later writes cannot be restored. Start `rekindle archive run`, or read its log. If it is gone for good, run `rekindle cli config resetstat`.
 
       - alert: RekindleArchiverMissing
         expr: max by (group) (rekindle_archive_expected) unless sum by (group) (rekindle_connected_archivers) > 0
@@ -112,7 +123,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The group {{ $labels.group }} should have an archiver, and has none"
-          description: No write is backed up. Start the archiver, or read its log. To do without, set archive-expected to no.
+          description: No write is backed up. Start `rekindle archive run`, or read its log. To do without, run `rekindle cli config set archive-expected no`.
 
       - alert: RekindleNoCommitQuorum
         expr: count by (group) (rekindle_quorum_epoch) unless count by (group) (rekindle_quorum_state{state=~"leading|closing"} == 1)
@@ -120,7 +131,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The group {{ $labels.group }} has no primary that can commit"
-          description: Bring a majority of the voters back. If a majority has lost its data, see REPLICAOF NO ONE FORCE.
+          description: Start the voters that `rekindle group` shows as down. Only if a majority is lost for good, run `rekindle group recover HOST` with a survivor.
 
       - alert: RekindleVoterMissing
         expr: rekindle_quorum_voters_up < rekindle_quorum_voters_wanted
@@ -128,7 +139,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} lacks a voter"
-          description: One more failure may stop the group. Restart no other voter; start the missing one or a replacement.
+          description: One more failure may stop the group, so restart no other voter. Start the one that `rekindle group` names, or replace it with `rekindle group add HOST`.
 
       - alert: RekindleNoElectionPossible
         expr: rekindle_quorum_survives_primary_loss == 0
@@ -136,7 +147,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The group {{ $labels.group }} would stop if {{ $labels.instance }} were lost"
-          description: The other voters cannot elect one of themselves. Their logs say which of them cannot reach each other.
+          description: The other voters cannot elect one of themselves. `rekindle group` says which of them are down or cannot reach each other.
 
       - alert: RekindleZoneCritical
         expr: rekindle_quorum_survives_zone_loss == 0
@@ -159,7 +170,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The group {{ $labels.group }} keeps electing"
-          description: Look for stalls or lost packets, or raise quorum-failover-after.
+          description: Look for stalls or lost packets, or raise quorum-failover-after. `rekindle group` names an unfit machine.
 
       - alert: RekindleSlowCommits
         expr: rate(rekindle_quorum_commit_wait_seconds_sum[5m]) / rate(rekindle_quorum_commit_wait_seconds_count[5m]) > 0.05
@@ -167,7 +178,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Replies of {{ $labels.instance }} wait more than 50 ms for a majority"
-          description: Check the network, the CPU and the disks of the voters.
+          description: Check the network, the CPU and the disks of the voters. `rekindle group` names a disk that is far slower than the others.
 
       - alert: RekindleMemoryNearLimit
         expr: redis_memory_used_bytes / (redis_memory_max_bytes > 0) > 0.9 and on (instance) redis_instance_info{maxmemory_policy="noeviction"}
@@ -175,7 +186,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 90 % of maxmemory"
-          description: It refuses writes at the limit. Raise maxmemory or delete keys.
+          description: It refuses writes at the limit. Delete keys, or run `rekindle cli config set maxmemory SIZE`.
 
       - alert: RekindleMemoryNearCeiling
         expr: redis_memory_used_rss_bytes / rekindle_memory_ceiling_bytes > 0.75
@@ -183,7 +194,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} uses more than 75 % of the memory of its machine or container"
-          description: The kernel kills it at that limit, and its replicas have the same data. Add memory, delete keys, or set maxmemory.
+          description: The kernel kills it at that limit, and its replicas have the same data. Add memory, delete keys, or run `rekindle cli config set maxmemory SIZE`.
 
       # The file doubles before its rewrite, and a rewrite and a save each write another copy.
       - alert: RekindleDiskNearlyFull
@@ -192,14 +203,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} is nearly full"
-          description: A full disk stops its writes, and its replicas have the same data. Enlarge the disk, or delete files or keys.
+          description: A full disk stops its writes, and its replicas have the same data. Enlarge the disk, or delete files or keys. `rekindle group` says how much room it needs.
 
       - alert: RekindleOutOfMemory
         expr: rate(redis_errors_total{err="OOM"}[5m]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of memory"
-          description: Raise maxmemory, delete keys, or choose a maxmemory-policy that finds keys to evict.
+          description: Run `rekindle cli config set maxmemory SIZE`, delete keys, or choose a maxmemory-policy that finds keys to evict.
 
       - alert: RekindleEvicting
         expr: rate(redis_evicted_keys_total[5m]) > 0
@@ -207,14 +218,14 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} evicts keys"
-          description: Raise maxmemory unless it is a cache.
+          description: Unless it is a cache, run `rekindle cli config set maxmemory SIZE`.
 
       - alert: RekindleRefusingConnections
         expr: increase(redis_rejected_connections_total[5m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses connections"
-          description: Check maxclients and protected-mode.
+          description: Check maxclients and protected-mode. In a group from rekindle init, put maxclients into each local.conf, and run `rekindle group restart`.
 
       - alert: RekindleSaveFails
         expr: redis_rdb_last_bgsave_status == 0 or redis_aof_last_bgrewrite_status == 0
@@ -222,14 +233,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write a snapshot"
-          description: Check the free space and the permissions of its data directory.
+          description: Check the free space and the permissions of its data directory. `rekindle group` says whether writes are affected.
 
       - alert: RekindleAppendFails
         expr: redis_aof_last_write_status == 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its append-only file and refuses writes"
-          description: INFO persistence has the error. The server recovers when the disk does.
+          description: Free space on its disk, or repair it; `rekindle group` shows the error. The server recovers when the disk does.
 
       - alert: RekindleSlowDisk
         expr: rate(rekindle_aof_fsync_seconds_sum[5m]) / rate(rekindle_aof_fsync_seconds_count[5m]) > 0.5
@@ -237,7 +248,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} needs more than 0.5 s for an fsync"
-          description: Check what else uses the disk.
+          description: Check what else uses the disk. `rekindle group failover` moves the primary of a commit quorum to another machine.
 
       - alert: RekindleSaturated
         expr: rate(rekindle_event_loop_round_seconds_sum[5m]) > 0.8
@@ -245,14 +256,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps its event loop busy more than 80 % of the time"
-          description: Latency rises. Read SLOWLOG, or move reads to replicas.
+          description: Latency rises. Read `rekindle cli slowlog get`, or move reads to replicas.
 
       - alert: RekindleCertificateExpires
         expr: rekindle_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has a certificate that expires within 14 days"
-          description: Replace the file, then run CONFIG SET tls-cert-file.
+          description: Run `rekindle init --renew`, and copy each server.crt to its machine. For a server that was set up by hand, replace the file, then run CONFIG SET tls-cert-file.
 
       - alert: RekindleCertificateUnusable
         expr: rekindle_tls_files_unusable == 1
@@ -260,22 +271,38 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has unusable certificate files"
-          description: It still uses those that it has read, but after a restart it would fail or be refused. Copy the right files there first. tls_files_error in INFO has the cause.
+          description: It still uses those that it has read, but after a restart it would fail or be refused. Copy the right files there first. `rekindle group` names the cause.
 
       - alert: RekindleDiskDamaged
         expr: rekindle_quorum_damages_total > 0 or rekindle_quorum_disk_hangs == 1
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} hangs, or has damaged its files"
-          description: The group goes on without that disk. Check it, and read the server's log. CONFIG RESETSTAT ends the alert after a damage.
+          description: The group goes on without that disk. Check it, and read `rekindle group` and the server's log. After a damage, `rekindle cli -h HOST -p PORT config resetstat` ends the alert.
 
       - alert: RekindleMemberUnfit
-        expr: rekindle_quorum_unfit == 1
+        expr: rekindle_quorum_unfit == 1 unless abs(rekindle_quorum_clock_offset_seconds) >= 5
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The disk or the link of {{ $labels.instance }} makes it unfit to be the primary"
-          description: The next failure may stop or slow all writes. rekindle group names the cause and the fix.
+          description: The next failure may stop or slow all writes. `rekindle group` names the cause and the fix.
+
+      - alert: RekindleClockWrong
+        expr: abs(rekindle_quorum_clock_offset_seconds) >= 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off"
+          description: As the primary it would expire keys and locks at the wrong time. Synchronize the clocks with NTP. `rekindle group` shows the offset.
+
+      - alert: RekindleUnsafeOption
+        expr: rekindle_group_unsafe_options > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has an option that can lose the data"
+          description: Run `rekindle group`, which names the option and the steps that correct it.
 
       - alert: RekindleSentinelSeesPrimaryDown
         expr: max without (master_status) (redis_sentinel_master_status) == 0

@@ -129,7 +129,7 @@ fn prometheus_accepts_the_scrape_configuration() {
         let mut check = Command::new("promtool");
         Running::start(check.args(["check", "config", &shop.admin_file("prometheus.yml")]), &shop.folder)
             .finish()
-            .expect(0, &[]);
+            .expect(0, &["1 rule files found", "rekindle-rules.yml"]);
         let text = shop.read("prometheus.yml");
         assert!((0..3).all(|machine| text.contains(&format!("\"127.0.0.1:{}\"", shop.port(machine) + 2))), "{text}");
         assert_eq!(text.contains("scheme: https"), flags.is_empty());

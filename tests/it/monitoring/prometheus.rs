@@ -91,7 +91,7 @@ fn dashboards_show_data_and_alerts_fire_at_a_failover() {
             let names = words.filter(|word| word.starts_with("redis_") || word.starts_with("rekindle_"));
             names
                 .filter(|name| {
-                    !["_cluster_", "_certificate_", "_tls_", "_quorum_", "_site_", "_archive_"]
+                    !["_cluster_", "_certificate_", "_tls_", "_quorum_", "_site_", "_group_", "_archive_"]
                         .iter()
                         .any(|part| name.contains(part) && !name.contains("_sentinel_"))
                 })
@@ -132,5 +132,18 @@ fn every_alert_has_a_unit_test() {
         ["rules", "rules.test"].map(|name| read_to_string(format!("{DEPLOY}/prometheus/{name}.yml")).unwrap());
     for alert in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")) {
         assert!(tests.contains(&format!("alertname=\"{alert}\"")), "{alert}");
+    }
+}
+
+#[test]
+fn each_alert_that_a_group_can_raise_names_a_command_for_groups() {
+    let rules = read_to_string(format!("{DEPLOY}/prometheus/rules.yml")).unwrap();
+    let of_others = ["Sentinel", "Cluster", "FailedOver", "NoPrimary"];
+
+    for rule in rules.split("- alert: Rekindle").skip(1) {
+        let is_for_groups = !of_others.iter().any(|name| rule.starts_with(name));
+        let advice = rule.lines().find(|line| line.contains("description:")).unwrap();
+        let works = advice.contains("`rekindle ") && !advice.contains("REPLICAOF") && !advice.contains("REWRITE");
+        assert!(works || !is_for_groups, "{rule}");
     }
 }

@@ -149,6 +149,11 @@ impl Node {
         Question { address: self.asked_at.clone(), standing: self.standing }
     }
 
+    /// Whether the node is reading its own files. It then claims the role of a primary, whatever it will be.
+    pub fn is_starting(&self) -> bool {
+        self.server().is_some_and(|server| server.is_starting())
+    }
+
     /// Whether the node is a server of any role, and not a sentinel.
     pub fn is_server(&self) -> bool {
         self.role != Role::Sentinel

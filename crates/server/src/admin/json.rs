@@ -65,6 +65,7 @@ fn node(topology: &Topology, node: &Node) -> String {
         ("role", text(node.role.name())),
         ("is_own", (node.standing == Standing::First).to_string()),
         ("is_voter", node.is_voter.to_string()),
+        ("is_loading", node.is_starting().to_string()),
         ("down_for_sentinels", down_for.count().to_string()),
         ("link", or_null(node.link.map(|own| link(node, own)))),
         ("failure", or_null(node.report.as_ref().err().map(failure))),

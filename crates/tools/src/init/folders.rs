@@ -3,7 +3,7 @@
 //! ```text
 //!   shop/HOST/       rekindle.conf  ca.crt server.crt server.key  server.password admin.sha256 admin.token
 //!   shop/archiver/   group.conf     ca.crt                        archiver.password
-//!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url prometheus.yml haproxy.cfg
+//!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url prometheus.yml rekindle-rules.yml haproxy.cfg
 //! ```
 //!
 //! The operator may have edited these files, so an update replaces single lines. No tool writes a machine's `local.conf`.
@@ -36,6 +36,7 @@ pub const SERVER_FILE: &str = client::admin_folder::SERVER_FILE;
 /// The file with the application's URL.
 pub const APP_URL: &str = "app.url";
 const PROMETHEUS: &str = "prometheus.yml";
+const RULES: &str = "rekindle-rules.yml";
 
 /// The name of a machine's folder.
 pub fn name_of(machine: &Machine) -> String {
@@ -90,6 +91,7 @@ pub(super) fn of_new_group(
     let mut admin = vec![
         Entry::public(GROUP_FILE, group.to_string()),
         Entry::public(PROMETHEUS, prometheus(group)),
+        rules(),
         secret_file(SERVER_PASSWORD, &kit.server_password),
         secret_file(&password_file(Role::Admin), &kit.admin_password),
         secret_file(ADMIN_TOKEN, &kit.admin_token),
@@ -113,15 +115,32 @@ pub(super) fn of_new_group(
     Ok(folders)
 }
 
+fn rules() -> Entry {
+    Entry::public(RULES, include_str!("../../../../deploy/prometheus/rules.yml"))
+}
+
+/// Writes the alert rules into an admin folder that lacks them. Returns what the operator has to do with them.
+pub(super) fn supply_rules(admin: &AdminFolder) -> Result<Option<String>, Error> {
+    let rules = rules();
+    if rules.exists_in(admin.path()) {
+        return Ok(None);
+    }
+
+    rules.write_into(admin.path())?;
+    Ok(Some(format!("Wrote {}. List it under rule_files of Prometheus.", admin.path().join(RULES).display())))
+}
+
 fn prometheus(group: &GroupFile) -> String {
-    let (name, beside) = (&group.name, if group.has_tls { "admin.token and ca.crt" } else { "admin.token" });
+    let (name, beside) = (&group.name, if group.has_tls { "admin.token, ca.crt" } else { "admin.token" });
     let tls = if group.has_tls {
         format!("    scheme: https\n    tls_config: {{ca_file: {AUTHORITY}}}\n")
     } else {
         String::new()
     };
     format!(
-        "# Prometheus needs {beside} beside this file. Use it as the configuration, or copy its job into yours.\n\
+        "# Prometheus needs {beside} and {RULES} beside this file.\n\
+         # Use it as the configuration, or copy its rule file and its job into yours.\n\
+         rule_files: [{RULES}]\n\
          scrape_configs:\n  - job_name: rekindle-{name}\n{tls}    authorization: {{credentials_file: {ADMIN_TOKEN}}}\n    \
          static_configs:\n      - targets: {}\n        labels: {{group: \"{name}\"}}\n",
         scrape_targets(group)

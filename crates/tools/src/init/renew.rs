@@ -243,6 +243,7 @@ pub(super) fn run(
         }
     }
     certify(&admin, &mut kit, &placed, is_issuer_new, days)?;
+    folders::supply_rules(&admin)?.iter().for_each(say);
 
     if let Some(address) = &address {
         folders::record_address(&admin, &kit.group, address)?;

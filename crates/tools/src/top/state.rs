@@ -32,6 +32,7 @@ pub struct State {
 fn condition(topology: &Topology, node: &Node) -> String {
     let Ok(report) = &node.report else { return "does not answer".to_owned() };
     match (node.role, node.link, &report.watch) {
+        _ if node.is_starting() => "loads its files".to_owned(),
         (Role::Primary, ..) => "is a primary".to_owned(),
         (_, Some(link), _) => {
             let verb = match link.state {

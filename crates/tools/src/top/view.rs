@@ -61,7 +61,7 @@ fn picture(state: &State, width: u16) -> Buffer {
     if width == 0 {
         return buffer;
     }
-    let count = |role| state.topology.with_role(role).len();
+    let count = |role| state.topology.nodes.iter().filter(|node| node.role == role && !node.is_starting()).count();
     let (primaries, replicas, sentinels) = (count(Role::Primary), count(Role::Replica), count(Role::Sentinel));
     let color = match state.health.level {
         Level::Healthy => Color::Green,
@@ -109,6 +109,7 @@ fn finding_lines(state: &State, width: u16) -> Vec<(String, Color)> {
 fn word(node: &Node) -> (&'static str, Color) {
     match (node.role, node.link.map(|link| link.state)) {
         _ if node.report.is_err() => ("silent", Color::Red),
+        _ if node.is_starting() => ("loading", Color::Yellow),
         (Role::Primary, _) => ("primary", Color::Green),
         (_, Some(LinkState::Up)) => ("replica", Color::Reset),
         (_, Some(LinkState::Syncing)) => ("syncing", Color::Yellow),

@@ -9,7 +9,7 @@
  * @typedef {{level: "healthy" | "partly-known" | "degraded" | "critical", summary: string, headline: string, findings: Finding[]}} Health
  * @typedef {{check: string, severity: "note" | "warning" | "critical", nodes: number[], reason: string, cure: string}} Finding
  * @typedef {{address: string, role: "primary" | "replica" | "sentinel" | "unknown", is_own: boolean, is_voter: boolean,
- *   down_for_sentinels: number, link: ?Link, failure: ?Failure, report: ?Told}} Member
+ *   is_loading: boolean, down_for_sentinels: number, link: ?Link, failure: ?Failure, report: ?Told}} Member
  * @typedef {{primary: number, state: "up" | "syncing" | "down", lag_ms: ?number, lag_bytes: ?number}} Link
  * @typedef {{kind: "silent" | "refused" | "unasked", text: string}} Failure
  * @typedef {{run_id: string, product: string, version: string, ops_per_s: number, memory_bytes: number, keys: number, quorum_state: string,
@@ -191,7 +191,7 @@ const isDown = (/** @type {Member} */ node) => node.failure?.kind === "silent" |
 const isLost = (nodes, { primary, is_failed }) => is_failed || primary === null || isDown(nodes[primary]);
 
 /** Why a primary takes no writes, as the code of their error. @param {Member} node */
-const obstacle = (node) => (node.role === "primary" && node.report?.write_obstacle) || null;
+const obstacle = (node) => (node.role === "primary" && !node.is_loading && node.report?.write_obstacle) || null;
 /** @type {Record<string, string | undefined>} */
 const OBSTACLES = {
   OOM: "The data has reached maxmemory, and nothing can be evicted.",
@@ -206,6 +206,7 @@ const OBSTACLES = {
 /** A word for a node's condition. @param {Member} node @returns {[string, Tone]} */
 function condition(node) {
   if (isDown(node)) return ["down", "bad"];
+  if (node.is_loading) return ["loading", "warn"];
   if (node.role === "primary") return ["primary", "lead"];
   if (node.role === "sentinel") return ["sentinel", !node.report ? "plain" : node.report.watch?.is_down ? "warn" : "good"];
   if (node.link?.state === "up") return ["replica", "good"];
@@ -438,7 +439,7 @@ function showTotals({ nodes }) {
     return values.length > 0 ? format(values.reduce((a, b) => a + b)) : "–";
   };
   const worst = (/** @type {"lag_ms" | "lag_bytes"} */ field) => Math.max(-1, ...nodes.map(({ link }) => link?.[field] ?? -1));
-  const primaries = servers.filter((node) => node.role === "primary");
+  const primaries = servers.filter((node) => node.role === "primary" && !node.is_loading);
   const totals = [
     ["Commands/s on primaries", sum(primaries, (report) => report.ops_per_s)],
     ["Keys on primaries", sum(primaries, (report) => report.keys)],

@@ -16,10 +16,25 @@ const REPLICA_STATE: Labels = &[REPLICA[0], REPLICA[1], ("slave_state", "state")
 const SYNC: Labels = &[("reason", "master_sync_last_reason"), ("way", "master_sync_last_way")];
 const REASON: Labels = &[("reason", RECORD_ID)];
 
+/// Whether a member follows nobody only because it is loading its files, or looking for its group. Alerts must not
+/// count it as a primary. `INFO` cannot call it a replica, because clients then expect the address of its primary.
+fn awaits_role(Source { services, e, .. }: Source, state: State) -> bool {
+    match state {
+        State::Off | State::Leading | State::Closing => false,
+        State::Joining | State::Following | State::Candidate => true,
+        State::Founding => services.membership.is_starting() || e.config().group.is_set(),
+        State::NoQuorum => services.membership.is_starting(),
+    }
+}
+
 pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut Snapshot) {
     let (now_ms, group) = (e.steady_ms(), quorum::report(source));
     let report = services.membership.replication_report(now_ms);
-    rows!(out, "role" => if services.membership.is_replica() { "slave" } else { "master" };);
+    let is_replica = services.membership.is_replica();
+    rows!(out,
+        "role" => if is_replica { "slave" } else { "master" };
+        "_role" => if is_replica || awaits_role(source, group.state) { "slave" } else { "master" };
+    );
     if let Some(link) = services.membership.link() {
         let (host, port) = link.primary();
         // Sentinels promote the replica with the highest offset, so an offset is reported only if its data is present.

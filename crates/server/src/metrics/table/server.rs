@@ -6,7 +6,7 @@ use engine::REDIS_VERSION;
 use options::values::{OptionValue, OutputLimits};
 
 const INSTANCE: Labels = &[
-    ("role", "role"),
+    ("role", "_role"),
     ("redis_version", "redis_version"),
     ("redis_build_id", "redis_build_id"),
     ("redis_mode", "redis_mode"),
