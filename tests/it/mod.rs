@@ -67,6 +67,7 @@ mod mounted;
 mod moving;
 mod ordinary_load;
 mod other_options;
+mod package;
 mod pages;
 mod pipelines;
 mod positions;

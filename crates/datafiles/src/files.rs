@@ -242,6 +242,23 @@ pub fn cure(path: &Path, error: &io::Error) -> String {
     format!(" This process runs as uid {uid}. {cure}")
 }
 
+/// Advice for a folder that this process may not create or write into. Empty for other errors.
+///
+/// Under the systemd units all other folders are read-only, and the owner's error would follow, so it names both steps.
+pub fn cure_for_folder(folder: &Path, error: &io::Error) -> String {
+    if !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem) {
+        return String::new();
+    }
+
+    let uid = rustix::process::geteuid().as_raw();
+    let gid = rustix::process::getegid().as_raw();
+    let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
+    format!(
+        " It must be on a writable volume and belong to this user: install -d -m 750 -o {uid} -g {gid} {folder:?}. \
+         Under systemd, also run systemctl edit for this service, and add ReadWritePaths={folder:?} under [Service]"
+    )
+}
+
 /// A hint that points to the copy of an unreadable file, if a copy exists.
 pub fn hint_at_copy(path: &Path) -> String {
     let copy = copy_of(path);

@@ -337,8 +337,8 @@ fn create_data_folder(dir: &Path) -> Result<(), String> {
     let created = RealDisk.create_dir(dir).and_then(|()| RealDisk.sync_dir(persist::disk::parent(dir)));
     created.map_err(|error| {
         format!(
-            "Can't create the data folder {}: {error}. Create it for the user that runs the server, or choose another with the option `dir`.",
-            dir.display()
+            "Can't create the data folder {}: {error}. Create it for the user that runs the server, or choose another with the option `dir`.{}",
+            dir.display(), files::cure_for_folder(dir, &error)
         )
     })
 }

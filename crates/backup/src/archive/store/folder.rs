@@ -29,6 +29,17 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> StoreError {
     move |error| io::Error::new(error.kind(), format!("{}: {}", path.display(), client::reason(&error))).into()
 }
 
+/// Like [`failed`], with the steps that let this process write into the archive's folder.
+fn unwritable(root: &Path) -> impl Fn(io::Error) -> StoreError {
+    move |error| {
+        let cure = datafiles::files::cure_for_folder(root, &error);
+        if cure.is_empty() {
+            return failed(root)(error);
+        }
+        io::Error::new(error.kind(), format!("{}: {}.{cure}", root.display(), client::reason(&error))).into()
+    }
+}
+
 /// `None` for a file that does not exist.
 fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
@@ -49,7 +60,7 @@ impl Folder {
                 .iter()
                 .chain([&note::FOLDER])
                 .try_for_each(|folder| fs::create_dir_all(root.join(folder)))
-                .map_err(failed(root))?;
+                .map_err(unwritable(root))?;
         }
         let root = root.canonicalize().map_err(failed(root))?;
         if writes {
@@ -64,8 +75,12 @@ impl Folder {
     fn begin(&self, name: &str) -> Result<Pending, StoreError> {
         let random = getrandom::u64().map_err(|error| StoreError::Failed(error.to_string()))?;
         let (path, temporary) = (self.root.join(name), self.root.join(format!("{TEMPORARY_PREFIX}{random:016x}")));
-        let file =
-            File::options().write(true).create_new(true).mode(0o640).open(&temporary).map_err(failed(&self.root))?;
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o640)
+            .open(&temporary)
+            .map_err(unwritable(&self.root))?;
         Ok(Pending { file, temporary, path })
     }
 

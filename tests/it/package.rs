@@ -1,0 +1,48 @@
+//! What the Debian package needs of the program and of its own files. `tests/containers` installs the package itself.
+
+use crate::support::have;
+use crate::support::session::document;
+use crate::support::shop::{Running, Shop};
+use crate::support::small_disk::SmallDisk;
+use std::process::Command;
+
+/// needrestart evaluates each file of its `conf.d` as Perl, and skips a service whose pattern has the value 0.
+#[test]
+fn needrestart_is_kept_from_the_server_of_a_group_alone() {
+    if !have("perl") {
+        return;
+    }
+    assert!(document("Cargo.toml").contains(r#""deploy/debian/needrestart", "etc/needrestart/conf.d/rekindle.conf""#));
+
+    let script = r#"
+        use strict;
+        my %nrconf = (override_rc => {qr(^dbus) => 0});
+        eval shift; die $@ if $@;
+        my %rules = %{$nrconf{override_rc}};
+        for my $unit (@ARGV) { print "$unit " if grep { $unit =~ /$_/ && !$rules{$_} } keys %rules }"#;
+    let units = ["dbus.service", "rekindle.service", "rekindle-group-archive.service", "redis-server.service"];
+    let output = Command::new("perl").args(["-e", script, &document("deploy/debian/needrestart")]).args(units).output();
+    assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), "dbus.service rekindle.service ");
+}
+
+#[test]
+fn the_unit_may_write_the_archive_of_the_manual() {
+    let unit = document("deploy/systemd/rekindle-group-archive.service");
+    let folder = unit.lines().find_map(|line| line.strip_prefix("StateDirectory=")).unwrap();
+    assert!(document("docs/production.md").contains(&format!("--archive /var/lib/{folder}/")));
+}
+
+/// `ProtectSystem=strict` mounts all other folders read-only.
+#[test]
+fn a_read_only_archive_or_data_folder_is_refused_with_the_line_for_the_unit() {
+    let Some(disk) = SmallDisk::of_megabytes(1) else { return };
+    assert!(Command::new("mount").args(["-o", "remount,ro"]).arg(disk.0.path()).status().unwrap().success());
+    let archive = disk.0.file("backups/shop");
+    let shop = Shop::init(3, &["--no-tls", "--archive", &archive, "--data-dir", &disk.0.file("")]);
+
+    let mut archiver = shop.command(&["archive", "run", "--spool", "spool"]);
+    let archiver = Running::start(archiver.env("REKINDLE_GROUP", "shop/archiver"), &shop.folder);
+    archiver.finish().expect(1, &["install -d", &format!("ReadWritePaths=\"{archive}\"")]);
+
+    shop.run(&["server", &shop.file(0, "rekindle.conf")]).expect(1, &["install -d", "ReadWritePaths="]);
+}
