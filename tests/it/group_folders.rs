@@ -69,6 +69,27 @@ fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_i
 }
 
 #[test]
+fn a_copy_from_before_the_founding_writes_no_file_without_its_zone() {
+    let mut shop = Shop::init(3, &["--zones", "a,b,c"]);
+    copy_admin(&shop, "backup");
+    let file = shop.folder.file(&format!("backup/127.0.0.1-{}/rekindle.conf", shop.port(1)));
+
+    run_from(&shop, "backup", &["init", "--renew"]).expect(0, &["is unchecked", "no rekindle.conf was written"]);
+    assert!(!fs::exists(&file).unwrap());
+
+    shop.found();
+    // A busy server may not answer in time, so each attempt begins with the admin folder alone.
+    wait_until(PATIENCE, || {
+        for machine in 0..3 {
+            fs::remove_dir_all(shop.folder.file(&format!("backup/127.0.0.1-{}", shop.port(machine)))).unwrap();
+        }
+        run_from(&shop, "backup", &["init", "--renew"]).expect(0, &[]);
+        fs::exists(&file).unwrap()
+    });
+    assert!(fs::read_to_string(&file).unwrap().contains("\navailability-zone b\n"));
+}
+
+#[test]
 fn a_server_outside_a_founded_group_gets_no_password_of_its_folder() {
     let (shop, other) = (Shop::steady(3, &["--no-tls"]), ours(&[]));
     other.ok(&["ACL", "SETUSER", "admin", "on", "nopass", "allcommands"]);

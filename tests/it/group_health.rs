@@ -1,6 +1,6 @@
 //! "Healthy" means healthy: the verdict on a group from `rekindle init` warns in time, and raises no false alarm.
 
-use crate::it::monitoring::get;
+use crate::it::monitoring::{get, get_with};
 use crate::support::client::texts;
 use crate::support::shop::{Running, Shop};
 use crate::support::small_disk::SmallDisk;
@@ -120,6 +120,12 @@ fn what_only_the_operator_cannot_see_and_a_server_that_loads_are_no_emergency() 
     shop.launch(replica);
     let printed = shop.run_until(&["group"], 1, &["shop is degraded: a server is loading"]);
     assert!(printed.matches("Reason:").count() <= 2, "{printed}");
+
+    let token = format!("Authorization: Bearer {}\r\n", shop.read("admin.token"));
+    let page = |machine, path| get_with(shop.port(machine) + 2, path, &token).1;
+    wait_until(PATIENCE, || page(replica, "/metrics").contains("redis_instance_info{role=\"slave\""));
+    wait_until(PATIENCE, || page(primary, "/topology").matches("\"is_loading\":true").count() == 1);
+    assert_eq!(shop.info(replica, "loading"), "1");
 }
 
 #[test]

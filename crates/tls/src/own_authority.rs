@@ -1,7 +1,7 @@
 //! Tells an authority that `rekindle init` has made for one group from a company's, which also signs for strangers.
 
 use openssl::nid::Nid;
-use openssl::x509::{X509, X509Ref};
+use openssl::x509::X509Ref;
 
 /// The organization in the name of a group's own authority.
 pub const ORGANIZATION: &str = "Rekindle authority";

@@ -1,5 +1,6 @@
 //! The admin port, and what Prometheus and redis_exporter make of it.
 
+mod alerts;
 mod browser;
 mod exporter;
 mod page;

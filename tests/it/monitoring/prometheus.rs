@@ -38,7 +38,7 @@ fn queries(file: &str) -> Vec<String> {
 }
 
 /// Whether a query has a result; panics if it is invalid.
-fn has_result(port: u16, query: &str) -> bool {
+pub(super) fn has_result(port: u16, query: &str) -> bool {
     let encoded: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
     let (status, body) = get(port, &format!("/api/v1/query?query={encoded}"));
     assert_eq!(status, 200, "{query}: {body}");
