@@ -66,3 +66,21 @@ fn the_former_addresses_of_a_folder_stay_in_its_certificates() {
         Running::start(&mut command, &folder).finish().expect(0, &["still name old.example.com"]);
     }
 }
+
+#[test]
+fn the_intermediate_ca_of_a_folder_signs_and_follows_each_certificate() {
+    for authority in fixtures("company-ca") {
+        let folder = Folder::new();
+        for name in ["admin", "127.0.0.1", "127.0.0.2", "127.0.0.3"] {
+            copy_folder(&fixtures("init")[0].join(name), &folder.path().join(name));
+        }
+        copy_folder(&authority, &folder.path().join("admin"));
+
+        let mut command = Command::new(program());
+        command.args(["init", "--renew"]).env("REKINDLE_GROUP", folder.file("admin"));
+        Running::start(&mut command, &folder).finish().expect(0, &["valid for 365 days", "rekindle-rules.yml"]);
+
+        let chain = fs::read(folder.file("127.0.0.1/server.crt")).unwrap();
+        assert!(chain.ends_with(&fs::read(authority.join("intermediates.crt")).unwrap()));
+    }
+}
