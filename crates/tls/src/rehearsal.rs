@@ -56,11 +56,12 @@ impl Ends<'_> {
         shake(self.connector, self.acceptor).map_err(|(_, error)| Lockout::RefusesItself(error))
     }
 
-    /// Checks that a member can replace the settings `old` with these.
+    /// Checks that a member can replace the settings `old` with these. `is_copied_by_hand` says that the
+    /// other members may not get their new files soon.
     ///
     /// # Errors
     /// Why it would be cut off.
-    pub fn check_after(self, old: Ends) -> Result<(), Lockout> {
+    pub fn check_after(self, old: Ends, is_copied_by_hand: bool) -> Result<(), Lockout> {
         // Then there is nothing to protect, or the members have different authorities and no rehearsal can tell.
         if old.check().is_err() {
             return Ok(());
@@ -70,7 +71,11 @@ impl Ends<'_> {
         let is_distrusted = |from: Ends, to: Ends| {
             matches!(shake(from.connector, to.acceptor), Err((Side::Client, Error::Certificate(_))))
         };
-        if is_distrusted(old, self) && is_distrusted(self, old) { Err(Lockout::NoCommonAuthority) } else { Ok(()) }
+        if is_copied_by_hand && is_distrusted(old, self) && is_distrusted(self, old) {
+            Err(Lockout::NoCommonAuthority)
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -141,7 +146,8 @@ mod tests {
             for verify in [Verify::No, Verify::Required] {
                 let loaded = [load(old, verify), load(new, verify)];
                 let [before, after] = loaded.each_ref().map(|(acceptor, connector)| Ends { acceptor, connector });
-                assert_eq!(after.check_after(before).is_ok(), is_allowed, "{old:?} to {new:?}, {verify:?}");
+                assert_eq!(after.check_after(before, true).is_ok(), is_allowed, "{old:?} to {new:?}, {verify:?}");
+                assert_eq!(after.check_after(before, false).is_ok(), new.1.contains(new.0), "{old:?} to {new:?}");
             }
         }
         std::fs::remove_dir_all(folder).unwrap();

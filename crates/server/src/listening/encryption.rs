@@ -230,7 +230,9 @@ impl Encryption {
         let old = member_ends(config, self.acceptor.as_ref(), self.connector.as_ref());
         let Some((new, old)) = new.zip(old) else { return Ok(()) };
 
-        new.check_after(old).map_err(|lockout| SettingsError::Rejected {
+        // A Secret of Kubernetes reaches all members together, and a self-signed one has a new CA at each renewal.
+        let is_copied_by_hand = !config.group_secrets.get().is_empty();
+        new.check_after(old, is_copied_by_hand).map_err(|lockout| SettingsError::Rejected {
             option: "tls-cert-file",
             value: config.tls_cert_file.get().into(),
             reason: lockout.to_string(),
