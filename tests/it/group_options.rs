@@ -39,7 +39,7 @@ fn odd_options_and_a_wrong_clock_are_reported_until_the_advice_is_followed() {
 
     check_overrides(&shop);
     check_changes_that_do_not_last(&shop);
-    check_clock(&shop);
+    check_clock(&mut shop);
 }
 
 fn check_overrides(shop: &Shop) {
@@ -81,8 +81,15 @@ fn check_changes_that_do_not_last(shop: &Shop) {
     wait_for_no_finding(shop);
 }
 
-fn check_clock(shop: &Shop) {
+fn check_clock(shop: &mut Shop) {
+    shop.app(0).ok(&["SET", "lock", "held", "EX", "1800"]);
+    wait_until(PATIENCE, || shop.info(ODD, "db0").starts_with("keys=1,"));
+    shop.admin(ODD).call(&["BGREWRITEAOF"]);
+    wait_until(PATIENCE, || shop.info(ODD, "aof_rewrite_in_progress") == "0");
+
+    shop.kill(ODD);
     fs::write(shop.folder.file("clock"), "7200").unwrap();
+    shop.start(&[ODD]);
     shop.run_until(&["group"], 1, &[&format!("clock-wrong {}\n", shop.host(ODD)), "s ahead of"]);
     wait_until(PATIENCE, || {
         let metrics = page(shop, "/metrics").1;
@@ -93,4 +100,5 @@ fn check_clock(shop: &Shop) {
 
     fs::remove_file(shop.folder.file("clock")).unwrap();
     wait_until(PATIENCE, || shop.info(ODD, "quorum_unfit") == "no");
+    assert_eq!(shop.admin(ODD).text(&["GET", "lock"]), "held", "the load has kept the key");
 }

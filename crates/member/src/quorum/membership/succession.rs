@@ -104,6 +104,10 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
         return;
     }
 
+    if has_won_unaware_of_clock(leader, local) {
+        return role_state.step_down(now, Ailment::ClockWrong.words(), None, cx);
+    }
+
     // The write that has failed here may fail on the other voters too, so only their later states count.
     let fit_voters = match local.fitness.unfit_since_ms() {
         Some(since_ms) => local.fit_voters(since_ms + Timer::WriteSpread.ms()),
@@ -128,6 +132,17 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
             hand_over_to(now, successor, Timer::GiveWay, cx);
         }
     }
+}
+
+/// Rule 60: whether a winner has learned of its wrong clock only since its poll, as after a reboot of all machines, and
+/// can still give way before it has expired a key. One that knew has already waited for the others in vain.
+fn has_won_unaware_of_clock(leader: &Leader, local: &LocalVoter) -> bool {
+    let polled_ms = leader.since_ms() + -Timer::Poll.ms();
+
+    leader.commit().is_none()
+        && local.fitness.ailment() == Some(Ailment::ClockWrong)
+        && local.fitness.unfit_since_ms() >= Some(polled_ms)
+        && !local.fit_voters(polled_ms).is_empty()
 }
 
 /// Begins a handover (rule 11), for which writers wait at most `limit`.
