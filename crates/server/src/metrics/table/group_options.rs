@@ -68,7 +68,8 @@ pub(super) fn list(Source { services, e, .. }: Source, out: &mut Snapshot) {
 
 /// Whether a difference between machines is worth a finding. Some options exist in order to differ.
 fn is_compared(option: &OptionSpec) -> bool {
-    let is_individual = ["replica-priority", "replica-votes", "replica-announced"].contains(&option.name);
+    let is_individual =
+        ["admin-hosts", "replica-priority", "replica-votes", "replica-announced"].contains(&option.name);
     option.is_usually_alike() && !is_individual && !option.is_group_state() && !option.mutability.is_hidden()
 }
 
