@@ -1,4 +1,5 @@
-//! A group with the certificates of a company's CA, which `openssl` plays. The steps are those of docs/reference/certificates.md.
+//! A group with the certificates of a company's CA, which `openssl` plays.
+//! The steps are those of docs/reference/certificates.md.
 
 use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::{Folder, PATIENCE, have, wait_until};

@@ -1,7 +1,8 @@
 //! What `REKINDLE_GROUP` gives a tool: the group's machines, its authority and a login.
 //!
 //! The authority and the login apply only to a port of one of the group's machines. The admin folder may be an old copy, so a machine
-//! that it does not list counts if the group names it, or if it has a certificate of the group's own authority. Options take precedence.
+//! that it does not list counts if the group names it, or if it has a certificate of the group's own authority.
+//! Options take precedence.
 
 use crate::admin_folder::{FolderError, VARIABLE, address_of};
 use crate::listing::Address;
@@ -92,7 +93,7 @@ impl KnownGroup {
         });
         answer.decision.flatten().unwrap_or_else(|| {
             let Some(tls) = self.folder.tls() else { return false };
-            // Any server of a company has a certificate of the company's authority, and must not get the group's password.
+            // A company's authority also signs for other servers, which must not get the group's password.
             if !self.folder.read(files::AUTHORITY).is_ok_and(|pem| tls::own_authority::are_all_own(&pem)) {
                 return false;
             }

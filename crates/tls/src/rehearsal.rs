@@ -24,7 +24,7 @@ pub struct Ends<'a> {
 pub enum Lockout {
     /// Two members with these settings could not connect.
     RefusesItself(Error),
-    /// The certificate and the authority both change, and neither the old nor the new authorities accept both certificates.
+    /// Neither the old nor the new authorities accept both the old and the new certificate.
     NoCommonAuthority,
 }
 

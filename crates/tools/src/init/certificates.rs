@@ -176,7 +176,7 @@ impl Authority {
         &self.key
     }
 
-    /// A certificate for a server that has these names or addresses. The server also shows it when it connects to another.
+    /// A certificate for a server that has these names or addresses. It serves as a client certificate too.
     pub fn issue(&self, key: &Key, hosts: &[&str], days: u32) -> Result<X509, Error> {
         let mut builder = begin(subject("Rekindle", hosts[0])?.as_ref(), self.certificate.subject_name(), key, days)?;
         let context = builder.x509v3_context(Some(&self.certificate), None);

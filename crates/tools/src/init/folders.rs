@@ -3,7 +3,8 @@
 //! ```text
 //!   shop/HOST/       rekindle.conf  ca.crt server.crt server.key  server.password admin.sha256 admin.token
 //!   shop/archiver/   group.conf     ca.crt                        archiver.password
-//!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url prometheus.yml rekindle-rules.yml haproxy.cfg
+//!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url haproxy.cfg
+//!                                                                 prometheus.yml rekindle-rules.yml
 //! ```
 //!
 //! The operator may have edited these files, so an update replaces single lines. No tool writes a machine's `local.conf`.

@@ -233,7 +233,7 @@ impl Changes {
         self.requests.is_empty()
     }
 
-    /// Writes the files. While a request lacks its answer, no certificate changes, and the result is [`Error::Unsigned`].
+    /// Writes the files. While a request lacks its answer, it changes no certificate and returns [`Error::Unsigned`].
     pub fn write(&self) -> Result<(), Error> {
         if !self.new_folders.is_empty() {
             files::create_folders(&self.root, &self.new_folders)?;

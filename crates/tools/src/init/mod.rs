@@ -76,8 +76,8 @@ pub struct Options {
     /// Encrypt nothing. Passwords and data then cross the network in the clear.
     #[arg(long, conflicts_with_all = ["renew", "days", "ca"])]
     no_tls: bool,
-    /// Use your company's CA. The file has its root certificate and any intermediate ones; repeat the option for several
-    /// files. Without --ca-key, each machine gets a request for that CA to sign.
+    /// Use your company's CA. The file has its root certificate and any intermediate ones; repeat the option for
+    /// several files. Without --ca-key, each machine gets a request for that CA to sign.
     #[arg(long, value_name = "FILE")]
     ca: Vec<PathBuf>,
     /// The key of a certificate in --ca, which then signs the machines' certificates. The admin directory gets a copy.

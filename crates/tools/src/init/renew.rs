@@ -73,8 +73,8 @@ fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>
     group.id().is_some().then_some((group, set_up))
 }
 
-/// The machines that get a certificate, each with its place if that is known. The admin folder does not record zones and sites, so
-/// only a running server can tell its own.
+/// The machines that get a certificate, each with its place if that is known. The admin folder does not record
+/// zones and sites, so only a running server can tell its own.
 pub(crate) fn plan(file: &GroupFile, running: Option<&Picture>, named: &[Machine]) -> Vec<(Machine, Option<Place>)> {
     let mut machines =
         running.map_or(file.machines.clone(), |group| folders::present_machines(&file.machines, group, &[]));
@@ -88,7 +88,7 @@ pub(crate) fn plan(file: &GroupFile, running: Option<&Picture>, named: &[Machine
     machines.iter().map(|machine| (machine.clone(), place(machine))).collect()
 }
 
-/// Keeps the present load balancer's name in the certificates, if the kit has another. Returns the file that records that.
+/// Keeps the present load balancer's name in the certificates, if the kit has another. Returns the file for that.
 fn keep_former_address(admin: &AdminFolder, kit: &mut Kit) -> Option<Entry> {
     let old: Machine = admin.file().address.as_ref()?.parse().ok()?;
     let new: Machine = kit.group.address.as_ref()?.parse().ok()?;
