@@ -112,8 +112,8 @@ mod tests {
 
         let mut both = Vec::new();
         for name in ["a", "b"] {
-            let mut authority = Trial::new().unwrap();
-            let issued = authority.issue(name, 1, "").unwrap();
+            let mut authority = Trial::named(name).unwrap();
+            let issued = authority.issue("member", 1, "").unwrap();
             std::fs::write(path(&format!("{name}.pem")), [issued.certificate, issued.key].concat()).unwrap();
             std::fs::write(path(name), authority.authority().unwrap()).unwrap();
             both.extend(authority.authority().unwrap());

@@ -83,9 +83,14 @@ impl Trial {
     /// # Errors
     /// OpenSSL has no randomness or memory.
     pub fn new() -> Result<Self, String> {
+        Self::named("Certificate Authority")
+    }
+
+    /// These certificates have no key identifiers, so two authorities in one file need different names.
+    pub(crate) fn named(name: &str) -> Result<Self, String> {
         let make = || {
             let key = new_key()?;
-            Ok(Self { certificate: certificate("Certificate Authority", &key, 1, 0..3650, None)?, key, next_serial: 2 })
+            Ok(Self { certificate: certificate(name, &key, 1, 0..3650, None)?, key, next_serial: 2 })
         };
         make().map_err(|error: ErrorStack| reason(&error))
     }

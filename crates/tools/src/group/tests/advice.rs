@@ -25,6 +25,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
     let two_full = "db1 quorum_voters_up:1 quorum_can_store:0 group_writes:NOREPLICAS; db2 full; db3 full";
     let removed = "all quorum_removed0:host=db3,port=6379 voters:db1,db2,db4; db4 follows:db1";
     let far = |parts: &str| format!("{SITES}; db1 site_standby0:name=far,{parts}");
+    let option = |parts: &str| format!("all group_has_local_file:1; db3 group_option0:name={parts}");
     vec![
         (String::new(), 0, ""),
         // Machines that are down, or only out of sight.
@@ -80,6 +81,13 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db2 tls_server_cert_serial:1 tls_server_cert_expires_in_seconds:9".into(), 1, "certificate-expiring"),
         ("db2 tls_files_error:garbled".into(), 1, "certificate-unusable"),
         ("db2 lag:20000".into(), 1, "replica-lagging"),
+        // Clocks and options.
+        ("db3 quorum_unfit:clock-wrong quorum_clock_offset_seconds:7200".into(), 1, "clock-wrong"),
+        ("db3 group_has_local_file:1 group_files_error:garbled".into(), 1, "config-unusable"),
+        (option("appendonly,value=no,change=live"), 1, "unsafe-option"),
+        (option("appendfsync,value=everysec,change=live"), 0, "weaker-promise"),
+        (option("maxclients,value=500,lasts=0,next=10000"), 0, "setting-will-not-last"),
+        (option("databases,value=4,default=16,is_compared=1,change=restart"), 0, "settings-differ"),
         // The archive.
         ("all archive_expected:1".into(), 1, "archiver-missing"),
         ("all archive_expected:1; db1 connected_archivers:1 archive_lag_ms:5".into(), 0, ""),
@@ -139,6 +147,7 @@ fn begin(shop: &Shop, words: &[String]) -> Decision<String> {
             addition(host, option("--zones").as_slice()).check(&group, option("--site").as_deref())?;
         }
         "remove" => _ = remove::plan(&group, &remove::choose(&group, &words[1..], false)?)?,
+        "restart" => crate::group::restart::all_run(&group, &group.machines())?,
         "switch" => switch::check_site(&group, &words[1])?,
         _ => panic!("the test does not know {words:?}"),
     }
@@ -166,7 +175,7 @@ fn no_command_refuses_what_the_verdict_advises() {
     for (description, ..) in states() {
         let shop = Shop::new(&description);
         for finding in verdict(&shop).findings {
-            if ["REPLICAOF", "masterauth", "QUORUM "].iter().any(|word| finding.cure.contains(word)) {
+            if ["REPLICAOF", "masterauth", "QUORUM ", "REWRITE"].iter().any(|word| finding.cure.contains(word)) {
                 wrong.push(format!("{description}: {}", finding.cure));
             }
             for words in commands(&finding.cure) {
@@ -179,7 +188,7 @@ fn no_command_refuses_what_the_verdict_advises() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert_eq!(Vec::from_iter(advised), ["add", "found", "recover", "remove", "switch"]);
+    assert_eq!(Vec::from_iter(advised), ["add", "found", "recover", "remove", "restart", "switch"]);
 }
 
 #[test]
