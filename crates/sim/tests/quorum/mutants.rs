@@ -67,6 +67,9 @@ const BY_ILLNESS: &[(Mutant, u64)] = &[
     (Mutant::QuorumKeepsRefusingPrimary, 157),
 ];
 
+/// The same for the rule about clocks.
+const BY_WRONG_CLOCK: &[(Mutant, u64)] = &[(Mutant::QuorumTrustsWrongClock, 1)];
+
 /// A rule, the scenario that needs it, and words of the violation.
 type Directed = (Mutant, fn() -> Verdict, &'static str);
 
@@ -326,7 +329,7 @@ fn worlds_with_a_bad_disk_find_broken_rules() {
 #[test]
 fn worlds_with_an_ill_machine_find_broken_rules() {
     search(BY_ILLNESS, |seed| Plan::without_procedures(seed).with_illness());
-    search(&[(Mutant::QuorumTrustsWrongClock, 1)], |seed| Plan::without_procedures(seed).with_wrong_clock());
+    search(BY_WRONG_CLOCK, |seed| Plan::without_procedures(seed).with_wrong_clock());
 }
 
 fn search(rules: &[(Mutant, u64)], plan_of: fn(u64) -> Plan) {
@@ -365,6 +368,7 @@ fn no_broken_rule_is_left_out() {
         .chain(BY_PROCEDURE)
         .chain(BY_BAD_DISK)
         .chain(BY_ILLNESS)
+        .chain(BY_WRONG_CLOCK)
         .map(|(rule, _)| rule)
         .chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
     let mut found: Vec<String> =
