@@ -6,6 +6,7 @@ pub mod client;
 pub mod cutter;
 pub mod data;
 pub mod faulty_disk;
+pub mod firewall;
 pub mod impostor;
 pub mod long_link;
 mod ports;

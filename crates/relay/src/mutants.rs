@@ -21,6 +21,8 @@ pub enum Mutant {
     BusyCountsAsLapse,
     /// A new replication link keeps the contact with an earlier process at the same address up.
     NewStreamKeepsContact,
+    /// A relay drops a dead trunk without telling the primary.
+    DeadTrunkKeepsContact,
 }
 
 base::mutant_switch!(Mutant);

@@ -242,6 +242,12 @@ impl Relay {
         }
     }
 
+    /// Lets the contact lapse now, so that the primary closes all links of this relay.
+    pub fn end_contact(&mut self, now_ms: i64) {
+        self.lapse(now_ms);
+        self.check_after_event();
+    }
+
     fn check_contact(&mut self, now_ms: i64) {
         if self.contact.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             let is_used = self.sessions.iter().flatten().any(|session| session.needs_contact());

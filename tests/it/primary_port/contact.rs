@@ -3,6 +3,7 @@
 use super::{Node, assert_cut, group};
 use crate::it::quorum::Voters;
 use crate::support::client::{bulk, texts};
+use crate::support::firewall::Firewall;
 use crate::support::throttle::Throttle;
 use crate::support::{Client, PATIENCE, free_port, holds_within, ours, wait_until};
 use resp::Value;
@@ -41,6 +42,12 @@ fn members(further: &[&[&str]], reach: impl FnOnce(&Voters) -> u16) -> (Voters, 
     }
     group.wait(|| group.0.iter().all(|server| server.info("quorum_group") == group.0[0].info("quorum_group")));
     (group, ports)
+}
+
+/// Makes the primary known by the port of a proxy, and returns that port.
+fn announce(group: &Voters, port: u16) -> u16 {
+    group.0[0].ok(&["CONFIG", "SET", "replica-announce-ip", "127.0.0.1", "replica-announce-port", &port.to_string()]);
+    port
 }
 
 /// With a spare and a standby.
@@ -145,18 +152,8 @@ fn a_busy_primary_or_relay_keeps_its_links() {
 fn a_slow_link_a_pause_and_a_killed_contact_link_close_no_session() {
     const BYTES_PER_S: usize = 200_000;
     let mut link = None;
-    let (group, ports) = members(&[], |group| {
-        let port = link.insert(Throttle::before(group.0[0].port, BYTES_PER_S)).port();
-        group.0[0].ok(&[
-            "CONFIG",
-            "SET",
-            "replica-announce-ip",
-            "127.0.0.1",
-            "replica-announce-port",
-            &port.to_string(),
-        ]);
-        port
-    });
+    let (group, ports) =
+        members(&[], |group| announce(group, link.insert(Throttle::before(group.0[0].port, BYTES_PER_S)).port()));
     let (mut sessions, mut writer) = (subscribers(&ports[1..]), session(ports[1]));
     // The request takes that long to reach the primary, and as long again to reach the voters.
     writer.ok(&["SET", "big", &"x".repeat(BYTES_PER_S * LAPSE.as_secs() as usize)]);
@@ -177,4 +174,31 @@ fn without_a_commit_quorum_a_frozen_relay_keeps_its_links() {
     nodes[1].signal("CONT");
     assert_eq!(nodes[0].call(&["LPUSH", "jobs", "a"]), Value::Int(1));
     assert_eq!(texts(&worker.reply()), ["jobs", "a"]);
+}
+
+#[test]
+fn a_trunk_is_never_idle_and_the_workers_of_one_that_a_firewall_drops_get_no_job() {
+    let mut firewall = None;
+    let (group, ports) = members(&[], |group| announce(group, firewall.insert(Firewall::before(group.0[0].port)).port));
+    let firewall = firewall.unwrap();
+
+    for dropped in [&["relay-trunk"][..], &["relay-trunk", "relay-contact"]] {
+        let mut idle = session(ports[1]);
+        let mut worker = session(ports[1]);
+        worker.send(&["BRPOP", "jobs", "0"]);
+        group.wait(|| group.0[0].number("blocked_clients") == 1);
+
+        for word in dropped {
+            let before = firewall.activity_of(word);
+            group.wait(|| firewall.activity_of(word) > before + 4);
+        }
+        for word in dropped {
+            firewall.drop_flows(word);
+        }
+
+        assert_cut(&mut worker);
+        group.wait(|| group.0[0].number("blocked_clients") == 0);
+        assert_eq!(idle.call(&["LPUSH", "jobs", "a"]), Value::Int(1));
+        assert_eq!(idle.call(&["RPOP", "jobs"]), bulk("a"));
+    }
 }

@@ -140,6 +140,8 @@ fn a_trunk_outlasts_the_connections_of_the_replication_user() {
     assert_eq!(runs_on(&mut session), primary.port);
 }
 
+const HEARTBEAT: &[u8; 11] = b"W\0\0\0\0\0\0\0\0\0\0";
+
 /// Opens a trunk by hand, as the user `default`.
 fn trunk_to(server: &crate::support::Server) -> Client {
     let mut trunk = Client::tcp(server.port).unwrap();
@@ -154,9 +156,13 @@ fn a_channel_has_none_of_the_permissions_with_which_its_trunk_was_opened() {
     server.ok(&["CONFIG", "SET", "requirepass", "secret"]);
     let mut socket = trunk.writer();
     std::io::Write::write_all(&mut socket, b"O\0\0\x01\0\0\0\0\0\0\0D\0\0\x01\0\0\0\x07\0\0\0GET k\r\n").unwrap();
-    let mut answer = [0; 18];
-    std::io::Read::read_exact(&mut socket, &mut answer).unwrap();
-    assert_eq!((&answer[..7], &answer[11..]), (&b"D\0\0\x01\0\0\0"[..], &b"-NOAUTH"[..]));
+    let mut pieces = std::iter::repeat_with(|| {
+        let mut piece = [0; 11];
+        std::io::Read::read_exact(&mut socket, &mut piece).unwrap();
+        piece
+    });
+    assert!(pieces.find(|header| header != HEARTBEAT).unwrap().starts_with(b"D\0\0\x01\0\0\0"));
+    assert!(pieces.next().unwrap().starts_with(b"-NOAUTH"));
     assert!(Client::tcp(server.port).unwrap().text(&["REPLCONF", "relay-trunk", "1"]).starts_with("NOAUTH"));
 }
 
@@ -167,8 +173,10 @@ fn a_trunk_with_a_bad_frame_is_closed_with_its_clients_and_the_log_names_the_cau
     trunk.raw(b"O\0\0\x01\0\0\0\0\0\0\0").unwrap();
     wait_until(PATIENCE, || server.info("total_connections_received").parse::<u64>().unwrap() > before);
     trunk.raw(b"D\x07\0\x01\0\0\0\x01\0\0\0").unwrap();
-    assert_cut(&mut trunk);
     wait_until(PATIENCE, || server.log().contains("a channel that was never opened"));
+    let mut frames = Vec::new();
+    std::io::Read::read_to_end(&mut trunk.writer(), &mut frames).unwrap();
+    assert!(frames.chunks(11).all(|header| header == HEARTBEAT));
     wait_until(PATIENCE, || server.info("connected_clients") == "1");
     assert!(server.text(&["REPLCONF", "relay-trunk", "2"]).starts_with("NOTRUNK"));
 }

@@ -47,6 +47,8 @@ pub struct TrunkLoad {
     pub has_room: bool,
     /// All bytes that the peer has sent.
     pub received_bytes: u64,
+    /// The peer is known to call [`Net::send_heartbeats`].
+    pub has_heartbeats: bool,
 }
 
 struct Trunk {
@@ -366,7 +368,15 @@ impl Net {
             channels: multiplexer.channels(),
             has_room: multiplexer.has_room(),
             received_bytes: *received_bytes,
+            has_heartbeats: multiplexer.has_heartbeats(),
         })
+    }
+
+    /// Sends a sign of life over each trunk of the side [`Side::Accepting`].
+    pub fn send_heartbeats(&mut self) {
+        for conn in &self.trunks.open {
+            find_trunk(&mut self.trunks.trunks, *conn).expect("it is open").multiplexer.send_heartbeat();
+        }
     }
 
     /// The memory of the trunks' frames.

@@ -1,6 +1,6 @@
 //! One end of a trunk, without I/O: which channels there are, what each may send, and whose turn it is.
 
-use super::frames::{Frame, Name, PAYLOAD_BYTES_MAX, Piece, Reader, Violation};
+use super::frames::{Frame, HEARTBEAT, Name, PAYLOAD_BYTES_MAX, Piece, Reader, Violation};
 use super::window::{WINDOW_BYTES_MAX, WINDOW_BYTES_MIN, Window};
 use crate::{Outgoing, PeerEnd};
 use std::collections::VecDeque;
@@ -87,6 +87,8 @@ pub struct Multiplexer {
     turns: VecDeque<Name>,
     /// The channels whose peers may be owed credit.
     owed: Vec<Name>,
+    /// The peer has sent a heartbeat, so it will send more.
+    has_heartbeats: bool,
 }
 
 impl Multiplexer {
@@ -101,11 +103,24 @@ impl Multiplexer {
             output,
             turns: VecDeque::new(),
             owed: Vec::new(),
+            has_heartbeats: false,
         }
     }
 
     pub fn channels(&self) -> usize {
         self.channels
+    }
+
+    pub fn has_heartbeats(&self) -> bool {
+        self.has_heartbeats
+    }
+
+    /// Sends a heartbeat from the accepting side, unless other frames are waiting. The peer expects no frame before it
+    /// has opened a channel.
+    pub fn send_heartbeat(&mut self) {
+        if self.side == Side::Accepting && !self.slots.is_empty() && self.output.is_empty() {
+            Frame::Credit(0).encode(HEARTBEAT, &mut self.output);
+        }
     }
 
     /// The names of all channels.
@@ -281,11 +296,16 @@ impl Multiplexer {
         let is_free = slot.is_none_or(|slot| slot.channel.is_none()) && usize::from(name.slot) < CHANNELS_MAX;
         match (frame, find(&mut self.slots, name)) {
             (Frame::Open, None) if is_new && is_free && self.side == Side::Accepting => {
+                // The peer must know of the heartbeats before any of its channels has a reply.
+                if self.slots.is_empty() {
+                    Frame::Credit(0).encode(HEARTBEAT, &mut self.output);
+                }
                 self.insert(name);
                 return Ok(Some(Report::Opened(name)));
             }
             (Frame::Open, _) => return Err(Violation::BadOpening),
             (_, None) if is_new => return Err(Violation::UnknownChannel),
+            (Frame::Credit(0), None) if name == HEARTBEAT => self.has_heartbeats = true,
             // The peer sent this frame before it heard that the channel is closed.
             (_, None) => {}
             (Frame::Data(_) | Frame::End, Some(channel)) if channel.has_peer_ended => {

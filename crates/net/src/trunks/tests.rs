@@ -261,7 +261,8 @@ fn a_peer_that_opens_channels_and_reads_no_refusal_loses_its_trunk() {
         end.close(Name { slot: 0, generation: *generation }, PeerEnd::Closed);
         is_open
     });
-    assert_eq!(refused.count(), OUTPUT_BYTES_MAX / HEADER_BYTES + 1);
+    // The first heartbeat takes the place of one refusal.
+    assert_eq!(refused.count(), OUTPUT_BYTES_MAX / HEADER_BYTES);
 }
 
 #[test]

@@ -13,6 +13,9 @@ use alloc::vec::Vec;
 const UNUSED_MS: i64 = 10_000;
 /// The last bytes of a dead process can arrive this much later than the end of its replication link.
 const LAST_BYTES_MS: i64 = 2 * BEAT_MS;
+/// A contact link that has worked is replaced after this many checks without a heartbeat. Other bytes keep the contact
+/// up meanwhile, but only the heartbeats show a dead trunk.
+const SILENT_CHECKS_MAX: u32 = 16;
 
 /// The contact link.
 #[derive(Debug)]
@@ -23,6 +26,8 @@ struct Link {
     /// The part of a reply that has arrived.
     line: Vec<u8>,
     output: Vec<u8>,
+    /// The checks since the link has last brought bytes.
+    silent_checks: u32,
 }
 
 /// The primary that the relay is in contact with.
@@ -153,7 +158,10 @@ impl Contact {
             // TCP would wait ever longer between its attempts, so the next check begins a new one.
             primary.silence = Silence::new(now_ms);
             self.close_link(actions);
+        } else if primary.link.as_ref().is_some_and(Link::is_dead) {
+            self.close_link(actions);
         } else if let Some(link) = &mut primary.link {
+            link.silent_checks = link.silent_checks.saturating_add(1);
             if link.output.is_empty() {
                 link.output.extend_from_slice(BEAT);
             }
@@ -181,7 +189,7 @@ impl Contact {
         let replies = 1 + usize::from(log_in(settings, &mut output));
         let words = ["REPLCONF", CONTACT_OPTION, &tie, "primary", &primary.run_id];
         resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
-        primary.link = Some(Link { is_connected: false, replies, line: Vec::new(), output });
+        primary.link = Some(Link { is_connected: false, replies, line: Vec::new(), output, silent_checks: 0 });
         actions.push_back(Action::Connect(LinkId::Contact, primary.target.clone()));
     }
 
@@ -234,8 +242,13 @@ enum Reading {
 }
 
 impl Link {
+    fn is_dead(&self) -> bool {
+        self.replies == 0 && self.silent_checks >= SILENT_CHECKS_MAX
+    }
+
     /// Only the last reply counts: if the login has failed, that reply is an error too.
     fn receive(&mut self, bytes: &[u8]) -> Reading {
+        self.silent_checks = 0;
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             if self.replies == 0 {
                 break;

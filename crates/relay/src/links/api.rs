@@ -96,6 +96,8 @@ pub enum LinkEvent<'a, C> {
     TrunkLost(C, String),
     /// The number of the server's attempt to replicate, if that link is up.
     Replication(Option<u64>),
+    /// The contact link to this server has brought bytes.
+    ContactHeard(&'a HostPort),
     /// A second has passed.
     Second,
 }
@@ -123,6 +125,8 @@ pub enum LinkAction<C> {
     Reset(C),
     /// Close a trunk so that it delivers nothing more. Its channels break.
     ResetTrunk(C),
+    /// A trunk has died alone. Call [`Relay::end_contact`](crate::Relay::end_contact).
+    EndContact,
     /// Close a connection. The channels of a trunk break.
     Close(C),
     /// Tell the relay that the link which it has just asked for cannot be opened.

@@ -15,7 +15,8 @@ mod tests;
 pub use api::{Destination, Failure, LinkAction, LinkEvent, Network, Room, Woken};
 
 use crate::api::{HostPort, LinkId, SessionId};
-use crate::trunks::{TrunkAnswer, Trunks, Way};
+use crate::mutants::{Mutant, breaks};
+use crate::trunks::{Remains, TrunkAnswer, Trunks, Way};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -182,6 +183,9 @@ impl<C: Copy + PartialEq> Links<C> {
                     *self.get_mut(link) = Link::Open { conn, address, is_shut: false };
                     self.actions.push_back(LinkAction::Read(conn));
                 }
+                if link == LinkId::Contact {
+                    self.trunks.restart_watches(|trunk| network.load_of(trunk));
+                }
             }
 
             LinkEvent::TrunkConnected(trunk) => {
@@ -199,7 +203,9 @@ impl<C: Copy + PartialEq> Links<C> {
                 }
                 self.replication = attempt;
             }
+            LinkEvent::ContactHeard(primary) => self.reset_dead_trunks(now_ms, primary, network),
             LinkEvent::Second => {
+                self.trunks.expect_heartbeats(now_ms, |trunk| network.load_of(trunk));
                 for trunk in self.trunks.unused(now_ms, |trunk| network.load_of(trunk)) {
                     self.close_trunk(trunk);
                 }
@@ -342,6 +348,19 @@ impl<C: Copy + PartialEq> Links<C> {
             }
             TrunkAnswer::Full => self.fail_waiters(trunk, &Failure::NoRoom),
             TrunkAnswer::Refused(why) => self.fail_waiters(trunk, &Failure::Broken(why)),
+        }
+    }
+
+    fn reset_dead_trunks(&mut self, now_ms: i64, primary: &HostPort, network: &impl Network<C>) {
+        let dead = self.trunks.find_dead(now_ms, |to| to.target == *primary, |trunk| network.load_of(trunk));
+        for (trunk, _) in &dead {
+            self.trunks.remove(*trunk);
+            self.actions.push_back(LinkAction::ResetTrunk(*trunk));
+        }
+
+        // The reset will not reach the primary, so only the next term can tell it to close the links.
+        if dead.iter().any(|(_, remains)| *remains == Remains::Links) && !breaks(Mutant::DeadTrunkKeepsContact) {
+            self.actions.push_back(LinkAction::EndContact);
         }
     }
 

@@ -7,7 +7,7 @@ const TRUNK: u8 = 7;
 
 impl Network<u8> for Room {
     fn load_of(&self, _: u8) -> Load {
-        Load { channels: 0, has_room: true, received_bytes: 0 }
+        Load { channels: 0, has_room: true, received_bytes: 0, has_heartbeats: false }
     }
 
     fn trunk_of(&self, _: u8) -> Option<u8> {

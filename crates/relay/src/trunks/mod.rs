@@ -5,17 +5,22 @@
 mod opening;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 pub use opening::{NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION, TrunkAnswer};
+pub use watch::Remains;
 
 use crate::api::Settings;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use opening::Opening;
+use watch::Watch;
 
 /// A trunk that has owed an answer for this long gets no further link. After a partition, TCP would wait ever longer before it tries
 /// again, while a new connection works at once.
 const SILENCE_MS: i64 = 1000;
+/// A server that sends heartbeats owes the next one after this time. It sends one at least each second.
+const HEARTBEAT_DUE_MS: i64 = 1500;
 /// A trunk without a channel is closed after this time.
 const UNUSED_MS: i64 = 60_000;
 /// A server without trunks is asked again after this time.
@@ -30,6 +35,8 @@ pub struct Load {
     pub has_room: bool,
     /// All bytes that the server has sent.
     pub received_bytes: u64,
+    /// The server has sent a heartbeat. An earlier release sends none.
+    pub has_heartbeats: bool,
 }
 
 /// How a new link reaches its server.
@@ -56,7 +63,7 @@ struct Debt {
 #[derive(Debug)]
 enum Phase {
     Opening { opening: Box<Opening>, since_ms: i64, waiting: usize },
-    Open { debt: Option<Debt>, used_ms: i64 },
+    Open { debt: Option<Debt>, used_ms: i64, watch: Watch },
 }
 
 #[derive(Debug)]
@@ -88,7 +95,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
             return Way::Socket;
         }
         for trunk in self.all.iter_mut().filter(|trunk| trunk.destination == *destination) {
-            let Phase::Open { debt, used_ms } = &mut trunk.phase else { continue };
+            let Phase::Open { debt, used_ms, .. } = &mut trunk.phase else { continue };
             let Load { has_room, received_bytes, .. } = load_of(trunk.conn);
             debt.take_if(|debt| received_bytes > debt.received_bytes);
             if !has_room {
@@ -97,6 +104,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
 
             // A new channel expects a reply, so start the timer unless it is running.
             let debt = debt.get_or_insert(Debt { since_ms: now_ms, received_bytes });
+            debt.since_ms = debt.since_ms.min(now_ms);
             if now_ms - debt.since_ms < SILENCE_MS {
                 *used_ms = now_ms;
                 return Way::Channel(trunk.conn);
@@ -149,7 +157,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         let Phase::Opening { opening, .. } = &mut trunk.phase else { return None };
         let answer = opening.receive(bytes)?;
         match answer {
-            TrunkAnswer::Accepted => trunk.phase = Phase::Open { debt: None, used_ms: now_ms },
+            TrunkAnswer::Accepted => trunk.phase = Phase::Open { debt: None, used_ms: now_ms, watch: Watch::default() },
             TrunkAnswer::Unsupported => {
                 let destination = trunk.destination.clone();
                 self.unsupported.push((destination, now_ms));
@@ -181,6 +189,44 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
                     Some(Debt { since_ms: now_ms - SILENCE_MS, received_bytes: load_of(trunk.conn).received_bytes });
             }
         }
+    }
+
+    /// Makes each trunk owe its next heartbeat, so that no link takes a dead one. The caller does so once a second.
+    pub fn expect_heartbeats(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
+        for trunk in &mut self.all {
+            let Phase::Open { debt, .. } = &mut trunk.phase else { continue };
+            let Load { received_bytes, has_heartbeats, .. } = load_of(trunk.conn);
+            if has_heartbeats && debt.is_none_or(|debt| received_bytes > debt.received_bytes) {
+                *debt = Some(Debt { since_ms: now_ms + HEARTBEAT_DUE_MS, received_bytes });
+            }
+        }
+    }
+
+    /// A new contact link has begun, which may lead to another process than the last one.
+    pub fn restart_watches(&mut self, load_of: impl Fn(C) -> Load) {
+        for trunk in &mut self.all {
+            if let Phase::Open { watch, .. } = &mut trunk.phase {
+                watch.restart(load_of(trunk.conn));
+            }
+        }
+    }
+
+    /// The contact link has brought a heartbeat. Returns the dead ones among the trunks to its server.
+    pub fn find_dead(
+        &mut self,
+        now_ms: i64,
+        is_contacted: impl Fn(&D) -> bool,
+        load_of: impl Fn(C) -> Load,
+    ) -> Vec<(C, Remains)> {
+        let mut dead = Vec::new();
+        for trunk in self.all.iter_mut().filter(|trunk| is_contacted(&trunk.destination)) {
+            if let Phase::Open { watch, .. } = &mut trunk.phase
+                && let Some(remains) = watch.compare(now_ms, load_of(trunk.conn))
+            {
+                dead.push((trunk.conn, remains));
+            }
+        }
+        dead
     }
 
     /// The trunks that the caller is to close for want of channels. It asks once a second.

@@ -4,7 +4,7 @@ use alloc::string::ToString;
 type Named = Trunks<&'static str, u8>;
 
 fn load(channels: usize, received_bytes: u64) -> impl Fn(u8) -> Load {
-    move |_| Load { channels, has_room: channels < 10, received_bytes }
+    move |_| Load { channels, has_room: channels < 10, received_bytes, has_heartbeats: false }
 }
 
 fn opened() -> Named {

@@ -108,6 +108,8 @@ pub enum FaultKind {
     EndlessScript(u64),
     /// It runs a slow read until the fault ends.
     SlowRead,
+    /// A firewall drops its trunks for good. Its other connections work, and so do new trunks.
+    DropTrunks,
     /// Its connections are reset.
     Reset,
     /// Its process does not run.
@@ -351,6 +353,7 @@ impl World {
                     process.compute_for(ms);
                 }
             }
+            FaultKind::DropTrunks => self.wire.drop_trunks(s),
             FaultKind::Reset => self.wire.sockets(s).into_iter().for_each(|socket| self.wire.break_connection(socket)),
             FaultKind::Freeze(point, clocks) => {
                 if let Some(process) = &mut server.process {

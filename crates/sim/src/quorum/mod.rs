@@ -67,7 +67,10 @@ pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};
 pub use recoveries::NEEDLESS_FULL_SYNC;
-pub use relays::{DEAD_RELAY_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying, SLOW_WORK_LAPSES};
+pub use relays::{
+    DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying,
+    SLOW_WORK_LAPSES,
+};
 pub use sites::{SITES_FAIL, SiteTrial};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;

@@ -135,6 +135,10 @@ struct End {
     moves: u8,
     /// The connection goes to the port of a cluster's bus.
     is_bus: bool,
+    /// A relay's trunk that the connection is, or is a channel of.
+    trunk: Option<Socket>,
+    /// Since when a firewall drops all of this trunk.
+    dropped_at: Option<Time>,
     is_open: bool,
     /// When the last parcel arrives here.
     last_at: Time,
@@ -310,9 +314,39 @@ impl Wire {
         self.ends[socket.0].is_bus
     }
 
+    /// From now on a connection shares the fate of this trunk. It may be that trunk itself.
+    pub fn join_trunk(&mut self, socket: Socket, trunk: Socket) {
+        for end in [socket, socket.peer()] {
+            self.ends[end.0].trunk = Some(trunk);
+        }
+    }
+
+    /// A firewall forgets the present trunks of a node, and tells nobody.
+    pub fn drop_trunks(&mut self, node: NodeId) {
+        for socket in self.sockets(node) {
+            if let Some(trunk) = self.ends[socket.0].trunk.filter(|trunk| [socket, socket.peer()].contains(trunk)) {
+                self.ends[trunk.0].dropped_at.get_or_insert(self.now);
+            }
+        }
+    }
+
+    /// Since when a firewall drops all of this connection.
+    pub fn dropped_at(&self, socket: Socket) -> Option<Time> {
+        self.ends[self.ends[socket.0].trunk?.0].dropped_at
+    }
+
     fn open(&mut self, from: NodeId, to: (NodeId, u8)) -> Socket {
         let socket = Socket(self.ends.len());
-        let end = |(node, moves), is_open| End { node, moves, is_bus: false, is_open, last_at: 0, stalled: Vec::new() };
+        let end = |(node, moves), is_open| End {
+            node,
+            moves,
+            is_bus: false,
+            trunk: None,
+            dropped_at: None,
+            is_open,
+            last_at: 0,
+            stalled: Vec::new(),
+        };
         self.ends.extend([end((from, self.moves[from]), true), end(to, false)]);
         self.send(socket, Parcel::Syn);
         socket
@@ -368,6 +402,10 @@ impl Wire {
     }
 
     fn transmit(&mut self, from: Socket, parcel: Parcel, queued_ms: u64) {
+        if self.dropped_at(from).is_some() {
+            return;
+        }
+
         let bytes = if let Parcel::Bytes(bytes) = &parcel { bytes.len() as u64 } else { 0 };
         let sending_ms = self.bandwidth(from).map_or(0, |bytes_per_ms| bytes / bytes_per_ms);
         let crosses_sites = self.crosses_sites(from);

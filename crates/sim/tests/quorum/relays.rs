@@ -5,7 +5,8 @@ use relay::mutants::{Mutant, with};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{
-    Counts, DEAD_RELAY_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying, SLOW_WORK_LAPSES, run,
+    Counts, DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying,
+    SLOW_WORK_LAPSES, run,
 };
 
 const SEEDS: u64 = 60;
@@ -89,6 +90,7 @@ fn each_broken_rule_of_the_contact_is_found() {
         (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 7),
         (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 244),
         (Mutant::BusyCountsAsLapse, SLOW_WORK_LAPSES, 6),
+        (Mutant::DeadTrunkKeepsContact, DEAD_TRUNK_IS_SERVED, 1),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));

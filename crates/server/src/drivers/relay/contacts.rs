@@ -109,6 +109,10 @@ impl Contacts {
         if cx.membership.is_replica() {
             return self.core.clear();
         }
+        if self.wake_ms().is_some_and(|at_ms| cx.engine.steady_ms() >= at_ms) {
+            cx.connections.net_mut().send_heartbeats();
+        }
+
         self.core.check(cx.engine.steady_ms(), &Received { engine: cx.engine, membership: cx.membership });
         while let Some(duty) = self.core.poll() {
             match duty {

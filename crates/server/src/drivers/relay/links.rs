@@ -17,7 +17,12 @@ struct ServerNetwork<'a, 'b>(&'a Context<'b>);
 impl Network<ConnId> for ServerNetwork<'_, '_> {
     fn load_of(&self, trunk: ConnId) -> Load {
         let load = self.0.connections.net().trunk_load(trunk).expect("an open trunk is known to the sockets");
-        Load { channels: load.channels, has_room: load.has_room, received_bytes: load.received_bytes }
+        Load {
+            channels: load.channels,
+            has_room: load.has_room,
+            received_bytes: load.received_bytes,
+            has_heartbeats: load.has_heartbeats,
+        }
     }
 
     fn trunk_of(&self, conn: ConnId) -> Option<ConnId> {
@@ -112,6 +117,13 @@ impl Links {
                 LinkAction::ResetTrunk(trunk) => {
                     cx.connections.net_mut().reset_on_close(trunk);
                     cx.discard(trunk);
+                }
+                LinkAction::EndContact => {
+                    log!(
+                        Warning,
+                        "primary-port: a trunk is silent although the primary answers. A firewall may have dropped it"
+                    );
+                    relay.end_contact(cx.engine.steady_ms());
                 }
                 LinkAction::Close(conn) => cx.discard(conn),
                 LinkAction::Fail(link, failure) => relay.handle_link(cx.engine.steady_ms(), link, failure.event()),

@@ -267,6 +267,7 @@ impl Relay {
 
     /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
+        cx.connections.net_mut().send_heartbeats();
         self.update_notice(cx, true);
         self.tell_links(cx, LinkEvent::Second);
         if !self.core.is_empty() {
@@ -495,6 +496,13 @@ impl Relay {
         self.core.handle_link(cx.engine.steady_ms(), link, event);
         self.run(cx);
         self.poll_link(cx, link);
+
+        if link == LinkId::Contact
+            && let Some(primary) = self.core.contacted_primary().cloned()
+        {
+            self.tell_links(cx, LinkEvent::ContactHeard(&primary));
+            self.run(cx);
+        }
     }
 
     /// The kernel has taken a buffer for either side.

@@ -27,6 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const DEAD_RELAY_IS_SERVED: &str = "a primary keeps the link of a relay that is gone";
 /// The same for a relay and its primary.
 pub const RELAY_HANGS: &str = "a relay keeps a link to a primary that is gone";
+/// A primary keeps a link long after a firewall has dropped its trunk, and nothing else has happened.
+pub const DEAD_TRUNK_IS_SERVED: &str = "a primary keeps a link of a dead trunk";
 /// A write starts long after its relay must have given it up.
 pub const OLD_WRITE_RUNS: &str = "a primary runs a write that was given up";
 /// Links are dropped although only slow work has happened.
@@ -36,6 +38,8 @@ pub const IDLE_CLIENT_IS_LOST: &str = "a lapse closes an idle client";
 
 /// The promise of the manual.
 const PROMISE_MS: i64 = 4000;
+/// The same for a trunk that dies alone.
+const TRUNK_PROMISE_MS: u64 = 8000;
 /// The period with which a primary counts the bytes of its links.
 const CHECK_MS: i64 = 250;
 /// A longer gap between two rounds is a stall. After one, a server may take this long again to act.
@@ -82,9 +86,28 @@ impl Plan {
             }
             self.heal_at = self.heal_at.max(at + ms).max(reads_end_at);
         }
+        if !is_undisturbed {
+            self.add_dropped_trunks();
+        }
+
         self.relaying =
             Some(Relaying { has_ties: true, undisturbed_until: if is_undisturbed { self.heal_at } else { 0 } });
         self
+    }
+
+    /// Half of the plans get this fault, and in a third of those it replaces all others.
+    fn add_dropped_trunks(&mut self) {
+        let rng = &mut Rng::new(self.seed ^ 0xF12E);
+        match rng.below(6) {
+            0 => self.faults.clear(),
+            1 | 2 => {}
+            _ => return,
+        }
+
+        let at = between(rng, 1500, self.heal_at);
+        let target = pick(rng, &[Target::Primary, Target::Other(1)]);
+        self.faults.push(Fault { at, waits_for: None, ms: 0, target, kind: FaultKind::DropTrunks });
+        self.heal_at = self.heal_at.max(at + TRUNK_PROMISE_MS + 500);
     }
 }
 
@@ -156,6 +179,12 @@ pub struct Surroundings<'a> {
 impl Surroundings<'_> {
     fn relaying(&self) -> Relaying {
         self.plan.relaying.expect("the world has relays")
+    }
+
+    /// Whether the servers must have given this link up, because its trunk is dead.
+    fn is_long_dead(&self, link: Socket) -> bool {
+        self.wire.dropped_at(link).is_some_and(|at| self.wire.now - at > TRUNK_PROMISE_MS)
+            && self.plan.faults.iter().all(|fault| fault.kind == FaultKind::DropTrunks)
     }
 
     fn find(&mut self, what: &'static str) {

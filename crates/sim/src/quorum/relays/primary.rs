@@ -1,6 +1,8 @@
 //! The links of relays that a server serves. It answers their handshakes as the real one does.
 
-use super::{DEAD_RELAY_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, Surroundings};
+use super::{
+    DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, Surroundings,
+};
 use crate::Time;
 use crate::quorum::wire::{Parcel, Socket};
 use member::Member;
@@ -32,6 +34,8 @@ struct Link {
     received: u64,
     session: Option<Session>,
     is_trunk: bool,
+    /// It is a trunk on which the relay has opened a channel.
+    gets_heartbeats: bool,
 }
 
 #[derive(Debug)]
@@ -42,6 +46,7 @@ pub struct Primary {
     links: BTreeMap<u64, Link>,
     /// The addresses of the sessions whose last link was closed in a lapse.
     dropped: BTreeSet<String>,
+    next_heartbeat_ms: i64,
 }
 
 struct Received<'a> {
@@ -66,7 +71,13 @@ impl Traffic<Socket> for Received<'_> {
 
 impl Primary {
     pub fn new(run_id: String) -> Self {
-        Self { run_id, contacts: Contacts::default(), links: BTreeMap::new(), dropped: BTreeSet::new() }
+        Self {
+            run_id,
+            contacts: Contacts::default(),
+            links: BTreeMap::new(),
+            dropped: BTreeSet::new(),
+            next_heartbeat_ms: 0,
+        }
     }
 
     pub fn owns(&self, socket: Socket) -> bool {
@@ -74,7 +85,10 @@ impl Primary {
     }
 
     pub fn adopt(&mut self, socket: Socket) {
-        self.links.insert(socket.number(), Link { socket, received: 0, session: None, is_trunk: false });
+        self.links.insert(
+            socket.number(),
+            Link { socket, received: 0, session: None, is_trunk: false, gets_heartbeats: false },
+        );
     }
 
     pub fn begin_round(&mut self, around: &mut Surroundings, busy_ms: i64) {
@@ -97,6 +111,10 @@ impl Primary {
         // The parcel was waiting when this server closed the link.
         let link = self.links.get_mut(&socket.number())?;
         link.received += bytes.len() as u64;
+        if link.is_trunk && !std::mem::replace(&mut link.gets_heartbeats, true) {
+            around.wire.send(socket, Parcel::Relay(relay::BEAT.into()));
+        }
+
         let (mut out, mut rest, mut busy) = (Out::default(), bytes.strip_prefix(relay::BEAT).unwrap_or(&bytes), None);
         while let Some((request, len)) = resp::parse_value(rest).expect("a relay sends whole requests") {
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
@@ -216,7 +234,19 @@ impl Primary {
         }
     }
 
+    fn send_heartbeats(&mut self, around: &mut Surroundings) {
+        if around.now_ms < self.next_heartbeat_ms.min(self.contacts.wake_ms().unwrap_or(i64::MAX)) {
+            return;
+        }
+
+        self.next_heartbeat_ms = around.now_ms + 1000;
+        for trunk in self.links.values().filter(|link| link.gets_heartbeats) {
+            around.wire.send(trunk.socket, Parcel::Relay(relay::BEAT.into()));
+        }
+    }
+
     pub fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
+        self.send_heartbeats(around);
         if around.member.is_replica() {
             self.contacts.clear();
             self.dropped.clear();
@@ -230,6 +260,9 @@ impl Primary {
             let session = self.session(socket);
             if session.is_covered && hearing.has_lost(around.checker.peer_of(socket, around.wire), around.now_ms) {
                 around.find(DEAD_RELAY_IS_SERVED);
+            }
+            if session.is_covered && around.is_long_dead(socket) {
+                around.find(DEAD_TRUNK_IS_SERVED);
             }
             if session.is_blocked && around.wire.rng.below(JOB_ONE_IN) == 0 {
                 session.is_blocked = false;

@@ -93,6 +93,9 @@ impl Replica {
 
     fn received(&mut self, around: &mut Surroundings, socket: Socket, bytes: &[u8]) {
         let conn = self.sockets.get_mut(socket);
+        if conn.link.is_none() && bytes == relay::BEAT {
+            return self.sockets.note_heartbeat(around, socket);
+        }
         let Some(link) = conn.link else { return self.tell_links(around, LinkEvent::TrunkReceived(socket, bytes)) };
 
         if let Some((_, answer)) = String::from_utf8_lossy(bytes).split_once("+RELAYING ") {
@@ -103,6 +106,13 @@ impl Replica {
 
         self.sockets.count_received(socket, bytes.len());
         self.core.handle_link(around.now_ms, link, Event::FromPrimary(bytes));
+        self.run_actions(around);
+
+        if link == LinkId::Contact
+            && let Some(primary) = self.core.contacted_primary().cloned()
+        {
+            self.tell_links(around, LinkEvent::ContactHeard(&primary));
+        }
     }
 
     fn lost(&mut self, around: &mut Surroundings, socket: Socket) {

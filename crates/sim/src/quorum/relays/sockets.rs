@@ -18,8 +18,9 @@ pub struct Conn {
     pub link: Option<LinkId>,
     /// The trunk of a channel.
     trunk: Option<Socket>,
-    /// What the channels of a trunk have received.
+    /// What a trunk and its channels have received.
     received_bytes: u64,
+    has_heartbeats: bool,
     /// The primary has accepted the session.
     pub is_accepted: bool,
     /// That primary's process, if both servers were in a commit quorum then, so that the promise covers the link.
@@ -38,7 +39,8 @@ pub struct Sockets {
 impl Network<Socket> for Sockets {
     fn load_of(&self, trunk: Socket) -> Load {
         let channels = self.conns.values().filter(|conn| conn.trunk == Some(trunk)).count();
-        Load { channels, has_room: channels < CHANNELS_MAX, received_bytes: self.conns[&trunk.number()].received_bytes }
+        let Conn { received_bytes, has_heartbeats, .. } = self.conns[&trunk.number()];
+        Load { channels, has_room: channels < CHANNELS_MAX, received_bytes, has_heartbeats }
     }
 
     fn trunk_of(&self, conn: Socket) -> Option<Socket> {
@@ -63,6 +65,14 @@ impl Sockets {
         if let Some(trunk) = self.trunk_of(socket) {
             self.get_mut(trunk).received_bytes += bytes as u64;
         }
+    }
+
+    /// A real trunk's first heartbeat precedes all replies of its channels, so the fault spares this trunk until now.
+    pub fn note_heartbeat(&mut self, around: &mut Surroundings, trunk: Socket) {
+        let conn = self.get_mut(trunk);
+        conn.received_bytes += 1;
+        conn.has_heartbeats = true;
+        around.wire.join_trunk(trunk, trunk);
     }
 
     /// Carries out all actions of the links.
@@ -95,6 +105,7 @@ impl Sockets {
                     around.wire.abort(trunk);
                     self.close(around, trunk);
                 }
+                LinkAction::EndContact => relay.end_contact(now_ms),
                 LinkAction::Close(socket) => self.close(around, socket),
                 LinkAction::Fail(link, failure) => relay.handle_link(now_ms, link, failure.event()),
                 LinkAction::Avoid(_) | LinkAction::Read(_) | LinkAction::BeginTrunk(_) => {}
@@ -106,7 +117,15 @@ impl Sockets {
         assert!(link.is_none() || self.conns.values().all(|conn| conn.link != link), "a link has one connection");
 
         let socket = around.wire.dial(around.s, host);
-        let conn = Conn { socket, link, trunk: None, received_bytes: 0, is_accepted: false, covered_by: None };
+        let conn = Conn {
+            socket,
+            link,
+            trunk: None,
+            received_bytes: 0,
+            has_heartbeats: false,
+            is_accepted: false,
+            covered_by: None,
+        };
         self.conns.insert(socket.number(), conn);
         socket
     }
@@ -119,6 +138,7 @@ impl Sockets {
         let host = around.wire.ip_at(trunk.peer()).to_string();
         let channel = self.dial(around, &host, Some(link));
         self.get_mut(channel).trunk = Some(trunk);
+        around.wire.join_trunk(channel, trunk);
         channel
     }
 
