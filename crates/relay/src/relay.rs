@@ -352,6 +352,11 @@ impl Relay {
         self.get(id).is_drained()
     }
 
+    /// Whether the client has sent bytes that no link has taken yet.
+    pub fn holds_requests(&self, id: SessionId) -> bool {
+        self.get(id).requests.unforwarded_len() > 0
+    }
+
     /// Whether the client is to be closed when its replies have left.
     #[inline]
     pub fn is_closing(&self, id: SessionId) -> bool {

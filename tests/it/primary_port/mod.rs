@@ -4,6 +4,7 @@ mod backups;
 mod big_reads;
 mod contact;
 mod failovers;
+mod hasty_clients;
 mod io_threads;
 mod local_reads;
 mod relaying;

@@ -42,6 +42,8 @@ use std::os::fd::AsRawFd;
 
 /// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
 const LINGER_MS: i64 = 10_000;
+/// How long the last requests of a client that is gone may take to leave, milliseconds.
+const LAST_REQUESTS_MS: i64 = 10_000;
 /// How often the memory of the sessions is measured, milliseconds.
 const MEASURE_EVERY_MS: i64 = 100;
 /// Flags for a send whose completion need not wake the event loop. The relay asks for completions when more is to be sent.
@@ -54,6 +56,14 @@ enum Side {
     Link(LinkId),
 }
 
+/// How far the connection of a session's client has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Ending {
+    Open,
+    /// The connection has broken. The requests that came before are forwarded, at most until this time.
+    Broken(i64),
+}
+
 /// The client's side of a session, whose id is the index of `client`.
 #[derive(Debug)]
 struct Sockets {
@@ -62,6 +72,7 @@ struct Sockets {
     outflow: Outflow,
     /// When the client was last seen to make progress, or to have nothing to read.
     progress_ms: i64,
+    ending: Ending,
 }
 
 impl Sockets {
@@ -261,6 +272,7 @@ impl Relay {
         self.connect_waiting(cx);
         if now_ms >= self.next_measure_ms {
             self.next_measure_ms = now_ms + MEASURE_EVERY_MS;
+            self.close_overdue(cx);
             self.memory_bytes = self.session_ids().map(|id| self.memory_of(cx.connections, id)).sum();
         }
     }
@@ -310,6 +322,16 @@ impl Relay {
 
     fn memory_of(&self, connections: &Connections, id: SessionId) -> usize {
         self.core.usage(id).memory_bytes + self.sockets(id).memory_bytes(connections, self.links.conn(id))
+    }
+
+    fn close_overdue(&mut self, cx: &mut Context) {
+        for id in 0..self.sessions.len() {
+            if let Some(Sockets { ending: Ending::Broken(until_ms), .. }) = self.sessions[id]
+                && cx.engine.steady_ms() >= until_ms
+            {
+                self.close(cx, id);
+            }
+        }
     }
 
     fn close_stalled(&mut self, cx: &mut Context) {
@@ -409,7 +431,8 @@ impl Relay {
         if self.sessions.len() <= id {
             self.sessions.resize_with(id + 1, || None);
         }
-        self.sessions[id] = Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms });
+        self.sessions[id] =
+            Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms, ending: Ending::Open });
         self.configure(cx);
         let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
@@ -538,13 +561,24 @@ impl Relay {
                 self.continue_woken(cx);
             }
             (None, _) => {}
-            (Some(Side::Client(id)), None) => self.report(cx, LinkId::Session(id), Event::ClientEnded),
-            (Some(Side::Client(id)), Some(_)) => self.close(cx, id),
+            (Some(Side::Client(id)), error) => self.client_left(cx, id, error.is_some()),
             (Some(Side::Link(link)), error) => {
                 self.tell_links(cx, LinkEvent::Disconnect(link));
                 self.report(cx, link, Event::LinkLost(&cause_of(error)));
             }
         }
+    }
+
+    /// A client that closes without reading causes a reset, and over TLS it always has a session ticket to read. Its
+    /// requests run all the same, as on the primary.
+    fn client_left(&mut self, cx: &mut Context, id: SessionId, is_broken: bool) {
+        let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
+        match sockets.ending {
+            Ending::Open if is_broken => sockets.ending = Ending::Broken(cx.engine.steady_ms() + LAST_REQUESTS_MS),
+            Ending::Open | Ending::Broken(_) => {}
+        }
+
+        self.report(cx, LinkId::Session(id), Event::ClientEnded);
     }
 
     /// A name has been resolved.
@@ -664,47 +698,70 @@ impl Relay {
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
     fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
-        let (core, connections) = (&mut self.core, &mut *cx.connections);
-        let Some(sockets) = self.sessions[id].as_mut().filter(|_| core.has(id)) else { return };
-        core.classify_requests(
-            cx.engine.steady_ms(),
-            id,
-            &ReplicaData { engine: cx.engine, membership: cx.membership },
-        );
+        let Some(sockets) = self.sessions[id].as_mut().filter(|_| self.core.has(id)) else { return };
+        match sockets.ending {
+            Ending::Open => {}
+            Ending::Broken(_) => return self.forward_last_requests(cx, id),
+        }
+
+        let data = ReplicaData { engine: cx.engine, membership: cx.membership };
+        self.core.classify_requests(cx.engine.steady_ms(), id, &data);
+
+        let connections = &mut *cx.connections;
         let client = sockets.client;
         if sockets.outflow.has_inherited_replies() && !sockets.is_sending(connections) {
             sockets.outflow.send_inherited_replies(connections, client);
         }
-        if core.has_replies(id)
+        if self.core.has_replies(id)
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
         {
-            let replies = core.take_replies(id, conn.take_spare());
+            let replies = self.core.take_replies(id, conn.take_spare());
             sockets.outflow.send(connections, client, replies);
         }
-        let mut awaits_send = core.has_replies(id) || sockets.outflow.has_inherited_replies();
-        if core.is_closing(id) {
-            if !awaits_send && !connections.get(client).is_some_and(Conn::is_sending) {
+
+        let mut awaits_send = self.core.has_replies(id) || sockets.outflow.has_inherited_replies();
+        if self.core.is_closing(id) {
+            if !awaits_send && !sockets.is_sending(connections) {
                 return self.close(cx, id);
             }
             awaits_send = true;
         }
-        if let Some(link) = self.links.conn(id) {
-            if core.has_requests(id)
-                && let Some(conn) = connections.get_mut(link).filter(|conn| !conn.is_sending())
-            {
-                let mut requests = conn.take_spare();
-                core.take_requests(id, &mut requests);
-                connections.send(link, requests, QUIETLY);
-            }
-            if core.is_drained(id) {
-                awaits_send |= !self.links.shut_output(connections, id);
-            }
-            awaits_send |= core.has_requests(id);
-            connections.set_reading(link, core.wants_input(id).1);
-        }
-        connections.set_reading(client, core.wants_input(id).0);
+
+        awaits_send |= self.forward(connections, id);
+        connections.set_reading(client, self.core.wants_input(id).0);
         if awaits_send {
             connections.net_mut().want_completions();
+        }
+    }
+
+    /// Sends a session's requests over its link, if it has one. Returns whether more waits for the end of a send.
+    #[inline]
+    fn forward(&mut self, connections: &mut Connections, id: SessionId) -> bool {
+        let Some(link) = self.links.conn(id) else { return false };
+        if self.core.has_requests(id)
+            && let Some(conn) = connections.get_mut(link).filter(|conn| !conn.is_sending())
+        {
+            let mut requests = conn.take_spare();
+            self.core.take_requests(id, &mut requests);
+            connections.send(link, requests, QUIETLY);
+        }
+
+        let awaits_shutdown = self.core.is_drained(id) && !self.links.shut_output(connections, id);
+        connections.set_reading(link, self.core.wants_input(id).1);
+        awaits_shutdown || self.core.has_requests(id)
+    }
+
+    /// Polls the session of a client that is gone. It ends as soon as possible, so that no job is handed to it.
+    #[cold]
+    fn forward_last_requests(&mut self, cx: &mut Context, id: SessionId) {
+        self.core.take_replies(id, Vec::new());
+        self.forward(cx.connections, id);
+
+        let link = self.links.conn(id).and_then(|link| cx.connections.get(link));
+        if self.core.holds_requests(id) || link.is_some_and(Conn::is_sending) {
+            cx.connections.net_mut().want_completions();
+        } else {
+            self.close(cx, id);
         }
     }
 }
