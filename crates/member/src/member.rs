@@ -365,6 +365,12 @@ impl Member {
         self.stop.deadline_ms()
     }
 
+    /// Whether a stop is under way, and has not been put off until the files allow it.
+    #[inline]
+    pub fn is_about_to_stop(&self) -> bool {
+        self.stop.is_imminent()
+    }
+
     /// How many clients have replies that wait at the commit gate.
     pub fn waiting_clients(&self) -> usize {
         self.committer.gate.waiting()

@@ -221,6 +221,13 @@ impl Stop {
         self.0.map(|pending| pending.deadline_ms)
     }
 
+    pub fn is_imminent(&self) -> bool {
+        self.0.is_some_and(|pending| match pending.phase {
+            Phase::Due | Phase::Deferred | Phase::AwaitsDisk => false,
+            Phase::Leaving | Phase::Begun | Phase::AwaitsBase | Phase::Abandoning { .. } | Phase::Exiting => true,
+        })
+    }
+
     pub fn is_closing(&self) -> bool {
         self.0.is_some_and(|pending| pending.is_closing)
     }

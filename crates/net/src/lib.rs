@@ -55,7 +55,8 @@ pub use lent::Lent;
 pub use outgoing::{Outgoing, Watch};
 pub use secure::{Handshake, HandshakeTurn};
 pub use sock::{
-    listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile, set_keepalive, set_nodelay,
+    listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile, refuse_new_connections, set_keepalive,
+    set_nodelay,
 };
 pub use threads::{Link, Noted, Notes, Plan, ThreadCounts, Worker};
 #[cfg(feature = "fuzz")]

@@ -579,17 +579,24 @@ impl Net {
         }
     }
 
-    /// Tells the peer that the connection ends, if nothing is in the way.
     pub(crate) fn close_secure(&mut self, conn: ConnId) {
-        let Some(line) = self.secure.remove(conn) else { return };
-        self.secure.ready.retain(|event| event.conn() != Some(conn));
-        if matches!(line.phase, Phase::Open)
-            && line.busy_bytes == 0
-            && !line.lent
-            && let Some(fd) = self.fd(conn)
-        {
-            line.session.lock().close();
-            send_if_room(fd, Some(&line.session), b"");
+        self.send_close_notify(conn);
+        if self.secure.remove(conn).is_some() {
+            self.secure.ready.retain(|event| event.conn() != Some(conn));
+        }
+    }
+
+    /// Tells the peer of an encrypted connection that nothing more will be sent, if nothing is in the way.
+    pub fn send_close_notify(&mut self, conn: ConnId) {
+        let Some(line) = self.secure.get(conn) else { return };
+        if !matches!(line.phase, Phase::Open) || line.busy_bytes > 0 || line.lent {
+            return;
+        }
+
+        let session = line.session.clone();
+        if let Some(fd) = self.fd(conn) {
+            session.lock().close();
+            send_if_room(fd, Some(&session), b"");
         }
     }
 

@@ -145,10 +145,25 @@ pub fn queued_bytes(fd: impl AsFd) -> usize {
 
 /// Makes a TCP socket take no more bytes while this many have not left (`TCP_NOTSENT_LOWAT`).
 pub(crate) fn limit_unsent(fd: impl AsFd, bytes: u32) -> io::Result<()> {
-    let (fd, len) = (std::os::fd::AsRawFd::as_raw_fd(&fd.as_fd()), size_of::<u32>() as libc::socklen_t);
-    // SAFETY: the option is an `int`, which the kernel reads from `bytes` during the call.
-    let result =
-        unsafe { libc::setsockopt(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, (&raw const bytes).cast(), len) };
+    set_option(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes as i32)
+}
+
+/// Makes a listening socket refuse new connections for good, while it still accepts those that have begun. Closing the
+/// socket would reset those, and their clients take them for established.
+///
+/// # Errors
+/// Before Linux 5.7, unless the process has `CAP_NET_RAW`.
+pub fn refuse_new_connections(listener: impl AsFd) -> io::Result<()> {
+    // No interface has this number, so no further packet finds the socket.
+    set_option(listener, libc::SOL_SOCKET, libc::SO_BINDTOIFINDEX, i32::MAX)
+}
+
+fn set_option(fd: impl AsFd, level: i32, name: i32, value: i32) -> io::Result<()> {
+    let fd = std::os::fd::AsRawFd::as_raw_fd(&fd.as_fd());
+    let len = size_of::<i32>() as libc::socklen_t;
+
+    // SAFETY: the kernel reads `len` bytes from `value` during the call.
+    let result = unsafe { libc::setsockopt(fd, level, name, (&raw const value).cast(), len) };
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 

@@ -99,6 +99,8 @@ pub struct Arrival {
     pub address: String,
     /// The client is on this machine.
     pub is_local: bool,
+    /// When the client has connected.
+    pub connected_ms: i64,
     /// How the session came to the relay.
     pub origin: Origin,
     /// The session's state.

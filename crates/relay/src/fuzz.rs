@@ -39,7 +39,19 @@ pub fn fuzz_relay(data: &[u8]) {
     let scripts = if piece % 5 == 0 { alloc::vec![script] } else { Vec::new() };
     let token = SessionToken { state: State::default().encode(), scripts, ..SessionToken::default() };
     let (address, requests) = ("192.0.2.1:1".into(), b"PING\r\nPING\r\n".to_vec());
-    relay.add(0, 0, Arrival { address, is_local: false, origin: Origin::New, token, requests, replies: Vec::new() });
+    relay.add(
+        0,
+        0,
+        Arrival {
+            address,
+            is_local: false,
+            connected_ms: 0,
+            origin: Origin::New,
+            token,
+            requests,
+            replies: Vec::new(),
+        },
+    );
     let (mut has_link, mut replies_len) = (false, 0);
     for (now_ms, bytes) in (0..).zip(data.chunks(usize::from(*piece) + 1)) {
         relay.tick(now_ms);
@@ -116,7 +128,11 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), history: HISTORY.into(), ..View::default() });
     let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
     let (address, origin) = ("192.0.2.1:1".into(), Origin::Moved);
-    relay.add(0, 0, Arrival { address, is_local: false, origin, token, requests: Vec::new(), replies: Vec::new() });
+    relay.add(
+        0,
+        0,
+        Arrival { address, is_local: false, connected_ms: 0, origin, token, requests: Vec::new(), replies: Vec::new() },
+    );
     relay.handle(0, 0, Event::FromPrimary(alloc::format!("+PONG\r\n*0\r\n+RELAYING run {HISTORY}\r\n").as_bytes()));
     let (mut forwarded, mut now_ms) = (Vec::new(), 0);
     loop {

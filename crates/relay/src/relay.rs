@@ -3,6 +3,7 @@
 use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, Usage, View};
 use crate::carried::ScriptTexts;
 use crate::contact::Contact;
+use crate::drain::Drain;
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::mutants::{Mutant, breaks, is_any_broken};
@@ -23,8 +24,8 @@ const REPORT_MS: i64 = 1000;
 /// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying
 /// elsewhere.
 const ENDED_MS: i64 = 1000;
-/// How long a stop waits for the replies to the requests that have been forwarded.
-const STOP_MS: i64 = 2000;
+/// How often a stopping server looks at all sessions.
+const DRAIN_PERIOD_MS: i64 = 20;
 /// The least time between two warnings.
 const WARN_MS: i64 = 10_000;
 /// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
@@ -50,8 +51,8 @@ pub struct Relay {
     scripts: ScriptTexts,
     /// How many links the sessions have opened.
     links: u64,
-    /// Set while the server stops: until when it waits for the sessions to end.
-    stop_ms: Option<i64>,
+    /// Set while the server stops: when it has last looked at all sessions.
+    drained_ms: Option<i64>,
     counts: Counts,
     actions: VecDeque<Action>,
     /// The events since a debug build last checked the invariants.
@@ -179,6 +180,9 @@ impl Relay {
     pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
         if !self.reads.is_idle() {
             self.reads.advance(now_ms, &mut self.sessions, &self.settings, data, &mut self.actions);
+            if self.is_draining() {
+                self.close_after_local_reads(now_ms);
+            }
             self.check_after_event();
         }
     }
@@ -539,30 +543,55 @@ impl Relay {
         self.tick(now_ms);
     }
 
-    /// The server is about to stop. No further request leaves, and each session ends after the replies to those that
-    /// have: a reply to `BRPOP` is the only copy of its element. Returns the time until which the server should wait
-    /// for the sessions to end.
-    pub fn stop(&mut self, now_ms: i64) -> i64 {
-        let deadline_ms = *self.stop_ms.get_or_insert(now_ms + STOP_MS);
+    /// The server is about to stop, and the driver calls this in each round. Each session ends between two requests,
+    /// and after the replies to all that have left: a reply to `BRPOP` is the only copy of its element.
+    pub fn drain(&mut self, now_ms: i64) {
+        if self.drained_ms.is_some_and(|then_ms| now_ms - then_ms < DRAIN_PERIOD_MS) {
+            return;
+        }
+        self.drained_ms = Some(now_ms);
 
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
-            match session.phase {
-                Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
-                Phase::Framed(_) | Phase::Plain => {
-                    session.stop_forwarding();
-                    self.actions.push_back(Action::Poll(LinkId::Session(id)));
-                }
-                Phase::Closing => {}
+            let drain = *session.drain.get_or_insert(Drain::new(now_ms, session.connected_ms));
+            let is_linked = matches!(session.phase, Phase::Framed(_) | Phase::Plain);
+            if !drain.is_over(now_ms, !is_linked && !session.requests.is_empty()) {
+                continue;
+            }
+
+            if is_linked {
+                session.stop_forwarding();
+                self.actions.push_back(Action::Poll(LinkId::Session(id)));
+            } else if !self.is_closing(id) {
+                self.close(now_ms, id, None);
             }
         }
-
-        deadline_ms
     }
 
-    /// The server does not stop after all, so new sessions get links again.
-    pub fn cancel_stop(&mut self) {
-        self.stop_ms = None;
+    /// Whether the server is about to stop.
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        self.drained_ms.is_some()
+    }
+
+    /// The server does not stop after all, so the sessions stay that still forward their requests.
+    pub fn cancel_drain(&mut self) {
+        self.drained_ms = None;
+        for session in self.sessions.iter_mut().flatten() {
+            session.drain = None;
+        }
+    }
+
+    #[cold]
+    fn close_after_local_reads(&mut self, now_ms: i64) {
+        for at in 0..self.actions.len() {
+            if let Action::Poll(LinkId::Session(id)) = self.actions[at]
+                && self.has(id)
+                && self.get(id).has_last_replies(now_ms)
+            {
+                self.close(now_ms, id, None);
+            }
+        }
     }
 
     /// Lets waiting sessions try to connect, and ends the waits that have timed out.
@@ -642,10 +671,6 @@ impl Relay {
     }
 
     fn begin(&mut self, now_ms: i64, id: SessionId) {
-        if self.stop_ms.is_some() {
-            return self.close(now_ms, id, None);
-        }
-
         match self.get(id).is_relay() {
             Some(true) => self.close(now_ms, id, Some(LOOP)),
             None if self.view.place != Place::Here => {}
@@ -831,6 +856,7 @@ impl Relay {
         let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
 
         match news {
+            News::Nothing if session.has_last_replies(now_ms) => self.close(now_ms, id, None),
             News::Nothing if link.leave_ms.is_none() => {}
             News::Nothing => {
                 let has_left = session.leave_at_rest(false);

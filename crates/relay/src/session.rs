@@ -9,6 +9,7 @@
 use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings, Usage};
 use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts, Subscription};
 use crate::contact::Tie;
+use crate::drain::Drain;
 use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::greeting::GREETING;
 use crate::handshake::Handshake;
@@ -100,6 +101,9 @@ pub struct Session {
     pub origin: Origin,
     /// The client sends nothing more.
     pub has_ended: bool,
+    pub connected_ms: i64,
+    /// Set while the server stops.
+    pub drain: Option<Drain>,
     /// The server stops, so no further request leaves.
     is_stopped: bool,
     pub requests: Requests,
@@ -113,7 +117,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(Arrival { address, is_local, origin, token, requests, replies }: Arrival) -> Self {
+    pub fn new(Arrival { address, is_local, connected_ms, origin, token, requests, replies }: Arrival) -> Self {
         let (requests, reader) = (Requests::new(requests), reads::Reader::default());
         Self {
             phase: Phase::Fresh,
@@ -121,6 +125,8 @@ impl Session {
             is_local,
             origin,
             has_ended: false,
+            connected_ms,
+            drain: None,
             is_stopped: false,
             requests,
             replies,
@@ -302,6 +308,15 @@ impl Session {
             Phase::Plain => self.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
         }
+    }
+
+    /// Whether the session of a stopping server ends with the replies that it has just got.
+    #[inline]
+    pub fn has_last_replies(&self, now_ms: i64) -> bool {
+        self.drain.is_some_and(|drain| drain.has_begun(now_ms))
+            && !self.replies.is_empty()
+            && self.requests.is_empty()
+            && self.is_at_rest()
     }
 
     /// Treats the client as if it had half-closed its connection after the requests that have been forwarded.

@@ -40,6 +40,7 @@ fn arrival(origin: Origin, requests: &[u8]) -> Arrival {
     Arrival {
         address: "192.0.2.1:1".into(),
         is_local: false,
+        connected_ms: 0,
         origin,
         token,
         requests: requests.into(),
@@ -338,9 +339,12 @@ fn a_relay_that_stops_delivers_the_reply_to_each_request_that_has_run() {
             world.change_primary(2, false);
             world.steps(500);
         }
-        let deadline_ms = world.relay.stop(world.now_ms);
-        world.run_actions();
+        world.now_ms += SHORT_CONNECTION_MS;
+        let deadline_ms = world.now_ms + 2000;
         while world.relay.has_sessions() {
+            world.now_ms += i64::from(seed % 3 == 0);
+            world.relay.drain(world.now_ms);
+            world.run_actions();
             assert!(world.now_ms < deadline_ms, "seed {seed}: a session is stuck");
             world.step();
         }
@@ -351,14 +355,42 @@ fn a_relay_that_stops_delivers_the_reply_to_each_request_that_has_run() {
     }
 }
 
+/// A frame with one reply, after so many bytes of requests have run.
+fn reply_frame(executed: u64, is_at_rest: bool) -> Vec<u8> {
+    let mut out = Out::default();
+    out.ok();
+
+    let mut framer = Framer::new(0, 0);
+    framer.note_executed(executed);
+    framer.frame(out.parts_mut(), &[], 0, is_at_rest);
+    out.buf
+}
+
 #[test]
-fn a_new_client_gets_no_link_until_the_stop_is_cancelled() {
+fn a_stop_ends_a_session_with_its_reply_unless_it_is_new_or_in_a_transaction() {
+    for (now_ms, is_at_rest, ends) in [(5000, true, true), (500, true, false), (5000, false, false)] {
+        let mut relay = answered(Origin::New, ACCEPTED);
+        relay.drain(now_ms);
+        assert_eq!(forwarded(&mut relay), b"GET k\r\n");
+
+        relay.handle(now_ms + 1, 0, Event::FromPrimary(&reply_frame(7, is_at_rest)));
+        assert!(relay.has_replies(0));
+        assert_eq!(relay.is_closing(0), ends);
+
+        relay.drain(now_ms + 800);
+        assert!(relay.is_closing(0) || relay.is_drained(0));
+    }
+}
+
+#[test]
+fn a_cancelled_stop_ends_no_further_session() {
     let mut relay = answered(Origin::New, ACCEPTED);
-    relay.stop(0);
-    relay.add(0, 1, arrival(Origin::New, b"PING\r\n"));
-    relay.cancel_stop();
-    relay.add(0, 2, arrival(Origin::New, b"PING\r\n"));
-    assert!(relay.is_closing(1) && actions(&mut relay).contains(&Action::Connect(LinkId::Session(2), address(1))));
+    forwarded(&mut relay);
+    relay.drain(5000);
+    relay.cancel_drain();
+
+    relay.handle(5001, 0, Event::FromPrimary(&reply_frame(7, true)));
+    assert!(!relay.is_closing(0) && !relay.is_drained(0));
 }
 
 /// A relay with one session, whose link to server 1 is open and has got these answers.

@@ -119,12 +119,28 @@ impl EventLoop {
             self.end_round();
             self.dispatcher.close_leaving(context!(self));
             self.run_timers();
+            if self.services.membership.is_about_to_stop() != self.services.sockets.is_draining() {
+                self.follow_stop();
+            }
 
             measured.finish(&mut self.engine);
             if let Some(code) = self.exit {
                 return if self.restarts { self.restart() } else { code };
             }
         }
+    }
+
+    /// A stop has begun or was cancelled. The listeners change between two rounds, when no event names one.
+    #[cold]
+    fn follow_stop(&mut self) {
+        let Services { sockets, relay, encryption, .. } = &mut self.services;
+        if sockets.is_draining() {
+            sockets.end_draining(self.engine.config());
+            relay.cancel_stop();
+        } else {
+            sockets.begin_draining();
+        }
+        sockets.apply(&mut self.connections, encryption);
     }
 
     /// Replaces the process with a new server. Returns only if that fails, or if a signal has asked for a stop.
@@ -487,7 +503,7 @@ impl EventLoop {
     fn run_stop_action(&mut self, action: StopAction) {
         // The files are closed only after the relayed clients have their last replies. The next tick asks again.
         if action == StopAction::CancelSave {
-            let has_stopped = self.services.relay.stop(context!(self));
+            let has_stopped = self.services.relay.stop(context!(self), self.services.sockets.has_primary_port());
             if !has_stopped {
                 return;
             }
@@ -516,7 +532,10 @@ impl EventLoop {
                 let is_saved = persistence.saving.save_last(engine, membership);
                 self.handle(Event::Stop(StopEvent::Saved { is_saved }));
             }
-            StopAction::Failed => crate::commands::persistence::fail_shutdown(engine),
+            StopAction::Failed => {
+                crate::commands::persistence::fail_shutdown(engine);
+                self.services.relay.cancel_stop();
+            }
             StopAction::Restart => {
                 if let Some(driver) = mode.cluster() {
                     driver.leave(membership);

@@ -215,8 +215,7 @@ impl Services {
 
     /// What `/readyz?for=clients` reports: whether a new client of `primary-port` will be served, now or after the running election.
     pub fn readiness_for_clients(&self, engine: &Engine) -> Result<(), NotReady> {
-        let config = engine.config();
-        if config.primary_port.get() == 0 && config.tls_primary_port.get() == 0 {
+        if !self.sockets.has_primary_port() && !self.sockets.is_draining() {
             return Err(NotReady::NoPrimaryPort);
         }
         let reach = self.membership.quorum_report(membership::now(engine)).reach;

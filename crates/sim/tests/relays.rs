@@ -83,6 +83,7 @@ impl World {
         let arrival = Arrival {
             address: "192.0.2.9:1".into(),
             is_local: true,
+            connected_ms: 0,
             origin: Origin::New,
             token: SessionToken { state: State::default().encode(), ..SessionToken::default() },
             requests: WRITE.into(),

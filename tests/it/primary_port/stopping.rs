@@ -1,9 +1,10 @@
 //! A server that stops in good order gives the clients of `primary-port` the replies to all requests that have run.
 
+use super::{assert_cut, group};
 use crate::support::client::texts;
 use crate::support::shop::Shop;
 use crate::support::waiting::StopAtEnd;
-use crate::support::{PATIENCE, wait_until};
+use crate::support::{Client, PATIENCE, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -49,4 +50,41 @@ fn no_job_is_lost_when_the_machine_of_its_workers_restarts() {
         let left = pushed - taken.into_inner() as i64;
         assert_eq!(producer.call(&["LLEN", queue]), Value::Int(left), "{queue}");
     }
+}
+
+#[test]
+fn a_stopping_server_refuses_new_clients_until_the_stop_is_cancelled() {
+    let nodes = group(1, &["--shutdown-timeout", "600"]);
+    let is_refused =
+        || Client::tcp(nodes[0].one).is_err_and(|error| error.kind() == std::io::ErrorKind::ConnectionRefused);
+
+    // The primary waits for a replica that lags.
+    wait_until(PATIENCE, || nodes[0].info("slave0").contains("state=online"));
+    nodes[1].signal("STOP");
+    for _ in 0..2 {
+        nodes[0].session().ok(&["SET", "k", "v"]);
+        nodes[0].signal("TERM");
+        wait_until(PATIENCE, is_refused);
+
+        nodes[0].ok(&["SHUTDOWN", "ABORT"]);
+        wait_until(PATIENCE, || !is_refused());
+    }
+    assert!(nodes[0].session().answers());
+}
+
+#[test]
+fn a_stopping_relay_serves_the_connections_that_the_kernel_has_accepted() {
+    // A busy machine can use up the second that a new connection gets.
+    wait_until(PATIENCE, || {
+        let nodes = group(1, &[]);
+        nodes[1].signal("STOP");
+        let mut sessions = [(); 5].map(|()| nodes[1].session());
+        nodes[1].signal("TERM");
+        nodes[1].signal("CONT");
+        wait_until(PATIENCE, || Client::tcp(nodes[1].one).is_err());
+
+        let are_served = sessions.iter_mut().all(|session| session.answers() && session.answers());
+        sessions.iter_mut().for_each(assert_cut);
+        are_served
+    });
 }

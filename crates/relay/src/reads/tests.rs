@@ -136,7 +136,7 @@ impl World {
             world.relay.add(
                 0,
                 id,
-                Arrival { address, is_local: true, origin, token, requests: vec![], replies: vec![] },
+                Arrival { address, is_local: true, connected_ms: 0, origin, token, requests: vec![], replies: vec![] },
             );
         }
         world.settle();

@@ -9,7 +9,11 @@ fn opening() -> Relay {
     relay.configure(Settings { timeout_ms: 1000, ..Settings::default() });
     relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
     let (address, token, requests) = ("client".into(), SessionToken::default(), b"PING\r\n".to_vec());
-    relay.add(0, 0, Arrival { address, is_local: true, origin: Origin::New, token, requests, replies: Vec::new() });
+    relay.add(
+        0,
+        0,
+        Arrival { address, is_local: true, connected_ms: 0, origin: Origin::New, token, requests, replies: Vec::new() },
+    );
     relay.check_invariants();
     relay
 }
@@ -61,7 +65,11 @@ fn crowded() -> (Relay, Vec<SessionId>) {
     for id in 1..=CROWD {
         let (address, token) = ("client".into(), SessionToken::default());
         let (requests, replies) = (Vec::new(), Vec::new());
-        relay.add(0, id, Arrival { address, is_local: true, origin: Origin::Moved, token, requests, replies });
+        relay.add(
+            0,
+            id,
+            Arrival { address, is_local: true, connected_ms: 0, origin: Origin::Moved, token, requests, replies },
+        );
     }
     accept(&mut relay, 0, 0);
     let first = connecting(&mut relay);
@@ -118,6 +126,7 @@ fn tied(is_linked: bool) -> Relay {
     let arrival = Arrival {
         address: "client".into(),
         is_local: true,
+        connected_ms: 0,
         origin: Origin::Moved,
         token: SessionToken::default(),
         requests: Vec::new(),

@@ -78,6 +78,12 @@ struct Endpoint {
     kind: Listening,
 }
 
+impl Endpoint {
+    fn is_primary_port(&self) -> bool {
+        matches!(self.kind, Listening::Primary { .. })
+    }
+}
+
 /// An endpoint that the settings ask for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Wanted {
@@ -96,6 +102,8 @@ pub struct Sockets {
     listeners: Vec<Listener>,
     /// The port of the cluster bus. It does not follow a change of `port`, because other nodes have saved it.
     bus_port: Option<u16>,
+    /// `primary-port` takes no new connection, because the server stops.
+    is_draining: bool,
     /// The clients that the ordinary ports have accepted although the server was full.
     pub reserve: Reserve,
 }
@@ -204,7 +212,7 @@ impl Sockets {
     /// Opens the sockets that `config` asks for and closes the others. A failure changes nothing.
     pub fn change(&mut self, config: &Config) -> Result<(), String> {
         let wanted = wanted(config, self.bus_port)?;
-        let is_ordinary = |wanted: &Wanted| !matches!(wanted.endpoint.kind, Listening::Primary { .. });
+        let is_ordinary = |wanted: &Wanted| !wanted.endpoint.is_primary_port();
         if !wanted.iter().any(is_ordinary) && config.unixsocket.get().is_empty() {
             return Err("nobody could connect any more: there is no `tls-port` and no `unixsocket`".into());
         }
@@ -258,6 +266,47 @@ impl Sockets {
             self.add(endpoint, fd).map_err(|e| e.to_string())?;
         }
         Ok(())
+    }
+
+    /// Whether `primary-port` refuses new connections.
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    /// Makes `primary-port` refuse new connections, so that their clients try another server. [`Sockets::apply`] must follow.
+    pub fn begin_draining(&mut self) {
+        self.is_draining = true;
+
+        let mut sockets = self.open.iter().filter(|(endpoint, _)| endpoint.is_primary_port());
+        if sockets.any(|(_, fd)| net::refuse_new_connections(fd).is_err()) {
+            self.close_primary_port();
+        }
+    }
+
+    /// Opens `primary-port` again. [`Sockets::apply`] must follow.
+    pub fn end_draining(&mut self, config: &Config) {
+        self.is_draining = false;
+
+        self.close_primary_port();
+        if (config.primary_port.get() > 0 || config.tls_primary_port.get() > 0)
+            && let Err(why) = self.change(config)
+        {
+            log!(Warning, "Can't listen on primary-port again: {why}");
+        }
+    }
+
+    fn close_primary_port(&mut self) {
+        for (endpoint, fd) in self.open.extract_if(.., |(endpoint, _)| endpoint.is_primary_port()) {
+            // The backend closes the socket later, but its address must be free now.
+            let _ = rustix::net::shutdown(&fd, rustix::net::Shutdown::Both);
+            self.closed.push(endpoint);
+        }
+    }
+
+    /// Whether a socket of `primary-port` is open.
+    pub fn has_primary_port(&self) -> bool {
+        self.open.iter().any(|(endpoint, _)| endpoint.is_primary_port())
     }
 
     fn reopen(&mut self, gone: &[Endpoint], backlog: i32) {

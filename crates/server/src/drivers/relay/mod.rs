@@ -25,7 +25,7 @@ use contacts::Contacts;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
 use engine::clients::sessions::Leaving;
-use engine::clients::{ClientFlags, ClientKey};
+use engine::clients::{Client, ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use links::Links;
@@ -44,6 +44,12 @@ use std::os::fd::AsRawFd;
 const LINGER_MS: i64 = 10_000;
 /// How long the last requests of a client that is gone may take to leave, milliseconds.
 const LAST_REQUESTS_MS: i64 = 10_000;
+/// How long the sessions may delay the exit of the server, milliseconds.
+const STOP_MS: i64 = 3000;
+/// How long connections may still come from a listener that refuses new ones, milliseconds.
+const ACCEPT_MS: i64 = 50;
+/// How long a stopping server keeps a socket open after its last reply, milliseconds.
+const HALF_CLOSED_MS: i64 = 200;
 /// How often the memory of the sessions is measured, milliseconds.
 const MEASURE_EVERY_MS: i64 = 100;
 /// Flags for a send whose completion need not wake the event loop. The relay asks for completions when more is to be sent.
@@ -62,6 +68,9 @@ enum Ending {
     Open,
     /// The connection has broken. The requests that came before are forwarded, at most until this time.
     Broken(i64),
+    /// A stopping server has sent its last reply, and drops requests until this time. On a closed socket they would cause
+    /// a reset, which can overtake that reply, and the client might then repeat a write that has run.
+    HalfClosed(i64),
 }
 
 /// The client's side of a session, whose id is the index of `client`.
@@ -120,6 +129,8 @@ pub struct Relay {
     /// The memory of all sessions in bytes, and when it is measured again.
     memory_bytes: usize,
     next_measure_ms: i64,
+    /// Since when a stop waits only for the sessions.
+    ready_to_exit_ms: Option<i64>,
 }
 
 impl Relay {
@@ -137,6 +148,7 @@ impl Relay {
             reported: VecDeque::new(),
             memory_bytes: 0,
             next_measure_ms: 0,
+            ready_to_exit_ms: None,
         }
     }
 
@@ -174,13 +186,28 @@ impl Relay {
         }
     }
 
-    /// Ends the sessions before the server stops, and returns whether they have their last replies. The caller repeats the call until then.
-    pub fn stop(&mut self, cx: &mut Context) -> bool {
-        let deadline_ms = self.core.stop(cx.engine.steady_ms());
-        self.run(cx);
-        // After a handover, some of this server's own clients may still be on their way to the relay.
-        let is_over = !self.core.has_sessions() && cx.engine.sessions().moving.is_empty();
-        is_over || cx.engine.steady_ms() >= deadline_ms
+    /// The server is ready to exit. Returns whether the sessions have ended, or have had their time. The caller repeats
+    /// the call until then.
+    pub fn stop(&mut self, cx: &mut Context, has_listener: bool) -> bool {
+        let now_ms = cx.engine.steady_ms();
+        let waited_ms = now_ms - *self.ready_to_exit_ms.get_or_insert(now_ms);
+
+        // These are in a TLS handshake, or on their way from the engine to the relay.
+        let is_new = |client: &Client| {
+            client.flags.any(ClientFlags::SESSION) && now_ms - client.created_ms < relay::SHORT_CONNECTION_MS
+        };
+        let expects_clients = has_listener
+            && cx.membership.is_replica()
+            && (waited_ms < ACCEPT_MS || cx.engine.clients().iter().any(|(_, client)| is_new(client)));
+
+        let has_sessions = self.core.has_sessions() || !cx.engine.sessions().moving.is_empty();
+        !(expects_clients || has_sessions) || waited_ms >= STOP_MS
+    }
+
+    /// The server does not stop after all.
+    pub fn cancel_stop(&mut self) {
+        self.ready_to_exit_ms = None;
+        self.core.cancel_drain();
     }
 
     // The steps of a round.
@@ -226,9 +253,6 @@ impl Relay {
             self.close(cx, id);
         }
         let (now_ms, member) = (cx.engine.steady_ms(), &*cx.membership);
-        if member.stop_deadline_ms().is_none() {
-            self.core.cancel_stop();
-        }
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
@@ -255,6 +279,10 @@ impl Relay {
             self.core.tick(now_ms);
         }
         self.run(cx);
+        if cx.membership.is_about_to_stop() {
+            self.core.drain(now_ms);
+            self.run(cx);
+        }
         self.core.advance_reads(now_ms, &mut ReplicaData { engine: cx.engine, membership: cx.membership });
         self.run(cx);
         for key in std::mem::take(&mut cx.engine.sessions_mut().moving) {
@@ -326,7 +354,8 @@ impl Relay {
 
     fn close_overdue(&mut self, cx: &mut Context) {
         for id in 0..self.sessions.len() {
-            if let Some(Sockets { ending: Ending::Broken(until_ms), .. }) = self.sessions[id]
+            if let Some(Sockets { ending: Ending::Broken(until_ms) | Ending::HalfClosed(until_ms), .. }) =
+                self.sessions[id]
                 && cx.engine.steady_ms() >= until_ms
             {
                 self.close(cx, id);
@@ -425,6 +454,7 @@ impl Relay {
         let (address, (outflow, replies)) = (client.addr.clone(), Outflow::take_over(client));
         let (id, is_encrypted) = (conn.index(), client.flags.any(ClientFlags::TLS));
         let relayed = Relayed { addr: address.clone(), laddr: client.laddr.clone(), created_ms: client.created_ms };
+        let connected_ms = client.created_ms;
         cx.engine.sessions_mut().relayed.add(id, relayed);
         replay.extend_from_slice(&cx.connections.detach_client(conn, Peer::Relayed));
         cx.forget(key);
@@ -434,7 +464,8 @@ impl Relay {
         self.sessions[id] =
             Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms, ending: Ending::Open });
         self.configure(cx);
-        let arrival = Arrival { is_local: is_local(&address), address, origin, token, requests: replay, replies };
+        let arrival =
+            Arrival { is_local: is_local(&address), address, connected_ms, origin, token, requests: replay, replies };
         self.core.add(now_ms, id, arrival);
         self.run(cx);
         self.poll_session(cx, id);
@@ -576,6 +607,7 @@ impl Relay {
         match sockets.ending {
             Ending::Open if is_broken => sockets.ending = Ending::Broken(cx.engine.steady_ms() + LAST_REQUESTS_MS),
             Ending::Open | Ending::Broken(_) => {}
+            Ending::HalfClosed(_) => return self.close(cx, id),
         }
 
         self.report(cx, LinkId::Session(id), Event::ClientEnded);
@@ -664,6 +696,19 @@ impl Relay {
         self.links.run(cx, &mut self.core);
     }
 
+    /// Closes a session whose replies have left.
+    fn close_in_order(&mut self, cx: &mut Context, id: SessionId) {
+        if !self.core.is_draining() {
+            return self.close(cx, id);
+        }
+
+        let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
+        sockets.ending = Ending::HalfClosed(cx.engine.steady_ms() + HALF_CLOSED_MS);
+        cx.connections.net_mut().send_close_notify(sockets.client);
+        cx.connections.shut_output(sockets.client);
+        cx.connections.set_reading(sockets.client, true);
+    }
+
     fn close(&mut self, cx: &mut Context, id: SessionId) {
         self.tell_links(cx, LinkEvent::Disconnect(LinkId::Session(id)));
         if let Some(sockets) = self.sessions[id].take() {
@@ -702,6 +747,7 @@ impl Relay {
         match sockets.ending {
             Ending::Open => {}
             Ending::Broken(_) => return self.forward_last_requests(cx, id),
+            Ending::HalfClosed(_) => return,
         }
 
         let data = ReplicaData { engine: cx.engine, membership: cx.membership };
@@ -716,13 +762,15 @@ impl Relay {
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
         {
             let replies = self.core.take_replies(id, conn.take_spare());
-            sockets.outflow.send(connections, client, replies);
+            // The last reply leaves together with the end of the connection, so that the client sends no further request.
+            let more = self.core.is_draining() && self.core.is_closing(id);
+            sockets.outflow.send(connections, client, replies, SendFlags { more, ..QUIETLY });
         }
 
         let mut awaits_send = self.core.has_replies(id) || sockets.outflow.has_inherited_replies();
         if self.core.is_closing(id) {
             if !awaits_send && !sockets.is_sending(connections) {
-                return self.close(cx, id);
+                return self.close_in_order(cx, id);
             }
             awaits_send = true;
         }

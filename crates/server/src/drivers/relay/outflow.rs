@@ -3,7 +3,7 @@
 use super::QUIETLY;
 use crate::io::Connections;
 use engine::clients::Client;
-use net::ConnId;
+use net::{ConnId, SendFlags};
 use resp::Out;
 
 /// The sizes of the buffer that is being sent.
@@ -76,11 +76,11 @@ impl Outflow {
 
     /// Sends replies of the core. No send may be under way.
     #[inline]
-    pub fn send(&mut self, connections: &mut Connections, client: ConnId, replies: Vec<u8>) {
+    pub fn send(&mut self, connections: &mut Connections, client: ConnId, replies: Vec<u8>, how: SendFlags) {
         debug_assert!(self.inherited_replies.is_none(), "replies keep their order");
         self.sending = Sending { bytes: replies.len(), shared_bytes: 0, capacity: replies.capacity() };
         self.has_sent = true;
-        connections.send(client, replies, QUIETLY);
+        connections.send(client, replies, how);
     }
 
     /// Whether the client has taken some output since the last call.

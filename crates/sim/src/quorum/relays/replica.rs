@@ -176,7 +176,15 @@ impl Replica {
             self.core.add(
                 around.now_ms,
                 id,
-                Arrival { address, is_local: true, origin, token, requests, replies: Vec::new() },
+                Arrival {
+                    address,
+                    is_local: true,
+                    connected_ms: around.now_ms,
+                    origin,
+                    token,
+                    requests,
+                    replies: Vec::new(),
+                },
             );
             self.is_writing |= id == WRITER;
             self.run_actions(around);
