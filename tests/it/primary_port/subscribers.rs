@@ -6,9 +6,10 @@ use crate::it::quorum::state;
 use crate::support::client::{text, texts};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::waiting::StopAtEnd;
-use crate::support::{Client, PATIENCE, Product, wait_until};
+use crate::support::{Client, PATIENCE, Product, holds_within, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 /// A subscription, and the request that sends it the number `N`. Keyspace events need `notify-keyspace-events`.
 type Feed = ([&'static str; 2], &'static [&'static str]);
@@ -20,6 +21,7 @@ const MESSAGES: [Feed; 4] = [
     (["SUBSCRIBE", "scripted"], &["EVAL", "#!lua\nreturn redis.call('PUBLISH', 'scripted', ARGV[1])", "0", "N"]),
 ];
 const EVENTS: [Feed; 1] = [(["SUBSCRIBE", "__keyevent@0__:set"], &["SET", "N", "v"])];
+const MISSES: [Feed; 1] = [(["SUBSCRIBE", "__keyevent@0__:keymiss"], &["GET", "N"])];
 
 fn subscriber(port: u16, protocol: &str, words: &[&str]) -> Client {
     let mut session = Client::tcp(port).unwrap();
@@ -54,12 +56,12 @@ fn publish_through(ports: &[u16], feeds: &[Feed], rounds: usize, mut change: imp
                         words.iter().map(|word| if *word == "N" { &number } else { *word }).collect();
                     let reply = session.call(&words);
                     assert!(
-                        [Value::Int(2 * ports.len() as i64), Value::Simple("OK".into())].contains(&reply),
+                        [Value::Int(2 * ports.len() as i64), Value::Simple("OK".into()), Value::Null].contains(&reply),
                         "{reply:?}"
                     );
                 }
                 published.fetch_add(1, Relaxed);
-                std::thread::sleep(std::time::Duration::from_millis(2));
+                std::thread::sleep(Duration::from_millis(2));
             }
         });
         for round in 0..=rounds {
@@ -81,7 +83,7 @@ fn publish_through(ports: &[u16], feeds: &[Feed], rounds: usize, mut change: imp
 
 #[test]
 fn subscribers_get_each_message_once_through_failover_commands() {
-    for (feeds, events) in [(&MESSAGES[..], ""), (&EVENTS[..], "E$")] {
+    for (feeds, events) in [(&MESSAGES[..], ""), (&EVENTS[..], "E$"), (&MISSES[..], "Em")] {
         let nodes = group(2, &["--notify-keyspace-events", events]);
         let ports: Vec<u16> = nodes.iter().map(|node| node.one).collect();
         publish_through(&ports, feeds, 3, |round| nodes[round % 2].hand_over(&nodes[1 - round % 2]));
@@ -174,4 +176,22 @@ fn a_subscriber_moves_with_thousands_of_channels_but_gains_no_right() {
     nodes[1].call(&["PUBLISH", &channels[4999], "last"]);
     assert_eq!(payload(&mut many), "last");
     assert_eq!(many.call(&["UNSUBSCRIBE", &channels[0]]).elements()[2], Value::Int(4999));
+}
+
+#[test]
+fn no_key_expires_on_the_new_primary_before_the_subscribers_of_its_event_are_there() {
+    // A busy machine can use up the two seconds for which the new primary waits.
+    wait_until(PATIENCE, || {
+        let nodes = group(2, &["--notify-keyspace-events", "Ex", "--enable-debug-command", "yes"]);
+        let mut late = subscriber(nodes[2].one, "2", &["SUBSCRIBE", "__keyevent@0__:expired"]);
+        nodes[0].ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+        nodes[0].ok(&["SET", "due", "v", "PX", "1"]);
+
+        nodes[2].signal("STOP");
+        nodes[0].hand_over(&nodes[1]);
+        let has_expired = holds_within(Duration::from_millis(400), || nodes[1].number("expired_keys") > 0);
+        nodes[2].signal("CONT");
+
+        !has_expired && late.try_reply().is_ok_and(|message| texts(&message)[2] == "due")
+    });
 }

@@ -82,6 +82,7 @@ impl Engine {
     pub fn may_remove_keys(&self) -> bool {
         !self.pause.holds_writes(self.clock.steady_ms)
             && !self.conditions.any(super::Conditions::NO_QUORUM | super::Conditions::NO_STORAGE)
+            && !self.holds_events()
     }
 
     /// Evicts until memory in use is below `maxmemory`; whether what needs memory may run.

@@ -32,7 +32,7 @@ impl Engine {
         let may_still_write = !self.store.frozen && self.store.propagation.is_in_transaction();
         let is_closed = self.pause.holds_writes(self.clock.steady_ms)
             || self.conditions.any(Conditions::NO_STORAGE)
-            || self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) && self.publishes_events();
+            || self.holds_events();
         self.store.frozen = is_closed && !may_still_write;
     }
 }

@@ -199,8 +199,13 @@ impl Engine {
     }
 
     /// Whether a change of the data can publish a keyspace event.
-    pub(super) fn publishes_events(&self) -> bool {
+    fn publishes_events(&self) -> bool {
         self.store.event_classes.any(Classes::KEYSPACE) || self.store.event_classes.any(Classes::KEYEVENT)
+    }
+
+    /// Whether nothing may cause a keyspace event, because the former primary's subscribers are on their way.
+    pub(super) fn holds_events(&self) -> bool {
+        self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) && self.publishes_events()
     }
 
     /// Whether a request has to wait, because it could publish a message before the former primary's subscribers are here.
@@ -208,8 +213,10 @@ impl Engine {
     pub(super) fn waits_for_subscribers(&self, command: &Command, request_flags: RequestFlags) -> bool {
         // A script that declares its flags counts as a write, and so does a transaction with such a script.
         let may_hide_message = || command.program.is_some() || command.flags.has(Flags::RUNS_QUEUED);
+        let reports_misses = || self.publishes_events() && self.store.event_classes.any(Classes::KEY_MISS);
         self.conditions.any(Conditions::AWAITS_SUBSCRIBERS)
             && (request_flags.any.has(Flags::MAY_REPLICATE)
+                || request_flags.any.has(Flags::USES_DATA) && reports_misses()
                 || request_flags.any.has(Flags::WRITE) && (may_hide_message() || self.publishes_events()))
     }
 }
