@@ -394,3 +394,23 @@ fn a_wrong_question_gets_an_error() {
     assert!(weak.text(&question).starts_with("NOPERM"));
     assert_eq!(texts(&nodes[0].call(&["KEYS", "*"])), [""; 0]);
 }
+
+#[test]
+fn reads_are_relayed_for_as_long_as_a_monitor_is_attached() {
+    let nodes = local_group(1, &[]);
+    let mut reader = nodes[1].session();
+
+    for node in &nodes {
+        local(&nodes[1], &mut reader, "GET before");
+        let mut monitor = node.session();
+        monitor.ok(&["MONITOR"]);
+
+        for number in 0..20 {
+            reader.call(&["GET", &number.to_string()]);
+            let mut lines = std::iter::repeat_with(|| text(&monitor.reply()));
+            let line = lines.find(|line| line.contains("\"GET\"")).unwrap();
+            assert!(line.ends_with(&format!("\"{number}\"")), "{line}");
+        }
+    }
+    local(&nodes[1], &mut reader, "GET after");
+}

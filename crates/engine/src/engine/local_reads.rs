@@ -202,6 +202,10 @@ impl Engine {
         if self.script_suspended() || is_paused_by(Holder::Failover) || is_paused_by(Holder::Sentinel) {
             return Err(Reason::Primary);
         }
+        // A monitor expects to see every read.
+        if self.conditions.any(Conditions::MONITORED) {
+            return Err(Reason::Primary);
+        }
         self.has_group_rights()?;
         self.clients.timeout_told = Some(self.config.timeout.get());
         let local_users =

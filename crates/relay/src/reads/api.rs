@@ -59,7 +59,7 @@ pub enum Reason {
     Lag,
     /// The replica is loading, has no link, or its data deviates from the primary's.
     Replica,
-    /// The primary does not answer questions: it is another product, is unreachable, or is handing its role over.
+    /// The primary does not answer questions: it is another product, is unreachable, has a monitor, or is handing its role over.
     Primary,
     /// The reply is longer than a relay holds for a client, or than an output limit allows.
     Size,
