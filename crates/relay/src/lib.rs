@@ -57,5 +57,5 @@ pub use refusals::{OTHER_NAME, STRANGER};
 pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
-pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State};
+pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State, Transaction};
 pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION};

@@ -11,6 +11,29 @@ pub const STATE_BYTES_MAX: usize = 16 << 10;
 /// The letter of `CLIENT NO-EVICT` in [`State::switches`].
 pub const NO_EVICT_SWITCH: u8 = b'e';
 
+/// The last word of a state that a primary must not restore in part. Earlier releases would skip its new names, but
+/// they refuse a name without a value.
+const STRICT: &[u8] = b"strict";
+
+/// What a session has begun with `WATCH` or `MULTI`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Transaction {
+    /// The session has watched keys. Nobody sees their changes during a move, so `EXEC` returns nil.
+    pub has_watched: bool,
+    /// After `MULTI`, the number of queued requests. They come first on the next link, and get no second reply.
+    pub queued: Option<usize>,
+    /// A request could not be queued, so `EXEC` fails.
+    pub has_failed: bool,
+}
+
+impl Transaction {
+    /// Whether the session has begun anything.
+    #[inline]
+    pub fn is_open(&self) -> bool {
+        self.has_watched || self.queued.is_some()
+    }
+}
+
 /// How a session has authenticated. The next primary checks the login again, so a relay cannot give a session more rights.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub enum Login {
@@ -63,19 +86,22 @@ pub struct State {
     pub cursor_mark: u8,
     /// The session's `CLIENT ID`, or 0 if it has run on no primary that lets IDs move.
     pub id: u64,
+    /// The transaction with which the session has left its last primary.
+    pub transaction: Transaction,
 }
 
 impl State {
     /// Encodes the state. The result may be longer than [`STATE_BYTES_MAX`].
     pub fn encode(&self) -> Vec<u8> {
         let (db, cursor_mark, id) = (self.db.to_string(), self.cursor_mark.to_string(), self.id.to_string());
+        let queued = self.transaction.queued.map(|count| count.to_string()).unwrap_or_default();
         let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 10] = [
+        let others: [(&str, &[u8]); 13] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -86,9 +112,16 @@ impl State {
             ("history", &self.history),
             ("cursor-mark", cursor_mark.as_bytes()),
             ("id", id.as_bytes()),
+            ("watched", if self.transaction.has_watched { b"1" } else { b"" }),
+            ("queued", queued.as_bytes()),
+            ("failed", if self.transaction.has_failed { b"1" } else { b"" }),
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
-        let words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
+        let mut words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
+        if self.transaction.is_open() {
+            words.push(STRICT);
+        }
+
         let mut bytes = Vec::new();
         resp::encode_command(&mut bytes, words.into_iter());
         bytes
@@ -100,11 +133,12 @@ impl State {
         else {
             return None;
         };
-        if len != bytes.len() || !words.len().is_multiple_of(2) {
+        let (pairs, rest) = words.as_chunks::<2>();
+        if len != bytes.len() || rest.iter().any(|word| word.as_bytes() != Some(STRICT)) {
             return None;
         }
         let (mut state, mut user, mut password, mut certified) = (Self::default(), None, None, None);
-        for pair in words.chunks(2) {
+        for pair in pairs {
             let value = pair[1].as_bytes()?.to_vec();
             match pair[0].as_bytes()? {
                 b"user" => user = Some(value),
@@ -120,6 +154,9 @@ impl State {
                 b"history" => state.history = value,
                 b"cursor-mark" => state.cursor_mark = parse_i64(&value)?.try_into().ok()?,
                 b"id" => state.id = parse_i64(&value)?.try_into().ok()?,
+                b"watched" => state.transaction.has_watched = value == b"1",
+                b"queued" => state.transaction.queued = Some(parse_i64(&value)?.try_into().ok()?),
+                b"failed" => state.transaction.has_failed = value == b"1",
                 _ => {}
             }
         }

@@ -194,9 +194,7 @@ fn a_scan_misses_nothing_across_a_handover() {
 #[test]
 fn a_session_with_state_that_cannot_move_is_closed() {
     let nodes = group(2, &[]);
-    let states: [&[&str]; 6] = [
-        &["WATCH", "k"],
-        &["MULTI"],
+    let states: [&[&str]; 4] = [
         &["SUBSCRIBE", "news", "__redis__:invalidate"],
         &["CLIENT", "TRACKING", "on"],
         &["MONITOR"],
@@ -216,8 +214,8 @@ fn a_session_with_state_that_cannot_move_is_closed() {
     wait_until(PATIENCE, || nodes[0].call(&["GET", "silent"]).as_bytes() == Some(b"3"));
     // This one has left such a state behind.
     let mut free = nodes[2].session();
-    free.ok(&["WATCH", "k"]);
-    free.ok(&["UNWATCH"]);
+    free.ok(&["CLIENT", "TRACKING", "on"]);
+    free.ok(&["CLIENT", "TRACKING", "off"]);
     nodes[0].hand_over(&nodes[1]);
     assert!(sessions.iter_mut().all(Client::is_closed));
     assert_eq!(runs_on(&mut free), nodes[1].port);

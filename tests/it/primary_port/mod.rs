@@ -14,6 +14,7 @@ mod stopping;
 mod stuck;
 mod subscribers;
 mod trunks;
+mod unfinished;
 
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 

@@ -3,7 +3,8 @@
 //! | a library remembers | tested |
 //! |---|---|
 //! | scripts, functions, its client ID, its switches, the end of a stream, the receiver of invalidations | here |
-//! | its user, database, name and protocol; cursors; transactions, tracking, `MONITOR`, `CLIENT REPLY`; its last write | `failovers.rs` |
+//! | its user, database, name and protocol; cursors; tracking, `MONITOR`, `CLIENT REPLY`; its last write | `failovers.rs` |
+//! | transactions, timeouts, unanswered requests | `unfinished.rs` |
 //! | subscriptions | `subscribers.rs` |
 
 use super::{Node, assert_cut, group, runs_on};

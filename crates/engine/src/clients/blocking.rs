@@ -177,6 +177,11 @@ impl Blocking {
         self.waits.get(&client).map(|wait| &wait.request)
     }
 
+    /// When a client's wait times out, milliseconds on the steady clock.
+    pub(crate) fn deadline_of(&self, client: ClientKey) -> Option<i64> {
+        self.waits.get(&client)?.deadline_ms
+    }
+
     /// The clients that wait for keys, each with the first of them.
     pub(crate) fn first_keys(&self) -> impl Iterator<Item = (ClientKey, &[u8])> {
         self.waits.iter().filter_map(|(client, wait)| Some((*client, &**wait.keys.first()?)))

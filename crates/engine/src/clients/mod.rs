@@ -14,6 +14,7 @@ pub mod pubsub;
 pub mod relayed;
 mod relied_scripts;
 pub mod sessions;
+pub(crate) mod timeouts;
 pub mod tracking;
 pub mod transaction;
 pub mod transit;

@@ -11,7 +11,10 @@ use crate::clients::relied_scripts::{News, ReliedScripts};
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
 use crate::error::Error;
 use crate::scripts::{Scripts, Sha};
-use relay::{Framer, Login, NO_EVICT_SWITCH, Note, Origin, STATE_BYTES_MAX, SessionToken, State, Subscription};
+use relay::{
+    Framer, Login, NO_EVICT_SWITCH, Note, Origin, REPLAY_BYTES_MAX, STATE_BYTES_MAX, SessionToken, State, Subscription,
+    Transaction,
+};
 use resp::{Inserts, Protocol};
 use std::fmt;
 
@@ -79,7 +82,7 @@ pub struct Session {
     /// Those of its switches that were on then.
     switches: ClientFlags,
     origin: Origin,
-    /// The request in which it was blocked when it began to move.
+    /// The request in which it was blocked when it began to move, or those that it had queued.
     replay: Vec<u8>,
     /// It is there if the session is relayed.
     framer: Option<Framer>,
@@ -92,6 +95,8 @@ pub struct Session {
     subscriptions: Vec<Subscription>,
     /// It relies on something that cannot move, and that its client's flags do not show.
     is_pinned: bool,
+    /// So many of its next requests were queued on the last primary, which has answered them.
+    answered_requests: usize,
 }
 
 /// A session that leaves this server.
@@ -103,7 +108,7 @@ pub struct Leaving {
     pub drops_scripts: bool,
     /// Whether it has run here.
     pub origin: Origin,
-    /// A request to run again before the unread input.
+    /// Requests to run again before the unread input.
     pub replay: Vec<u8>,
     /// It is there if the session is relayed.
     pub framer: Option<Framer>,
@@ -167,6 +172,7 @@ impl Session {
             scripts: ReliedScripts::default(),
             subscriptions: Vec::new(),
             is_pinned: false,
+            answered_requests: 0,
         })
     }
 
@@ -179,8 +185,40 @@ impl Session {
         (self.state.login, self.encoded) = (login, None);
     }
 
+    /// Whether the request that was just queued or refused has had its reply from the last primary.
+    pub(crate) fn take_answered_request(&mut self) -> bool {
+        let is_answered = self.answered_requests > 0;
+        self.answered_requests -= usize::from(is_answered);
+        is_answered
+    }
+
+    /// Takes the client's transaction along, unless that is too long to move.
+    fn pack_transaction(&mut self, client: &Client) {
+        let is_queueing = client.flags.any(ClientFlags::MULTI);
+        self.state.transaction = Transaction {
+            has_watched: client.flags.any(ClientFlags::DIRTY_CAS) || !client.watched.is_empty(),
+            queued: is_queueing.then(|| client.queued.len().saturating_add(self.answered_requests)),
+            has_failed: client.flags.any(ClientFlags::DIRTY_EXEC),
+        };
+        self.encoded = None;
+
+        for queued in client.queued.iter() {
+            let request = queued.request.args().raw();
+            if self.replay.len() + request.len() > REPLAY_BYTES_MAX {
+                self.is_pinned = true;
+                return;
+            }
+            self.replay.extend_from_slice(request);
+        }
+    }
+
     /// Takes over the client's present state, and returns whether that has changed.
     fn refresh(&mut self, client: &Client) -> bool {
+        if self.state.transaction.is_open() && !is_in_transaction(client) {
+            self.state.transaction = Transaction::default();
+            self.encoded = None;
+        }
+
         let switches = SWITCHES.iter().filter(|(_, flag)| client.flags.any(*flag));
         let flags = switches.clone().fold(ClientFlags::default(), |all, (_, flag)| all | *flag);
         let is_admitted = client.authenticated && self.origin == Origin::Moved;
@@ -219,14 +257,16 @@ pub(crate) fn is_movable_subscriber(client: &Client) -> bool {
         && client.subscriptions.can_move()
 }
 
+/// Only this server knows such a client's transaction, so the session moves in a handover, and not after a crash.
+fn is_in_transaction(client: &Client) -> bool {
+    client.flags.any(ClientFlags::MULTI | ClientFlags::DIRTY_CAS) || !client.watched.is_empty()
+}
+
 fn is_bound_besides_subscriptions(client: &Client) -> bool {
-    let transaction = ClientFlags::MULTI | ClientFlags::DIRTY_CAS;
     let listening = ClientFlags::TRACKING | ClientFlags::MONITOR;
     let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::REPLY_SKIP_NEXT;
     let others = ClientFlags::DEBUGS | ClientFlags::DEBUGGING | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
-    client.flags.any(transaction | listening | silent | others)
-        || !client.watched.is_empty()
-        || client.session.as_ref().is_some_and(|session| session.is_bound())
+    client.flags.any(listening | silent | others) || client.session.as_ref().is_some_and(|session| session.is_bound())
 }
 
 impl Client {
@@ -252,7 +292,8 @@ impl Client {
             framer.note_executed(bytes);
         }
         let waits = self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING);
-        let can_move = !is_bound(self) && !session.is_bound() && session.encoded().is_some();
+        let can_move =
+            !is_bound(self) && !is_in_transaction(self) && !session.is_bound() && session.encoded().is_some();
         let is_at_rest = is_all && executed.is_some() && !waits && can_move;
         let news = if has_begun { session.scripts.take_news() } else { News::default() };
         let mut notes = Vec::new();
@@ -383,6 +424,7 @@ impl Clients {
     pub(crate) fn take_session(&mut self, key: ClientKey, scripts: &Scripts) -> Option<Leaving> {
         let client = &mut self[key];
         let mut session = client.session.take()?;
+        session.pack_transaction(client);
         session.refresh(client);
         client.flags.set(ClientFlags::MOVING | ClientFlags::POSTPONED, false);
         let Some(state) = session.encoded().filter(|_| !is_bound(client) && !session.is_bound()).map(<[u8]>::to_vec)
@@ -428,6 +470,9 @@ impl Clients {
             client.flags.set(flag, state.switches.contains(&letter));
         }
         client.flags.set(ClientFlags::SESSION, true);
+        client.flags.set(ClientFlags::DIRTY_CAS, state.transaction.has_watched);
+        client.flags.set(ClientFlags::MULTI, state.transaction.queued.is_some());
+        client.flags.set(ClientFlags::DIRTY_EXEC, state.transaction.has_failed);
         client.name = state.name[..].into();
         client.lib_name = state.lib_name[..].into();
         client.lib_version = state.lib_version[..].into();
@@ -438,6 +483,7 @@ impl Clients {
         }
         let mut session = Session::new(State { cursor_mark: 0, ..state }, Origin::Moved);
         session.link_number = token.link_number;
+        session.answered_requests = session.state.transaction.queued.unwrap_or(0);
         session.scripts = ReliedScripts::restored(&token.scripts, scripts);
         client.session = Some(session);
     }

@@ -120,12 +120,11 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
         return Postpone;
     }
 
-    // A session can move only outside a transaction, and with no reply that still waits for a commit quorum. The next primary has
-    // been told how many subscribers to expect, so their number must not change either.
+    // A session can move only with no reply that still waits for a commit quorum. The next primary has been told
+    // how many subscribers to expect, so their number must not change either.
     if client.any(ClientFlags::SESSION)
         && conditions.any(Conditions::PAUSED)
-        && !queues
-        && own.any(Flags::USES_DATA | Flags::OPENS_TRANSACTION | Flags::PUBSUB)
+        && own.any(Flags::USES_DATA | Flags::RUNS_QUEUED | Flags::OPENS_TRANSACTION | Flags::PUBSUB)
         && [Holder::Failover, Holder::Sentinel].iter().any(|holder| now.pause.is_held_by(*holder, now.steady_ms))
     {
         return Postpone;

@@ -365,6 +365,7 @@ impl Engine {
         } else {
             client.flags.set(ClientFlags::DIRTY_EXEC, client.flags.any(ClientFlags::MULTI));
             self.fail(&error);
+            self.drop_repeated_reply(reply_start);
         }
 
         self.end_reply_skip(reply_start);
@@ -520,6 +521,7 @@ impl Engine {
         client.queued.push(Queued { command, request }, request_flags);
         let reply_start = self.out.buf.len();
         self.out.simple("QUEUED");
+        self.drop_repeated_reply(reply_start);
         self.end_reply_skip(reply_start);
         Flow::Done
     }

@@ -7,6 +7,7 @@ use crate::clients::moving_subscribers::ANNOUNCEMENT;
 use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
 use crate::clients::sessions::{Leaving, Unfit, is_bound, is_movable_subscriber, is_session_id};
+use crate::clients::timeouts::with_timeout;
 use crate::clients::{Client, ClientKey};
 use crate::engine::ClientFlags;
 use crate::scripts::sha_of;
@@ -117,13 +118,7 @@ impl Engine {
                 continue;
             }
             // Any other blocked request gets its answer or an error here, before the session moves or is closed.
-            let request = match self.clients.big_reads.waiting.get(&key) {
-                Some(read) => Some(&read.request).filter(|_| read.sent_ahead.is_none()),
-                None => self.blocking.request_of(key).filter(|_| self.blocking.may_be_unblocked(key)),
-            };
-            let replay =
-                request.map(|request| request.args().raw()).filter(|request| request.len() <= REPLAY_BYTES_MAX);
-            let replay = replay.map(<[u8]>::to_vec).unwrap_or_default();
+            let replay = self.replay_of(key).unwrap_or_default();
             if !replay.is_empty() {
                 self.cancel_big_read(key);
                 self.blocking.forget(&mut self.store, key);
@@ -133,6 +128,27 @@ impl Engine {
         }
         // The subscribers come back if this server takes its role back.
         self.clients.sessions.subscribers.announce(self.clock.steady_ms, subscribers);
+    }
+
+    /// The request in which a session is blocked, as the next primary is to run it.
+    fn replay_of(&self, key: ClientKey) -> Option<Vec<u8>> {
+        let request = match self.clients.big_reads.waiting.get(&key) {
+            Some(read) => Some(&read.request).filter(|_| read.sent_ahead.is_none()),
+            None => self.blocking.request_of(key).filter(|_| self.blocking.may_be_unblocked(key)),
+        };
+        let args = request.map(|request| request.args()).filter(|args| args.raw().len() <= REPLAY_BYTES_MAX)?;
+        let Some(deadline_ms) = self.blocking.deadline_of(key) else { return Some(args.raw().to_vec()) };
+
+        let name = self.resolve(&args).ok()?.spec.name;
+        with_timeout(name, &args, deadline_ms - self.clock.steady_ms).filter(|replay| replay.len() <= REPLAY_BYTES_MAX)
+    }
+
+    /// Drops the reply from `start` on, if the running request was queued and answered by the last primary.
+    #[inline]
+    pub(super) fn drop_repeated_reply(&mut self, start: usize) {
+        if self.client().session.as_mut().is_some_and(|session| session.take_answered_request()) {
+            self.out.truncate(start);
+        }
     }
 
     // Subscribers in a planned failover.

@@ -232,7 +232,7 @@ impl LocalReads {
         if reader.state.is_none() {
             reader.state = State::decode(&token.state);
         }
-        let state = reader.state.as_ref().ok_or(Reason::Session)?;
+        let state = reader.state.as_ref().filter(|state| !state.transaction.is_open()).ok_or(Reason::Session)?;
         let is_vouched_for = is_vouched_for(&self.terms, &state.login, reader.removals)?;
         let (requests, start) = (&requests.front()[..bytes], replies.len());
         let (mut run, mut last_change, mut has_accesses) = (Run::default(), 0, false);

@@ -1,0 +1,38 @@
+//! The timeout in the request of a blocking command. A request that moves to the next primary gets the time that is left.
+
+use resp::Args;
+
+/// A timeout of 0 waits forever, and one millisecond as a fraction of a second may be rounded to that.
+const LEFT_MS_MIN: i64 = 2;
+/// A longer timeout is as good as none, and must not overflow on a server whose clock is ahead.
+const LEFT_MS_MAX: i64 = 1 << 50;
+
+/// The request with another timeout. `None` if the command with this name has none.
+pub(crate) fn with_timeout(name: &str, args: &Args, left_ms: i64) -> Option<Vec<u8>> {
+    let left_ms = left_ms.clamp(LEFT_MS_MIN, LEFT_MS_MAX);
+    let seconds = format!("{}.{:03}", left_ms / 1000, left_ms % 1000);
+    let (at, timeout) = match name {
+        "blpop" | "brpop" | "blmove" | "brpoplpush" | "bzpopmin" | "bzpopmax" => (args.len() - 1, seconds),
+        "blmpop" | "bzmpop" => (1, seconds),
+        "wait" | "waitaof" => (args.len() - 1, left_ms.to_string()),
+        "xread" | "xreadgroup" => (block_argument(args)?, left_ms.to_string()),
+        _ => return None,
+    };
+
+    let mut request = Vec::new();
+    resp::encode_command(&mut request, (0..args.len()).map(|i| if i == at { timeout.as_bytes() } else { &args[i] }));
+    Some(request)
+}
+
+/// The place of the value of the last `BLOCK`. A group or a consumer may have the name of an option.
+fn block_argument(args: &Args) -> Option<usize> {
+    let mut found = None;
+    let mut at = 1;
+    while !args.get(at)?.eq_ignore_ascii_case(b"STREAMS") {
+        if args[at].eq_ignore_ascii_case(b"BLOCK") {
+            found = Some(at + 1);
+        }
+        at += if args[at].eq_ignore_ascii_case(b"GROUP") { 3 } else { 1 };
+    }
+    found
+}

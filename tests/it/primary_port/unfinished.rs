@@ -1,0 +1,120 @@
+//! A connection moves in the middle of its work.
+
+use super::{assert_cut, group, runs_on};
+use crate::support::client::{bulk, text, texts};
+use crate::support::{Client, PATIENCE, wait_until};
+use resp::Value;
+use std::collections::BTreeSet;
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+fn run(session: &mut Client, lines: &str, key: &str) -> Vec<Value> {
+    lines.replace('#', key).split(", ").map(|line| session.call(&words(line))).collect()
+}
+
+#[test]
+fn a_transaction_moves_as_if_somebody_had_touched_its_watched_keys() {
+    let halves = [
+        ("MULTI", "INCR #, EXEC"),
+        ("MULTI, INCR #, GET #", "INCR #, EXEC"),
+        ("MULTI, INCR #", "DISCARD"),
+        ("MULTI, INCR #, UNKNOWN", "INCR #, EXEC"),
+        ("WATCH watched", "MULTI, INCR #, EXEC, WATCH watched, MULTI, INCR #, EXEC"),
+        ("WATCH watched, MULTI, INCR #", "EXEC"),
+        ("WATCH watched", "UNWATCH, MULTI, INCR #, EXEC"),
+    ];
+    let nodes = group(2, &["--primary-port-reads", "local", "--replicate-acl", "yes"]);
+
+    let mut cases = Vec::new();
+    for (node, (before, after)) in nodes.iter().flat_map(|node| halves.map(|half| (node, half))) {
+        let key = cases.len().to_string();
+        let after = format!("GET #, {after}, GET #");
+
+        let mut direct = nodes[0].client();
+        direct.ok(&["SELECT", "1"]);
+        run(&mut direct, before, &key);
+        run(&mut nodes[0].client(), "SELECT 1, INCR watched", "");
+        let expected = run(&mut direct, &after, &key);
+
+        let mut session = node.session();
+        run(&mut session, before, &key);
+        cases.push((session, key, after, expected));
+    }
+
+    let mut too_long = nodes[2].session();
+    too_long.ok(&["MULTI"]);
+    too_long.call(&["SET", "long", &"x".repeat(1 << 20)]);
+
+    for round in 0..3 {
+        nodes[round % 2].hand_over(&nodes[1 - round % 2]);
+    }
+    for (mut session, key, after, expected) in cases {
+        assert_eq!(run(&mut session, &after, &key), expected, "{key}: {after}");
+        assert_eq!(runs_on(&mut session), nodes[1].port);
+    }
+    assert_cut(&mut too_long);
+}
+
+#[test]
+fn a_moved_transaction_fails_whole_if_the_next_primary_refuses_a_request() {
+    let nodes = group(1, &["--user", "app", "on", ">secret", "~*", "+@all"]);
+    let mut session = nodes[0].session();
+    run(&mut session, "AUTH app secret, MULTI, INCR a, DECR b", "");
+
+    nodes[1].ok(&["ACL", "SETUSER", "app", "-decr"]);
+    nodes[0].hand_over(&nodes[1]);
+    assert!(session.text(&["EXEC"]).starts_with("EXECABORT"));
+    assert_eq!(session.call(&["GET", "a"]), Value::Null);
+}
+
+#[test]
+fn each_blocking_command_moves_with_the_rest_of_its_timeout() {
+    let requests = [
+        "blpop a b 900",
+        "brpop a 900",
+        "blmove a b LEFT RIGHT 900",
+        "brpoplpush a b 900",
+        "bzpopmin z 900",
+        "bzpopmax z 900",
+        "blmpop 900 1 a LEFT",
+        "bzmpop 900 1 z MIN",
+        "xread BLOCK 900000 STREAMS block 0-0",
+        "xreadgroup GROUP streams block BLOCK 900000 STREAMS block >",
+        "wait 5 900000",
+        "waitaof 0 5 900000",
+    ];
+    let nodes = group(1, &[]);
+    let names: BTreeSet<String> = requests.iter().map(|line| words(line)[0].into()).collect();
+    assert!(names.is_superset(&texts(&nodes[0].call(&["ACL", "CAT", "blocking"])).into_iter().collect()));
+
+    nodes[0].ok(&words("XGROUP CREATE block streams $ MKSTREAM"));
+    let _sessions = requests.map(|line| {
+        let mut session = nodes[0].session();
+        session.send(&words(line));
+        session
+    });
+    wait_until(PATIENCE, || nodes[0].number("blocked_clients") == requests.len() as i64);
+    std::thread::sleep(std::time::Duration::from_millis(100));
+
+    let mut monitor = nodes[1].client();
+    monitor.ok(&["MONITOR"]);
+    nodes[0].hand_over(&nodes[1]);
+
+    let mut missing = requests.to_vec();
+    while !missing.is_empty() {
+        let line = text(&monitor.reply()).replace('"', "");
+        let moved = &words(&line)[3..];
+        let Some(at) = missing.iter().position(|request| words(request)[0] == moved[0]) else { continue };
+
+        for (sent, moved) in words(missing.remove(at)).into_iter().zip(moved) {
+            if sent.starts_with("900") {
+                let left_s = 900.0 * moved.parse::<f64>().unwrap() / sent.parse::<f64>().unwrap();
+                assert!((800.0..899.95).contains(&left_s), "{line}");
+            } else {
+                assert_eq!(sent, *moved);
+            }
+        }
+    }
+}
