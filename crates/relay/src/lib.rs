@@ -27,6 +27,7 @@ pub mod fuzz;
 mod greeting;
 mod handshake;
 mod introduction;
+mod leave;
 mod links;
 pub mod mutants;
 mod reads;

@@ -6,6 +6,7 @@ use crate::contact::Contact;
 use crate::drain::Drain;
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
+use crate::leave::Leave;
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, STRANGER};
@@ -18,9 +19,6 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// How long to wait for a former primary's `M` frame when a session has a request in flight. A live server sends that
-/// frame within milliseconds.
-const REPORT_MS: i64 = 1000;
 /// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying
 /// elsewhere.
 const ENDED_MS: i64 = 1000;
@@ -112,7 +110,7 @@ impl Relay {
             session.check_invariants();
             if let Phase::Framed(link) = &session.phase {
                 let is_watched = self.contact.is_with(&link.run_id);
-                assert!(!link.is_tied || is_watched || link.leave_ms.is_some(), "a tied link has its contact");
+                assert!(!link.is_tied || is_watched || link.leave.is_some(), "a tied link has its contact");
             }
 
             let deadline_ms = session.deadline_ms();
@@ -309,7 +307,7 @@ impl Relay {
         for id in 0..self.sessions.len() {
             if let Some(Phase::Framed(link)) = self.sessions[id].as_ref().map(|session| &session.phase)
                 && link.is_tied
-                && link.leave_ms.is_none()
+                && link.leave.is_none()
                 && link.run_id != run_id
             {
                 self.leave_soon(now_ms, id);
@@ -453,7 +451,7 @@ impl Relay {
             }
             (Event::FromPrimary(bytes), Phase::Framed(link)) => {
                 // A link that is leaving may lead to a former primary.
-                if link.is_tied && link.leave_ms.is_none() {
+                if link.is_tied && link.leave.is_none() {
                     self.contact.hear(now_ms);
                 }
                 self.read(now_ms, id, bytes);
@@ -520,13 +518,14 @@ impl Relay {
                 // The server follows the same primary, perhaps by way of another replica now.
                 Phase::Framed(link) if self.view.is_linked && link.history == self.view.history => {
                     let has_contact = self.contact.is_with(&link.run_id);
-                    if (has_contact || !link.is_tied) && link.leave_ms.is_some() {
-                        link.leave_ms = None;
+                    let may_resume = |leave: Leave| !link.is_tied || has_contact && !leave.is_extended();
+                    if link.leave.is_some_and(may_resume) {
+                        link.leave = None;
                         self.pending.remove(&id);
                         self.actions.push_back(Action::Poll(LinkId::Session(id)));
                     }
                 }
-                Phase::Framed(link) if link.leave_ms.is_none() && Some(&link.target) != followed.as_ref() => {
+                Phase::Framed(link) if link.leave.is_none() && Some(&link.target) != followed.as_ref() => {
                     let is_former = has_turned && Some(&link.target) == former.as_ref();
                     let is_outdated = has_new_history && link.history != self.view.history;
                     if is_here || is_former || is_outdated {
@@ -600,11 +599,13 @@ impl Relay {
         self.wake_ms = None;
 
         for id in self.pending.clone() {
-            let session = self.get(id);
+            let session = self.get_mut(id);
             let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
             if now_ms < deadline_ms {
                 self.wake_by(deadline_ms);
                 self.try_link(now_ms, id);
+            } else if let Some(deadline_ms) = session.extend_leave(now_ms) {
+                self.wake_by(deadline_ms);
             } else if matches!(session.phase, Phase::Framed(_)) {
                 self.cut(now_ms, id, "its former primary has not said which of its requests have run");
             } else {
@@ -656,9 +657,9 @@ impl Relay {
     /// report.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let Phase::Framed(link) = &mut self.get_mut(id).phase else { unreachable!("the session has a primary") };
-        link.leave_ms = Some(now_ms + REPORT_MS);
+        let deadline_ms = link.leave.insert(Leave::new(now_ms)).deadline_ms();
         self.pending.insert(id);
-        self.wake_by(now_ms + REPORT_MS);
+        self.wake_by(deadline_ms);
         self.read(now_ms, id, &[]);
     }
 
@@ -857,8 +858,9 @@ impl Relay {
 
         match news {
             News::Nothing if session.has_last_replies(now_ms) => self.close(now_ms, id, None),
-            News::Nothing if link.leave_ms.is_none() => {}
+            News::Nothing if link.leave.is_none() => {}
             News::Nothing => {
+                session.note_delivery(!bytes.is_empty());
                 let has_left = session.leave_at_rest(false);
                 if has_left {
                     self.wait(now_ms, id);

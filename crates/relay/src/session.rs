@@ -14,6 +14,7 @@ use crate::frames::{Frame, NoFrame, Progress, Reader};
 use crate::greeting::GREETING;
 use crate::handshake::Handshake;
 use crate::introduction::{Introduction, Support};
+use crate::leave::Leave;
 use crate::reads;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
@@ -32,8 +33,8 @@ pub struct Link {
     pub target: HostPort,
     pub run_id: String,
     pub history: String,
-    /// Set when the group has a new primary. No more requests are forwarded, and the session waits for the `M` frame until this time.
-    pub leave_ms: Option<i64>,
+    /// Set when the group has a new primary.
+    pub leave: Option<Leave>,
     /// The link lasts only as long as the contact with the primary.
     pub is_tied: bool,
     /// The size of the subscriptions that have arrived for the coming move.
@@ -185,7 +186,7 @@ impl Session {
     pub fn deadline_ms(&self) -> Option<i64> {
         match &self.phase {
             Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. } => Some(*deadline_ms),
-            Phase::Framed(link) => link.leave_ms,
+            Phase::Framed(link) => link.leave.map(Leave::deadline_ms),
             Phase::Fresh | Phase::Plain | Phase::Closing => None,
         }
     }
@@ -215,7 +216,7 @@ impl Session {
             target,
             run_id,
             history,
-            leave_ms: None,
+            leave: None,
             is_tied,
             subscription_bytes: 0,
             script_watch,
@@ -248,7 +249,7 @@ impl Session {
 
     #[inline]
     pub fn is_tied(&self) -> bool {
-        matches!(&self.phase, Phase::Framed(link) if link.is_tied)
+        matches!(&self.phase, Phase::Framed(link) if link.is_tied && !link.leave.is_some_and(Leave::is_extended))
     }
 
     /// Whether the session has a tied link, or has lost a link and may yet learn that a lapse was the cause.
@@ -264,7 +265,7 @@ impl Session {
     pub fn has_requests(&self) -> bool {
         match &self.phase {
             Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
-            Phase::Framed(Link { leave_ms: None, .. }) | Phase::Plain => {
+            Phase::Framed(Link { leave: None, .. }) | Phase::Plain => {
                 self.requests.unforwarded_len() > 0 && self.reader.is_relaying() && !self.is_stopped
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Closing => false,
@@ -297,7 +298,7 @@ impl Session {
         match &mut self.phase {
             _ if self.is_stopped => {}
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
-            Phase::Framed(Link { leave_ms: None, script_watch, .. }) if self.reader.is_relaying() => {
+            Phase::Framed(Link { leave: None, script_watch, .. }) if self.reader.is_relaying() => {
                 let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
                 let start = out.len();
                 self.requests.forward(out, kept_max);
@@ -375,6 +376,22 @@ impl Session {
             }
         }
         News::Nothing
+    }
+
+    /// A leaving link has been read. Messages alone are no progress, since a deposed primary may send them forever.
+    pub fn note_delivery(&mut self, has_new_bytes: bool) {
+        let is_answered = self.is_answered();
+        if let Phase::Framed(Link { leave: Some(leave), reader, .. }) = &mut self.phase
+            && (self.replies.len() >= BUFFER_BYTES || has_new_bytes && !(is_answered && reader.is_between_frames()))
+        {
+            leave.note_progress();
+        }
+    }
+
+    /// See [`Leave::extend`].
+    pub fn extend_leave(&mut self, now_ms: i64) -> Option<i64> {
+        let Phase::Framed(Link { leave: Some(leave), .. }) = &mut self.phase else { return None };
+        leave.extend(now_ms, self.replies.len() >= BUFFER_BYTES)
     }
 
     /// Prepares to leave the primary without an `M` frame, which is possible only if the session is at rest. Returns whether it can leave.

@@ -505,6 +505,24 @@ fn a_silent_former_primary_keeps_a_request_in_flight_for_a_bounded_time() {
 }
 
 #[test]
+fn the_wait_for_a_report_lasts_while_replies_arrive_but_not_for_messages() {
+    for (executed, lasts) in [(0, true), (7, false)] {
+        let mut relay = answered(Origin::New, ACCEPTED);
+        forwarded(&mut relay);
+        relay.set_view(0, via(2, 1));
+
+        for now_ms in (500..=20_000).step_by(500) {
+            relay.handle(now_ms, 0, Event::FromPrimary(&reply_frame(executed, false)));
+            relay.tick(now_ms);
+        }
+        assert_eq!(relay.is_closing(0), !lasts);
+
+        relay.tick(21_000);
+        assert!(relay.is_closing(0));
+    }
+}
+
+#[test]
 fn a_session_stays_when_the_server_only_follows_another_replica_of_the_same_primary() {
     let mut relay = answered(Origin::New, ACCEPTED);
     forwarded(&mut relay);

@@ -118,3 +118,32 @@ fn each_blocking_command_moves_with_the_rest_of_its_timeout() {
         }
     }
 }
+
+#[test]
+fn a_client_that_reads_steadily_gets_all_replies_of_the_former_primary() {
+    const REPLIES: usize = 400;
+    let (voters, ports) = super::failovers::voters("lease");
+    let value = "x".repeat(100_000);
+    voters.0[0].ok(&["SET", "long", &value]);
+
+    let mut sessions = ports.map(|port| Client::tcp(port).unwrap());
+    for session in &mut sessions {
+        rustix::net::sockopt::set_socket_recv_buffer_size(session.writer(), 128 << 10).unwrap();
+        session.raw(&b"GET long\r\n".repeat(REPLIES)).unwrap();
+    }
+    let all_calls = format!("cmdstat_get:calls={},", 3 * REPLIES);
+    voters.wait(|| voters.0[0].text(&["INFO", "commandstats"]).contains(&all_calls));
+    voters.wait(|| voters.0[0].number("quorum_voters_up") == 3);
+    _ = voters.0[0].client().try_call(&["FAILOVER"]);
+
+    // The reading outlasts a contact, and the ten seconds for which a link stays open after its report.
+    for number in 0..REPLIES {
+        for session in &mut sessions {
+            assert!(session.reply() == bulk(&value), "reply {number}");
+        }
+        std::thread::sleep(std::time::Duration::from_millis(if number < 200 { 60 } else { 0 }));
+    }
+    for session in &mut sessions {
+        voters.wait(|| runs_on(session) != voters.0[0].port);
+    }
+}

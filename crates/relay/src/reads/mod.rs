@@ -382,7 +382,7 @@ fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, App
         return Err(Reason::Session);
     }
     let applied = data.applied()?;
-    if link.leave_ms.is_some() {
+    if link.leave.is_some() {
         return Err(Reason::Replica);
     }
     // The session's user may have been deleted and created again. The primary has then closed the session, which a relayed request reveals.

@@ -26,7 +26,7 @@ const TRACKING_NS: u64 = 1_000_000;
 const TRACKING_PORTION: usize = 128;
 /// How much longer than `timeout` a relayed client with unsent replies may seem idle. The buffers on its way hide that it reads slowly.
 /// Its relay sees that, and applies `timeout` too.
-const RELAY_BUFFERS_MS: i64 = 300_000;
+pub const RELAY_BUFFERS_MS: i64 = 300_000;
 /// How many expired tokens of streams one tick forgets: a few milliseconds of work.
 const TOKENS_PER_TICK: usize = 20_000;
 

@@ -12,6 +12,7 @@ mod limits;
 mod links;
 mod names;
 mod outflow;
+mod reports;
 mod trunks;
 
 pub use names::Resolved;
@@ -36,12 +37,10 @@ use relay::{
     Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, View, Woken,
 };
 use repl::ReplicationId;
-use std::collections::VecDeque;
+use reports::Reports;
 use std::io;
 use std::os::fd::AsRawFd;
 
-/// How long another relay has to read its session's report, milliseconds. Closing first could reset the connection and lose the report.
-const LINGER_MS: i64 = 10_000;
 /// How long the last requests of a client that is gone may take to leave, milliseconds.
 const LAST_REQUESTS_MS: i64 = 10_000;
 /// How long the sessions may delay the exit of the server, milliseconds.
@@ -124,8 +123,7 @@ pub struct Relay {
     /// The bytes that replication had brought at the last round.
     replicated_bytes: u64,
     view_inputs: Option<ViewInputs>,
-    /// The links of other relays that have been sent their session's report, each with the time at which it is closed.
-    reported: VecDeque<(ConnId, i64)>,
+    reports: Reports,
     /// The memory of all sessions in bytes, and when it is measured again.
     memory_bytes: usize,
     next_measure_ms: i64,
@@ -145,7 +143,7 @@ impl Relay {
             run_id,
             replicated_bytes: 0,
             view_inputs: None,
-            reported: VecDeque::new(),
+            reports: Reports::default(),
             memory_bytes: 0,
             next_measure_ms: 0,
             ready_to_exit_ms: None,
@@ -201,7 +199,7 @@ impl Relay {
             && (waited_ms < ACCEPT_MS || cx.engine.clients().iter().any(|(_, client)| is_new(client)));
 
         let has_sessions = self.core.has_sessions() || !cx.engine.sessions().moving.is_empty();
-        !(expects_clients || has_sessions) || waited_ms >= STOP_MS
+        !expects_clients && !has_sessions && self.reports.are_sent(cx) || waited_ms >= STOP_MS
     }
 
     /// The server does not stop after all.
@@ -315,11 +313,7 @@ impl Relay {
             self.close_stalled(cx);
             self.evict_sessions(cx);
         }
-        while let Some((conn, _)) = self.reported.front().copied().filter(|(_, at_ms)| cx.engine.steady_ms() >= *at_ms)
-        {
-            self.reported.pop_front();
-            cx.discard(conn);
-        }
+        self.reports.close_overdue(cx);
     }
 
     fn configure(&mut self, cx: &Context) {
@@ -448,7 +442,7 @@ impl Relay {
             framer.finish(&mut client.out, &token, drops_scripts, &replay);
             socket.old_output = client.out.buf.len();
             client.flags.set(ClientFlags::CLOSE_AFTER_REPLY, true);
-            self.reported.push_back((conn, now_ms + LINGER_MS));
+            self.reports.add(now_ms, conn);
             return cx.connections.touch(conn);
         }
         let (address, (outflow, replies)) = (client.addr.clone(), Outflow::take_over(client));
