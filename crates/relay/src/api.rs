@@ -60,6 +60,8 @@ pub struct Settings {
     pub is_protected: bool,
     /// `primary-port-reads` is `local`.
     pub reads_locally: bool,
+    /// Whether a request changes nothing, so that it may run again if its primary is lost. Without this, none may.
+    pub is_repeatable: Option<fn(&resp::Args) -> bool>,
     /// The server's run ID.
     pub run_id: String,
     /// Where other servers reach this one. The host is empty unless the server announces one.

@@ -11,6 +11,7 @@
 use crate::api::SessionToken;
 use crate::carried::{Script, Subscription};
 use crate::state::STATE_BYTES_MAX;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use resp::{Inserts, Out};
 
@@ -53,6 +54,15 @@ fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
     header
 }
 
+/// The end of some replies that wait for a commit, and how far the session had come with them.
+#[derive(Clone, Copy, Debug)]
+struct Checkpoint {
+    /// It counts from the same point as `Framer::released`.
+    output_end: u64,
+    executed: u64,
+    is_at_rest: bool,
+}
+
 /// The primary's end of a link.
 #[derive(Debug)]
 pub struct Framer {
@@ -61,17 +71,50 @@ pub struct Framer {
     /// The bytes of the handshake.
     handshake_bytes: u64,
     executed: u64,
+    /// While replies wait, a frame reports only the requests that it answers. The relay then knows which are left.
+    checkpoints: VecDeque<Checkpoint>,
+    /// The bytes of output that have left ahead of waiting replies.
+    released: u64,
 }
 
 impl Framer {
     /// Creates a framer after a handshake of `received` bytes, of whose replies `unsent` bytes are still to be sent.
     pub fn new(received: u64, unsent: usize) -> Self {
-        Self { unframed: unsent, handshake_bytes: received, executed: 0 }
+        Self { unframed: unsent, handshake_bytes: received, executed: 0, checkpoints: VecDeque::new(), released: 0 }
     }
 
     /// Records how many bytes of the connection have been executed in total, including the handshake.
     pub fn note_executed(&mut self, bytes: u64) {
         self.executed = bytes.saturating_sub(self.handshake_bytes);
+    }
+
+    /// Some of the `unsent` bytes of output have to wait. `executed` is as in [`Framer::note_executed`], and `is_at_rest`
+    /// says whether the session would be at rest after all of them.
+    pub fn note_waiting(&mut self, unsent: usize, executed: u64, is_at_rest: bool) {
+        let output_end = self.released + unsent as u64;
+        while self.checkpoints.back().is_some_and(|last| last.output_end >= output_end) {
+            self.checkpoints.pop_back();
+        }
+        self.checkpoints.push_back(Checkpoint { output_end, executed, is_at_rest });
+    }
+
+    /// The first `len` bytes of the output leave, and the rest waits. Returns whether the session was at rest after them.
+    pub fn release(&mut self, len: usize) -> bool {
+        self.released += len as u64;
+
+        let mut is_at_rest = false;
+        while let Some(&checkpoint) = self.checkpoints.front().filter(|first| first.output_end <= self.released) {
+            self.checkpoints.pop_front();
+            self.note_executed(checkpoint.executed);
+            is_at_rest = checkpoint.is_at_rest && checkpoint.output_end == self.released;
+        }
+        is_at_rest
+    }
+
+    /// The replies that were waiting have all left, or some were replaced.
+    #[inline]
+    pub fn forget_waiting(&mut self) {
+        self.checkpoints.clear();
     }
 
     /// Wraps output that is about to be sent in frames. `inserts` are the output's long strings. The `notes` go first, so that the relay

@@ -30,6 +30,7 @@ pub fn fuzz_relay(data: &[u8]) {
     let mut relay = Relay::default();
     relay.configure(Settings {
         timeout_ms: 1000,
+        is_repeatable: Some(|args| args[0].starts_with(b"P")),
         group_name: (piece % 2 == 0).then(|| "shop".into()),
         ..Settings::default()
     });
@@ -124,7 +125,8 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     let (requests, answers) = data.split_at(data.iter().position(|byte| *byte == b'|').unwrap_or(data.len()));
     let (mut pieces, mut answers) = (requests.chunks(piece), answers.get(1..).unwrap_or_default().chunks(piece));
     let mut relay = Relay::default();
-    relay.configure(Settings { timeout_ms: 1000, reads_locally: true, ..Settings::default() });
+    let is_repeatable = Some::<fn(&resp::Args) -> bool>(|args| args[0].starts_with(b"G"));
+    relay.configure(Settings { timeout_ms: 1000, reads_locally: true, is_repeatable, ..Settings::default() });
     relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), history: HISTORY.into(), ..View::default() });
     let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
     let (address, origin) = ("192.0.2.1:1".into(), Origin::Moved);
@@ -152,6 +154,9 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     let replies = relay.take_replies(0, Vec::new());
     assert!(requests.ends_with(&forwarded) && replies.is_empty() == (forwarded.len() == requests.len()));
     assert_eq!(relay.read_counts().local, replies.len() as u64);
+
+    relay.handle(now_ms, 0, Event::LinkLost("reset"));
+    assert!(!forwarded.is_empty() || !relay.is_closing(0));
 }
 
 #[cfg(test)]

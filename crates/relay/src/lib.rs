@@ -4,8 +4,9 @@
 //!   client ── requests ──► Relay ── handshake, then the same bytes ──► primary
 //!          ◄── replies ───       ◄── frames: replies, progress, state ─ Framer
 //! ```
-//! The relay parses neither requests nor replies. The primary reports how many bytes of requests it has executed, and the session's state.
+//! The relay forwards requests and replies without parsing them. The primary reports how many bytes of requests it has executed, and the session's state.
 //! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
+//! After a crash it repeats the unanswered requests only if all of them are reads.
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
 //! `links/` opens and closes the links that [`Relay`] asks for, and `trunks/` lets them share a few connections.

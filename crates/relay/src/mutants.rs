@@ -23,6 +23,8 @@ pub enum Mutant {
     NewStreamKeepsContact,
     /// A relay drops a dead trunk without telling the primary.
     DeadTrunkKeepsContact,
+    /// After the loss of a primary, all unanswered requests run again.
+    RepeatsWrites,
 }
 
 base::mutant_switch!(Mutant);

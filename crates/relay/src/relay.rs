@@ -260,7 +260,7 @@ impl Relay {
         }
     }
 
-    /// Drops all tied links. The sessions that are at rest wait for a primary, and the others are closed.
+    /// Drops all tied links. The sessions that can move wait for a primary, and the others are closed.
     fn lapse(&mut self, now_ms: i64) {
         self.contact.end_term(now_ms, &mut self.actions);
         let target = self.contacted_primary().cloned();
@@ -281,12 +281,7 @@ impl Relay {
 
             links += 1;
             self.actions.push_back(Action::Abort(id));
-            let has_left = session.leave_at_rest(false);
-            if has_left {
-                self.wait(now_ms, id);
-            } else {
-                self.cut(now_ms, id, "the contact with its primary has lapsed");
-            }
+            self.move_or_cut(now_ms, id, "the contact with its primary has lapsed");
         }
 
         if let Some(target) = target
@@ -428,7 +423,7 @@ impl Relay {
 
     #[inline]
     fn handle_session(&mut self, now_ms: i64, id: SessionId, event: Event) {
-        let session = self.get_mut(id);
+        let session = self.sessions[id].as_mut().expect("the session is there");
         match (event, &mut session.phase) {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
             (_, Phase::Closing) => {}
@@ -462,7 +457,7 @@ impl Relay {
             }
             (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => {
                 // The primary may have closed the link on purpose, so the session does not count as cut.
-                let has_left = session.leave_at_rest(true);
+                let has_left = session.leave_unreported(&self.settings, true);
                 if has_left { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
             }
             (
@@ -607,7 +602,7 @@ impl Relay {
             } else if let Some(deadline_ms) = session.extend_leave(now_ms) {
                 self.wake_by(deadline_ms);
             } else if matches!(session.phase, Phase::Framed(_)) {
-                self.cut(now_ms, id, "its former primary has not said which of its requests have run");
+                self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
             } else {
                 self.time_out(now_ms, id);
             }
@@ -661,6 +656,13 @@ impl Relay {
         self.pending.insert(id);
         self.wake_by(deadline_ms);
         self.read(now_ms, id, &[]);
+    }
+
+    /// Gives a link up that has brought no report.
+    fn move_or_cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        let has_left = session.leave_unreported(&self.settings, false);
+        if has_left { self.wait(now_ms, id) } else { self.cut(now_ms, id, why) }
     }
 
     fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
@@ -861,7 +863,7 @@ impl Relay {
             News::Nothing if link.leave.is_none() => {}
             News::Nothing => {
                 session.note_delivery(!bytes.is_empty());
-                let has_left = session.leave_at_rest(false);
+                let has_left = session.is_at_rest() && session.leave_unreported(&self.settings, false);
                 if has_left {
                     self.wait(now_ms, id);
                 }

@@ -63,6 +63,12 @@ impl Requests {
         [&front[start.min(front.len())..], &back[start.saturating_sub(front.len())..]]
     }
 
+    /// The forwarded bytes from `position` on, if they are still kept.
+    pub fn in_flight(&mut self, position: u64) -> Option<&[u8]> {
+        let start = position.checked_sub(self.first)? as usize;
+        Some(&self.bytes.make_contiguous()[start..(self.forwarded - self.first) as usize])
+    }
+
     /// All buffered bytes. The primary must have executed everything that was forwarded.
     pub fn front(&mut self) -> &[u8] {
         assert_eq!(self.first, self.forwarded, "nothing is in flight");

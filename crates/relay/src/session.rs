@@ -15,6 +15,7 @@ use crate::greeting::GREETING;
 use crate::handshake::Handshake;
 use crate::introduction::{Introduction, Support};
 use crate::leave::Leave;
+use crate::mutants::{Mutant, breaks};
 use crate::reads;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
@@ -107,6 +108,9 @@ pub struct Session {
     pub drain: Option<Drain>,
     /// The server stops, so no further request leaves.
     is_stopped: bool,
+    /// The first requests were sent to a primary that was lost, and are still unanswered. They get no third try, so that
+    /// a request which crashes its server does not take the whole group down.
+    is_repeating: bool,
     pub requests: Requests,
     pub replies: Vec<u8>,
     pub token: SessionToken,
@@ -129,6 +133,7 @@ impl Session {
             connected_ms,
             drain: None,
             is_stopped: false,
+            is_repeating: false,
             requests,
             replies,
             standing: Standing::of(&token.state),
@@ -368,6 +373,7 @@ impl Session {
             if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
                 return News::Cut("the primary has miscounted its requests");
             }
+            self.is_repeating &= progress.executed == 0;
             (link.progress, self.token.written) = (progress, progress.written);
             match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
                 Some(true) => return News::Moves,
@@ -394,12 +400,25 @@ impl Session {
         leave.extend(now_ms, self.replies.len() >= BUFFER_BYTES)
     }
 
-    /// Prepares to leave the primary without an `M` frame, which is possible only if the session is at rest. Returns whether it can leave.
-    pub fn leave_at_rest(&mut self, is_lost: bool) -> bool {
-        let Phase::Framed(Link { progress, run_id, .. }) = &self.phase else { return false };
-        let is_at_rest = self.is_at_rest();
-        self.lost = (is_at_rest && is_lost).then(|| run_id.clone());
-        is_at_rest && self.requests.rewind(progress.executed, Vec::new())
+    /// Prepares to leave the primary without an `M` frame, and returns whether that is possible. The session must be at
+    /// rest, but for unanswered requests that may run again.
+    pub fn leave_unreported(&mut self, settings: &Settings, is_lost: bool) -> bool {
+        let Phase::Framed(Link { progress, run_id, reader, .. }) = &self.phase else { return false };
+        if !progress.is_at_rest || !reader.is_between_frames() {
+            return false;
+        }
+
+        let Some(unanswered) = self.requests.in_flight(progress.executed) else { return false };
+        if !unanswered.is_empty() {
+            let Some(is_repeatable) = settings.is_repeatable.filter(|_| !self.is_repeating) else { return false };
+            if !reads::Parser::default().are_all(unanswered, is_repeatable) && !breaks(Mutant::RepeatsWrites) {
+                return false;
+            }
+            self.is_repeating = true;
+        }
+
+        self.lost = is_lost.then(|| run_id.clone());
+        self.requests.rewind(progress.executed, Vec::new())
     }
 }
 

@@ -522,6 +522,65 @@ fn the_wait_for_a_report_lasts_while_replies_arrive_but_not_for_messages() {
     }
 }
 
+/// A relay that has forwarded `GET k` and these requests, and that may repeat a `GET`.
+fn in_flight(requests: &[u8]) -> Relay {
+    let mut relay = answered(Origin::New, ACCEPTED);
+    relay.configure(Settings { is_repeatable: Some(|args| &args[0] == b"GET"), ..settings() });
+    relay.handle(0, 0, Event::FromClient(requests));
+    forwarded(&mut relay);
+    relay
+}
+
+/// What the next primary gets after the last one is lost, unless the session is closed.
+fn repeated(relay: &mut Relay) -> Option<Vec<u8>> {
+    relay.handle(0, 0, Event::LinkLost("reset"));
+    if relay.is_closing(0) {
+        return None;
+    }
+
+    relay.handle(0, 0, Event::Connected);
+    forwarded(relay);
+    relay.handle(0, 0, Event::FromPrimary(ACCEPTED));
+    Some(forwarded(relay))
+}
+
+#[test]
+fn only_reads_without_any_reply_run_again_and_only_once() {
+    let whole = reply_frame(7, true);
+    let cases: [(&str, &[u8], Option<&str>); 6] = [
+        ("GET l\r\n", b"", Some("GET k\r\nGET l\r\n")),
+        ("GET l\r\n", &whole, Some("GET l\r\n")),
+        ("INCR unfinish", b"", Some("GET k\r\nINCR unfinish")),
+        ("INCR n\r\nGET l\r\n", &whole, None),
+        ("GET l\r\n", &whole[..whole.len() - 1], None),
+        ("GET l\r\n", &reply_frame(7, false), None),
+    ];
+    for (requests, frames, expected) in cases {
+        let mut relay = in_flight(requests.as_bytes());
+        relay.handle(0, 0, Event::FromPrimary(frames));
+        assert_eq!(repeated(&mut relay), expected.map(Vec::from), "{requests}");
+        assert_eq!(repeated(&mut relay), None);
+    }
+}
+
+#[test]
+fn a_read_whose_reply_waits_behind_released_ones_runs_again() {
+    for (released, expected) in [(5, Some("GET l\r\nGET m\r\n")), (10, None)] {
+        let mut relay = in_flight(b"GET l\r\nGET m\r\n");
+        let mut framer = Framer::new(0, 0);
+        framer.note_waiting(5, 7, true);
+        framer.note_waiting(15, 21, true);
+
+        let mut out = Out::default();
+        out.raw(&b"+OK\r\n+OK\r\n"[..released]);
+        let is_at_rest = framer.release(released);
+        framer.frame(out.parts_mut(), &[], 0, is_at_rest);
+
+        relay.handle(0, 0, Event::FromPrimary(&out.buf));
+        assert_eq!(repeated(&mut relay), expected.map(Vec::from));
+    }
+}
+
 #[test]
 fn a_session_stays_when_the_server_only_follows_another_replica_of_the_same_primary() {
     let mut relay = answered(Origin::New, ACCEPTED);

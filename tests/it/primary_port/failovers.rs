@@ -236,7 +236,7 @@ fn a_transaction_that_begins_during_a_handover_runs_on_the_new_primary() {
 }
 
 #[test]
-fn after_a_crash_or_a_hang_only_a_session_at_rest_continues() {
+fn after_a_crash_or_a_hang_a_session_at_rest_continues_and_a_writer_is_closed() {
     for signal in ["KILL", "STOP"] {
         let nodes = group(2, &["--primary-port-timeout", "60000"]);
         let mut sessions = Vec::new();

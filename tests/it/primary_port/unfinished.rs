@@ -147,3 +147,48 @@ fn a_client_that_reads_steadily_gets_all_replies_of_the_former_primary() {
         voters.wait(|| runs_on(session) != voters.0[0].port);
     }
 }
+
+#[test]
+fn unanswered_reads_run_on_the_next_primary_and_anything_else_closes_the_connection() {
+    let reads = ["GET k", "MGET k missing, STRLEN k, PING", "EVAL_RO return(7) 0", "XREAD STREAMS events 0"];
+    let others = ["GET k, INCR n", "BRPOP jobs 0", "EVAL return(7) 0", "XREAD BLOCK 0 STREAMS events $", "PUBLISH a b"];
+
+    for is_killed in [true, false] {
+        let mut nodes = group(2, &["--primary-port-timeout", "60000"]);
+        nodes[0].ok(&["SET", "k", "v"]);
+
+        let mut cases = Vec::new();
+        for node in &nodes[1..] {
+            node.wait_for_offset_of(&nodes[0]);
+            for lines in reads.iter().chain(&others) {
+                let mut session = node.session();
+                assert!(session.answers());
+                cases.push((session, *lines));
+            }
+        }
+
+        nodes[0].ok(&["CLIENT", "PAUSE", "600000", "ALL"]);
+        for (session, lines) in &mut cases {
+            session.raw(format!("{}\r\n", lines.replace(", ", "\r\n")).as_bytes()).unwrap();
+        }
+        // A relay has forwarded those requests before it answers a later connection.
+        assert!(nodes[1..].iter().all(|node| node.client().answers()));
+
+        if is_killed {
+            nodes[0].server.kill();
+        }
+        nodes[1].ok(&["REPLICAOF", "NO", "ONE"]);
+        nodes[2].follow(&nodes[1]);
+
+        for (mut session, lines) in cases {
+            if others.contains(&lines) {
+                assert_cut(&mut session);
+                continue;
+            }
+            for expected in run(&mut nodes[1].client(), lines, "") {
+                assert_eq!(session.reply(), expected, "{lines}");
+            }
+            assert_eq!(runs_on(&mut session), nodes[1].port);
+        }
+    }
+}

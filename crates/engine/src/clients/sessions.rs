@@ -280,6 +280,28 @@ impl Client {
         self.session.as_ref().map_or(0, |session| session.link_number)
     }
 
+    /// Whether a relay could take the session to another primary after its present replies.
+    #[inline]
+    fn can_leave(&self) -> bool {
+        !self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING) && !is_bound(self) && !is_in_transaction(self)
+    }
+
+    /// Some of the replies to the first `executed` bytes of the connection wait for a commit.
+    #[inline(never)]
+    pub fn note_waiting_replies(&mut self, executed: u64) {
+        let is_at_rest = self.can_leave();
+        if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
+            framer.note_waiting(self.out.buf.len(), executed, is_at_rest);
+        }
+    }
+
+    /// Replies that were waiting have been taken out of the output.
+    pub fn forget_waiting_replies(&mut self) {
+        if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
+            framer.forget_waiting();
+        }
+    }
+
     /// Turns output that is about to leave into frames, if a relay reads it. `executed` counts the bytes of the connection that have run,
     /// where that is known, and `is_all` says that no output stays behind.
     #[inline(never)]
@@ -288,13 +310,16 @@ impl Client {
         let mut framer = session.framer.take().expect("it was just seen");
         let has_begun = framer.has_begun_after(output.0.len());
         let has_changed = has_begun && session.refresh(self);
-        if let Some(bytes) = executed {
-            framer.note_executed(bytes);
-        }
-        let waits = self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING);
-        let can_move =
-            !is_bound(self) && !is_in_transaction(self) && !session.is_bound() && session.encoded().is_some();
-        let is_at_rest = is_all && executed.is_some() && !waits && can_move;
+        let is_answered = if is_all {
+            framer.forget_waiting();
+            if let Some(bytes) = executed {
+                framer.note_executed(bytes);
+            }
+            executed.is_some()
+        } else {
+            framer.release(output.0.len())
+        };
+        let is_at_rest = is_answered && self.can_leave() && !session.is_bound() && session.encoded().is_some();
         let news = if has_begun { session.scripts.take_news() } else { News::default() };
         let mut notes = Vec::new();
         notes.extend(session.encoded().filter(|_| has_changed).map(Note::State));

@@ -71,6 +71,7 @@ use memory::Memory;
 use options::Config;
 use resp::{Args, Out};
 use scripts::Runs;
+pub use sessions::is_repeatable;
 use sharing::Sharing;
 use spec::Flags;
 use std::collections::BTreeMap;

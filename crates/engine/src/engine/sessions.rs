@@ -2,6 +2,7 @@
 //! leaving a blocking command.
 
 use super::commands::connection::check_name;
+use super::handlers::Handlers;
 use super::{Action, Conditions, Engine};
 use crate::clients::moving_subscribers::ANNOUNCEMENT;
 use crate::clients::pause::Holder;
@@ -15,9 +16,20 @@ use crate::table::Command;
 use crate::table::request::RequestFlags;
 use options::notify::Classes;
 use relay::{Login, REPLAY_BYTES_MAX, Script, SessionToken, State, Subscription};
-use resp::Protocol;
+use resp::{Args, Protocol};
 use spec::Flags;
 use std::cmp::Ordering;
+
+/// Whether a request may run on the next primary too, if the last one was lost before its reply.
+pub fn is_repeatable(args: &Args) -> bool {
+    let Ok(command) = Handlers::of_server().table.resolve(args) else { return false };
+    match command.spec.name {
+        // These IDs mean the end of a stream, so a later run would skip entries.
+        "xread" => !args.iter().any(|word| word == b"$" || word == b"+"),
+        "ping" | "echo" | "time" | "info" | "script|exists" => true,
+        _ => command.flags.has(Flags::READONLY),
+    }
+}
 
 impl Engine {
     /// Makes the running client the session that has this state and this token, whoever it was before. The client has the session's address.

@@ -118,6 +118,18 @@ impl Parser {
         self.continue_with(&mut RequestParser::default(), &bytes[..bytes.len().min(REQUEST_BYTES_MAX)])
     }
 
+    /// Whether each whole request in `bytes` passes a test.
+    pub fn are_all(&mut self, mut bytes: &[u8], passes: impl Fn(&Args) -> bool) -> bool {
+        loop {
+            match self.continue_with(&mut RequestParser::default(), bytes) {
+                Front::Request(args, len) if passes(&args) => bytes = &bytes[len..],
+                Front::Empty(len) => bytes = &bytes[len..],
+                Front::Request(..) | Front::Malformed => return false,
+                Front::Incomplete => return true,
+            }
+        }
+    }
+
     /// Returns the local reads at the front of `bytes`, and whether they are followed by nothing but an incomplete request, if anything.
     pub fn leading_reads(&mut self, bytes: &[u8], data: &impl Data) -> (Run, bool) {
         let mut run = Run::default();

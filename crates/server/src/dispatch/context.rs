@@ -55,6 +55,12 @@ pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
     }
 }
 
+/// How many bytes of a connection have run. That is unknown in the middle of a batch.
+#[inline]
+fn executed_bytes(conn: &Conn, client: &Client) -> Option<u64> {
+    (!conn.is_in_batch()).then(|| client.traffic.received_bytes.saturating_sub(conn.input_len() as u64))
+}
+
 impl Context<'_> {
     /// Gives the member an event.
     pub fn handle(&mut self, event: Event) {
@@ -143,6 +149,12 @@ impl Context<'_> {
         let sendable = self.membership.sendable(key.0);
         let Some(conn) = self.connections.get_mut(id) else { return false };
         let Some(client) = self.engine.clients_mut().get_mut(key) else { return false };
+        if sendable.is_some()
+            && client.is_relay_link()
+            && let Some(executed) = executed_bytes(conn, client)
+        {
+            client.note_waiting_replies(executed);
+        }
         if sendable == Some(0) {
             return false;
         }
@@ -155,8 +167,8 @@ impl Context<'_> {
         client.traffic.backed_up_bytes = 0;
 
         if client.flags.any(ClientFlags::SESSION) {
-            let executed = client.traffic.received_bytes.saturating_sub(conn.input_len() as u64);
-            client.frame((&mut buf, &mut inserts), (!conn.is_in_batch()).then_some(executed), sendable.is_none());
+            let executed = executed_bytes(conn, client);
+            client.frame((&mut buf, &mut inserts), executed, sendable.is_none());
         }
 
         // The replication stream follows a reply to a replica, so the completion of a send to a replica must wake the event loop.

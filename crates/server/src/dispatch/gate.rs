@@ -253,6 +253,7 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
     let stays_in_step = output.is_one_reply && output.end == client.out.buf.len() && !may_have_pushes;
 
     client.out.truncate(output.start);
+    client.forget_waiting_replies();
     if !closes {
         client.out.error(error.text());
     }

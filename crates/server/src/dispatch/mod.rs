@@ -584,6 +584,7 @@ fn end_part(cx: &mut Context, part: &Part) {
         // A suspended script takes the client's earlier replies with it, and puts them back in front of its own reply.
         conn.new_replies += part.answered() + usize::from(std::mem::take(&mut conn.old_output) > 0);
         cx.membership.shift_output(key, None);
+        client.forget_waiting_replies();
     }
 
     // An incomplete request also counts as activity.

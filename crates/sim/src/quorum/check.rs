@@ -111,6 +111,8 @@ pub struct Counts {
     pub lapses: u64,
     /// Sessions that have continued on the primary that had dropped them.
     pub returned_sessions: u64,
+    /// Reads that were answered after a relay had sent them over a second link.
+    pub repeated_reads: u64,
     /// Writes that ran, and whose clients never learned the outcome.
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
@@ -178,6 +180,7 @@ impl std::ops::AddAssign for Counts {
         self.relay_channels += other.relay_channels;
         self.lapses += other.lapses;
         self.returned_sessions += other.returned_sessions;
+        self.repeated_reads += other.repeated_reads;
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
         self.trials += other.trials;

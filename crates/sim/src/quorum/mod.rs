@@ -69,7 +69,7 @@ pub use procedures::{RETIREMENT_FAILS, Retirement};
 pub use recoveries::NEEDLESS_FULL_SYNC;
 pub use relays::{
     DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying,
-    SLOW_WORK_LAPSES,
+    SLOW_WORK_LAPSES, WRITE_RUNS_TWICE,
 };
 pub use sites::{SITES_FAIL, SiteTrial};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};

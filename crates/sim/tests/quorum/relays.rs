@@ -6,7 +6,7 @@ use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{
     Counts, DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying,
-    SLOW_WORK_LAPSES, run,
+    SLOW_WORK_LAPSES, WRITE_RUNS_TWICE, run,
 };
 
 const SEEDS: u64 = 60;
@@ -60,7 +60,7 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
         all += run(&RelayPlan::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.relayed_replies >= 1000 && all.lapses >= 10 && all.returned_sessions >= 2, "{all:?}");
-    assert!(all.relay_channels >= 30, "{all:?}");
+    assert!(all.relay_channels >= 30 && all.repeated_reads >= 10, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
@@ -90,7 +90,8 @@ fn each_broken_rule_of_the_contact_is_found() {
         (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 7),
         (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 244),
         (Mutant::BusyCountsAsLapse, SLOW_WORK_LAPSES, 6),
-        (Mutant::DeadTrunkKeepsContact, DEAD_TRUNK_IS_SERVED, 1),
+        (Mutant::DeadTrunkKeepsContact, DEAD_TRUNK_IS_SERVED, 17),
+        (Mutant::RepeatsWrites, WRITE_RUNS_TWICE, 1),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));

@@ -326,6 +326,7 @@ impl Relay {
             password: login.password,
             is_protected: config.protected_mode,
             reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
+            is_repeatable: if cx.engine.has_renamed_commands() { None } else { Some(engine::engine::is_repeatable) },
             run_id: self.run_id.clone(),
             address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),
         });
@@ -745,7 +746,7 @@ impl Relay {
         }
 
         let data = ReplicaData { engine: cx.engine, membership: cx.membership };
-        self.core.classify_requests(cx.engine.steady_ms(), id, &data);
+        self.core.classify_requests(data.engine.steady_ms(), id, &data);
 
         let connections = &mut *cx.connections;
         let client = sockets.client;

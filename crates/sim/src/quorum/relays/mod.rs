@@ -2,7 +2,8 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `replica.rs` | the relay, with a worker, a writer and an idle client |
+//! | `replica.rs` | the relay, with a worker, a writer, a reader and an idle client |
+//! | `reader.rs` | that reader, which checks its replies |
 //! | `sockets.rs` | the sockets, trunks and channels that its real [`relay::Links`] ask for |
 //! | `primary.rs` | the links that a primary serves. Their requests change no data |
 //! | this file | the plans, what a process has heard of whom, and the findings |
@@ -10,6 +11,7 @@
 //! The checks use what has arrived at a process, and not what the contact makes of it. So they also judge a world without ties.
 
 mod primary;
+mod reader;
 mod replica;
 mod sockets;
 
@@ -31,6 +33,12 @@ pub const RELAY_HANGS: &str = "a relay keeps a link to a primary that is gone";
 pub const DEAD_TRUNK_IS_SERVED: &str = "a primary keeps a link of a dead trunk";
 /// A write starts long after its relay must have given it up.
 pub const OLD_WRITE_RUNS: &str = "a primary runs a write that was given up";
+/// A relay has sent a write again.
+pub const WRITE_RUNS_TWICE: &str = "a write runs twice";
+/// A reply is missing or doubled.
+const READER_IS_OUT_OF_STEP: &str = "a reader gets the reply to another request";
+/// Only a second loss, a refusal or a timeout may close it.
+const READER_IS_LOST: &str = "the loss of one link closes a client that only reads";
 /// Links are dropped although only slow work has happened.
 pub const SLOW_WORK_LAPSES: &str = "slow work ends a contact";
 /// A primary refuses a session at rest whose link it has closed in a lapse.
@@ -125,6 +133,8 @@ fn process_named(run_id: &str) -> ProcessId {
 pub struct RelayChecker {
     /// For each server, the number of the first socket of each of its runs.
     first_sockets: BTreeMap<usize, Vec<u64>>,
+    /// The writes that have run: the address of the client, and when it has sent the write.
+    writes: BTreeSet<(String, Time)>,
     /// The rules that were broken. A run continues after one, so that it can show the consequences too.
     pub findings: BTreeSet<&'static str>,
 }

@@ -2,6 +2,7 @@
 
 use super::{
     DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, Surroundings,
+    WRITE_RUNS_TWICE,
 };
 use crate::Time;
 use crate::quorum::wire::{Parcel, Socket};
@@ -129,9 +130,13 @@ impl Primary {
                 }
                 [b"REPLCONF", b"relay-trunk", ..] => self.open_trunk(around, socket, &mut out),
                 [b"BRPOP"] => self.session(socket).is_blocked = true,
+                [b"READ", number] => out.raw(&[number, b"\n"].concat()),
                 [b"WRITE", sent_at] => {
                     // A write that no primary had got may wait for the next link.
                     let sent_at: Time = str::from_utf8(sent_at).unwrap().parse().unwrap();
+                    if !around.checker.writes.insert((self.session(socket).address.clone(), sent_at)) {
+                        around.find(WRITE_RUNS_TWICE);
+                    }
                     let forwarded_at = sent_at.max(self.session(socket).began_at);
                     // A slow command delays what waits in the socket, and no other write can overtake that meanwhile.
                     let since = if hearing.was_frozen { forwarded_at } else { forwarded_at.max(hearing.woke.1) };

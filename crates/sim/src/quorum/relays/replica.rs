@@ -1,7 +1,8 @@
-//! A server's relay, and its three clients. A client that is closed connects again.
+//! A server's relay, and its four clients. A client that is closed connects again.
 
+use super::reader::Reader;
 use super::sockets::Sockets;
-use super::{Hearing, RELAY_HANGS, Surroundings, process_named, request};
+use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
@@ -13,6 +14,8 @@ const WORKER: SessionId = 0;
 const WRITER: SessionId = 1;
 /// It sends one `PING`.
 const IDLER: SessionId = 2;
+/// It sends two reads at a time.
+const READER: SessionId = 3;
 /// A relay that wakes from a stall and finds a new primary waits a second for the last replies of the old one.
 const LEAVE_MS: i64 = 1300;
 /// The pause between two writes, and between two rounds of new connections.
@@ -26,6 +29,7 @@ pub struct Replica {
     /// Numbers the connections, each of which has an address of its own.
     connections: u16,
     is_writing: bool,
+    reader: Reader,
     next_ms: i64,
     next_second_ms: i64,
 }
@@ -33,13 +37,20 @@ pub struct Replica {
 impl Replica {
     pub fn new(run_id: String, host: String) -> Self {
         let mut core = Relay::default();
-        core.configure(Settings { timeout_ms: 10_000, run_id, address: (host, PORT), ..Settings::default() });
+        core.configure(Settings {
+            timeout_ms: 10_000,
+            run_id,
+            address: (host, PORT),
+            is_repeatable: Some(|args| &args[0] == b"READ"),
+            ..Settings::default()
+        });
         Self {
             core,
             links: Links::default(),
             sockets: Sockets::default(),
             connections: 0,
             is_writing: false,
+            reader: Reader::default(),
             next_ms: 0,
             next_second_ms: 0,
         }
@@ -122,6 +133,13 @@ impl Replica {
 
         self.tell_links(around, LinkEvent::Disconnect(link));
         self.core.handle_link(around.now_ms, link, Event::LinkLost("it has ended"));
+        if link == LinkId::Session(READER)
+            && self.reader.has_another_try()
+            && self.core.has(READER)
+            && self.core.is_closing(READER)
+        {
+            around.find(READER_IS_LOST);
+        }
     }
 
     pub fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
@@ -153,7 +171,7 @@ impl Replica {
             self.tell_links(around, LinkEvent::Connect(link, target));
             self.run_actions(around);
         }
-        for id in [WORKER, WRITER, IDLER] {
+        for id in [WORKER, WRITER, IDLER, READER] {
             self.poll(around, id);
         }
         self.send(around, LinkId::Contact);
@@ -165,14 +183,20 @@ impl Replica {
     }
 
     fn let_clients_act(&mut self, around: &mut Surroundings) {
-        for (id, first) in [(WORKER, "BRPOP"), (WRITER, "PING"), (IDLER, "PING")] {
+        for (id, first) in [(WORKER, "BRPOP"), (WRITER, "PING"), (IDLER, "PING"), (READER, "")] {
             if self.core.has(id) {
                 continue;
             }
             self.connections += 1;
             let address = format!("192.0.2.{}:{}", around.s, self.connections);
             let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
-            let (origin, requests) = (Origin::New, request(&[first]));
+            let origin = Origin::New;
+            let requests = if id == READER {
+                self.reader = Reader::default();
+                self.reader.next_request()
+            } else {
+                request(&[first])
+            };
             self.core.add(
                 around.now_ms,
                 id,
@@ -190,6 +214,12 @@ impl Replica {
             self.run_actions(around);
         }
 
+        if !self.reader.is_waiting() {
+            let reads = [self.reader.next_request(), self.reader.next_request()].concat();
+            self.core.handle(around.now_ms, READER, Event::FromClient(&reads));
+            self.run_actions(around);
+        }
+
         let socket = self.links.conn(LinkId::Session(WRITER));
         if !self.is_writing && socket.is_some_and(|socket| self.sockets.get_mut(socket).is_accepted) {
             self.is_writing = true;
@@ -203,7 +233,11 @@ impl Replica {
             return;
         }
 
-        if !self.core.take_replies(id, Vec::new()).is_empty() {
+        let replies = self.core.take_replies(id, Vec::new());
+        if id == READER {
+            self.reader.receive(around, &replies);
+        }
+        if !replies.is_empty() {
             self.is_writing &= id != WRITER;
             around.counts.relayed_replies += 1;
             if id == WORKER {
@@ -224,6 +258,9 @@ impl Replica {
         {
             let mut output = Vec::new();
             self.core.take_output(link, &mut output);
+            if link == LinkId::Session(READER) && self.sockets.get_mut(socket).is_accepted {
+                self.reader.note_forwarded();
+            }
             around.wire.send(socket, Parcel::Relay(output));
         }
     }
