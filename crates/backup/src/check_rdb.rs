@@ -49,7 +49,8 @@ fn check(options: &Options) -> Result<bool, ToolError> {
         (true, true) => rdb::load(source(), &load).map(|(loaded, _, _)| Some(loaded.keyspace)),
     };
     bar.finish_and_clear();
-    for (name, value) in &report.aux {
+    // A note can be a whole script.
+    for (name, value) in report.aux.iter().filter(|(name, _)| name != engine::notes::NAME) {
         // The record has hashes of passwords. In a damaged file, either its name or its start may be all that shows what it is.
         if name != shared::MAGIC.trim_ascii_end() && !value.starts_with(shared::MAGIC) {
             println!("[info] AUX FIELD {} = '{}'", String::from_utf8_lossy(name), String::from_utf8_lossy(value));

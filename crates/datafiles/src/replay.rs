@@ -120,8 +120,9 @@ impl aof::Replay for Rebuild<'_> {
     }
 
     fn commands(&mut self, db: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
-        // A base of commands has no PING but the shared table and the deviation at its start, and the quorum's record at its end.
-        let starts = [shared::MAGIC, engine::store::deviation::PREFIX.as_bytes()];
+        // A base of commands has no PING but the shared table, the deviation and the notes at its start, and the
+        // quorum's record at its end.
+        let starts = [shared::MAGIC, engine::store::deviation::PREFIX.as_bytes(), engine::notes::NAME];
         let is_of_start =
             |args: &Args| args.get(1).is_some_and(|record| starts.iter().any(|start| record.starts_with(start)));
         self.base_db = commands.last().is_some_and(|last| last[0] == *b"PING" && !is_of_start(last)).then_some(db);

@@ -9,6 +9,7 @@ pub mod clients;
 pub mod commands;
 pub mod compat;
 pub mod engine;
+pub mod notes;
 pub mod rdb;
 pub mod routing;
 pub mod scripts;

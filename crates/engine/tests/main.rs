@@ -8,6 +8,7 @@ mod differential_acl;
 mod differential_keys;
 mod differential_scripts;
 mod grammars;
+mod group_scripts;
 mod harness;
 mod hashes_and_sets;
 mod key_states;

@@ -12,8 +12,9 @@ use std::thread;
 const WORKERS: usize = 10;
 
 #[test]
-fn no_job_is_lost_when_the_machine_of_its_workers_restarts() {
+fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
     let mut shop = Shop::steady(3, &[]);
+    let sha = shop.app(0).text(&["SCRIPT", "LOAD", "return 7"]);
     for (queue, distance_from_primary) in [("on a replica", 1), ("on the primary", 0)] {
         let primary = shop.primary();
         let (machine, other) = ((primary + distance_from_primary) % 3, (primary + 2) % 3);
@@ -49,6 +50,15 @@ fn no_job_is_lost_when_the_machine_of_its_workers_restarts() {
         });
         let left = pushed - taken.into_inner() as i64;
         assert_eq!(producer.call(&["LLEN", queue]), Value::Int(left), "{queue}");
+    }
+
+    // The script belongs to the group, also on a member that has restarted or has had a full sync.
+    let emptied = (shop.primary() + 1) % 3;
+    shop.lose_disk(emptied);
+    shop.start(&[emptied]);
+    for successor in (0..3).map(|step| (emptied + step) % 3) {
+        shop.run_until(&["group", "failover", &shop.host(successor)], 0, &[]);
+        assert_eq!(shop.app(successor).call(&["EVALSHA", &sha, "0"]), Value::Int(7));
     }
 }
 

@@ -132,6 +132,7 @@ impl Engine {
         let mut options = SaveOptions::new(&self.config, &self.store, &self.scripts.functions, used_memory);
         options.is_appended = self.status.aof_is_complete && self.config.appendonly;
         options.replication = replication;
+        options.notes = self.notes.clone();
         options.shared = self.shared_for_snapshot().map(|record| record.encode().into());
         options
     }

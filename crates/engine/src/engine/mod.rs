@@ -33,6 +33,7 @@ mod local_reads;
 mod long_values;
 pub mod memory;
 mod monitor;
+mod notes;
 mod pause;
 pub mod permissions;
 pub mod replay;
@@ -55,6 +56,7 @@ use crate::engine::host::Host;
 use crate::engine::permissions::Acl;
 use crate::engine::status::Status;
 use crate::error::{self, Error};
+use crate::notes::Notes;
 use crate::routing::Routing;
 use crate::scripts::Scripts;
 use crate::stats::Stats;
@@ -121,6 +123,7 @@ pub struct Engine {
     pause: Pause,
     scripts: Scripts,
     runs: Runs,
+    notes: Notes,
     stats: Stats,
     clock: Clock,
     memory: Memory,
@@ -160,6 +163,7 @@ impl Engine {
             pause: Pause::default(),
             scripts: Scripts::new(seed),
             runs: Runs::default(),
+            notes: Notes::default(),
             stats: Stats::new(handlers.table.indices),
             clock: Clock::new(monotonic_ns),
             memory: Memory::default(),
@@ -434,6 +438,8 @@ impl Engine {
             RequestFlags::of(self.flags_of_program(command, args))
         } else if self.changes_shared(command, args) {
             RequestFlags::of(command.flags | Flags::WRITE | Flags::USES_DATA)
+        } else if let Some(gained) = self.flags_for_notes(command) {
+            RequestFlags::of(command.flags | gained)
         } else {
             RequestFlags::of(command.flags)
         };

@@ -100,6 +100,7 @@ impl Replayer {
         self.engine.store.replace_data(loaded.keyspace);
         self.engine.store.deviation = crate::store::deviation::Deviation::adopted(loaded.deviation);
         self.engine.replace_shared(&loaded.shared);
+        self.engine.replace_notes(loaded.notes);
         self.engine.scripts.replace_functions(loaded.functions);
     }
 
@@ -168,6 +169,7 @@ impl Replayer {
             functions,
             shared: self.engine.sharing.table().clone(),
             deviation: self.engine.store.deviation.number(),
+            notes: std::mem::take(&mut self.engine.notes),
             expired: 0,
             expired_names: Vec::new(),
             empty: 0,

@@ -130,6 +130,7 @@ impl Engine {
         }
         if was_replica && !status.is_replica {
             self.stats.promotions += 1;
+            self.scripts.forget_offers();
             // A primary expires all its keys anyway.
             self.store.forget_own_expiring(..);
         }

@@ -18,6 +18,7 @@ pub(crate) use dialect::{VERSION_PLAIN, version_for};
 pub use reading::{Pass, Purpose, Reading};
 pub use save::{SaveOptions, write_snapshot, write_value};
 
+use crate::notes::{self, Note, Notes};
 use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD, ancestry_of, record_of};
 use crate::scripts::LoadedLibraries;
 use crate::store::deviation;
@@ -205,6 +206,8 @@ pub struct Loaded {
     pub functions: LoadedLibraries,
     /// The users and options that the group shares.
     pub shared: shared::Table,
+    /// The [notes] of its commit quorum.
+    pub notes: Notes,
     /// The number of its [deviation].
     pub deviation: u64,
     /// How long it took, milliseconds.
@@ -317,6 +320,7 @@ pub struct Loader {
     replication: (Option<String>, Option<u64>),
     record: Option<String>,
     ancestry: Option<String>,
+    notes: Notes,
     shared: shared::Table,
     deviation: u64,
     stream_db: usize,
@@ -345,6 +349,7 @@ impl Loader {
             ancestry: None,
             shared: shared::Table::default(),
             deviation: 0,
+            notes: Notes::default(),
             stream_db: 0,
             aux: Vec::new(),
             functions: LoadedLibraries::default(),
@@ -378,6 +383,7 @@ impl Loader {
             functions: self.functions,
             shared: self.shared,
             deviation: self.deviation,
+            notes: self.notes,
             took_ms: 0,
             form: Form::default(),
         }
@@ -469,6 +475,12 @@ impl Visitor for Loader {
             AUX_SHARED => {
                 self.shared.apply(shared::Record::parse(value).map_err(|why| VisitError::new(why.to_string()))?);
                 // Tools print the other fields, and this one has hashes of passwords.
+                return Ok(());
+            }
+            notes::NAME => {
+                if let Some(note) = Note::parse(value) {
+                    self.notes.apply(note);
+                }
                 return Ok(());
             }
             AUX_DEVIATION => self.deviation = deviation::parse(value),

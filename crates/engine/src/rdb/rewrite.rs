@@ -1,7 +1,7 @@
 //! Writes a snapshot as the commands that create it: the base of an AOF without an RDB preamble.
 //!
 //! ```text
-//! [PING shared]   [PING deviation]   FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …   [SELECT db   PING record]
+//! [PING shared]   [PING deviation]   [PING note …]   FUNCTION LOAD source …   ( SELECT db   ( the value's commands   [PEXPIREAT key ms] ) … ) …   [SELECT db   PING record]
 //! ```
 //!
 //! A member of a commit quorum ends with its record, in the database that the replication stream has selected.
@@ -36,6 +36,7 @@ pub fn write_commands(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
     if options.deviation != 0 {
         out.command(&[b"PING", &crate::store::deviation::record(options.deviation)])?;
     }
+    options.notes.iter().try_for_each(|note| out.command(&[b"PING", &note.encode()]))?;
     options.functions.iter().try_for_each(|source| out.command(&[b"FUNCTION", b"LOAD", source]))?;
     let mut entries = snapshot.into_entries();
     let (mut keys, mut digits) = (0, itoa::Buffer::new());

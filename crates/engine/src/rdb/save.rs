@@ -4,6 +4,7 @@ use super::{
     ACCESS_MASK, AUX_APPENDED, AUX_CHECKED, AUX_DEVIATION, AUX_OPEN_SLOTS, AUX_SHARED, AccessKind, CancelToken,
     Position, access_kind, backlen_for, delay, version_for,
 };
+use crate::notes::{self, Notes};
 use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD};
 use crate::scripts::Functions;
 use crate::store::Store;
@@ -53,6 +54,7 @@ pub struct SaveOptions {
     pub(crate) functions: Vec<Box<[u8]>>,
     /// The record of the users and options that the group shares.
     pub shared: Option<Arc<[u8]>>,
+    pub(crate) notes: Notes,
     /// The number of the data's deviation.
     pub deviation: u64,
     /// The value of [`AUX_OPEN_SLOTS`].
@@ -79,6 +81,7 @@ impl SaveOptions {
             key_delay: config.rdb_key_save_delay.get(),
             cancel: None,
             shared: None,
+            notes: Notes::default(),
             deviation: store.deviation.for_snapshot(),
             open_slots: String::new(),
         }
@@ -141,6 +144,7 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
         writer.aux(AUX_CHECKED.as_bytes(), b"1")?;
     }
     writer.aux(b"aof-base", if options.is_aof_base { b"1" } else { b"0" })?;
+    options.notes.iter().try_for_each(|note| writer.aux(notes::NAME, &note.encode()))?;
     options.functions.iter().try_for_each(|source| writer.function(source))?;
     let mut entries = snapshot.into_entries();
     let mut keys = 0;

@@ -31,7 +31,7 @@ use std::sync::Arc;
 pub type Sha = relay::Sha;
 
 /// Scripts that came with EVAL and are kept; the one that was used longest ago goes first. Those of SCRIPT LOAD stay.
-const EVALS_MAX: usize = 500;
+pub(crate) const EVALS_MAX: usize = 500;
 /// Sessions that arrive from another primary may bring the number of such scripts up to this.
 const ARRIVED_EVALS_MAX: usize = 4 * EVALS_MAX;
 /// So many of them go when memory is short.
@@ -49,6 +49,9 @@ pub struct Cached {
     function: Function,
     /// When it was used last, if it may be evicted.
     used: Option<u64>,
+    /// This primary has given it to its group, or has found no room there. It tries once, so that scripts which do not all
+    /// fit cannot replace each other in the stream forever.
+    is_offered: bool,
 }
 
 impl Cached {
@@ -167,6 +170,28 @@ impl Scripts {
         self.cache.get(sha)
     }
 
+    /// A number that is higher for a script that was used later. `None` if the script is not cached.
+    pub(crate) fn last_use(&self, sha: &Sha) -> Option<u64> {
+        Some(self.cache.get(sha)?.used.unwrap_or(u64::MAX))
+    }
+
+    /// Whether a script is cached, and this primary has offered it to its group.
+    #[inline]
+    pub(crate) fn is_offered(&self, sha: &Sha) -> bool {
+        self.cache.get(sha).is_some_and(|cached| cached.is_offered)
+    }
+
+    pub(crate) fn mark_offered(&mut self, sha: &Sha) {
+        self.cache.get_mut(sha).expect("only a cached script is offered").is_offered = true;
+    }
+
+    /// The server has become a primary again, and the group may have lost some scripts meanwhile.
+    pub(crate) fn forget_offers(&mut self) {
+        for cached in self.cache.values_mut() {
+            cached.is_offered = false;
+        }
+    }
+
     fn slot(&mut self, kind: Kind) -> &mut Option<Vm> {
         match kind {
             Kind::Scripts => &mut self.evals,
@@ -232,6 +257,7 @@ impl Scripts {
         if let Some(cached) = self.cache.get_mut(sha) {
             if keep && let Some(used) = cached.used.take() {
                 self.by_use.remove(&used);
+                cached.is_offered = false;
             }
             return Ok(());
         }
@@ -259,7 +285,7 @@ impl Scripts {
             self.by_use.insert(used, *sha);
             self.uses += 1;
         }
-        self.cache.insert(*sha, Cached { body: body.into(), declared, function, used });
+        self.cache.insert(*sha, Cached { body: body.into(), declared, function, used, is_offered: false });
         Ok(())
     }
 

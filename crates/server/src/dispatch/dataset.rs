@@ -54,5 +54,6 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     engine.scripts_mut().replace_functions(loaded.functions);
     engine.store_mut().deviation = engine::store::deviation::Deviation::adopted(loaded.deviation);
     engine.replace_shared(&loaded.shared);
+    engine.replace_notes(loaded.notes);
     engine.flush_notifications();
 }

@@ -34,7 +34,7 @@ pub fn mark_requests_without_data(
                 continue;
             }
             match engine.resolve(&batch.args(bytes, request)) {
-                Ok(command) if uses_data(command) => {}
+                Ok(command) if uses_data(command) || engine.flags_for_notes(command).is_some() => {}
                 Ok(command) if command.flags.has(Flags::SHOWS_USERS) => batch.hashes[at] = SHOWS_USERS,
                 // Libraries try unknown commands when they connect, and that error must not wait for a commit.
                 Ok(_) | Err(_) => batch.hashes[at] = NO_DATA,

@@ -7,6 +7,7 @@ use crate::commands::options::{int32, is};
 use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::error::{self, Error, Result};
+use crate::notes::Note;
 use crate::store::deviation::{self, Deviation};
 use acl::DEFAULT_NAME;
 use resp::{Args, Protocol};
@@ -35,6 +36,8 @@ fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
         e.quorum_record = Some(record);
     } else if let Some(ancestry) = crate::rdb::quorum::ancestry_of(argument) {
         e.quorum_ancestry = Some(ancestry);
+    } else if let Some(note) = Note::parse(argument) {
+        e.receive_note(note);
     } else if let Some(count) = argument.strip_prefix(ANNOUNCEMENT.as_bytes()) {
         let count = base::num::parse_i64(count).and_then(|count| usize::try_from(count).ok());
         e.clients.sessions.subscribers.announce(e.clock.steady_ms, count.unwrap_or(0));

@@ -60,7 +60,7 @@ fn eval(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resul
     let keys = keys_of(a)?;
     let sha = sha_of(&a[1]);
     e.scripts.cache_script(e.script_terms(), &sha, &a[1], false)?;
-    e.clients.note_script(&sha, &e.scripts);
+    e.rely_on_script(&sha)?;
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
@@ -81,7 +81,7 @@ fn evalsha(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Re
     e.show_monitors(a);
     let sha = parse_sha(&a[1]).ok_or(error::NO_SCRIPT)?;
     let keys = keys_of(a)?;
-    e.clients.note_script(&sha, &e.scripts);
+    e.rely_on_script(&sha)?;
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
@@ -100,7 +100,7 @@ fn fcall(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resu
 fn script_load(e: &mut Engine, a: &Args) -> Result {
     let sha = sha_of(&a[2]);
     e.scripts.cache_script(e.script_terms(), &sha, &a[2], true)?;
-    e.clients.note_script(&sha, &e.scripts);
+    e.rely_on_script(&sha)?;
     e.out.bulk(sha_text(&sha).as_bytes());
     Ok(())
 }
@@ -126,19 +126,20 @@ fn script_debug(e: &mut Engine, a: &Args) -> Result {
 fn script_exists(e: &mut Engine, a: &Args) -> Result {
     e.out.array(a.len() - 2);
     for sha in a.iter_from(2) {
-        let cached = parse_sha(sha).filter(|sha| e.scripts.get(sha).is_some());
-        if let Some(sha) = &cached {
-            e.clients.note_script(sha, &e.scripts);
-        }
-        e.out.int(i64::from(cached.is_some()));
+        let is_cached =
+            parse_sha(sha).is_some_and(|sha| e.rely_on_script(&sha).is_ok() && e.scripts.get(&sha).is_some());
+        e.out.int(i64::from(is_cached));
     }
     Ok(())
 }
 
 fn script_show(e: &mut Engine, a: &Args) -> Result {
-    let Engine { scripts, out, .. } = e;
-    let cached = parse_sha(&a[2]).and_then(|sha| scripts.get(&sha)).ok_or(error::NO_SCRIPT)?;
-    out.bulk(&cached.body);
+    let sha = parse_sha(&a[2]).ok_or(error::NO_SCRIPT)?;
+    let text = match e.scripts.get(&sha) {
+        Some(cached) => cached.body.clone(),
+        None => e.group_script(&sha).ok_or(error::NO_SCRIPT)?.text.clone(),
+    };
+    e.out.bulk(&text);
     Ok(())
 }
 
@@ -146,8 +147,7 @@ fn script_flush(e: &mut Engine, a: &Args) -> Result {
     if a.len() > 3 || a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
         return Err(Error::fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    e.scripts.flush_scripts();
-    e.clients.forget_scripts();
+    e.flush_scripts();
     e.out.ok();
     Ok(())
 }

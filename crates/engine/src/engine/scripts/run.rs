@@ -486,10 +486,14 @@ impl Engine {
 
     /// What a command that runs a script or a function wants to do, as far as that declares it.
     pub(crate) fn flags_of_program(&self, command: &Command, args: &Args) -> Flags {
-        let cached = || crate::scripts::parse_sha(&args[1]).and_then(|sha| self.scripts.get(&sha));
+        let of_text = |text: &[u8]| Declared::of_script(text).ok().map(|(declared, _)| declared);
+        let of_sha = |sha| match self.scripts.get(&sha) {
+            Some(cached) => Some(cached.declared),
+            None => of_text(&self.group_script(&sha)?.text),
+        };
         let program: Option<Option<Declared>> = match command.program {
-            Some(NamedBy::Text) => Declared::of_script(&args[1]).ok().map(|(declared, _)| declared),
-            Some(NamedBy::Sha) => cached().map(|cached| cached.declared),
+            Some(NamedBy::Text) => of_text(&args[1]),
+            Some(NamedBy::Sha) => crate::scripts::parse_sha(&args[1]).and_then(of_sha),
             Some(NamedBy::Name) => self.scripts.functions.function(&args[1]).map(|function| Some(function.declared)),
             None => None,
         };

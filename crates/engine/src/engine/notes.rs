@@ -1,0 +1,115 @@
+//! How a primary writes and uses the [notes](crate::notes), so that its script cache belongs to the group.
+
+use super::{Conditions, Engine};
+use crate::error::Result;
+use crate::notes::{GroupScript, Note, Notes};
+use crate::scripts::Sha;
+use crate::table::Command;
+use spec::Flags;
+
+impl Engine {
+    /// The notes have come with a data set.
+    pub fn replace_notes(&mut self, notes: Notes) {
+        self.notes = notes;
+    }
+
+    /// The primary's stream has brought a note.
+    pub(super) fn receive_note(&mut self, note: Note) {
+        if note == Note::Flush {
+            self.scripts.flush_scripts();
+        }
+        self.notes.apply(note);
+    }
+
+    fn write_note(&mut self, note: Note) {
+        self.notes.apply(note);
+        self.tell_replicas(&note.encode());
+    }
+
+    /// Puts a `PING` with this argument into the stream, although no data has changed.
+    pub(super) fn tell_replicas(&mut self, argument: &[u8]) {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, [b"PING", argument].into_iter());
+        self.store.fx.always();
+        self.propagate(self.store.propagation.selected().unwrap_or(0), &request);
+    }
+
+    /// The clients of a cluster load their scripts on each node.
+    #[inline]
+    fn shares_scripts(&self) -> bool {
+        self.status.leads_quorum && !self.is_cluster()
+    }
+
+    fn may_write_notes(&self) -> bool {
+        let obstacles = Conditions::NO_QUORUM | Conditions::FEW_REPLICAS | Conditions::MISCONF | Conditions::SCRIPT;
+        self.shares_scripts() && !self.conditions.any(obstacles) && !self.pause.holds_writes(self.clock.steady_ms)
+    }
+
+    /// The flags that a command gains because it can write a note. A flush must not succeed on one server alone.
+    #[inline]
+    pub fn flags_for_notes(&self, command: &Command) -> Option<Flags> {
+        match command.spec.name {
+            "script|load" if self.shares_scripts() => Some(Flags::MAY_REPLICATE),
+            "script|flush" if self.has_group_scripts() => Some(Flags::WRITE | Flags::USES_DATA),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    fn has_group_scripts(&self) -> bool {
+        self.notes.has_scripts() && !self.store.is_replica
+    }
+
+    /// The script of the group that has this SHA-1. As in Redis, a replica's clients see only the scripts that they load.
+    pub(super) fn group_script(&self, sha: &Sha) -> Option<&GroupScript> {
+        self.notes.script(sha).filter(|_| !self.store.is_replica)
+    }
+
+    /// The running client relies on this script from now on. Whichever of the cache and the group has the script gives it
+    /// to the other.
+    ///
+    /// # Errors
+    /// If the group's script cannot be compiled for lack of memory.
+    #[inline]
+    pub(super) fn rely_on_script(&mut self, sha: &Sha) -> Result {
+        if (self.shares_scripts() || self.has_group_scripts()) && !self.scripts.is_offered(sha) {
+            self.exchange_script(sha)?;
+        }
+        self.clients.note_script(sha, &self.scripts);
+        Ok(())
+    }
+
+    #[cold]
+    fn exchange_script(&mut self, sha: &Sha) -> Result {
+        let known = self.group_script(sha).cloned();
+        if let Some(known) = &known {
+            self.scripts.cache_script(self.script_terms(), sha, &known.text, known.is_kept)?;
+        }
+
+        let Some(cached) = self.scripts.get(sha).filter(|_| self.may_write_notes()) else { return Ok(()) };
+        let script = GroupScript { text: cached.body.clone(), is_kept: cached.is_kept() };
+        self.scripts.mark_offered(sha);
+
+        let victims = match known {
+            Some(known) if known.is_kept == script.is_kept => None,
+            Some(_) => Some(Vec::new()),
+            None => self.notes.victims_for(&script, |sha| self.scripts.last_use(sha)),
+        };
+        if let Some(victims) = victims {
+            for victim in victims {
+                self.write_note(Note::Forget(victim));
+            }
+            self.write_note(Note::Script { text: &script.text, is_kept: script.is_kept });
+        }
+        Ok(())
+    }
+
+    /// `SCRIPT FLUSH`.
+    pub(super) fn flush_scripts(&mut self) {
+        self.scripts.flush_scripts();
+        self.clients.forget_scripts();
+        if self.has_group_scripts() {
+            self.write_note(Note::Flush);
+        }
+    }
+}
