@@ -1,7 +1,7 @@
 //! The *notes* of a commit quorum: what its next primary must know besides the data, such as the cached scripts.
 //!
 //! ```text
-//!   rekindle-note load TEXT | eval TEXT | forget SHA | flush
+//!   rekindle-note load TEXT | eval TEXT | forget SHA | flush | cursors small|wide
 //! ```
 //! A note is the argument of a `PING` in the stream, or the value of an aux field in a snapshot. Other products and
 //! earlier releases skip both. A note that cannot be read is skipped too, since no data depends on one.
@@ -23,6 +23,8 @@ pub(crate) enum Note<'a> {
     Forget(Sha),
     /// `SCRIPT FLUSH`.
     Flush,
+    /// Whether all members know small cursors.
+    SmallCursors(bool),
 }
 
 impl<'a> Note<'a> {
@@ -33,6 +35,7 @@ impl<'a> Note<'a> {
             (b"eval", Some(text)) => Some(Self::Script { text, is_kept: false }),
             (b"forget", Some(sha)) => parse_sha(sha).map(Self::Forget),
             (b"flush", None) => Some(Self::Flush),
+            (b"cursors", Some(form)) => Some(Self::SmallCursors(form == b"small")),
             _ => None,
         }
     }
@@ -43,6 +46,8 @@ impl<'a> Note<'a> {
             Self::Script { text, is_kept: false } => [NAME, b" eval ", text].concat(),
             Self::Forget(sha) => [NAME, b" forget ", sha_text(&sha).as_bytes()].concat(),
             Self::Flush => [NAME, b" flush"].concat(),
+            Self::SmallCursors(true) => [NAME, b" cursors small"].concat(),
+            Self::SmallCursors(false) => [NAME, b" cursors wide"].concat(),
         }
     }
 }
@@ -60,6 +65,7 @@ pub struct Notes {
     scripts: BTreeMap<Sha, GroupScript>,
     /// The total length of their texts.
     bytes: usize,
+    has_small_cursors: bool,
 }
 
 impl Notes {
@@ -73,15 +79,21 @@ impl Notes {
         !self.scripts.is_empty()
     }
 
+    pub(crate) fn has_small_cursors(&self) -> bool {
+        self.has_small_cursors
+    }
+
     /// The notes that make this state.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Note<'_>> {
-        self.scripts.values().map(|script| Note::Script { text: &script.text, is_kept: script.is_kept })
+        let scripts = self.scripts.values().map(|script| Note::Script { text: &script.text, is_kept: script.is_kept });
+        scripts.chain(self.has_small_cursors.then_some(Note::SmallCursors(true)))
     }
 
     pub(crate) fn apply(&mut self, note: Note) {
         match note {
             Note::Script { text, is_kept } => self.add(text, is_kept),
             Note::Forget(sha) => self.forget(&sha),
+            Note::SmallCursors(are_known) => self.has_small_cursors = are_known,
             Note::Flush => {
                 self.scripts.clear();
                 self.bytes = 0;

@@ -7,6 +7,7 @@
 //!
 //! Limits: it does not know the time, so it never decides that a key has expired; callers compare [`Entry::expire_at`].
 
+use crate::Portion;
 use crate::entry::record::{Plain, Scalar};
 use crate::entry::{Entry, EntryRef, GLANCE};
 use crate::hasher::{KeyHash, Order};
@@ -400,7 +401,7 @@ impl Db {
     }
 
     /// Gives entries from the cursor on, in the order of their hashes, until `count` were given; returns the next cursor, 0 at the end.
-    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(EntryRef<'_>)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: impl Into<Portion>, f: impl FnMut(EntryRef<'_>)) -> u64 {
         self.trie.scan(cursor, count, f)
     }
 

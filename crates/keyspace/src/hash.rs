@@ -19,6 +19,7 @@
 //!
 //! Limits: packed fields take at most 64 KiB together; with limits that would allow more, a hash becomes a table there.
 
+use crate::Portion;
 use base::fields::{self, Edit, FIELDS_MAX_BYTES, Fields, NO_FIELDS};
 use base::listpack::{Elem, Listpack};
 
@@ -264,7 +265,7 @@ impl<'a> HashRef<'a> {
     /// Gives fields from a cursor on, about `count` of them; returns the cursor to go on from, 0 at the end.
     ///
     /// A packed hash gives everything at once. Fields that are there from the first call to the last are given.
-    pub fn scan(self, cursor: u64, count: usize, mut give: impl FnMut(Elem<'_>, Elem<'_>)) -> u64 {
+    pub fn scan(self, cursor: u64, count: impl Into<Portion>, mut give: impl FnMut(Elem<'_>, Elem<'_>)) -> u64 {
         match self.0 {
             Shape::Packed(fields) => {
                 fields.iter().for_each(|(field, value)| give(field, value));

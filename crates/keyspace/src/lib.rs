@@ -62,7 +62,7 @@ pub use snapshot::{Frozen, Keyspace, Snapshot};
 pub use stream::Stream;
 pub use string::StrRef;
 pub use trail::{End, Intents};
-pub use trie::{Drain, EntryMut, Slot, Trie};
+pub use trie::{CURSOR_BITS, Drain, EntryMut, Portion, Slot, Trie};
 pub use value::{Value, ValueMut, ValueRef, parse_canonical_int};
 pub use value_drain::{Element, ValueDrain};
 pub use zset::ZSet;

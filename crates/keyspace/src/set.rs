@@ -9,6 +9,7 @@
 //! A clone is O(1); the first write after it copies a small set. A set changes its form where Redis 7.2's does: a member that is
 //! no integer, too many members, a long member; and only [`Set::pack_ints`] leads back.
 
+use crate::Portion;
 use base::intset::{EMPTY_INTSET, INTSET_MAX_LEN, Intset};
 use base::listpack::{self, EMPTY_LISTPACK, Elem, Listpack};
 use base::num::{I64_TEXT_MAX, i64_text_len, parse_i64};
@@ -322,7 +323,7 @@ impl Set {
     /// Gives members from a cursor on, about `count` of them; returns the cursor to go on from, 0 at the end.
     ///
     /// A small set gives everything at once. Members that are there from the first call to the last are given.
-    pub fn scan(&self, cursor: u64, count: usize, mut give: impl FnMut(Elem<'_>)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: impl Into<Portion>, mut give: impl FnMut(Elem<'_>)) -> u64 {
         match self.form() {
             Form::Ints(_) | Form::Packed(_) => {
                 self.iter().for_each(give);

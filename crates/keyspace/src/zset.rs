@@ -13,6 +13,7 @@
 //!
 //! Limits: scores are never NaN. In the packed form a score of −0 is stored as 0.
 
+use crate::Portion;
 use base::listpack::{EMPTY_LISTPACK, Elem, Listpack};
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64, parse_f64};
 use std::ops::Range;
@@ -434,7 +435,7 @@ impl ZSet {
     /// Gives members from a cursor on, about `count` of them; returns the cursor to go on from, 0 at the end.
     ///
     /// A small sorted set gives everything at once. Members that are there from the first call to the last are given.
-    pub fn scan(&self, cursor: u64, count: usize, mut give: impl FnMut(Elem<'_>, f64)) -> u64 {
+    pub fn scan(&self, cursor: u64, count: impl Into<Portion>, mut give: impl FnMut(Elem<'_>, f64)) -> u64 {
         match self.form() {
             Form::Packed(listpack) => {
                 packed::pairs(listpack).for_each(|(member, score)| give(member, score));

@@ -84,6 +84,8 @@ pub struct State {
     pub history: Vec<u8>,
     /// The mark in the `SCAN` cursors that the session has been given, or 0. The next primary must use a different mark.
     pub cursor_mark: u8,
+    /// The session has been given a small cursor, which an earlier release would take for its own.
+    pub has_small_cursors: bool,
     /// The session's `CLIENT ID`, or 0 if it has run on no primary that lets IDs move.
     pub id: u64,
     /// The transaction with which the session has left its last primary.
@@ -101,7 +103,7 @@ impl State {
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 13] = [
+        let others: [(&str, &[u8]); 14] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -111,6 +113,7 @@ impl State {
             ("switches", &self.switches),
             ("history", &self.history),
             ("cursor-mark", cursor_mark.as_bytes()),
+            ("small-cursors", if self.has_small_cursors { b"1" } else { b"" }),
             ("id", id.as_bytes()),
             ("watched", if self.transaction.has_watched { b"1" } else { b"" }),
             ("queued", queued.as_bytes()),
@@ -118,7 +121,7 @@ impl State {
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
         let mut words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
-        if self.transaction.is_open() {
+        if self.transaction.is_open() || self.has_small_cursors {
             words.push(STRICT);
         }
 
@@ -153,6 +156,7 @@ impl State {
                 b"switches" => state.switches = value,
                 b"history" => state.history = value,
                 b"cursor-mark" => state.cursor_mark = parse_i64(&value)?.try_into().ok()?,
+                b"small-cursors" => state.has_small_cursors = value == b"1",
                 b"id" => state.id = parse_i64(&value)?.try_into().ok()?,
                 b"watched" => state.transaction.has_watched = value == b"1",
                 b"queued" => state.transaction.queued = Some(parse_i64(&value)?.try_into().ok()?),

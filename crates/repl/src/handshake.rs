@@ -8,7 +8,7 @@
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
 //!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] [site,]
-//!            version with capa history
+//!            version with capa history cursors
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -71,6 +71,8 @@ pub struct Capabilities {
     pub lone_voter: bool,
     /// The source's former replication IDs in its answer to `REPLCONF quorum`.
     pub history: bool,
+    /// As a primary, the small `SCAN` cursors of its predecessor.
+    pub small_cursors: bool,
     /// The client is not a replica: it stores the stream in an archive.
     pub archiver: bool,
     /// A snapshot and a stream in zstd frames.
@@ -396,7 +398,10 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"site", self.identity.site.as_bytes()]);
         }
-        command(&mut out, &[b"REPLCONF", b"version", self.identity.version.as_bytes(), b"capa", b"history"]);
+        command(
+            &mut out,
+            &[b"REPLCONF", b"version", self.identity.version.as_bytes(), b"capa", b"history", b"capa", b"cursors"],
+        );
         if !self.identity.introduction.is_empty() {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"quorum", self.identity.introduction.as_bytes()]);
@@ -519,7 +524,7 @@ mod tests {
             [
                 "REPLCONF listening-port 6380",
                 "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter",
-                "REPLCONF version 7.2.4 capa history"
+                "REPLCONF version 7.2.4 capa history capa cursors"
             ]
         );
         assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));

@@ -317,6 +317,8 @@ impl EventLoop {
             self.engine.pause_changed();
         }
         self.engine.tick_subscribers();
+        let Services { membership, sockets, .. } = &self.services;
+        dispatch::sessions::choose_cursors(&mut self.engine, membership, sockets.has_primary_port());
 
         let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL);
         round::tick(self, has_sentinel_subscriber);

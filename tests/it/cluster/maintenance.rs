@@ -200,16 +200,19 @@ interruptions! {
     after_the_replica_of_the_target_is_killed: Some(4),
 }
 
-/// The tool keeps a cursor in 32 bits, so it cannot walk through a server of ours.
+/// The tool keeps a cursor in an `int`.
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn the_stock_tool_imports_the_keys_of_redis_and_valkey() {
+fn the_stock_tool_imports_the_keys_of_each_product() {
     let newest = ["redis-server", "valkey-server"].into_iter().filter_map(newest);
-    have("redis-cli").then_some(Product::Redis).into_iter().chain(newest).for_each(import_from);
+    for other in have("redis-cli").then_some(Product::Redis).into_iter().chain(newest) {
+        import_from(other, other);
+        import_from(Product::Ours, other);
+    }
 }
 
-fn import_from(other: Product) {
-    let (nodes, plain) = (Nodes::form(Product::Ours, &[], &[]), Server::start(other, &[]));
+fn import_from(source: Product, other: Product) {
+    let (nodes, plain) = (Nodes::form(Product::Ours, &[], &[]), Server::start(source, &[]));
     let (written, writer) = (fill(&plain, "imported:"), Writer::start(&nodes));
     for (option, left) in [("--cluster-copy", 300), ("--cluster-replace", 0)] {
         cli(other, &format!("--cluster import {} --cluster-from 127.0.0.1:{} {option}", nodes.address(0), plain.port));

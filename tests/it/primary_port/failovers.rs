@@ -71,11 +71,16 @@ fn writers_ride_through_the_failovers_of_sentinels() {
 
 /// Three voters, and the `primary-port` of each.
 pub(super) fn voters(reads: &str) -> (Voters, [u16; 3]) {
+    voters_with(reads, &[])
+}
+
+pub(super) fn voters_with(reads: &str, more: &[&str]) -> (Voters, [u16; 3]) {
     let (ones, mut voters) = ([(); 3].map(|()| free_port()), Voters(Vec::new()));
     for one in ones {
         let port = one.to_string();
         let options =
             ["--primary-port", &port, "--quorum-reads", reads, "--quorum-voters", "3", "--quorum-timeout", "60000"];
+        let options = [&options, more].concat();
         if voters.0.is_empty() { voters.0.push(ours(&options)) } else { voters.add(&options) }
     }
     voters.settle(3);
@@ -173,13 +178,14 @@ fn a_scan_misses_nothing_across_a_handover() {
     let step = |session: &mut Client, command: &[&str], cursor: &mut String, seen: &mut BTreeSet<String>| {
         let reply = session.call(&[command, &[cursor, "COUNT", "500"]].concat());
         *cursor = text(&reply.elements()[0]);
+        assert!(cursor.parse::<i32>().is_ok(), "{cursor}");
         seen.extend(texts(&reply.elements()[1]));
     };
     let mut walks = Vec::new();
     for (node, command) in nodes.iter().flat_map(|node| commands.map(|command| (node, command))) {
         let (mut session, mut cursor, mut seen) = (node.session(), "0".to_owned(), BTreeSet::new());
         step(&mut session, command, &mut cursor, &mut seen);
-        assert!((1..1 << 53).contains(&cursor.parse::<u64>().unwrap()));
+        assert_ne!(cursor, "0");
         walks.push((session, command, cursor, seen));
     }
     nodes[0].hand_over(&nodes[1]);

@@ -15,6 +15,7 @@ mod stuck;
 mod subscribers;
 mod trunks;
 mod unfinished;
+mod upgrades;
 
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 

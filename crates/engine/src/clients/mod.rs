@@ -6,6 +6,7 @@ pub mod action;
 pub mod big_reads;
 pub mod blocking;
 mod client;
+pub(crate) mod cursors;
 pub mod long_values;
 pub mod memory;
 pub(crate) mod moving_subscribers;

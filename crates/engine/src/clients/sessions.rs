@@ -5,6 +5,7 @@
 //! ```
 
 use crate::clients::action::Action;
+use crate::clients::cursors::CursorForm;
 use crate::clients::moving_subscribers::MovingSubscribers;
 use crate::clients::relayed::RelayedClients;
 use crate::clients::relied_scripts::{News, ReliedScripts};
@@ -31,7 +32,7 @@ const SWITCHES: [(u8, ClientFlags); 4] = [
 /// What another server or a sentinel is told on `primary-port`.
 pub const FOR_CLIENTS_ONLY: Error =
     Error::fixed("ERR This is a primary-port. Replicas and sentinels have to use the ordinary port");
-/// The marks of cursors are 1 to this. With them a cursor has 53 bits, which a double still holds.
+/// The marks of cursors are 1 to this.
 const CURSOR_MARKS: u8 = 127;
 /// Each process numbers its sessions from a random multiple of 2^32 below this many, so that a session's ID is free on the next primary.
 /// The IDs have at most 52 bits.
@@ -51,6 +52,8 @@ pub struct Sessions {
     pub relayed: RelayedClients,
     /// Tells this server's cursors from those of the primary before it, whose order of keys is another.
     cursor_mark: u8,
+    /// Any next primary can tell a small cursor of this server from its own.
+    pub(crate) has_small_cursors: bool,
     /// The operator has been told of a sentinel on `primary-port`.
     has_warned: bool,
     /// The last client ID that a new session has got.
@@ -65,6 +68,7 @@ impl Sessions {
             moving: Vec::new(),
             relayed: RelayedClients::default(),
             cursor_mark: rng.below(CURSOR_MARKS.into()) as u8 + 1,
+            has_small_cursors: true,
             has_warned: false,
             last_id: (rng.below(ID_RANGES) + 1) << 32,
             subscribers: MovingSubscribers::default(),
@@ -421,16 +425,20 @@ impl Clients {
         Err(FOR_CLIENTS_ONLY)
     }
 
-    /// The mark of the running client's cursors, or 0 if it is no session.
-    pub(crate) fn mark_cursors(&mut self) -> u8 {
-        let Some(session) = self.slab.get_mut(self.current.0 as usize).and_then(|client| client.session.as_mut())
-        else {
-            return 0;
+    /// The running client is about to get a cursor of the returned form. A session remembers that for its next primary.
+    pub(crate) fn mark_cursors(&mut self) -> CursorForm {
+        let Sessions { cursor_mark, has_small_cursors, .. } = self.sessions;
+        let Some(session) = self.caller_mut().and_then(|client| client.session.as_mut()) else {
+            return CursorForm::Small(0);
         };
-        if std::mem::replace(&mut session.state.cursor_mark, self.sessions.cursor_mark) != self.sessions.cursor_mark {
+
+        let state = &mut session.state;
+        if state.cursor_mark != cursor_mark || has_small_cursors && !state.has_small_cursors {
+            state.cursor_mark = cursor_mark;
+            state.has_small_cursors |= has_small_cursors;
             session.encoded = None;
         }
-        self.sessions.cursor_mark
+        if has_small_cursors { CursorForm::Small(cursor_mark) } else { CursorForm::Wide(cursor_mark) }
     }
 
     /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed. `carries` says

@@ -3,6 +3,7 @@
 use crate::clients::action::Action;
 use crate::clients::big_reads::Cancel;
 use crate::clients::blocking::KeyWait;
+use crate::clients::cursors::CursorForm;
 use crate::clients::long_values::{LeftOut, SHARED_BYTES_MIN};
 use crate::clients::{Clients, Origin};
 use crate::error::Result;
@@ -138,7 +139,7 @@ impl<'a, S: View> Call<'a, S> {
     }
 
     /// See [`Clients::mark_cursors`].
-    pub(super) fn mark_cursors(&mut self) -> u8 {
+    pub(super) fn mark_cursors(&mut self) -> CursorForm {
         self.caller.0.mark_cursors()
     }
 

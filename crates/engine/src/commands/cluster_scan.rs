@@ -67,7 +67,7 @@ pub(crate) fn clusterscan(e: &mut ReadCall, a: &Args, is_of_shard: impl Fn(Slot)
     };
     let end = only.unwrap_or(LAST_SLOT);
     let last = (first..end).find(|slot| !is_of_shard(slot + 1)).unwrap_or(end);
-    scan::reply_keys(e, Some(first..=last), position, &options, |next| match next {
+    scan::reply_keys(e, Some(first..=last), position, options.count.into(), &options, |next| match next {
         0 if last == end => b"0".to_vec(),
         0 => cursor_text(last + 1, 0),
         next => cursor_text(slot_of_cursor(next), next),

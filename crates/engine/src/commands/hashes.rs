@@ -219,7 +219,7 @@ fn hscan(e: &mut ReadCall, a: &Args) -> Result {
     let o = scan::ScanOptions::read(a, 3, scan::Over::Fields)?;
     cursor.reply(e.out, |out| {
         let mut n = 0;
-        let next = hash.scan(cursor.position, o.count, |field, value| {
+        let next = hash.scan(cursor.position, cursor.portion(&o), |field, value| {
             if o.matches(field.as_bytes(&mut [0; I64_TEXT_MAX])) {
                 bulk_elem(out, field);
                 n += 1;

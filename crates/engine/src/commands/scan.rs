@@ -4,6 +4,7 @@
 //! the last is given, however much changes in between.
 
 use super::options::{int, is};
+use crate::clients::cursors::CursorForm;
 use crate::commands::Handler::Read;
 use crate::commands::ReadCall;
 use crate::error::{self, Error, Result};
@@ -11,7 +12,7 @@ use base::glob::glob_matches;
 use base::num::{F64_TEXT_MAX, I64_TEXT_MAX, format_f64};
 use base::slots::Slot;
 use base::slots::slot_of;
-use keyspace::EntryRef;
+use keyspace::{EntryRef, Portion};
 use resp::{Args, Out};
 use std::ops::RangeInclusive;
 
@@ -93,29 +94,30 @@ impl<'a> ScanOptions<'a> {
     }
 }
 
-/// A position has fewer bits, and those above it are the mark of a session's cursor.
-const MARK_SHIFT: u32 = 46;
-
 /// Where a scan resumes.
 #[derive(Clone, Copy)]
 pub struct Cursor {
     /// The position in the order of hashes.
     pub position: u64,
-    mark: u64,
+    form: CursorForm,
 }
 
 impl Cursor {
     /// Reads the running client's cursor. A session of `primary-port` may bring one from another primary, where the order is another.
     /// Its walk then begins again, so that it repeats elements instead of missing some.
     pub fn read(e: &mut ReadCall, arg: &[u8]) -> Result<Self> {
-        let (cursor, mark) = (cursor(arg)?, u64::from(e.mark_cursors()));
-        let is_foreign = mark != 0 && ![0, mark].contains(&(cursor >> MARK_SHIFT));
-        Ok(Self { position: if is_foreign { 0 } else { cursor }, mark })
+        let cursor = cursor(arg)?;
+        let form = if e.config.is_cluster() { CursorForm::Unmarked } else { e.mark_cursors() };
+        Ok(Self { position: form.position_of(cursor), form })
+    }
+
+    /// Where this call of the scan may stop.
+    pub fn portion(self, options: &ScanOptions) -> Portion {
+        self.form.portion(options.count)
     }
 
     fn spell(self, next: u64) -> Vec<u8> {
-        debug_assert_eq!(next >> MARK_SHIFT, 0, "a position leaves room for the mark");
-        (if next == 0 { 0 } else { self.mark << MARK_SHIFT | next }).to_string().into_bytes()
+        self.form.cursor_of(next).to_string().into_bytes()
     }
 
     /// Replies with the next cursor and the elements that `fill` writes; it gives both the next position and their number.
@@ -166,7 +168,7 @@ fn scan(e: &mut ReadCall, a: &Args) -> Result {
     let cursor = Cursor::read(e, &a[1])?;
     let options = ScanOptions::read(a, 2, Over::Keys)?;
     let slots = options.slot_of_pattern().filter(|_| e.config.is_cluster()).map(|slot| slot..=slot);
-    reply_keys(e, slots, cursor.position, &options, |next| cursor.spell(next));
+    reply_keys(e, slots, cursor.position, cursor.portion(&options), &options, |next| cursor.spell(next));
     Ok(())
 }
 
@@ -175,6 +177,7 @@ pub(crate) fn reply_keys(
     e: &mut ReadCall,
     slots: Option<RangeInclusive<Slot>>,
     position: u64,
+    portion: Portion,
     options: &ScanOptions,
     spell: impl FnOnce(u64) -> Vec<u8>,
 ) {
@@ -195,8 +198,8 @@ pub(crate) fn reply_keys(
             }
         };
         let next = match slots {
-            Some(slots) => store.current().scan_slots(slots, position, options.count, offer),
-            None => store.current().scan(position, options.count, offer),
+            Some(slots) => store.current().scan_slots(slots, position, portion, offer),
+            None => store.current().scan(position, portion, offer),
         };
         (next, n)
     });
@@ -216,7 +219,7 @@ pub fn zscan(e: &mut ReadCall, a: &Args) -> Result {
     let options = ScanOptions::read(a, 3, Over::Scored)?;
     cursor.reply(e.out, |out| {
         let mut n = 0;
-        let next = zset.scan(cursor.position, options.count, |member, score| {
+        let next = zset.scan(cursor.position, cursor.portion(&options), |member, score| {
             if options.matches(member.as_bytes(&mut [0; I64_TEXT_MAX])) {
                 out.bulk(member.as_bytes(&mut [0; I64_TEXT_MAX]));
                 n += 1;

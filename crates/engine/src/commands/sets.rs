@@ -133,7 +133,7 @@ fn sscan(e: &mut ReadCall, a: &Args) -> Result {
     let o = scan::ScanOptions::read(a, 3, scan::Over::Members)?;
     cursor.reply(e.out, |out| {
         let mut n = 0;
-        let next = set.scan(cursor.position, o.count, |member| {
+        let next = set.scan(cursor.position, cursor.portion(&o), |member| {
             if o.matches(member.as_bytes(&mut [0; I64_TEXT_MAX])) {
                 bulk_elem(out, member);
                 n += 1;

@@ -1,4 +1,5 @@
-//! How a primary writes and uses the [notes](crate::notes), so that its script cache belongs to the group.
+//! How a primary writes and uses the [notes](crate::notes): its script cache belongs to the group, and so does
+//! the form of its cursors.
 
 use super::{Conditions, Engine};
 use crate::error::Result;
@@ -23,15 +24,7 @@ impl Engine {
 
     fn write_note(&mut self, note: Note) {
         self.notes.apply(note);
-        self.tell_replicas(&note.encode());
-    }
-
-    /// Puts a `PING` with this argument into the stream, although no data has changed.
-    pub(super) fn tell_replicas(&mut self, argument: &[u8]) {
-        let mut request = Vec::new();
-        resp::encode_command(&mut request, [b"PING", argument].into_iter());
-        self.store.fx.always();
-        self.propagate(self.store.propagation.selected().unwrap_or(0), &request);
+        self.tell_replicas(&[b"PING", &note.encode()]);
     }
 
     /// The clients of a cluster load their scripts on each node.
@@ -102,6 +95,19 @@ impl Engine {
             self.write_note(Note::Script { text: &script.text, is_kept: script.is_kept });
         }
         Ok(())
+    }
+
+    /// Whether the commit quorum has found that all its members know small cursors.
+    pub fn has_noted_small_cursors(&self) -> bool {
+        self.notes.has_small_cursors()
+    }
+
+    /// Sets the form of the sessions' cursors. The primary of a commit quorum also tells its successors.
+    pub fn set_small_cursors(&mut self, are_small: bool) {
+        self.clients.sessions.has_small_cursors = are_small;
+        if are_small != self.notes.has_small_cursors() && self.may_write_notes() {
+            self.write_note(Note::SmallCursors(are_small));
+        }
     }
 
     /// `SCRIPT FLUSH`.

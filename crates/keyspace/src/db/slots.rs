@@ -1,6 +1,7 @@
 //! The keys of hash slots. In [`Order::BySlot`] they are neighbours, so no index is needed to find them.
 
 use super::Db;
+use crate::Portion;
 use crate::entry::EntryRef;
 use crate::hasher::{Order, SLOT_SHIFT};
 use crate::trie::cursor_at;
@@ -99,7 +100,7 @@ impl Db {
         &self,
         slots: RangeInclusive<Slot>,
         cursor: u64,
-        count: usize,
+        count: impl Into<Portion>,
         mut f: impl FnMut(EntryRef<'_>),
     ) -> u64 {
         match self.order() {

@@ -4,6 +4,7 @@
 //! command removes. Commands read hashes only through this view. If nothing can be due, it costs one test of a flag.
 
 use super::HashRef;
+use crate::Portion;
 use base::listpack::Elem;
 
 /// Random draws that may hit expired fields before the live ones are counted instead.
@@ -71,7 +72,7 @@ impl<'a> LiveHash<'a> {
     }
 
     /// [`HashRef::scan`] over the live fields.
-    pub fn scan(self, cursor: u64, count: usize, mut give: impl FnMut(Elem<'_>, Elem<'_>)) -> u64 {
+    pub fn scan(self, cursor: u64, count: impl Into<Portion>, mut give: impl FnMut(Elem<'_>, Elem<'_>)) -> u64 {
         self.stored.scan(cursor, count, |field, value| {
             if self.shows(field) {
                 give(field, value);

@@ -40,8 +40,8 @@ mod walk;
 pub use drain::Drain;
 pub(crate) use sample::{Even, Spread};
 pub use slot::{EntryMut, Slot, Vacant};
-pub use walk::Iter;
 pub(crate) use walk::cursor_at;
+pub use walk::{CURSOR_BITS, Iter, Portion};
 
 use crate::entry::{Entry, EntryRef, GLANCE};
 use crate::hasher::{KeyHash, Seeded};

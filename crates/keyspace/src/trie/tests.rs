@@ -247,6 +247,23 @@ fn check_scan<H: KeyHash>(seed: u64, staying: u64, passing: u64, count: usize) {
 }
 
 #[test]
+fn short_cursors_give_each_key_once_however_their_length_changes() {
+    let trie = filled::<Seeded>(3000, |_| None);
+    let mut seen = std::collections::BTreeSet::new();
+    let mut cursor = 0;
+
+    for bits in [24, 6, 46, 9, 12].into_iter().cycle() {
+        let portion = super::Portion { count: 3, bits, bits_max: 46 };
+        cursor = trie.scan(cursor, portion, |entry| assert!(seen.insert(entry.key().to_vec())));
+        assert!(cursor.trailing_zeros() >= 46 - bits);
+        if cursor == 0 {
+            break;
+        }
+    }
+    assert_eq!(seen.len(), 3000);
+}
+
+#[test]
 fn a_scan_gives_exactly_as_many_as_asked_for() {
     let trie = filled::<Seeded>(1000, |_| None);
     let (mut cursor, mut calls, mut all) = (0, 0, 0);

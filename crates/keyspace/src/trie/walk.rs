@@ -6,7 +6,9 @@
 //! Idea: the cursor is a position in the order of hashes: everything before it has been given. Nothing that a write does to
 //! nodes and leaves moves an entry to another position, so entries that are there throughout are given exactly once.
 //!
-//! Limits: entries with hashes that are equal in their first 46 bits are given in one call, even beyond the count asked for.
+//! A cursor is the position with the most trailing zeros between two entries, so a caller can write it with few digits.
+//!
+//! Limits: entries whose hashes are equal in all bits of a [`Portion`] are given in one call, even beyond the count asked for.
 
 use super::leaf::{Entries, Leaf};
 use super::raw::{Link, Node, Part};
@@ -18,9 +20,30 @@ use std::ops::Range;
 
 /// The bits of a position that a cursor leaves out. The other 46 make at most 14 decimal digits, which survive clients that keep the
 /// cursor in a double, and Lua's `tostring`.
-const CURSOR_SHIFT: u32 = 17;
+const CURSOR_SHIFT: u32 = 63 - CURSOR_BITS;
+/// The bits of a cursor.
+pub const CURSOR_BITS: u32 = 46;
 /// One more than the last cursor.
-const CURSORS: u64 = 1 << (63 - CURSOR_SHIFT);
+const CURSORS: u64 = 1 << CURSOR_BITS;
+/// A trie gets short cursors up to 2 to this power of entries, and one more bit for each doubling.
+const SHORT_LEN_BITS: u32 = 22;
+
+/// Where a scan may stop.
+#[derive(Clone, Copy, Debug)]
+pub struct Portion {
+    /// After so many entries.
+    pub count: usize,
+    /// At a cursor that has only zeros after so many bits, unless the trie has more than four million entries.
+    pub bits: u32,
+    /// The same for a trie of any size.
+    pub bits_max: u32,
+}
+
+impl From<usize> for Portion {
+    fn from(count: usize) -> Self {
+        Self { count, bits: CURSOR_BITS, bits_max: CURSOR_BITS }
+    }
+}
 
 /// The cursor that stands at a hash.
 pub(crate) const fn cursor_at(hash: u64) -> u64 {
@@ -144,15 +167,20 @@ impl<H> Trie<H> {
 }
 
 impl<H: KeyHash> Trie<H> {
-    /// Gives entries from the cursor on, in the order of their hashes, until `count` (at least one) were given; returns the cursor to
+    /// Gives entries from the cursor on, in the order of their hashes, until the portion (at least one) was given; returns the cursor to
     /// go on from, 0 when all have been given. A walk begins with cursor 0.
-    pub fn scan(&self, cursor: u64, count: usize, f: impl FnMut(EntryRef<'_>)) -> u64 {
+    pub fn scan(&self, cursor: u64, portion: impl Into<Portion>, f: impl FnMut(EntryRef<'_>)) -> u64 {
         // A cursor comes from outside.
-        self.scan_range(cursor % CURSORS..CURSORS, count, f)
+        self.scan_range(cursor % CURSORS..CURSORS, portion, f)
     }
 
     /// As [`Trie::scan`] from the first of these cursors on; returns 0 when it has passed the last one.
-    pub(crate) fn scan_range(&self, cursors: Range<u64>, count: usize, mut f: impl FnMut(EntryRef<'_>)) -> u64 {
+    pub(crate) fn scan_range(
+        &self,
+        cursors: Range<u64>,
+        portion: impl Into<Portion>,
+        mut f: impl FnMut(EntryRef<'_>),
+    ) -> u64 {
         if cursors.is_empty() {
             return 0;
         }
@@ -161,8 +189,16 @@ impl<H: KeyHash> Trie<H> {
         let end = cursors.end << CURSOR_SHIFT;
         let mut given = 0;
         let mut last = None;
+
+        let Portion { count, bits, bits_max } = portion.into();
+        let further_bits = self.len().next_power_of_two().ilog2().saturating_sub(SHORT_LEN_BITS);
+        let unused_bits = 63 - (bits + further_bits).min(bits_max);
         let stop_at = |at: u64, given: usize, last: Option<u64>| {
-            Some(at >> CURSOR_SHIFT).filter(|next| given >= count.max(1) && last != Some(*next))
+            if given < count {
+                return None;
+            }
+            let first_difference = (at ^ last?).checked_ilog2().filter(|bit| *bit >= unused_bits)?;
+            Some(at >> first_difference << (first_difference - CURSOR_SHIFT))
         };
 
         let mut sorted: Vec<(u64, EntryRef<'_>)> = Vec::new();
@@ -184,7 +220,7 @@ impl<H: KeyHash> Trie<H> {
                 }
                 f(*entry);
                 given += 1;
-                last = Some(*at >> CURSOR_SHIFT);
+                last = Some(*at);
             }
 
             position = found.end;

@@ -2,6 +2,7 @@
 //!
 //! A short member is packed into both, with its score. A long one is an entry that both share.
 
+use crate::Portion;
 use base::listpack::Elem;
 use base::num::I64_TEXT_MAX;
 use std::cmp::Ordering;
@@ -243,7 +244,7 @@ impl Table {
         boxed.iter().for_each(Entry::note_if_kept);
     }
 
-    pub(super) fn scan(&self, cursor: u64, count: usize, mut give: impl FnMut(&[u8], f64)) -> u64 {
+    pub(super) fn scan(&self, cursor: u64, count: impl Into<Portion>, mut give: impl FnMut(&[u8], f64)) -> u64 {
         self.members.scan(cursor, count, |entry| give(entry.key(), score_in(entry)))
     }
 }

@@ -1,4 +1,5 @@
 //! Decides whether a session of `primary-port` may continue on this server. The check is the same for relayed and local sessions.
+//! The form of its cursors decides whether its scans could continue on the next server.
 
 use super::Membership;
 use engine::clients::sessions::Unfit;
@@ -29,4 +30,31 @@ pub fn resume(
     }
     let state = State { history: membership.history().id.as_str().into(), ..state };
     engine.restore_session(state, token, may_vouch)
+}
+
+/// Gives the sessions small cursors unless an earlier release could become their primary. Call it with each tick.
+///
+/// A commit quorum has to see all its members once, and remembers that while some are away. Any other group is judged by
+/// the replicas that are connected.
+pub fn choose_cursors(engine: &mut Engine, membership: &Membership, has_primary_port: bool) {
+    let is_quorum = membership.group().is_some();
+    let replicas = membership.replicas();
+    let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
+    let has_earlier_release = contacts.any(|contact| {
+        let may_lead = if is_quorum { contact.is_member || contact.is_standby } else { contact.is_listening() };
+        may_lead && !contact.capabilities.small_cursors
+    });
+
+    let are_small = !has_earlier_release
+        && (!is_quorum || engine.has_noted_small_cursors() || has_primary_port && sees_all_members(engine, membership));
+    engine.set_small_cursors(are_small);
+}
+
+fn sees_all_members(engine: &Engine, membership: &Membership) -> bool {
+    let report = membership.quorum_report(super::membership::now(engine));
+    let mut sites = report.sites.iter().flat_map(|sites| &sites.standbys);
+
+    report.state == member::quorum::State::Leading
+        && report.voters_up == report.voters.len()
+        && sites.all(|site| site.members_up == site.members)
 }
