@@ -2,6 +2,7 @@
 //!
 //! Each program (`tests/ecosystem/failover/`) has a producer, which pushes ten numbers a second and prints `pushed NUMBER UNIX_MS` for each
 //! that was accepted, and a worker, which prints `done NUMBER`. Nothing restarts them.
+//! The two programs of web requests count their errors instead.
 
 use super::balancer::{self, BALANCER, Balancer};
 use super::site::{CLIENT_HOSTS, Site, wait_for};
@@ -77,6 +78,16 @@ impl Drop for Process {
     }
 }
 
+fn environment(site: &Site) -> Option<[(&'static str, String); 4]> {
+    let (node, python) = (Language::Js.packages()?, Language::Python.packages()?);
+    Some([
+        ("REDIS_URL", site.secret("app.url")),
+        ("REDIS_CA", site.folder().file("shop/admin/ca.crt")),
+        ("NODE_PATH", node.join("node_modules").display().to_string()),
+        ("PYTHONPATH", python.display().to_string()),
+    ])
+}
+
 struct Program {
     name: &'static str,
     /// Pub/Sub keeps no message for a subscriber that is reconnecting.
@@ -87,13 +98,7 @@ struct Program {
 
 impl Program {
     fn start_all(site: &Site) -> Option<Vec<Self>> {
-        let (node, python) = (Language::Js.packages()?, Language::Python.packages()?);
-        let environment = [
-            ("REDIS_URL", site.secret("app.url")),
-            ("REDIS_CA", site.folder().file("shop/admin/ca.crt")),
-            ("NODE_PATH", node.join("node_modules").display().to_string()),
-            ("PYTHONPATH", python.display().to_string()),
-        ];
+        let environment = environment(site)?;
         let start = |(name, is_queue, worker, producer): (&'static str, bool, &str, &str)| {
             let [worker, producer] = [("worker", worker), ("producer", producer)].map(|(role, line)| {
                 Process::start(site, &format!("{name}-{role}"), &line.split(' ').collect::<Vec<_>>(), &environment)
@@ -209,5 +214,57 @@ fn job_queues_and_socket_io_survive_each_kind_of_failover_behind_haproxy() {
         for process in [&mut program.worker, &mut program.producer] {
             assert_eq!(process.child.0.try_wait().unwrap(), None, "a process of {} has ended", program.name);
         }
+    }
+}
+
+/// Waits until each of the nine threads of each program has finished a further request.
+fn await_requests(programs: &[Process]) {
+    for program in programs {
+        let before = program.lines("done ").len();
+        let have_all_finished = || program.lines("done ")[before..].iter().collect::<BTreeSet<_>>().len() == 9;
+        assert!(holds_by(now_ms() + RECOVERY_MS, have_all_finished), "a thread of {} hangs", program.output);
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn planned_failovers_cause_no_error_and_restarts_fail_no_new_connection_and_double_no_write() {
+    let Some(site) = balancer::found() else { return };
+    let Some(environment) = environment(&site) else { return };
+    let haproxy = Balancer::start(&site);
+    let await_balancer = || wait_for("HAProxy's checks", || (0..3).all(|host| haproxy.uses(host)).then_some(()));
+    await_balancer();
+
+    let programs = [
+        Process::start(&site, "redis-py", &["python3", "-B", "web_requests.py"], &environment),
+        Process::start(&site, "ioredis", &["node", "web-requests.js"], &environment),
+    ];
+    let counts = |outcome: &str| programs.each_ref().map(|program| program.lines(outcome).len());
+    await_requests(&programs);
+
+    for _ in 0..10 {
+        site.run(&["group", "failover", &ip((site.settle() + 1) % 3).to_string()]).unwrap();
+        await_requests(&programs);
+    }
+    assert_eq!(["failed ", "refused ", "wrong "].map(counts), [[0; 2]; 3], "in planned failovers");
+
+    for _ in 0..5 {
+        site.run(&["group", "restart"]).unwrap();
+        await_balancer();
+        await_requests(&programs);
+    }
+    assert_eq!(["refused ", "wrong "].map(counts), [[0; 2]; 2], "in restarts");
+
+    for program in &programs {
+        let by_thread = |outcome: &str| {
+            let threads = program.lines(outcome).concat();
+            (0..9).map(|thread| threads.iter().filter(|other| **other == thread).count()).collect::<Vec<_>>()
+        };
+        println!(
+            "{}: {:?} done, {:?} failed on open connections",
+            program.output,
+            by_thread("done "),
+            by_thread("failed ")
+        );
     }
 }
