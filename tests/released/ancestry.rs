@@ -6,7 +6,37 @@ use crate::support::{Product, Server, free_port};
 use std::fs;
 use std::path::Path;
 
-const FILES: [&str; 4] = ["dump.rdb", "in-stream", "in-base", "in-commands"];
+pub(super) const FILES: [&str; 4] = ["dump.rdb", "in-stream", "in-base", "in-commands"];
+
+/// Writes [`FILES`] from the first server.
+pub(super) fn copy_each_kind_of_file(group: &Voters, into: &Path) {
+    let server = &group.0[0];
+    let files = server.folder.path().join("appendonlydir");
+    copy_folder(&files, &into.join("in-stream"));
+    for (name, preamble) in [("in-base", "yes"), ("in-commands", "no")] {
+        server.ok(&["CONFIG", "SET", "aof-use-rdb-preamble", preamble]);
+        server.text(&["BGREWRITEAOF"]);
+        group.wait(|| server.number("aof_rewrite_in_progress") == 0);
+        server.ok(&["SAVE"]);
+        copy_folder(&files, &into.join(name));
+    }
+    fs::copy(server.folder.file("dump.rdb"), into.join("dump.rdb")).unwrap();
+}
+
+/// A replica without a primary that has loaded one of [`FILES`].
+pub(super) fn start_from(path: &Path) -> Server {
+    let appendonly = if path.is_dir() { "yes" } else { "no" };
+    let options = ["--appendonly", appendonly, "--replicaof", "127.0.0.1", &free_port().to_string()];
+    let mut server = Server::prepare(Product::Ours, &options);
+    if path.is_dir() {
+        copy_folder(path, &server.folder.path().join("appendonlydir"));
+    } else {
+        fs::copy(path, server.folder.file("dump.rdb")).unwrap();
+    }
+
+    server.restart();
+    server
+}
 
 #[test]
 #[ignore = "writes the fixtures of a release"]
@@ -25,17 +55,7 @@ fn record() {
         former_ids.insert(0, format!("{}/{}", server.number("second_repl_offset") - 1, server.info("master_replid2")));
     }
 
-    let server = &group.0[0];
-    let files = server.folder.path().join("appendonlydir");
-    copy_folder(&files, &into.join("in-stream"));
-    for (name, preamble) in [("in-base", "yes"), ("in-commands", "no")] {
-        server.ok(&["CONFIG", "SET", "aof-use-rdb-preamble", preamble]);
-        server.text(&["BGREWRITEAOF"]);
-        group.wait(|| server.number("aof_rewrite_in_progress") == 0);
-        server.ok(&["SAVE"]);
-        copy_folder(&files, &into.join(name));
-    }
-    fs::copy(server.folder.file("dump.rdb"), into.join("dump.rdb")).unwrap();
+    copy_each_kind_of_file(&group, &into);
     fs::write(into.join("former-ids"), former_ids.join("+")).unwrap();
 }
 
@@ -45,16 +65,7 @@ fn each_kind_of_file_still_names_the_ids_of_three_earlier_primaries() {
         let former_ids = fs::read_to_string(fixture.join("former-ids")).unwrap();
 
         for path in FILES.map(|name| fixture.join(name)) {
-            let appendonly = if path.is_dir() { "yes" } else { "no" };
-            let options = ["--appendonly", appendonly, "--replicaof", "127.0.0.1", &free_port().to_string()];
-            let mut server = Server::prepare(Product::Ours, &options);
-            if path.is_dir() {
-                copy_folder(&path, &server.folder.path().join("appendonlydir"));
-            } else {
-                fs::copy(&path, server.folder.file("dump.rdb")).unwrap();
-            }
-
-            server.restart();
+            let server = start_from(&path);
             assert_eq!(server.info("quorum_former_ids"), former_ids, "{path:?}");
             assert_eq!(server.text(&["GET", "elections"]), "3", "{path:?}");
         }

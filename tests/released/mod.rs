@@ -5,6 +5,7 @@ mod ancestry;
 mod archives;
 mod init;
 mod names;
+mod notes;
 mod record;
 
 use crate::support::client::texts;
