@@ -69,12 +69,13 @@ fn flags(row: &Value, container: Option<&Value>) -> String {
 
 /// Writes the fields of `Spec` that come from the object `dispatch`.
 fn dispatch(out: &mut String, facts: &Value) {
-    const ENUMS: [(&str, &str); 6] = [
+    const ENUMS: [(&str, &str); 7] = [
         ("shares", "Shares"),
         ("program", "NamedBy"),
         ("secrets", "Secrets"),
         ("channels", "ChannelArgs"),
         ("target_db", "TargetDb"),
+        ("timeout", "TimeoutArg"),
         ("key_parser", "KeyParser"),
     ];
     for (key, _) in facts.as_object().into_iter().flatten() {

@@ -33,7 +33,7 @@ impl Flags {
     pub const HEARTBEAT: Self = Self(1 << 35);
     /// The command runs on a cluster node that has not founded its commit quorum yet.
     pub const BEFORE_QUORUM: Self = Self(1 << 36);
-    /// The command starts a transaction or a watch, during which a relayed session cannot move.
+    /// The command starts a transaction or a watch.
     pub const OPENS_TRANSACTION: Self = Self(1 << 37);
     /// The command ends subscriptions, with one reply for each channel.
     pub const UNSUBSCRIBES: Self = Self(1 << 38);
@@ -59,6 +59,14 @@ impl Flags {
     pub const AT_THE_BACK: Self = Self(1 << 48);
     /// Servers send the command to each other. `COMMAND DOCS` shows it as `syscmd`.
     pub const SYSTEM: Self = Self(1 << 49);
+    /// The command changes nothing although it is not `readonly`, so a relay may repeat it on the next primary.
+    pub const REPEATABLE: Self = Self(1 << 50);
+    /// The arguments `$` and `+` mean the present end of a stream, so a later run would skip entries.
+    pub const NAMES_STREAM_END: Self = Self(1 << 51);
+    /// The command caches a script without running it.
+    pub const LOADS_SCRIPT: Self = Self(1 << 52);
+    /// The command empties the script cache.
+    pub const FLUSHES_SCRIPTS: Self = Self(1 << 53);
     /// The command changes the server. Under `replicate-acl` only local users may run it while data loads.
     pub const CHANGES_SERVER: Self = Self(1 << 56);
     /// The same, but any user may run it during a full sync, because a failover or a repair needs it.
@@ -166,6 +174,19 @@ pub enum TargetDb {
     SecondArgument,
     /// After the last `DB` option.
     DbOption,
+}
+
+/// Where a blocking command has its timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TimeoutArg {
+    /// The first argument, in seconds.
+    FirstSeconds,
+    /// The last argument, in seconds.
+    LastSeconds,
+    /// The last argument, in milliseconds.
+    LastMilliseconds,
+    /// After the last `BLOCK` option, in milliseconds.
+    BlockOption,
 }
 
 /// The parser for a command whose options decide which keys it uses, or how it uses them.

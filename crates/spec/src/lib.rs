@@ -11,7 +11,7 @@ pub mod docs;
 pub mod error;
 pub mod request_keys;
 
-pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb};
+pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb, TimeoutArg};
 
 use resp::Args;
 use std::iter::StepBy;
@@ -156,6 +156,8 @@ pub struct Spec {
     pub channels: Option<ChannelArgs>,
     /// Where it names another database.
     pub target_db: Option<TargetDb>,
+    /// Where it has its timeout, if it can block.
+    pub timeout: Option<TimeoutArg>,
     /// The parser that finds its keys, if `keys` is not enough.
     pub key_parser: Option<KeyParser>,
     /// The index of the argument that its handler can take as a long value, received apart from the request.

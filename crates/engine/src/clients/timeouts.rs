@@ -1,22 +1,22 @@
 //! The timeout in the request of a blocking command. A request that moves to the next primary gets the time that is left.
 
 use resp::Args;
+use spec::TimeoutArg;
 
 /// A timeout of 0 waits forever, and one millisecond as a fraction of a second may be rounded to that.
 const LEFT_MS_MIN: i64 = 2;
 /// A longer timeout is as good as none, and must not overflow on a server whose clock is ahead.
 const LEFT_MS_MAX: i64 = 1 << 50;
 
-/// The request with another timeout. `None` if the command with this name has none.
-pub(crate) fn with_timeout(name: &str, args: &Args, left_ms: i64) -> Option<Vec<u8>> {
+/// The request with another timeout. `None` if it has none.
+pub(crate) fn with_timeout(place: TimeoutArg, args: &Args, left_ms: i64) -> Option<Vec<u8>> {
     let left_ms = left_ms.clamp(LEFT_MS_MIN, LEFT_MS_MAX);
     let seconds = format!("{}.{:03}", left_ms / 1000, left_ms % 1000);
-    let (at, timeout) = match name {
-        "blpop" | "brpop" | "blmove" | "brpoplpush" | "bzpopmin" | "bzpopmax" => (args.len() - 1, seconds),
-        "blmpop" | "bzmpop" => (1, seconds),
-        "wait" | "waitaof" => (args.len() - 1, left_ms.to_string()),
-        "xread" | "xreadgroup" => (block_argument(args)?, left_ms.to_string()),
-        _ => return None,
+    let (at, timeout) = match place {
+        TimeoutArg::FirstSeconds => (1, seconds),
+        TimeoutArg::LastSeconds => (args.len() - 1, seconds),
+        TimeoutArg::LastMilliseconds => (args.len() - 1, left_ms.to_string()),
+        TimeoutArg::BlockOption => (block_argument(args)?, left_ms.to_string()),
     };
 
     let mut request = Vec::new();

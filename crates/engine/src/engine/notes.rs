@@ -41,10 +41,12 @@ impl Engine {
     /// The flags that a command gains because it can write a note. A flush must not succeed on one server alone.
     #[inline]
     pub fn flags_for_notes(&self, command: &Command) -> Option<Flags> {
-        match command.spec.name {
-            "script|load" if self.shares_scripts() => Some(Flags::MAY_REPLICATE),
-            "script|flush" if self.has_group_scripts() => Some(Flags::WRITE | Flags::USES_DATA),
-            _ => None,
+        if !command.flags.any(Flags::LOADS_SCRIPT | Flags::FLUSHES_SCRIPTS) {
+            None
+        } else if command.flags.has(Flags::LOADS_SCRIPT) {
+            self.shares_scripts().then_some(Flags::MAY_REPLICATE)
+        } else {
+            self.has_group_scripts().then_some(Flags::WRITE | Flags::USES_DATA)
         }
     }
 

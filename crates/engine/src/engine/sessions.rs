@@ -23,12 +23,11 @@ use std::cmp::Ordering;
 /// Whether a request may run on the next primary too, if the last one was lost before its reply.
 pub fn is_repeatable(args: &Args) -> bool {
     let Ok(command) = Handlers::of_server().table.resolve(args) else { return false };
-    match command.spec.name {
-        // These IDs mean the end of a stream, so a later run would skip entries.
-        "xread" => !args.iter().any(|word| word == b"$" || word == b"+"),
-        "ping" | "echo" | "time" | "info" | "script|exists" => true,
-        _ => command.flags.has(Flags::READONLY),
+    if command.flags.has(Flags::NAMES_STREAM_END) && args.iter().any(|word| word == b"$" || word == b"+") {
+        return false;
     }
+
+    command.flags.any(Flags::READONLY | Flags::REPEATABLE)
 }
 
 impl Engine {
@@ -151,8 +150,8 @@ impl Engine {
         let args = request.map(|request| request.args()).filter(|args| args.raw().len() <= REPLAY_BYTES_MAX)?;
         let Some(deadline_ms) = self.blocking.deadline_of(key) else { return Some(args.raw().to_vec()) };
 
-        let name = self.resolve(&args).ok()?.spec.name;
-        with_timeout(name, &args, deadline_ms - self.clock.steady_ms).filter(|replay| replay.len() <= REPLAY_BYTES_MAX)
+        let place = self.resolve(&args).ok()?.spec.timeout?;
+        with_timeout(place, &args, deadline_ms - self.clock.steady_ms).filter(|replay| replay.len() <= REPLAY_BYTES_MAX)
     }
 
     /// Drops the reply from `start` on, if the running request was queued and answered by the last primary.
