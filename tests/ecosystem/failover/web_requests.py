@@ -69,7 +69,7 @@ def repeat(thread, work):
         try:
             work(f"{thread}:{number}")
         except Exception as error:
-            os.write(2, f"{time.strftime('%X')} {work.__name__}: {error!r}\n".encode())
+            os.write(2, f"{time.strftime('%X')} {work.__name__}: {error!r} {error}\n".encode())
             if not isinstance(error, redis.ConnectionError):
                 outcome = "wrong"
             else:

@@ -1,4 +1,4 @@
-//! The requests of a client that does not wait for its replies run, on whichever machine it has connected.
+//! Clients that are done before their session has begun, or that connect in the middle of a failover.
 
 use crate::support::client::encoded;
 use crate::support::shop::Shop;
@@ -8,13 +8,17 @@ use std::time::Duration;
 
 const CLIENTS: usize = 10;
 
+fn trust(shop: &Shop) -> tls::ClientSettings {
+    let authority = tls::Authority { file: shop.admin_file("ca.crt"), folder: String::new() };
+    tls::ClientSettings { authority, ..Default::default() }
+}
+
 #[test]
 fn requests_run_although_their_client_closes_or_resets_its_connection_at_once() {
     let shop = Shop::steady(3, &[]);
     let primary = shop.primary();
     let replica = (primary + 1) % 3;
-    let authority = tls::Authority { file: shop.admin_file("ca.crt"), folder: String::new() };
-    let settings = tls::ClientSettings { authority, ..Default::default() };
+    let settings = trust(&shop);
     let login = encoded(&[b"AUTH", b"app", shop.read("app.password").as_bytes()]);
     let mut observer = shop.app(replica);
     let mut attempt = 0;
@@ -45,4 +49,18 @@ fn requests_run_although_their_client_closes_or_resets_its_connection_at_once() 
 
     drop(observer);
     wait_until(PATIENCE, || shop.info(replica, "relayed_clients") == "0");
+}
+
+#[test]
+fn a_tls_handshake_outlasts_a_planned_failover() {
+    let shop = Shop::steady(3, &[]);
+    let primary = shop.primary();
+    let socket = TcpStream::connect(("127.0.0.1", shop.port(primary) + 1)).unwrap();
+
+    _ = shop.admin(primary).try_call(&["FAILOVER"]);
+    wait_until(PATIENCE, || shop.info(primary, "role") == "slave");
+
+    let mut client = Client::secure_over(socket, &trust(&shop), PATIENCE).unwrap();
+    client.ok(&["AUTH", "app", &shop.read("app.password")]);
+    client.ok(&["SET", "k", "v"]);
 }

@@ -279,6 +279,11 @@ impl Client {
         self.session.as_ref().is_some_and(|session| session.framer.is_some())
     }
 
+    /// Whether this is a client of `primary-port` whose session has not begun, as during its TLS handshake, or has left.
+    pub fn lacks_session(&self) -> bool {
+        self.flags.any(ClientFlags::SESSION) && self.session.is_none()
+    }
+
     /// See [`SessionToken::link_number`]. It is 0 once the session has left.
     pub(crate) fn link_number(&self) -> u64 {
         self.session.as_ref().map_or(0, |session| session.link_number)

@@ -160,7 +160,8 @@ fn close_clients(cx: &mut Context, waiting: &[Waiting]) {
         let conn = cx.conn_of(key).and_then(|id| cx.connections.get(id));
         conn.is_some_and(|conn| conn.peer == Peer::Client) && !spared.contains(&key)
     };
-    let clients = cx.engine.clients().iter().filter(|(key, _)| is_client(*key));
+    // A session that begins later goes to the next primary.
+    let clients = cx.engine.clients().iter().filter(|(key, client)| is_client(*key) && !client.lacks_session());
     for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
         if flags.any(ClientFlags::MOVING) && !flags.any(ClientFlags::BLOCKED) {
             // This client runs nothing more on this server. The commit gate closes it if a reply is held.
