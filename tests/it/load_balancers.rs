@@ -51,6 +51,7 @@ fn a_machine_takes_no_clients_before_the_founding_while_it_saves_to_stop_and_whi
     for path in [FOR_CLIENTS, "/readyz", "/replica"] {
         wait_until(PATIENCE, || probe(&shop, replica, path) == (503, "not ready: shutting down\n".into()));
     }
+    assert_eq!(probe(&shop, replica, "/readyz?for=clients&restarting=404").0, 404);
     shop.kill(replica);
     shop.options.extend(["--key-load-delay", "1000000"].map(String::from));
     shop.launch(replica);

@@ -101,7 +101,7 @@ pub struct Arrival {
     pub address: String,
     /// The client is on this machine.
     pub is_local: bool,
-    /// When the client has connected.
+    /// When the client has connected, or has finished its TLS handshake.
     pub connected_ms: i64,
     /// How the session came to the relay.
     pub origin: Origin,

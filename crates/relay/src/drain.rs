@@ -5,7 +5,7 @@
 
 /// A connection is left alone until it is this old.
 pub const SHORT_CONNECTION_MS: i64 = 1000;
-/// How long a session waits for a reply to end with. HAProxy cuts connections 500 ms after its first failed check.
+/// How long a session waits for a reply to end with. A load balancer may cut it soon after the probe has failed.
 const REPLY_MS: i64 = 200;
 /// How long requests wait for a link, as they must after a handover.
 const LINK_MS: i64 = 1000;

@@ -48,7 +48,6 @@ pub use api::{
 };
 pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
 pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
-pub use drain::SHORT_CONNECTION_MS;
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
 pub use links::{Destination, Failure, LinkAction, LinkEvent, Links, Network, Room, Woken};

@@ -339,7 +339,7 @@ fn a_relay_that_stops_delivers_the_reply_to_each_request_that_has_run() {
             world.change_primary(2, false);
             world.steps(500);
         }
-        world.now_ms += SHORT_CONNECTION_MS;
+        world.now_ms += drain::SHORT_CONNECTION_MS;
         let deadline_ms = world.now_ms + 2000;
         while world.relay.has_sessions() {
             world.now_ms += i64::from(seed % 3 == 0);

@@ -5,7 +5,7 @@
 
 use super::files::POLICY;
 use super::picture::Picture;
-use super::probes::{Probes, Why};
+use super::probes::{Probes, STARTING, Why};
 use super::route::{Request, Route, route};
 use super::{Access, Query, QuerySender};
 use crate::metrics::Scrape;
@@ -115,6 +115,12 @@ impl Pages {
             Route::Health => probe(self.probes().await.map(|_| Ok(())), "ok\n"),
             Route::Readiness => probe(self.fitness(Probes::ready).await, "ready\n"),
             Route::ReadinessForClients => probe(self.fitness(Probes::ready_for_clients).await, "ready\n"),
+            Route::ReadinessOrDrain => match self.fitness(Probes::ready_or_starting).await {
+                Some(Err(why)) if why == NotReady::Stopping.text() || why == STARTING => {
+                    text(StatusCode::NOT_FOUND, why)
+                }
+                outcome => probe(outcome, "ready\n"),
+            },
             Route::Primary => probe(self.fitness(Probes::primary).await, "primary\n"),
             Route::Replica { max_lag_ms } => probe(self.fitness(|all| all.replica(max_lag_ms)).await, "replica\n"),
             Route::File(file) => for_browser(file.text.into(), file.content_type),

@@ -7,11 +7,17 @@ use member::Reason;
 /// The line that tells why a probe fails.
 pub type Why = &'static str;
 
+/// See [`Probes::ready_or_starting`].
+pub const STARTING: Why = "not ready: starting\n";
+/// A load balancer has noticed a restart within this time, and sends the server no clients until it is ready.
+const STARTING_MS: i64 = 5000;
+
 /// The answers to all probes at one moment.
 #[derive(Clone, Copy, Debug)]
 pub struct Probes {
     ready: Result<(), Why>,
     ready_for_clients: Result<(), Why>,
+    has_just_started: bool,
     primary: Result<(), Why>,
     /// The age of the data, if it is known, on a replica that may serve clients. Otherwise why `/replica` fails.
     replica_lag_ms: Result<Option<u64>, Why>,
@@ -52,6 +58,7 @@ impl Probes {
         Self {
             ready: services.readiness(engine).map_err(NotReady::text),
             ready_for_clients: services.readiness_for_clients(engine).map_err(NotReady::text),
+            has_just_started: now_ms - services.facts.started_ms < STARTING_MS,
             primary,
             replica_lag_ms,
         }
@@ -65,6 +72,11 @@ impl Probes {
     /// `/readyz?for=clients`.
     pub fn ready_for_clients(self) -> Result<(), Why> {
         self.ready_for_clients
+    }
+
+    /// The same, but a server that has just started fails with [`STARTING`]. It may not have found its group yet.
+    pub fn ready_or_starting(self) -> Result<(), Why> {
+        self.ready_for_clients.map_err(|why| if self.has_just_started { STARTING } else { why })
     }
 
     /// `/primary`.

@@ -57,6 +57,8 @@ pub enum Route {
     Readiness,
     /// `/readyz?for=clients`.
     ReadinessForClients,
+    /// The same with `restarting=404`. HAProxy takes that status as a request to leave the open connections alone.
+    ReadinessOrDrain,
     /// `/primary`.
     Primary,
     /// `/replica`.
@@ -113,10 +115,12 @@ pub fn route(request: Request, token: Option<Token>) -> Route {
     }
 }
 
-/// `/readyz` ignores all parameters but `for`, since orchestrators add their own, such as `verbose`.
+/// `/readyz` ignores all parameters but `for` and `restarting`, since orchestrators add their own, such as `verbose`.
 fn readiness(query: &[u8]) -> Route {
-    match query.split(|byte| *byte == b'&').find_map(|parameter| parameter.strip_prefix(b"for=")) {
+    let parameters = || query.split(|byte| *byte == b'&');
+    match parameters().find_map(|parameter| parameter.strip_prefix(b"for=")) {
         None => Route::Readiness,
+        Some(b"clients") if parameters().any(|parameter| parameter == b"restarting=404") => Route::ReadinessOrDrain,
         Some(b"clients") => Route::ReadinessForClients,
         Some(_) => Route::WrongQuery,
     }
@@ -195,6 +199,7 @@ mod tests {
             ("verbose", Route::Readiness),
             ("for=clients", Route::ReadinessForClients),
             ("verbose&for=clients", Route::ReadinessForClients),
+            ("for=clients&restarting=404", Route::ReadinessOrDrain),
             ("for=client", Route::WrongQuery),
             ("for=", Route::WrongQuery),
         ] {

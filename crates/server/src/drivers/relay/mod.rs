@@ -44,7 +44,9 @@ use std::os::fd::AsRawFd;
 /// How long the last requests of a client that is gone may take to leave, milliseconds.
 const LAST_REQUESTS_MS: i64 = 10_000;
 /// How long the sessions may delay the exit of the server, milliseconds.
-const STOP_MS: i64 = 3000;
+const STOP_MS: i64 = 4000;
+/// A stop waits for a TLS handshake until its connection is this old, milliseconds.
+const HANDSHAKE_MS: i64 = 2000;
 /// How long connections may still come from a listener that refuses new ones, milliseconds.
 const ACCEPT_MS: i64 = 50;
 /// How long a stopping server keeps a socket open after its last reply, milliseconds.
@@ -190,10 +192,7 @@ impl Relay {
         let now_ms = cx.engine.steady_ms();
         let waited_ms = now_ms - *self.ready_to_exit_ms.get_or_insert(now_ms);
 
-        // These are in a TLS handshake, or on their way from the engine to the relay.
-        let is_new = |client: &Client| {
-            client.flags.any(ClientFlags::SESSION) && now_ms - client.created_ms < relay::SHORT_CONNECTION_MS
-        };
+        let is_new = |client: &Client| client.lacks_session() && now_ms - client.created_ms < HANDSHAKE_MS;
         let expects_clients = has_listener
             && cx.membership.is_replica()
             && (waited_ms < ACCEPT_MS || cx.engine.clients().iter().any(|(_, client)| is_new(client)));
@@ -449,7 +448,7 @@ impl Relay {
         let (address, (outflow, replies)) = (client.addr.clone(), Outflow::take_over(client));
         let (id, is_encrypted) = (conn.index(), client.flags.any(ClientFlags::TLS));
         let relayed = Relayed { addr: address.clone(), laddr: client.laddr.clone(), created_ms: client.created_ms };
-        let connected_ms = client.created_ms;
+        let connected_ms = if origin == relay::Origin::Moved { client.created_ms } else { now_ms };
         cx.engine.sessions_mut().relayed.add(id, relayed);
         replay.extend_from_slice(&cx.connections.detach_client(conn, Peer::Relayed));
         cx.forget(key);
