@@ -56,6 +56,7 @@ fn a_machine_takes_no_clients_before_the_founding_while_it_saves_to_stop_and_whi
     shop.options.extend(["--key-load-delay", "1000000"].map(String::from));
     shop.launch(replica);
     wait_for_probe(&shop, replica, "not ready: loading data");
+    assert!(Client::tcp(shop.port(replica) + 1).is_err(), "a load balancer must try the next machine");
 }
 
 /// Runs longer and longer transactions of reads, until one has taken more time than a server needs to notice a cut.

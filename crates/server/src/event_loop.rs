@@ -727,6 +727,8 @@ impl RoundHost for EventLoop {
                 self.services.persistence.begin_reload(cx.engine, cx.membership, fork, claim)
             }
             Action::Ready => {
+                self.services.sockets.open_primary_port(cx.engine.config());
+                self.services.sockets.apply(cx.connections, cx.encryption);
                 process::notify_systemd(cx.engine.config(), "STATUS=Ready to accept connections\nREADY=1\n");
                 self.in_cluster(|driver, cx| {
                     let slots_with_keys = cx.engine.slots_with_keys();

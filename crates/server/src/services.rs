@@ -215,7 +215,8 @@ impl Services {
 
     /// What `/readyz?for=clients` reports: whether a new client of `primary-port` will be served, now or after the running election.
     pub fn readiness_for_clients(&self, engine: &Engine) -> Result<(), NotReady> {
-        if !self.sockets.has_primary_port() && !self.sockets.is_draining() {
+        let config = engine.config();
+        if config.primary_port.get() == 0 && config.tls_primary_port.get() == 0 {
             return Err(NotReady::NoPrimaryPort);
         }
         let reach = self.membership.quorum_report(membership::now(engine)).reach;
@@ -230,7 +231,11 @@ impl Services {
             // A relay needs no disk, but it shares the link.
             NotReady::Unfit(ailment) => ailment.is_of_link() && reach == Reach::Primary && self.membership.is_replica(),
         };
-        self.obstacles(engine).find(keeps_clients_out).map_or(Ok(()), Err)
+        match self.obstacles(engine).find(keeps_clients_out) {
+            Some(obstacle) => Err(obstacle),
+            None if self.sockets.has_primary_port() => Ok(()),
+            None => Err(NotReady::NoPrimaryPort),
+        }
     }
 
     /// All reasons why the process is not ready, the most telling first.

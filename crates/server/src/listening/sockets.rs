@@ -137,6 +137,12 @@ impl Sockets {
             }
         }
         self.apply(connections, encryption);
+        if config.group.is_set() {
+            // The port is known to be free now. While the files load, a client is better off on another machine.
+            self.close_primary_port();
+            self.apply(connections, encryption);
+        }
+
         if port > 0 && self.listeners.is_empty() && names_an_address(config) {
             return Err(format!(
                 "Failed listening on port {port} (tcp), aborting: none of the addresses of the option `bind` is this machine's."
@@ -289,10 +295,17 @@ impl Sockets {
         self.is_draining = false;
 
         self.close_primary_port();
+        self.open_primary_port(config);
+    }
+
+    /// Opens `primary-port` if it is closed, unless the server stops. [`Sockets::apply`] must follow.
+    pub fn open_primary_port(&mut self, config: &Config) {
         if (config.primary_port.get() > 0 || config.tls_primary_port.get() > 0)
+            && !self.is_draining
+            && !self.has_primary_port()
             && let Err(why) = self.change(config)
         {
-            log!(Warning, "Can't listen on primary-port again: {why}");
+            log!(Warning, "Can't listen on primary-port: {why}");
         }
     }
 
