@@ -4,6 +4,7 @@
 use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::{Folder, PATIENCE, have, wait_until};
 use std::fs;
+use std::net::TcpListener;
 use std::process::Command;
 
 const NEW_KEY: &str = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
@@ -149,6 +150,39 @@ fn a_group_is_founded_grown_and_renewed_by_requests() {
     (0..3).for_each(|machine| shop.kill(machine));
     let line = format!("cli -p {} --tls --cacert @root.crt acl whoami", shop.port(new));
     assert!(company.run(&shop, &line).printed.contains("NOAUTH"));
+}
+
+#[test]
+fn neither_members_nor_tools_log_in_to_another_server_of_the_company() {
+    let Some(company) = Company::new() else { return };
+    let mut shop = company.init("--ca @root.crt --ca @team.crt --ca-key @team.key");
+    shop.found();
+    let replica = (0..3).find(|machine| shop.info(*machine, "role") == "slave").unwrap();
+    let [key, certificate] = ["server.key", "server.crt"].map(|name| shop.file(replica, name));
+
+    let names = "-subj /CN=wiki -addext subjectAltName=DNS:wiki.example.com -addext basicConstraints=CA:FALSE";
+    company.openssl(&format!("req -x509 -key {key} {names} -CA root.crt -CAkey root.key -out wiki.crt"));
+    fs::copy(company.0.file("wiki.crt"), &certificate).unwrap();
+    shop.run_until(&["group"], 1, &["certificate-unusable", "not for 127.0.0.1"]);
+
+    // That other server takes the place of the member, and the other members keep dialling it.
+    shop.kill(replica);
+    let identity = tls::Identity { certificate, key, password: String::new() };
+    let acceptor = tls::Settings { identity, verify: tls::Verify::No, ..Default::default() }.acceptor().unwrap();
+    let listener = TcpListener::bind(("127.0.0.1", shop.port(replica))).unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let mut refusals = 0;
+    wait_until(PATIENCE, || {
+        let Ok((socket, _)) = listener.accept() else { return false };
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let failure = acceptor.lenient_session().unwrap().accept(socket).expect_err("a member has accepted it");
+        refusals += usize::from(failure.to_string().contains("alert"));
+        refusals == 3
+    });
+    drop(listener);
+
+    shop.launch(replica);
+    shop.run_until(&["cli", "-p", &shop.port(replica).to_string(), "ping"], 1, &["mismatch"]);
 }
 
 #[test]

@@ -384,7 +384,14 @@ impl AdminFolder {
     pub fn tls(&self) -> Option<tls::ClientSettings> {
         let file = self.path.join(files::AUTHORITY).display().to_string();
         let authority = tls::Authority { file, folder: String::new() };
-        self.file.has_tls.then(|| tls::ClientSettings { authority, ..tls::ClientSettings::default() })
+        // Each connection fills in its host.
+        let required_host = (!self.has_own_authority()).then(String::new);
+        self.file.has_tls.then(|| tls::ClientSettings { authority, required_host, ..tls::ClientSettings::default() })
+    }
+
+    /// Whether the authority signs for this group alone. A company's also signs for other servers.
+    pub fn has_own_authority(&self) -> bool {
+        self.read(files::AUTHORITY).is_ok_and(|pem| tls::own_authority::are_all_own(&pem))
     }
 
     /// Whether the folder has a password for this role. The archiver's folder has only one.

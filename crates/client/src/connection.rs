@@ -169,11 +169,7 @@ impl Connection {
         if let (true, Socket::Tcp(stream)) = (target.is_secure, &connection.socket) {
             let stream = stream.try_clone()?;
             stream.set_read_timeout(timeout)?;
-            let mut settings = target.tls.clone();
-            if settings.server_name.is_empty() {
-                settings.server_name = tls::server_name(&target.host).unwrap_or_default().to_owned();
-            }
-            let stream = settings.connect(stream)?;
+            let stream = target.tls.clone().for_host(&target.host).connect(stream)?;
             stream.socket().set_read_timeout(None)?;
             connection.socket = Socket::Tls(Box::new(stream));
         }

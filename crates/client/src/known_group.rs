@@ -9,7 +9,7 @@ use crate::listing::Address;
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
 use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
-use base::machine::{MACHINES_MAX, files};
+use base::machine::MACHINES_MAX;
 use base::rights::Role;
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -94,7 +94,7 @@ impl KnownGroup {
         answer.decision.flatten().unwrap_or_else(|| {
             let Some(tls) = self.folder.tls() else { return false };
             // A company's authority also signs for other servers, which must not get the group's password.
-            if !self.folder.read(files::AUTHORITY).is_ok_and(|pem| tls::own_authority::are_all_own(&pem)) {
+            if !self.folder.has_own_authority() {
                 return false;
             }
 
@@ -122,6 +122,7 @@ impl KnownGroup {
             target.is_secure = true;
             if target.tls.authority == tls::Authority::default() {
                 target.tls.authority = tls.authority;
+                target.tls.required_host = tls.required_host;
             }
         }
         // Without a user, the password in `REDISCLI_AUTH` is meant for another server: the group's `default` user is off.

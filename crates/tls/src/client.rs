@@ -4,6 +4,7 @@ use crate::reason;
 use crate::session::{Error, failure};
 use crate::settings::{
     Authority, Connector, Identity, SettingsError, load_authority, load_ciphers, load_identity, new_context,
+    server_name,
 };
 use openssl::ssl::{Ssl, SslContext, SslStream, SslVerifyMode};
 use std::fmt;
@@ -29,6 +30,8 @@ pub enum Distrust {
     Expired,
     /// The certificate is not valid yet, so one of the two clocks is wrong.
     NotYetValid,
+    /// The certificate is for another host.
+    OtherHost,
     /// Any other reason, such as another authority.
     Other,
 }
@@ -61,6 +64,8 @@ pub struct ClientSettings {
     pub server_name: String,
     /// Any certificate will do (`--insecure`).
     pub insecure: bool,
+    /// The host that the certificate must be for. With `None`, any name will do, as for `redis-cli`.
+    pub required_host: Option<String>,
     /// `--tls-ciphers`.
     pub ciphers: String,
     /// `--tls-ciphersuites`.
@@ -73,6 +78,18 @@ impl ClientSettings {
         let Identity { key, password, .. } = &self.identity;
         let is_encrypted = |pem: Vec<u8>| pem.windows(9).any(|word| word == b"ENCRYPTED");
         password.is_empty() && !key.is_empty() && std::fs::read(key).is_ok_and(is_encrypted)
+    }
+
+    /// The same for a connection to `host`.
+    #[must_use]
+    pub fn for_host(mut self, host: &str) -> Self {
+        if self.server_name.is_empty() {
+            self.server_name = server_name(host).unwrap_or_default().to_owned();
+        }
+        if self.required_host.is_some() {
+            self.required_host = Some(host.to_owned());
+        }
+        self
     }
 
     fn context(&self) -> Result<SslContext, SettingsError> {
@@ -104,6 +121,9 @@ impl ClientSettings {
         if !self.server_name.is_empty() {
             ssl.set_hostname(&self.server_name).map_err(unusable)?;
         }
+        if let Some(host) = &self.required_host {
+            crate::names::require(ssl.param_mut(), host).map_err(unusable)?;
+        }
         shake(ssl, socket)
     }
 }
@@ -130,6 +150,9 @@ fn shake<S: Read + Write>(ssl: Ssl, socket: S) -> Result<Stream<S>, HandshakeErr
                 matches!(error, Error::Certificate(_)).then(|| match stream.ssl().verify_result().as_raw() {
                     openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED => Distrust::Expired,
                     openssl_sys::X509_V_ERR_CERT_NOT_YET_VALID => Distrust::NotYetValid,
+                    openssl_sys::X509_V_ERR_HOSTNAME_MISMATCH | openssl_sys::X509_V_ERR_IP_ADDRESS_MISMATCH => {
+                        Distrust::OtherHost
+                    }
                     _ => Distrust::Other,
                 });
             HandshakeError::Refused(error, distrust)

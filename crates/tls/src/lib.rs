@@ -22,6 +22,7 @@
 mod client;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
+pub mod names;
 pub mod own_authority;
 mod priority;
 mod rehearsal;

@@ -256,8 +256,9 @@ impl Acceptor {
 #[derive(Clone)]
 pub struct Connector {
     pub(crate) context: SslContext,
-    /// The name that the server is asked for (SNI).
-    pub(crate) server_name: Option<String>,
+    /// The name or address that is dialled.
+    host: String,
+    checks_names: bool,
     priority: Priority,
 }
 
@@ -265,7 +266,18 @@ impl Connector {
     /// The same for connections to `host`. A proxy or a server with several certificates chooses by this name.
     #[must_use]
     pub fn for_host(self, host: &str) -> Self {
-        Self { server_name: server_name(host).map(str::to_owned), ..self }
+        Self { host: host.to_owned(), ..self }
+    }
+
+    /// The same, but a server's certificate must be for the host of [`Self::for_host`].
+    #[must_use]
+    pub fn checking_names(self) -> Self {
+        Self { checks_names: true, ..self }
+    }
+
+    /// Whether a server's certificate must be for its host.
+    pub fn checks_names(&self) -> bool {
+        self.checks_names
     }
 
     /// The same for connections of another class than [`Priority::Group`].
@@ -282,8 +294,11 @@ impl Connector {
     pub(crate) fn session(&self) -> Result<Ssl, openssl::error::ErrorStack> {
         let mut ssl = Ssl::new(&self.context)?;
         self.priority.announce(&mut ssl);
-        if let Some(name) = &self.server_name {
+        if let Some(name) = server_name(&self.host) {
             ssl.set_hostname(name)?;
+        }
+        if self.checks_names {
+            crate::names::require(ssl.param_mut(), &self.host)?;
         }
         Ok(ssl)
     }
@@ -351,7 +366,18 @@ impl Settings {
         }
         context.set_verify(SslVerifyMode::PEER);
         send_hints(&mut context).map_err(|error| rejected("tls-replication", "yes", &error))?;
-        Ok(Connector { context: context.build(), server_name: None, priority: Priority::Group })
+        Ok(Connector { context: context.build(), host: String::new(), checks_names: false, priority: Priority::Group })
+    }
+
+    /// Whether they trust only authorities that `rekindle init` has made.
+    pub fn has_own_authority(&self) -> bool {
+        let Authority { file, folder } = &self.authority;
+        folder.is_empty() && std::fs::read(file).is_ok_and(|pem| crate::own_authority::are_all_own(&pem))
+    }
+
+    /// Whether the server's certificate is for this host.
+    pub fn is_certified_for(&self, host: &str) -> bool {
+        std::fs::read(&self.identity.certificate).is_ok_and(|pem| crate::names::is_for(&pem, host))
     }
 
     /// All files that they name.

@@ -74,7 +74,7 @@ fn unreachable(
             format!("The {kind} cannot be examined, because its certificate has expired: {why}."),
             format!("Renew the certificate. {RENEWAL}"),
         ),
-        Cause::Distrusted(Distrust::NotYetValid | Distrust::Other) => (
+        Cause::Distrusted(Distrust::NotYetValid | Distrust::OtherHost | Distrust::Other) => (
             format!("The {kind} cannot be examined, because its certificate is not trusted: {why}."),
             "Check that the machine has this group's files, that its clock is right, and that the tool has the group's ca.crt.".to_owned(),
         ),

@@ -186,7 +186,11 @@ impl Encryption {
         let changed_at = changed_at(&settings);
         let accepts = config.tls_port.get() > 0 || config.tls_primary_port.get() > 0;
         let acceptor = if accepts { Some(settings.acceptor()?) } else { None };
-        let connector = if config.tls_replication || config.tls_cluster { Some(settings.connector()?) } else { None };
+        let connector = if config.tls_replication || config.tls_cluster {
+            Some(self.new_connector(config, &settings)?)
+        } else {
+            None
+        };
         let of_bus = || Settings { verify: Verify::Required, ..settings.clone() }.acceptor();
         let bus_acceptor = (config.is_cluster() && config.tls_cluster).then(of_bus).transpose()?;
         let validities = settings.validities();
@@ -207,6 +211,34 @@ impl Encryption {
         self.settings = Some(settings);
         self.changed_at = changed_at;
         Ok(())
+    }
+
+    /// Under a company's CA, a server of `rekindle init` checks that each member's certificate is for its host.
+    fn new_connector(&self, config: &Config, settings: &Settings) -> Result<Connector, SettingsError> {
+        let connector = settings.connector()?;
+        let Some(machine) = &config.group_machine.0 else { return Ok(connector) };
+        // The nodes of a cluster dial each other by IP address.
+        let is_from_init = !config.group_secrets.get().is_empty() && !config.is_cluster();
+        if !is_from_init || settings.has_own_authority() {
+            return Ok(connector);
+        }
+
+        let host = machine.host();
+        if settings.is_certified_for(host) {
+            // A rehearsal dials nobody, and meets this server's own certificate.
+            return Ok(connector.checking_names().for_host(host));
+        }
+        if self.connector.as_ref().is_some_and(Connector::checks_names) {
+            return Err(SettingsError::Rejected {
+                option: "tls-cert-file",
+                value: settings.identity.certificate.clone(),
+                reason: format!("the group would refuse the certificate, which is not for {host}"),
+            });
+        }
+
+        // A group whose certificates were made by hand, without its hosts, has to stay connected.
+        log!(Warning, "TLS: the certificate is not for {host}, so the names of other members are not checked");
+        Ok(connector)
     }
 
     /// Refuses to replace a currently valid certificate with one that peers would reject. A certificate that is already invalid may be
@@ -242,7 +274,7 @@ impl Encryption {
     /// Checks the files as they are now, without using them.
     fn try_files(&self, config: &Config, settings: &Settings) -> Result<(), SettingsError> {
         let acceptor = settings.acceptor()?;
-        let connector = config.tls_replication.then(|| settings.connector()).transpose()?;
+        let connector = config.tls_replication.then(|| self.new_connector(config, settings)).transpose()?;
 
         self.check_replacements(&settings.validities())?;
         self.check_with_group(config, member_ends(config, Some(&acceptor), connector.as_ref()))

@@ -147,6 +147,7 @@ impl Options {
             identity: tls::Identity { certificate: text(&self.cert), key: text(&self.key), password: String::new() },
             server_name: text(&self.sni),
             insecure: self.insecure,
+            required_host: None,
             ciphers: text(&self.tls_ciphers),
             ciphersuites: text(&self.tls_ciphersuites),
         }

@@ -77,6 +77,7 @@ pub fn cause(address: &Address, failure: &Failure) -> String {
         Cause::Distrusted(Distrust::NotYetValid) => {
             format!("the certificate of {machine} is not valid yet. Check the clock of this machine")
         }
+        Cause::Distrusted(Distrust::OtherHost) => format!("the certificate of {machine} is for another host"),
         Cause::Distrusted(Distrust::Other) => {
             format!("the certificate of {machine} is from another CA. {other_init}")
         }

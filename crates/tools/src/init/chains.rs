@@ -75,10 +75,7 @@ pub fn verify(
     demands.set_purpose(X509PurposeId::SSL_SERVER)?;
     demands.set_auth_level(SECURITY_LEVEL);
     demands.set_hostflags(X509CheckFlags::NEVER_CHECK_SUBJECT);
-    match host.parse() {
-        Ok(address) => demands.set_ip(address)?,
-        Err(_) => demands.set_host(host.trim_end_matches('.'))?,
-    }
+    tls::names::require(&mut demands, host)?;
 
     let mut store = X509StoreBuilder::new()?;
     store.set_param(&demands)?;
