@@ -24,6 +24,8 @@ pub struct Status {
     pub aof_is_complete: bool,
     /// Replies wait for a commit quorum, so the gate wants to know of expiry and eviction.
     pub leads_quorum: bool,
+    /// The epoch of that quorum.
+    pub led_epoch: Option<u64>,
     /// The server has yet to found its commit quorum. It still accepts changes to users, since its voters may need those users to log in.
     pub awaits_founding: bool,
     /// Sentinels may take this server for the primary, and should count it as down.
@@ -187,6 +189,7 @@ impl Status {
             appends: aof.is_on(),
             aof_is_complete: aof.is_healthy(),
             leads_quorum: quorum.role_state.leads(),
+            led_epoch: quorum.role_state.leads().then(|| quorum.role_state.local.identity.highest_epoch()),
             awaits_founding: quorum.role_state.awaits_founding(cx),
             fails_sentinel_pings: lacks_quorum && node.primary().is_none() && !quorum.role_state.is_warming_up(),
             quorum_voters: quorum.role_state.size(),

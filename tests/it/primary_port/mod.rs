@@ -10,6 +10,7 @@ mod local_reads;
 mod relaying;
 mod reliance;
 mod rights;
+mod scans;
 mod stopping;
 mod stuck;
 mod subscribers;

@@ -34,6 +34,8 @@ pub const FOR_CLIENTS_ONLY: Error =
     Error::fixed("ERR This is a primary-port. Replicas and sentinels have to use the ordinary port");
 /// The marks of cursors are 1 to this.
 const CURSOR_MARKS: u8 = 127;
+/// A server that needs another mark skips this many, so that it takes none of the neighbouring epochs.
+const SKIPPED_MARKS: u8 = 47;
 /// Each process numbers its sessions from a random multiple of 2^32 below this many, so that a session's ID is free on the next primary.
 /// The IDs have at most 52 bits.
 const ID_RANGES: u64 = (1 << 20) - 2;
@@ -73,6 +75,12 @@ impl Sessions {
             last_id: (rng.below(ID_RANGES) + 1) << 32,
             subscribers: MovingSubscribers::default(),
         }
+    }
+
+    /// The primaries of a commit quorum take the marks in turn. So a cursor is recognized as old even on a new connection,
+    /// which a pool opens without telling its application.
+    pub(crate) fn begin_epoch(&mut self, epoch: u64) {
+        self.cursor_mark = (epoch % u64::from(CURSOR_MARKS)) as u8 + 1;
     }
 }
 
@@ -517,7 +525,7 @@ impl Clients {
         client.db = state.db;
         client.write_offset = token.written;
         if state.cursor_mark == self.sessions.cursor_mark {
-            self.sessions.cursor_mark = state.cursor_mark % CURSOR_MARKS + 1;
+            self.sessions.cursor_mark = (state.cursor_mark + SKIPPED_MARKS) % CURSOR_MARKS + 1;
         }
         let mut session = Session::new(State { cursor_mark: 0, ..state }, Origin::Moved);
         session.link_number = token.link_number;

@@ -28,6 +28,8 @@ pub struct Status {
     pub followed_db: usize,
     /// The server is the primary of a commit quorum, even if `quorum_voters` is 0 already.
     pub leads_quorum: bool,
+    /// The epoch of that quorum.
+    pub led_epoch: Option<u64>,
     /// The number of voters in the commit quorum's configuration.
     pub quorum_voters: u8,
     /// The name of the commit quorum.
@@ -59,6 +61,7 @@ impl Status {
             aof_is_complete: false,
             followed_db: 0,
             leads_quorum: false,
+            led_epoch: None,
             quorum_voters: config.quorum_voters.get() as u8,
             quorum_group: config.quorum_group.0,
             hands_over: false,
@@ -88,6 +91,11 @@ impl Engine {
         self.store.removals.set_recording(status.appends || status.leads_quorum);
         if self.status.leads_quorum != status.leads_quorum {
             self.cluster.turns.end_all();
+        }
+        if let Some(epoch) = status.led_epoch
+            && self.status.led_epoch != Some(epoch)
+        {
+            self.clients.sessions.begin_epoch(epoch);
         }
         if self.status.primary != status.primary || self.store.is_replica != status.is_replica {
             self.change_role(&status);

@@ -247,6 +247,7 @@ impl Membership {
             aof_is_complete: status.aof_is_complete,
             followed_db: self.stream_db(engine),
             leads_quorum: status.leads_quorum,
+            led_epoch: status.led_epoch,
             quorum_voters: status.quorum_voters,
             quorum_group: status.quorum_group,
             hands_over: status.role == Role::Primary && status.has(Reason::Handover),
