@@ -59,7 +59,7 @@ impl Flags {
     pub const AT_THE_BACK: Self = Self(1 << 48);
     /// Servers send the command to each other. `COMMAND DOCS` shows it as `syscmd`.
     pub const SYSTEM: Self = Self(1 << 49);
-    /// The command changes nothing although it is not `readonly`, so a relay may repeat it on the next primary.
+    /// The command is not `readonly`, but changes nothing by itself. So a relay may repeat it on the next primary.
     pub const REPEATABLE: Self = Self(1 << 50);
     /// The arguments `$` and `+` mean the present end of a stream, so a later run would skip entries.
     pub const NAMES_STREAM_END: Self = Self(1 << 51);

@@ -150,8 +150,22 @@ fn a_client_that_reads_steadily_gets_all_replies_of_the_former_primary() {
 
 #[test]
 fn unanswered_reads_run_on_the_next_primary_and_anything_else_closes_the_connection() {
-    let reads = ["GET k", "MGET k missing, STRLEN k, PING", "EVAL_RO return(7) 0", "XREAD STREAMS events 0"];
-    let others = ["GET k, INCR n", "BRPOP jobs 0", "EVAL return(7) 0", "XREAD BLOCK 0 STREAMS events $", "PUBLISH a b"];
+    let reads = [
+        "GET k",
+        "MGET k missing, STRLEN k, PING",
+        "EVAL_RO return(7) 0",
+        "XREAD STREAMS events 0",
+        "MULTI, GET k, EXEC",
+    ];
+    let others = [
+        "GET k, INCR n",
+        "BRPOP jobs 0",
+        "EVAL return(7) 0",
+        "XREAD BLOCK 0 STREAMS events $",
+        "PUBLISH a b",
+        "MULTI, GET k, INCR n, EXEC",
+        "WATCH k, MULTI, GET k, EXEC",
+    ];
 
     for is_killed in [true, false] {
         let mut nodes = group(2, &["--primary-port-timeout", "60000"]);
