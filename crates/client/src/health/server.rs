@@ -38,6 +38,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
             writes(seen, found);
         }
         fitness(seen, found);
+        disputed_clock(topology, seen, found);
         kept_copies(seen, found);
         room(seen, found);
         memory(seen, found);
@@ -114,6 +115,24 @@ fn disk(seen: Seen, found: &mut Findings) {
     }
 }
 
+const SET_CLOCKS: &str = "Synchronize the clocks of all machines, for example with timedatectl set-ntp true. \
+    The server notices the repair by itself.";
+
+/// Reports two clocks that differ, unless one is known to be the wrong one.
+fn disputed_clock(topology: &Topology, seen: Seen, found: &mut Findings) {
+    let Some(quorum) = seen.server.quorum.as_ref().filter(|quorum| quorum.clock_disputed_s > 0) else { return };
+    let mut members = topology.servers().filter_map(|other| other.server.quorum.as_ref());
+    if members.any(|member| member.ailment == Some(Ailment::ClockWrong)) {
+        return;
+    }
+
+    let reason = format!(
+        "The server's clock is {} s ahead of another voter's. Too few voters answer to tell which is right.",
+        quorum.clock_disputed_s
+    );
+    found.add(Warning, "clock-wrong", &[seen.at], &reason, SET_CLOCKS).summarize("A clock is wrong");
+}
+
 /// Reports a member that takes itself for unfit to be the primary.
 fn fitness(seen: Seen, found: &mut Findings) {
     let Some(quorum) = &seen.server.quorum else { return };
@@ -147,9 +166,7 @@ fn fitness(seen: Seen, found: &mut Findings) {
                 quorum.clock_offset_s.unsigned_abs(),
                 if quorum.clock_offset_s > 0 { "ahead of" } else { "behind" }
             );
-            let cure = "Synchronize the clocks of all machines, for example with timedatectl set-ntp true. \
-                The server notices the repair by itself.";
-            found.add(Warning, "clock-wrong", at, &reason, cure).summarize("A clock is wrong");
+            found.add(Warning, "clock-wrong", at, &reason, SET_CLOCKS).summarize("A clock is wrong");
         }
         Ailment::Unknown => {
             let reason = because("The server reports a fault of its machine");

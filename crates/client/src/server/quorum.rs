@@ -42,6 +42,8 @@ pub struct Quorum {
     pub ailment: Option<Ailment>,
     /// By how many seconds its clock is ahead of a majority of the voters. Negative if it is behind.
     pub clock_offset_s: i64,
+    /// By how many seconds it is ahead of another voter's, while too few answer to tell which is right.
+    pub clock_disputed_s: i64,
     /// The machines that `QUORUM REMOVE` keeps out.
     pub removed: Vec<Address>,
     /// The servers that refuse this one, or that this one refuses.
@@ -264,6 +266,7 @@ impl Quorum {
             damages: info.count("quorum_damages"),
             ailment: Ailment::parse(info.get("quorum_unfit")),
             clock_offset_s: info.number("quorum_clock_offset_seconds"),
+            clock_disputed_s: info.number("quorum_clock_disputed_seconds"),
             removed: info.numbered("quorum_removed").filter_map(|(_, field)| address_in(info, field)).collect(),
             denials: info.numbered("quorum_denial").filter_map(denial).collect(),
             unlinked: info.numbered("quorum_unlinked").filter_map(pair).collect(),

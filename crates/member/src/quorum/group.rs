@@ -480,6 +480,7 @@ impl Quorum {
                 local.addresses.hear_survey(now_ms, state.id, found.clone(), &local.affiliation);
                 if let Some(unix_s) = unix_s {
                     local.time_of_day.hear(now, exchange.sent_ms, state.id, *unix_s);
+                    local.time_of_day.judge(now_ms, local.identity.id(), local.affiliation.voters());
                 }
             }
             (_, Request::Standby(_), Reply::Source(primary, source, commit)) => {

@@ -655,16 +655,23 @@ impl Election {
         cx: &Context,
     ) -> bool {
         // Rule 60: any other ailment only stops or slows writes, while a wrong clock deletes keys.
-        let is_last_choice = local.time_of_day.is_wrong();
+        let is_last_choice = local.time_of_day.is_wrong() && !breaks(Mutant::QuorumTrustsWrongClock);
         let is_better = |state: &PeerState| {
-            record.lists(state.id) && (state.may_campaign() || is_last_choice && state.position.is_some())
+            let is_preferred = local.fitness.ailment().is_some() || local.time_of_day.is_ahead_of(state.id);
+            record.lists(state.id)
+                && (is_preferred && state.may_campaign() || is_last_choice && state.position.is_some())
         };
-        if local.fitness.ailment().is_none() || !poll.states().any(is_better) && !poll.awaits(local, is_better) {
+
+        let wait_ms = if poll.states().any(is_better) || poll.awaits(local, is_better) {
+            cx.settings.quorum.failover_after_ms + Timer::StandBack.ms()
+        } else if local.awaits_clocks() {
+            Timer::Survey.ms() + Timer::ClockAnswer.ms()
+        } else {
             return false;
-        }
+        };
 
         let since_ms = *self.stood_back_ms.get_or_insert(now_ms);
-        now_ms - since_ms < cx.settings.quorum.failover_after_ms + Timer::StandBack.ms()
+        now_ms - since_ms < wait_ms
     }
 
     /// Rule 18: a majority has lost the primary, and each better voter has had two polls' time to campaign first.

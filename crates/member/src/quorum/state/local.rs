@@ -214,6 +214,12 @@ impl LocalVoter {
         (state.id == voter.id && voter.id != self.id()).then_some(state)
     }
 
+    /// Rule 60: whether this server has not judged its clock since its start, and the next survey will help.
+    pub fn awaits_clocks(&self) -> bool {
+        let mut others = self.affiliation.voters().iter().filter(|voter| voter.id != self.id());
+        others.any(|voter| self.time_of_day.awaits(voter.id) && self.peers.tells_clock(self.peers.locate(voter)))
+    }
+
     /// Rule 58: whether another voter has last reported the priority 0, as an unfit one does.
     pub fn is_unfit(&self, voter: &Voter) -> bool {
         self.state_of(voter, FreshTime::EARLIEST).is_some_and(|state| state.priority == 0)

@@ -183,6 +183,12 @@ impl Peers {
         self.all.get(address).is_none_or(|peer| peer.dialect != Dialect::WithoutPeers)
     }
 
+    /// Whether the server at this address answers, and may be of a release that names its time of day.
+    pub fn tells_clock(&self, address: &HostPort) -> bool {
+        let Some(peer) = self.all.get(address) else { return false };
+        peer.dialect == Dialect::Full && matches!(peer.contact, Contact::Answers(_))
+    }
+
     /// As much of a survey's request as the server at this address may know.
     pub fn survey_for(&self, address: &HostPort, request: &Request) -> Request {
         match self.all.get(address).map_or(Dialect::Full, |peer| peer.dialect) {

@@ -25,17 +25,35 @@ struct Reading {
 #[derive(Debug, Default)]
 pub struct TimeOfDay {
     readings: BTreeMap<Id, Reading>,
-    offset_s: i64,
+    /// The last verdict, if there has been one since the start.
+    offset_s: Option<i64>,
+    disputed_s: i64,
 }
 
 impl TimeOfDay {
     /// By how many seconds the clock was ahead of a majority, when enough voters last answered. Negative if behind.
     pub fn offset_s(&self) -> i64 {
-        self.offset_s
+        self.offset_s.unwrap_or(0)
+    }
+
+    /// By how many seconds the clock is far ahead of another voter's, while too few answer to tell which is right.
+    /// Otherwise 0.
+    pub fn disputed_s(&self) -> i64 {
+        self.disputed_s
+    }
+
+    /// Whether that dispute is with this voter.
+    pub fn is_ahead_of(&self, id: Id) -> bool {
+        self.disputed_s > 0 && self.readings.get(&id).is_some_and(|reading| reading.offset_s >= FAR_S)
+    }
+
+    /// Whether the first verdict may need this voter's time of day.
+    pub fn awaits(&self, id: Id) -> bool {
+        self.offset_s.is_none() && !self.readings.contains_key(&id)
     }
 
     pub fn is_wrong(&self) -> bool {
-        self.offset_s.saturating_abs() >= FAR_S
+        self.offset_s().saturating_abs() >= FAR_S
     }
 
     /// A member has named its time of day, in the answer to a request that was sent at `sent_ms`.
@@ -46,7 +64,7 @@ impl TimeOfDay {
         }
     }
 
-    /// Judges the clock anew. Call this with each tick.
+    /// Judges the clock anew. Call this with each tick and each answer.
     pub fn judge(&mut self, now_ms: FreshTime, own_id: Id, voters: &[Voter]) {
         if voters.is_empty() {
             *self = Self::default();
@@ -57,10 +75,13 @@ impl TimeOfDay {
         self.readings.insert(own_id, Reading { offset_s: 0, at_ms: now_ms });
         let known = voters.iter().filter_map(|voter| self.readings.get(&voter.id));
 
+        let offsets_s = Vec::from_iter(known.map(|reading| reading.offset_s));
+        let lead_s = offsets_s.iter().copied().max().unwrap_or(0);
+        let verdict = proven_offset(offsets_s, voters.len());
+
         // The verdict is needed most when the primary has just died, so it outlasts the readings.
-        if let Some(offset_s) = proven_offset(known.map(|reading| reading.offset_s).collect(), voters.len()) {
-            self.offset_s = offset_s;
-        }
+        self.offset_s = verdict.or(self.offset_s);
+        self.disputed_s = if verdict.is_none() && lead_s >= FAR_S { lead_s } else { 0 };
     }
 }
 

@@ -163,6 +163,8 @@ pub struct Report {
     pub ailment: Option<Ailment>,
     /// By how many seconds the server's clock is ahead of a majority of the voters. Negative if it is behind.
     pub clock_offset_s: i64,
+    /// By how many seconds it is ahead of another voter's, while too few answer to tell which is right.
+    pub clock_disputed_s: i64,
     /// This server has data of the group, if only from before a `FORCE`.
     pub has_data: bool,
     /// `REPLICAOF NO ONE` would make this server a candidate.
@@ -255,6 +257,7 @@ pub fn report(
         disk_hangs: local.disk.hangs(),
         ailment: record.and(local.fitness.ailment()),
         clock_offset_s: local.time_of_day.offset_s(),
+        clock_disputed_s: local.time_of_day.disputed_s(),
         has_data: local.has_data(cx),
         can_stand: local.has_data(cx) && !local.is_abandoned() && !local.is_removed(),
         is_settled: progress.is_settled && (record.is_none() || local.can_store()) && local.identity.doubt().is_none(),

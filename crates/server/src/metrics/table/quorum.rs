@@ -63,6 +63,7 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
             Gauge "rekindle_quorum_unfit": "1 while this server's disk, link or clock makes it unfit to be the primary.";
         "quorum_clock_offset_seconds" => report.clock_offset_s,
             Gauge "rekindle_quorum_clock_offset_seconds": "How far this server's clock is ahead of a majority of the voters; negative if behind.";
+        "quorum_clock_disputed_seconds" => report.clock_disputed_s;
         "quorum_damages" => report.counts.damages,
             Counter "rekindle_quorum_damages_total": "Times that this server has found its files damaged.";
         "quorum_rollbacks" => report.counts.rollbacks,

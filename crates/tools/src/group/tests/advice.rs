@@ -83,6 +83,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db2 lag:20000".into(), 1, "replica-lagging"),
         // Clocks and options.
         ("db3 quorum_unfit:clock-wrong quorum_clock_offset_seconds:7200".into(), 1, "clock-wrong"),
+        ("db3 quorum_clock_disputed_seconds:7200".into(), 1, "clock-wrong"),
         ("db3 group_has_local_file:1 group_files_error:garbled".into(), 1, "config-unusable"),
         (option("appendonly,value=no,change=live"), 1, "unsafe-option"),
         (option("appendfsync,value=everysec,change=live"), 0, "weaker-promise"),
