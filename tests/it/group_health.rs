@@ -125,6 +125,7 @@ fn what_only_the_operator_cannot_see_and_a_server_that_loads_are_no_emergency() 
     let page = |machine, path| get_with(shop.port(machine) + 2, path, &token).1;
     wait_until(PATIENCE, || page(replica, "/metrics").contains("redis_instance_info{role=\"slave\""));
     wait_until(PATIENCE, || page(primary, "/topology").matches("\"is_loading\":true").count() == 1);
+    wait_until(PATIENCE, || page(replica, "/topology").contains("degraded: a server is loading"));
     assert_eq!(shop.info(replica, "loading"), "1");
 }
 

@@ -34,7 +34,9 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         // A server that is loading has the role of a primary, whatever it is. It keeps clients waiting only if no other serves them.
         let is_served =
             || !topology.is_cluster() && topology.servers().any(|other| other.server.writes == Writes::Accepted);
-        if !(seen.server.is_starting() && is_served()) {
+        // The page of a group's member knows no other server until the files have loaded.
+        let may_be_served = || seen.server.settings.is_some() && topology.nodes.len() == 1;
+        if !(seen.server.is_starting() && (is_served() || may_be_served())) {
             writes(seen, found);
         }
         fitness(seen, found);

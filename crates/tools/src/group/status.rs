@@ -140,6 +140,10 @@ fn try_ports(machines: &[Machine], timeout: Duration, found: &mut Findings) {
     std::thread::scope(|scope| {
         let mut trials = Vec::new();
         for machine in machines.iter().filter(is_tried).take(TRIED_MACHINES_MAX) {
+            // Such a server has closed its `primary-port` itself.
+            if machine.node.server().is_some_and(|server| server.is_starting() || server.is_stopping) {
+                continue;
+            }
             for (port, purpose) in machine.ports.into_iter().zip(PORTS) {
                 let Some(port) = port else { continue };
                 let Address { host, .. } = &machine.node.asked_at;
