@@ -66,9 +66,11 @@ fn check_changes_that_do_not_last(shop: &Shop) {
     shop.run_until(&["group"], 0, &[&differs, "put the line maxclients 500 at the end of local.conf"]);
     shop.run_until(&["doctor"], 1, &["warning: settings-differ", "setting-will-not-last"]);
 
-    for (lines, status, finding) in
-        [("masterauth sesame\n", 0, "masterauth is SECRET"), ("\nrequirepas sesame\n", 1, "at line 2")]
-    {
+    for (lines, status, finding) in [
+        ("masterauth sesame\n", 0, "masterauth is SECRET"),
+        ("\nrequirepas sesame\n", 1, "at line 2"),
+        ("port 6379\ntls-port 6379\n", 1, "are the same"),
+    ] {
         write_local(shop, ODD, lines);
         shop.run_until(&["group"], status, &[finding]);
         assert!(!shop.admin(ODD).text(&["INFO", "group"]).contains("sesame"));

@@ -6,6 +6,7 @@ use crate::server::{Change, Server, Setting, Settings};
 use crate::topology::{Seen, Topology};
 use base::promises::{Cost, override_by};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// Reports the options, and returns the weaker promises that the operator has chosen.
 pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Vec<&'static str> {
@@ -104,11 +105,23 @@ fn next_start(at: usize, settings: &Settings, found: &mut Findings) {
         if let Some(row) = override_by(option, next).filter(|row| row.cost == Cost::Data) {
             let summary = format!("A restart would set {option} {next}");
             found.add(Warning, "unsafe-option", &[at], &format!("{reason} {}", row.effect), &cure).summarize(summary);
+        } else if option == "bind" && is_loopback(next) && !is_loopback(value) {
+            let reason = format!("{reason} No other machine would reach the server.");
+            found.add(Warning, "config-unusable", &[at], &reason, &cure).summarize("A restart would cut a server off");
+        } else if override_by(option, value).is_some() && override_by(option, next).is_none() {
+            // The override has a finding of its own, and nobody should be advised to keep it.
+            found.add(Note, "setting-will-not-last", &[at], &reason, "None: the next start restores the sound value.");
         } else {
             let cure = format!("{cure} To apply the files instead, run rekindle group restart");
             found.add(Note, "setting-will-not-last", &[at], &reason, &cure);
         }
     }
+}
+
+/// Whether a value of `bind` has only loopback addresses, as in the stock redis.conf.
+fn is_loopback(bind: &str) -> bool {
+    let mut hosts = bind.split(' ').map(|word| word.trim_start_matches('-'));
+    hosts.all(|host| host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()))
 }
 
 fn differences(topology: &Topology, servers: &[(Seen, &Settings)], found: &mut Findings) {

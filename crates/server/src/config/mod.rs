@@ -5,6 +5,7 @@ pub mod group;
 mod logins;
 pub mod member;
 pub mod next_start;
+pub mod ports;
 pub mod read;
 pub mod saved_users;
 

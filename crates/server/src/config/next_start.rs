@@ -52,6 +52,7 @@ impl NextStart {
 
     fn read(&self) -> Result<Values, String> {
         let config = read_again(&self.args, &self.working_folder).map_err(|error| without_quote(&error))?;
+        super::ports::check(&config)?;
 
         let mut next = values(&config);
         for (at, value) in next.iter_mut().enumerate() {

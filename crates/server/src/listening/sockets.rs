@@ -367,27 +367,21 @@ fn names_an_address(config: &Config) -> bool {
 
 /// The endpoints that the settings ask for.
 fn wanted(config: &Config, bus_port: Option<u16>) -> Result<Vec<Wanted>, String> {
+    crate::config::ports::check(config)?;
+
     let ports = [
-        ("port", config.port.get(), false, Listening::Tcp),
-        ("tls-port", config.tls_port.get(), true, Listening::Tls),
-        ("primary-port", config.primary_port.get(), false, Listening::Primary { is_secure: false }),
-        ("tls-primary-port", config.tls_primary_port.get(), true, Listening::Primary { is_secure: true }),
+        (config.port.get(), false, Listening::Tcp),
+        (config.tls_port.get(), true, Listening::Tls),
+        (config.primary_port.get(), false, Listening::Primary { is_secure: false }),
+        (config.tls_primary_port.get(), true, Listening::Primary { is_secure: true }),
     ];
     let mut all = Vec::new();
-    for (i, &(name, port, is_secure, kind)) in ports.iter().enumerate().filter(|(_, (_, port, ..))| *port > 0) {
-        if let Some((other, _, was_secure, _)) = ports[..i].iter().find(|(_, other, ..)| *other == port) {
-            let why = if *was_secure == is_secure {
-                "each needs a port of its own"
-            } else {
-                "a port is either encrypted or not"
-            };
-            return Err(format!("`{other}` and `{name}` are the same: {why}"));
-        }
+    for &(port, is_secure, kind) in ports.iter().filter(|(port, ..)| *port > 0) {
         add_wanted(&config.bind.0, port as u16, is_secure, kind, &mut all)?;
     }
     if let Some(bus_port) = bus_port {
         cluster::own_port(config).map_err(|error| error.to_string())?;
-        if ports.iter().any(|(_, port, ..)| *port == i64::from(bus_port)) {
+        if ports.iter().any(|(port, ..)| *port == i64::from(bus_port)) {
             return Err(format!(
                 "the cluster bus needs the port {bus_port} for itself: change `port`, `tls-port` or `cluster-port`"
             ));

@@ -85,6 +85,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db3 quorum_unfit:clock-wrong quorum_clock_offset_seconds:7200".into(), 1, "clock-wrong"),
         ("db3 quorum_clock_disputed_seconds:7200".into(), 1, "clock-wrong"),
         ("db3 group_has_local_file:1 group_files_error:garbled".into(), 1, "config-unusable"),
+        (option("bind,value=*,lasts=0,next=127.0.0.1"), 1, "config-unusable"),
         (option("appendonly,value=no,change=live"), 1, "unsafe-option"),
         (option("appendfsync,value=everysec,change=live"), 0, "weaker-promise"),
         (option("maxclients,value=500,lasts=0,next=10000"), 0, "setting-will-not-last"),
