@@ -23,7 +23,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus has no target of the group {{ $labels.group }}"
+          summary: "Prometheus has no Rekindle target{{ with $labels.group }} of the group {{ . }}{{ end }}"
           description: No other alert can fire. Repair the service discovery, or restore the job from prometheus.yml in the admin directory. `rekindle group` shows whether the servers run.
 
       - alert: RekindleNotReady
@@ -278,7 +278,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} hangs, or has damaged its files"
-          description: The group goes on without that disk. Check it, and read `rekindle group` and the server's log. After a damage, `rekindle cli -h HOST -p PORT config resetstat` ends the alert.
+          description: The group goes on without that disk. Check it, and read `rekindle group` and the server's log. After a damage, `rekindle cli -h HOST -p PORT config resetstat` ends the alert; PORT is the ordinary port, by default 6379.
 
       - alert: RekindleMemberUnfit
         expr: rekindle_quorum_unfit == 1 unless abs(rekindle_quorum_clock_offset_seconds) >= 5

@@ -143,6 +143,8 @@ fn certify(
         say(format_args!("Wrote certificates for {machines}, valid for {}.", count(days as usize, "day")));
     } else {
         say(format_args!("Checked and installed the certificates of {machines}."));
+        // The run that wrote the requests may have made new keys, and that can be days ago.
+        say(format_args!("Each machine needs the {KEY} of its directory here, so copy that too if it is new."));
     }
     say(format_args!(
         "Copy {} to each machine. The servers load it within a minute, without a restart.",
