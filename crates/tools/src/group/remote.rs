@@ -189,9 +189,15 @@ impl Remote {
     /// What stays wrong has a finding in `rekindle group`, so this gives up in silence.
     pub fn await_health(&mut self, before: &Picture) -> Result<(), Error> {
         let set_up = SetUp { folder: self.admin.as_ref().map(|admin| admin.file().clone()), ..SetUp::default() };
-        let level = |group: &Picture| Health::against(group.topology(), &set_up).level;
-        let (wanted, began) = (level(before), Instant::now());
-        while level(&self.look()?) > wanted && began.elapsed() < SETTLING_TIME {
+        let wanted = Health::against(before.topology(), &set_up).level;
+        // A restart may have cured the warning that the group had before.
+        let is_behind = |group: &Picture| {
+            let health = Health::against(group.topology(), &set_up);
+            health.level > wanted || health.findings.iter().any(|finding| finding.check == "settling")
+        };
+
+        let began = Instant::now();
+        while is_behind(&self.look()?) && began.elapsed() < SETTLING_TIME {
             std::thread::sleep(PAUSE);
         }
         Ok(())
