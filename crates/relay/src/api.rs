@@ -62,6 +62,8 @@ pub struct Settings {
     pub reads_locally: bool,
     /// Whether a request changes nothing, so that it may run again if its primary is lost. Without this, none may.
     pub is_repeatable: Option<fn(&resp::Args) -> bool>,
+    /// Without this, the time of a move adds to the timeout of a blocking command.
+    pub shorten_timeout: Option<ShortenTimeout>,
     /// The server's run ID.
     pub run_id: String,
     /// Where other servers reach this one. The host is empty unless the server announces one.
@@ -198,3 +200,6 @@ pub struct Counts {
     /// Sessions that were closed after `primary-port-timeout`.
     pub timed_out: u64,
 }
+
+/// Returns a request with so many milliseconds taken off its timeout, if it has one.
+pub type ShortenTimeout = fn(&resp::Args, i64) -> Option<Vec<u8>>;

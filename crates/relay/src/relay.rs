@@ -431,8 +431,11 @@ impl Relay {
                 session.requests.push(bytes);
                 self.begin(now_ms, id);
             }
-            (Event::FromClient(bytes), Phase::Waiting(_)) => {
+            (Event::FromClient(bytes), Phase::Waiting(_) | Phase::Opening { .. }) => {
                 session.requests.push(bytes);
+                if !bytes.is_empty() {
+                    session.held_since_ms.get_or_insert(now_ms);
+                }
                 self.try_link(now_ms, id);
             }
             (Event::FromClient(bytes), _) => session.requests.push(bytes),
@@ -690,6 +693,9 @@ impl Relay {
             return self.cut(now_ms, id, "its former primary runs a release that cannot move its scripts");
         }
 
+        let session = self.get_mut(id);
+        session.held_since_ms = (!session.requests.is_empty()).then_some(now_ms);
+
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
         self.try_link(now_ms, id);
     }
@@ -726,7 +732,9 @@ impl Relay {
     fn run_here(&mut self, now_ms: i64, id: SessionId) {
         // The session's last link may have led to this very server, which must prefer the local client to it.
         self.links += 1;
-        self.get_mut(id).token.link_number = self.links;
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        session.token.link_number = self.links;
+        session.deduct_move(now_ms, &self.settings);
 
         let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
         self.counts.moved += u64::from(origin == Origin::Moved);
@@ -787,6 +795,7 @@ impl Relay {
             }
             Outcome::Answered(Answer::Relaying { run_id, history, support, .. }) => {
                 self.counts.moved += u64::from(session.origin == Origin::Moved);
+                session.deduct_move(now_ms, &self.settings);
                 session.accept(target.clone(), run_id.clone(), history, support);
                 self.pending.remove(&id);
                 if support == Support::Tied {

@@ -104,6 +104,8 @@ pub struct Session {
     /// The client sends nothing more.
     pub has_ended: bool,
     pub connected_ms: i64,
+    /// Since when the first request has waited for a primary.
+    pub held_since_ms: Option<i64>,
     /// Set while the server stops.
     pub drain: Option<Drain>,
     /// The server stops, so no further request leaves.
@@ -131,6 +133,7 @@ impl Session {
             origin,
             has_ended: false,
             connected_ms,
+            held_since_ms: None,
             drain: None,
             is_stopped: false,
             is_repeating: false,
@@ -210,6 +213,23 @@ impl Session {
         };
         let handshake = Box::new(Handshake::new(settings, introduction));
         self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
+    }
+
+    /// The session has found its next primary. A library gives up soon after the timeout of a blocking command, so the
+    /// time of the move has to count towards that.
+    pub fn deduct_move(&mut self, now_ms: i64, settings: &Settings) {
+        let Some((since_ms, shorten)) = self.held_since_ms.take().zip(settings.shorten_timeout) else { return };
+        if self.origin != Origin::Moved || now_ms <= since_ms {
+            return;
+        }
+
+        let bytes = self.requests.front();
+        if let reads::Front::Request(args, len) = reads::Parser::default().front(bytes)
+            && let Some(mut shortened) = shorten(&args, now_ms - since_ms)
+        {
+            shortened.extend_from_slice(&bytes[len..]);
+            self.requests = Requests::new(shortened);
+        }
     }
 
     pub fn accept(&mut self, target: HostPort, run_id: String, history: String, support: Support) {

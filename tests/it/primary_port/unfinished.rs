@@ -120,6 +120,32 @@ fn each_blocking_command_moves_with_the_rest_of_its_timeout() {
 }
 
 #[test]
+fn the_time_without_a_primary_counts_towards_a_timeout_and_gives_an_endless_wait_none() {
+    let nodes = group(1, &["--primary-port-timeout", "60000"]);
+    let mut sessions = Vec::new();
+    for (node, timeout) in nodes.iter().flat_map(|node| [(node, "900"), (node, "0")]) {
+        let mut session = node.session();
+        session.send(&["BRPOP", timeout, timeout]);
+        sessions.push(session);
+    }
+    wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 4);
+
+    let mut monitor = nodes[1].client();
+    monitor.ok(&["MONITOR"]);
+    nodes[0].ok(&["REPLICAOF", "127.0.0.1", &nodes[1].port.to_string()]);
+    assert!(nodes.iter().all(|node| node.client().answers()));
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    nodes[1].ok(&["REPLICAOF", "NO", "ONE"]);
+
+    let lines = std::iter::repeat_with(|| text(&monitor.reply()).replace('"', ""));
+    for line in lines.filter(|line| line.contains("BRPOP")).take(sessions.len()) {
+        let [sent, moved] = [4, 5].map(|at| words(&line)[at].parse::<f64>().unwrap());
+        let expected = if sent == 0.0 { 0.0..=0.0 } else { 800.0..=899.0 };
+        assert!(expected.contains(&moved), "{line}");
+    }
+}
+
+#[test]
 fn a_client_that_reads_steadily_gets_all_replies_of_the_former_primary() {
     const REPLIES: usize = 400;
     let (voters, ports) = super::failovers::voters("lease");

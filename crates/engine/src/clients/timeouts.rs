@@ -1,5 +1,6 @@
 //! The timeout in the request of a blocking command. A request that moves to the next primary gets the time that is left.
 
+use base::num::{parse_f64, parse_i64};
 use resp::Args;
 use spec::TimeoutArg;
 
@@ -8,15 +9,37 @@ const LEFT_MS_MIN: i64 = 2;
 /// A longer timeout is as good as none, and must not overflow on a server whose clock is ahead.
 const LEFT_MS_MAX: i64 = 1 << 50;
 
+enum Unit {
+    Seconds,
+    Milliseconds,
+}
+
+fn locate(place: TimeoutArg, args: &Args) -> Option<(usize, Unit)> {
+    Some(match place {
+        TimeoutArg::FirstSeconds => (1, Unit::Seconds),
+        TimeoutArg::LastSeconds => (args.len() - 1, Unit::Seconds),
+        TimeoutArg::LastMilliseconds => (args.len() - 1, Unit::Milliseconds),
+        TimeoutArg::BlockOption => (block_argument(args)?, Unit::Milliseconds),
+    })
+}
+
+/// The timeout of a request in milliseconds. `None` if it is endless, or one that the command may refuse.
+pub(crate) fn timeout_ms(place: TimeoutArg, args: &Args) -> Option<i64> {
+    let (at, unit) = locate(place, args)?;
+    let timeout_ms = match unit {
+        Unit::Seconds => (parse_f64(args.get(at)?)? * 1000.0).ceil() as i64,
+        Unit::Milliseconds => parse_i64(args.get(at)?)?,
+    };
+    (LEFT_MS_MIN..=LEFT_MS_MAX).contains(&timeout_ms).then_some(timeout_ms)
+}
+
 /// The request with another timeout. `None` if it has none.
 pub(crate) fn with_timeout(place: TimeoutArg, args: &Args, left_ms: i64) -> Option<Vec<u8>> {
     let left_ms = left_ms.clamp(LEFT_MS_MIN, LEFT_MS_MAX);
-    let seconds = format!("{}.{:03}", left_ms / 1000, left_ms % 1000);
-    let (at, timeout) = match place {
-        TimeoutArg::FirstSeconds => (1, seconds),
-        TimeoutArg::LastSeconds => (args.len() - 1, seconds),
-        TimeoutArg::LastMilliseconds => (args.len() - 1, left_ms.to_string()),
-        TimeoutArg::BlockOption => (block_argument(args)?, left_ms.to_string()),
+    let (at, unit) = locate(place, args)?;
+    let timeout = match unit {
+        Unit::Seconds => format!("{}.{:03}", left_ms / 1000, left_ms % 1000),
+        Unit::Milliseconds => left_ms.to_string(),
     };
 
     let mut request = Vec::new();

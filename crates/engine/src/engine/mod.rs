@@ -73,7 +73,7 @@ use memory::Memory;
 use options::Config;
 use resp::{Args, Out};
 use scripts::Runs;
-pub use sessions::is_repeatable;
+pub use sessions::{is_repeatable, shorten_timeout};
 use sharing::Sharing;
 use spec::Flags;
 use std::collections::BTreeMap;

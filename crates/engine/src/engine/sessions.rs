@@ -8,7 +8,7 @@ use crate::clients::moving_subscribers::ANNOUNCEMENT;
 use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
 use crate::clients::sessions::{Leaving, Unfit, is_bound, is_movable_subscriber, is_session_id};
-use crate::clients::timeouts::with_timeout;
+use crate::clients::timeouts::{timeout_ms, with_timeout};
 use crate::clients::{Client, ClientKey};
 use crate::engine::ClientFlags;
 use crate::scripts::sha_of;
@@ -28,6 +28,12 @@ pub fn is_repeatable(args: &Args) -> bool {
     }
 
     command.flags.any(Flags::READONLY | Flags::REPEATABLE)
+}
+
+/// The same request with its timeout shortened by the time for which it has waited. `None` if it has no timeout.
+pub fn shorten_timeout(args: &Args, waited_ms: i64) -> Option<Vec<u8>> {
+    let place = Handlers::of_server().table.resolve(args).ok()?.spec.timeout?;
+    with_timeout(place, args, timeout_ms(place, args)? - waited_ms)
 }
 
 impl Engine {

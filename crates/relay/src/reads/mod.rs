@@ -17,7 +17,7 @@ mod wire;
 
 pub use api::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use gate::{Permit, ReadGate, ReadOffset, Step};
-pub(crate) use reader::{Parser, Reader};
+pub(crate) use reader::{Front, Parser, Reader};
 pub use wire::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 
 use crate::api::{Action, Event, HostPort, LinkId, SessionId, Settings};
@@ -26,7 +26,7 @@ use crate::state::{Login, State};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
-use reader::{Front, Removals, Run, Stage};
+use reader::{Removals, Run, Stage};
 use wire::{Accesses, Broken, QuestionLink};
 
 /// Reads that are followed by other requests run locally only if there are at least this many, because they delay those requests by a round

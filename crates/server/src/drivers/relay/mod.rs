@@ -326,6 +326,11 @@ impl Relay {
             is_protected: config.protected_mode,
             reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
             is_repeatable: if cx.engine.has_renamed_commands() { None } else { Some(engine::engine::is_repeatable) },
+            shorten_timeout: if cx.engine.has_renamed_commands() {
+                None
+            } else {
+                Some(engine::engine::shorten_timeout)
+            },
             run_id: self.run_id.clone(),
             address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),
         });

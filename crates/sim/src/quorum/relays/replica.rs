@@ -42,6 +42,8 @@ impl Replica {
             run_id,
             address: (host, PORT),
             is_repeatable: Some(|args| &args[0] == b"READ"),
+            // The worlds have no timeouts, but a replaced request must not upset the count of bytes.
+            shorten_timeout: Some(|args, _| Some(args.raw().to_vec())),
             ..Settings::default()
         });
         Self {
