@@ -37,7 +37,8 @@ pub fn resume(
 /// A commit quorum has to see all its members once, and remembers that while some are away. Any other group is judged by
 /// the replicas that are connected.
 pub fn choose_cursors(engine: &mut Engine, membership: &Membership, has_primary_port: bool) {
-    let is_quorum = membership.group().is_some();
+    // A server can begin to lead between two ticks, so it counts as a member before the founding too.
+    let is_quorum = membership.group().is_some() || engine.config().quorum_voters.get() > 0;
     let replicas = membership.replicas();
     let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
     let has_earlier_release = contacts.any(|contact| {
@@ -48,6 +49,11 @@ pub fn choose_cursors(engine: &mut Engine, membership: &Membership, has_primary_
     let are_small = !has_earlier_release
         && (!is_quorum || engine.has_noted_small_cursors() || has_primary_port && sees_all_members(engine, membership));
     engine.set_small_cursors(are_small);
+
+    // The note cannot be written while writes are held.
+    if is_quorum && !engine.has_noted_small_cursors() {
+        engine.set_small_cursors(false);
+    }
 }
 
 fn sees_all_members(engine: &Engine, membership: &Membership) -> bool {
