@@ -169,7 +169,13 @@ fn neither_members_nor_tools_log_in_to_another_server_of_the_company() {
     shop.kill(replica);
     let identity = tls::Identity { certificate, key, password: String::new() };
     let acceptor = tls::Settings { identity, verify: tls::Verify::No, ..Default::default() }.acceptor().unwrap();
-    let listener = TcpListener::bind(("127.0.0.1", shop.port(replica))).unwrap();
+    // The kernel frees the port of a killed server a moment after its exit.
+    let mut listener = None;
+    wait_until(PATIENCE, || {
+        listener = TcpListener::bind(("127.0.0.1", shop.port(replica))).ok();
+        listener.is_some()
+    });
+    let listener = listener.unwrap();
     listener.set_nonblocking(true).unwrap();
     let mut refusals = 0;
     wait_until(PATIENCE, || {
