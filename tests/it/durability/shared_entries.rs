@@ -15,7 +15,8 @@ const HASH: &str = "5e884898da28";
 
 /// A server with the shared users `default` and `app` and one shared option, in its append-only file and in `dump.rdb`.
 fn sharing() -> Server {
-    let server = appending(&SHARING);
+    // Compression cuts the hash apart whenever the time of day has three of its digits.
+    let server = appending(&[&SHARING[..], &["--rdbcompression", "no"]].concat());
     server.ok(&["ACL", "SETUSER", "app", "on", ">password"]);
     server.ok(&["CONFIG", "SET", "maxmemory-samples", "7"]);
     server.ok(&["SET", "k", "v"]);
