@@ -514,6 +514,7 @@ impl Cluster {
         if self.restart.is_loading() {
             self.cx.view.set_offset(self.cx.view.me(), offset);
             self.restart.finish_loading(&mut self.cx, slots_with_keys);
+            group::warn_of_keys_without_slot(&mut self.cx, slots_with_keys);
             self.moves.finish_loading(&mut self.cx);
             self.state.start(self.cx.now());
         }

@@ -6,6 +6,9 @@
 //! The primary of the group's `epoch`, whose id on the bus is `holder`, has written it. `>` lists the slots that migrate to a node, and
 //! `<` those that are imported from one. Then come the intents, whose step is `offered`, `granted` or `prepared`, and the slots of
 //! `context/group/copies.rs`. `<slots>` is like `0-5,9`, or empty. The text is one word of the group's record, so it is a stored format.
+//!
+//! The *former* slots are written as if they migrated to the node whose ID is all zeros. An earlier release ignores a
+//! record with a new field, but skips a node that it does not know.
 
 use crate::formats::sets::{difference, insert_range, union};
 use crate::formats::wire::NodeId;
@@ -15,6 +18,9 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use base::slots::SlotSet;
 use core::fmt;
+
+/// The label of the former slots.
+const FORMER: &str = ">0000000000000000000000000000000000000000";
 
 /// The slots of a shard and their moves, as its commit quorum records them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +34,8 @@ pub struct SlotOwnership {
     pub intents: BTreeMap<NodeId, MigrationIntent>,
     /// The slots of which a target may have copies of keys.
     pub copied: BTreeSet<u16>,
+    /// The slots that the shard has once owned or begun to import, and that are neither in `slots` nor open.
+    former: Box<SlotSet>,
 }
 
 /// What a shard has promised in an atomic move of slots. It binds every later primary.
@@ -97,12 +105,29 @@ impl SlotOwnership {
             open,
             intents: BTreeMap::new(),
             copied: BTreeSet::new(),
+            former: Box::default(),
+        }
+    }
+
+    /// The slots that the shard owns or imports, or once did. A key of any other slot is older than the shard.
+    pub fn ever_held(&self) -> SlotSet {
+        let mut all = union(&self.slots, &self.former);
+        all.extend(self.open.keys().copied());
+        self.intents.values().fold(all, |all, intent| union(&all, &intent.slots))
+    }
+
+    /// Adds slots to [`Self::ever_held`].
+    pub fn remember(&mut self, held: &SlotSet) {
+        *self.former = difference(&union(&self.former, held), &self.slots);
+        for slot in self.open.keys() {
+            self.former.remove(*slot);
         }
     }
 
     /// `FORCE` may have lost later ownership records. Then the bus knows of whole moves that this one lacks, and a claim on another
     /// shard's slot could make that shard delete its keys. A move that this record shows as under way is settled as after an election.
     pub fn catch_up_with(&mut self, view: &View) {
+        let held = self.ever_held();
         let moving =
             self.intents.values().fold(self.open.keys().copied().collect(), |all, intent| union(&all, &intent.slots));
         for node in view.voters() {
@@ -110,6 +135,7 @@ impl SlotOwnership {
             *self.slots =
                 if node.shard == self.shard { union(&self.slots, &slots) } else { difference(&self.slots, &slots) };
         }
+        self.remember(&held);
     }
 
     /// The slots of the intents with this step.
@@ -130,9 +156,15 @@ impl SlotOwnership {
             open: BTreeMap::new(),
             intents: BTreeMap::new(),
             copied: BTreeSet::new(),
+            former: Box::default(),
         };
         for field in fields {
             let (peer, slots) = field.split_once('=')?;
+            if peer == FORMER {
+                *ownership.former = union(&ownership.former, &parse_slots(slots)?);
+                continue;
+            }
+
             let open = match peer.split_at_checked(1)? {
                 (">", peer) => Open::MigratingTo(id(peer)?),
                 ("<", peer) => Open::ImportingFrom(id(peer)?),
@@ -188,6 +220,10 @@ impl fmt::Display for SlotOwnership {
             write!(f, "/{sign}{peer}=")?;
             write_slots(f, slots)
         })?;
+        if !self.former.is_empty() {
+            write!(f, "/{FORMER}=")?;
+            write_slots(f, &self.former)?;
+        }
         self.intents.iter().try_for_each(|(name, intent)| {
             write!(f, "/{}:{name}:{}=", intent.step.word(), intent.shard)?;
             write_slots(f, &intent.slots)
@@ -247,6 +283,18 @@ mod tests {
         for copies in ["copied=", "copied", "copied=1/copied=2"] {
             assert_eq!(SlotOwnership::parse(&text(&alloc::format!("1/A/A/1/{copies}"))), None, "{copies}");
         }
+    }
+
+    /// An earlier release ignores a record that lists one slot under two nodes.
+    #[test]
+    fn a_former_slot_is_neither_owned_nor_open() {
+        let mut ownership = SlotOwnership::parse(&text("7/A/A/0-9/<B=12")).unwrap();
+        ownership.remember(&(5..=14).collect());
+
+        let written = text(&alloc::format!("7/A/A/0-9/<B=12/>{}=10-11,13-14", "0".repeat(40)));
+        assert_eq!(ownership.to_string(), written);
+        assert_eq!(ownership.ever_held(), (0..=14).collect());
+        assert_eq!(SlotOwnership::parse(&written), Some(ownership));
     }
 
     /// A server that loaded the file would call the voters that it lists, so only the ownership record is read.

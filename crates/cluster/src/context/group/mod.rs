@@ -18,6 +18,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::view::ownership_record::SlotOwnership;
 use crate::view::{Open, View};
 use alloc::boxed::Box;
+use alloc::format;
 use base::slots::SlotSet;
 use refusals::Refusals;
 use term::Term;
@@ -209,6 +210,19 @@ pub fn observe_ownership(cx: &mut Context, text: Option<&str>) {
     cx.group.ownership = text.and_then(SlotOwnership::parse);
     if text.is_some() && cx.group.ownership.is_none() {
         cx.warn("The ownership of slots in the record of the commit quorum is malformed, and is ignored.");
+    }
+}
+
+/// Warns of the loaded keys that are older than the shard, as in a group that has restarted in cluster mode.
+pub fn warn_of_keys_without_slot(cx: &mut Context, slots_with_keys: &SlotSet) {
+    let recorded = cx.group.ownership.as_ref().map(SlotOwnership::ever_held).unwrap_or_default();
+    let stray = difference(&difference(slots_with_keys, &recorded), cx.view.head_of(cx.view.myself()).slots());
+    if cx.group.is_member() && !stray.is_empty() {
+        cx.warn(format!(
+            "This shard has keys in {} slots that it has never owned. It keeps them, and serves them if it gets \
+             those slots by CLUSTER ADDSLOTSRANGE. A move of such a slot into this shard can delete them.",
+            stray.len()
+        ));
     }
 }
 

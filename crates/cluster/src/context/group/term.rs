@@ -8,7 +8,7 @@
 use super::copies::Copies;
 use crate::api::{Action, GroupOrder};
 use crate::context::Context;
-use crate::formats::sets::difference;
+use crate::formats::sets::{difference, intersection, union};
 use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
 use crate::view::node::Node;
@@ -70,8 +70,10 @@ impl Term {
             None if cx.view.myself().is_primary() && epoch == 1 => Stage::Serving,
             None => Stage::Forced,
         };
-        let mut ownership =
-            inherited.map_or(own, |ownership| SlotOwnership { epoch, holder: cx.view.me(), ..ownership.clone() });
+
+        let mut ownership = inherited.cloned().unwrap_or(own);
+        ownership.epoch = epoch;
+        ownership.holder = cx.view.me();
         if stage == Stage::Forced && inherited.is_some() {
             ownership.catch_up_with(&cx.view);
         }
@@ -159,11 +161,11 @@ impl Term {
 
     /// The ownership record with what has changed in the view.
     fn amended(&self, cx: &Context) -> SlotOwnership {
-        SlotOwnership {
-            intents: self.ownership.intents.clone(),
-            copied: self.copies.listed(),
-            ..SlotOwnership::of(&cx.view, self.epoch())
-        }
+        let mut ownership = SlotOwnership::of(&cx.view, self.epoch());
+        ownership.intents = self.ownership.intents.clone();
+        ownership.copied = self.copies.listed();
+        ownership.remember(&union(&self.ownership.ever_held(), cx.view.moving()));
+        ownership
     }
 
     /// Writes one ownership record with both the changes of the view and the job's new intent.
@@ -224,11 +226,18 @@ impl Term {
             for slot in self.frozen_slots() {
                 warn_of_frozen_slot(cx, slot);
             }
-            // An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
-            let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
-            cx.departed =
-                Some(others.fold(SlotSet::default(), |all, node| crate::formats::sets::union(&all, node.slots())));
+            self.note_departed_slots(cx);
         }
+    }
+
+    /// An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
+    fn note_departed_slots(&self, cx: &mut Context) {
+        let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
+        let foreign = others.fold(SlotSet::default(), |all, node| union(&all, node.slots()));
+
+        // A primary of an earlier release records no former slots, but this node may have seen them go.
+        let held = union(&self.ownership.ever_held(), &cx.departed.take().unwrap_or_default());
+        cx.departed = Some(intersection(&foreign, &held));
     }
 
     /// Follows all other parts, so that the ownership record has their changes before the driver hears of them.

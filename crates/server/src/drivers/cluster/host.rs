@@ -5,7 +5,7 @@ use super::{Driver, moves, names, replies, routes, sharing, write_log};
 use crate::dispatch::Membership;
 use base::slots::SlotSet;
 use cluster::moves::MoveEvent;
-use cluster::{Action, ClientId, Cluster, LinkId, Millis, Reply};
+use cluster::{Action, ClientId, Cluster, LinkId, LogLevel, Millis, Reply};
 use engine::engine::Engine;
 use engine::error::Error;
 use member::{Member, Now};
@@ -142,7 +142,7 @@ impl ClusterHost for Host<'_> {
             Action::Save { id, text } => driver.file.save(id, text),
             Action::Changed => self.update_routes(),
             Action::Flush => engine.empty_all(),
-            Action::DropSlots(slots) => engine.drop_slots(&slots),
+            Action::DropSlots(slots) => drop_slots(engine, &slots),
             Action::Move(action) => driver.moves.carry_out(engine, action),
             Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),
             Action::Reply { client, reply } => {
@@ -157,6 +157,14 @@ impl ClusterHost for Host<'_> {
             }
         }
     }
+}
+
+fn drop_slots(engine: &mut Engine, slots: &SlotSet) {
+    let keys: usize = slots.iter().map(|slot| engine.keys_in_slot(slot)).sum();
+    if keys > 0 {
+        write_log(LogLevel::Notice, &format!("Deleting {keys} keys of slots that now belong to other shards."));
+    }
+    engine.drop_slots(slots);
 }
 
 /// The facts about the data and the links that a `CLUSTER` command may need.
