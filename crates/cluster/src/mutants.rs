@@ -89,6 +89,8 @@ pub enum Mutant {
     HandsOverByPriorityOnly,
     /// A member follows the holder of an ownership record from before a `FORCE`.
     FollowsAbandonedPrimary,
+    /// The voters keep a primary that the cluster has forgotten.
+    KeepsForgottenPrimary,
 }
 
 base::mutant_switch!(Mutant);

@@ -134,6 +134,7 @@ impl Member {
                     && *attempt == cx.node.attempt()
                 {
                     identity.introduction = quorum.introduction(now, cx);
+                    identity.node_id = quorum.role_state.local.roster.own_id();
                 }
                 cx.node.handle(now.ms, event);
                 quorum.judge_source(now, cx);
@@ -407,6 +408,11 @@ impl Member {
     pub fn shard(&self) -> (Option<ShardRole>, Option<&Arc<str>>) {
         let role_state = &self.quorum.role_state;
         (shard::seat_of(role_state), role_state.local.affiliation.record().and_then(|record| record.ownership.as_ref()))
+    }
+
+    /// Tells the commit quorum which nodes the cluster bus knows.
+    pub fn set_roster(&mut self, roster: crate::quorum::Roster) {
+        self.quorum.role_state.local.roster = roster;
     }
 
     /// Slot ownerships with an epoch below this value predate a `FORCE` that the server has heard of.

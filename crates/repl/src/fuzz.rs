@@ -27,6 +27,7 @@ pub fn fuzz_handshake(data: &[u8]) {
         password: text(how & 4 != 0, "secret"),
         version: String::from("7.2.4"),
         introduction: String::new(),
+        node_id: (how & 32 != 0).then_some([b'a'; 40]),
         primary_id: text(how & 32 != 0, "0123456789abcdef0123456789abcdef01234567"),
     };
     let id = ReplicationId::parse(b"0123456789abcdef0123456789abcdef01234567").expect("it has forty digits");

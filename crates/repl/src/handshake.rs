@@ -31,6 +31,9 @@ use core::fmt;
 /// The first bytes of the record with which a TLS port may refuse plain text.
 const TLS_ALERT: &str = "\x15\x03";
 
+/// The ID of a node on the cluster bus, as text.
+pub type NodeId = [u8; 40];
+
 /// Who the replica is, as it tells its primary.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
@@ -48,6 +51,8 @@ pub struct Identity {
     pub introduction: String,
     /// The primary's node ID in a cluster. If it is empty, the ID is not checked.
     pub primary_id: String,
+    /// Its own node ID in a cluster.
+    pub node_id: Option<NodeId>,
     /// Its `group-name`.
     pub group_name: GroupName,
     /// Its zone. If it is empty, `REPLCONF zone` is not sent.
@@ -393,6 +398,10 @@ impl Handshake {
         if !self.identity.zone.is_empty() {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"zone", self.identity.zone.as_bytes()]);
+        }
+        if let Some(id) = &self.identity.node_id {
+            left += 1;
+            command(&mut out, &[b"REPLCONF", b"node-id", id]);
         }
         if !["", base::site::DEFAULT].contains(&self.identity.site.as_str()) {
             left += 1;

@@ -64,7 +64,7 @@ pub use durability::AofReader;
 pub use elective::SourceVerdict;
 pub use failover::{FailoverError, FailoverRequest, Stage, StopAdvice, StopPlan};
 pub use formats::FieldFormat;
-pub use handshake::{Capabilities, Handshake, HandshakeError, Identity, Step};
+pub use handshake::{Capabilities, Handshake, HandshakeError, Identity, NodeId, Step};
 pub use history::{Decision, History, OFFSET_MAX, Refusal, ReplicationId};
 pub use lineage::Lineage;
 pub use link::{Link, LinkState, OldData};

@@ -266,6 +266,8 @@ pub enum Mutant {
     QuorumRestartDeposesPrimary,
     /// A member serves a machine that the operator has removed.
     QuorumServesRemoved,
+    /// A member serves and seats a node that its cluster has forgotten.
+    QuorumServesForgotten,
     /// A removed machine campaigns, and may win.
     QuorumElectsRemoved,
     /// A spare that has resumed from the former primary stays its replica.

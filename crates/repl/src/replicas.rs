@@ -35,6 +35,8 @@ pub struct Contact {
     pub port: u16,
     /// The client's zone, or the empty text.
     pub zone: String,
+    /// The client's ID on the cluster bus, if it has named one.
+    pub node_id: Option<crate::NodeId>,
     /// The client's site, if it has named one.
     pub site: Option<String>,
     /// The client is a member of this server's commit quorum in a standby site.

@@ -341,6 +341,21 @@ impl Cluster {
         self.cx.view.members()
     }
 
+    /// The other nodes of this node's shard.
+    pub fn siblings(&self) -> impl Iterator<Item = &Node> {
+        self.cx.view.peers().filter(|node| node.shard == self.myself().shard)
+    }
+
+    /// The nodes that `CLUSTER FORGET` has removed.
+    pub fn forgotten(&self) -> impl Iterator<Item = NodeId> {
+        self.cx.blacklist.forgotten()
+    }
+
+    /// A number that changes whenever `nodes.conf` has to.
+    pub fn revision(&self) -> u64 {
+        self.cx.view.revision()
+    }
+
     /// The slots that are migrating, each with its target.
     pub fn migrating(&self) -> impl Iterator<Item = (u16, NodeId)> {
         self.cx.view.migrating()

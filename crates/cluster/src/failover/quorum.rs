@@ -4,6 +4,7 @@ use crate::api::{Action, GroupOrder, PrimaryLink, Successor};
 use crate::context::{Context, group};
 use crate::failover::election::{self, Mode};
 use crate::formats::wire::{Body, NodeId};
+use crate::mutants::{Mutant, breaks};
 use crate::ownership::claims;
 use crate::view::node::Health;
 use alloc::format;
@@ -46,10 +47,10 @@ pub fn update_role(cx: &mut Context) {
     }
 }
 
-/// Follows the writer of the last ownership record. Returns when this node campaigns, if the bus calls that one failed.
+/// Follows the writer of the last ownership record. Returns when this node campaigns, if the bus calls that one failed or does not know it.
 fn follow_holder(cx: &mut Context) -> Option<u64> {
     let (epoch, holder) = cx.group.recorded_holder()?;
-    let node = cx.view.member(holder)?;
+    let Some(node) = cx.view.member(holder) else { return depose_stranger(cx, epoch, holder) };
     if holder == cx.view.me() || !node.is_primary() {
         return None;
     }
@@ -64,13 +65,31 @@ fn follow_holder(cx: &mut Context) -> Option<u64> {
     // Voters that miss their primary elect another by themselves, and get time for that. This is for a primary that only the other
     // shards miss.
     let Health::Failed(failed_at) = health else { return None };
-    let mut campaigns_at =
-        cx.group.campaigns_at().unwrap_or_else(|| cx.now() + election::turn_after_others(cx, holder));
+    let wait_ms = election::turn_after_others(cx, holder);
+    Some(campaign_after(cx, wait_ms, epoch, failed_at))
+}
+
+/// Rule 61: a forgotten node may win before it has lost its seat. The bus ignores its claim, so nobody serves the slots.
+fn depose_stranger(cx: &mut Context, epoch: u64, holder: NodeId) -> Option<u64> {
+    let is_alone = cx.view.peers().next().is_none();
+    if is_alone || cx.primary_link != PrimaryLink::Up || breaks(Mutant::KeepsForgottenPrimary) {
+        return None;
+    }
+
+    // Gossip may still bring a node that is only unknown.
+    let is_forgotten = cx.blacklist.forgotten().any(|id| id == holder);
+    let wait_ms = if is_forgotten { 0 } else { cx.node_timeout() };
+    Some(campaign_after(cx, wait_ms, epoch, cx.now()))
+}
+
+/// Orders a campaign against the primary of `epoch` after `wait_ms`, and repeats it. Returns when the next is due.
+fn campaign_after(cx: &mut Context, wait_ms: u64, epoch: u64, failed_at: u64) -> u64 {
+    let mut campaigns_at = cx.group.campaigns_at().unwrap_or(cx.now() + wait_ms);
     if cx.poll_timer(campaigns_at) {
         let age_ms = cx.now().saturating_sub(failed_at);
         cx.actions.push_back(Action::Group(GroupOrder::Verdict { epoch, age_ms }));
         campaigns_at = cx.now() + VERDICT_MS;
         cx.wake_at(campaigns_at);
     }
-    Some(campaigns_at)
+    campaigns_at
 }

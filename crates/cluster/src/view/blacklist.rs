@@ -49,6 +49,11 @@ impl Blacklist {
         self.0.iter().filter(|(_, entry)| !entry.is_lifted).map(|(&id, entry)| (id, entry.until_s)).collect()
     }
 
+    /// The nodes that have not come back, whether or not their bans have ended.
+    pub fn forgotten(&self) -> impl Iterator<Item = NodeId> {
+        self.0.iter().filter(|(_, entry)| !entry.is_lifted).map(|(id, _)| *id)
+    }
+
     pub fn ban(&mut self, id: NodeId, ttl_s: u64, now: Millis) {
         self.0.retain(|_, entry| !entry.is_lifted || now.monotonic < entry.until);
         if self.0.len() >= ENTRIES_MAX

@@ -711,7 +711,7 @@ impl Quorum {
             let closing = record.clone();
             self.role_state.close(closing, cx);
         } else if is_handing_over {
-            let mut passed_over = self.voters.leaving_addresses(record, &cx.node);
+            let mut passed_over = self.voters.leaving_addresses(record, local, &cx.node);
             passed_over.extend(succession::unfit_addresses(now_ms, leader, local, &self.voters));
             self.role_state.hand_over(now, has_committed_all && has_answered, passed_over, cx);
         }
@@ -842,10 +842,9 @@ impl Quorum {
             cx.node.drop_link(now.ms, Some(0));
         }
 
-        // Rule 38: the primary cannot close a link inside a standby site.
-        if let Some(record) = self.role_state.local.affiliation.record()
-            && self.role_state.local.is_standby_by_record()
-            && let Some(removed) = self.voters.removed_replica(record, &cx.node)
+        // Rules 38 and 61: the primary cannot close a link inside a standby site, or behind another node.
+        if (self.role_state.local.is_standby_by_record() || cx.node.is_clustered())
+            && let Some(removed) = self.voters.removed_replica(&self.role_state.local, &cx.node)
         {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
         }
@@ -876,7 +875,7 @@ impl Quorum {
         }
 
         // The link stays until the removal is committed, so the removed machine usually gets the record too.
-        if let Some(removed) = self.voters.removed_replica(record, &cx.node)
+        if let Some(removed) = self.voters.removed_replica(&self.role_state.local, &cx.node)
             && leader.is_settled()
         {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));

@@ -54,6 +54,7 @@ pub use membership::spread::ZoneLoss;
 pub use sites::stall::CallOff;
 pub use sites::switch::SwitchError;
 pub use state::fitness::Ailment;
+pub use state::roster::{Roster, Sibling};
 pub use state::start::Start;
 pub use status::reach::Reach;
 pub use status::report::{Report, SiteReport, StandbySite, State};

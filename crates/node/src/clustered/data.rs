@@ -1,8 +1,8 @@
 //! Translates between the member and the core: what the member knows about the data, and what the core asks of the member.
 
 use super::moment;
-use cluster::{Action, Contents, Data, GroupOrder, GroupRole, PrimaryLink};
-use member::quorum::{self, ShardOrder, ShardRole};
+use cluster::{Action, Cluster, Contents, Data, GroupOrder, GroupRole, Node, PrimaryLink, Settings};
+use member::quorum::{self, Roster, ShardOrder, ShardRole, Sibling};
 use member::{Event, Member};
 use repl::ClusterOrder;
 
@@ -25,6 +25,21 @@ pub fn of(member: &Member, has_data: impl FnOnce() -> bool) -> Data {
     let Some((_, offset)) = member.position() else { return without_link };
     let down = || link.down_since_ms().map_or(PrimaryLink::NeverUp, |ms| PrimaryLink::DownSince(moment(ms)));
     Data { offset, link: if link.is_up() { PrimaryLink::Up } else { down() }, ..without_link }
+}
+
+/// Describes the core's view of the nodes for the member.
+pub fn roster(core: &Cluster, settings: &Settings) -> Roster {
+    let sibling = |node: &Node| {
+        let endpoint = node.endpoint();
+        let hosts = endpoint.host.iter().map(ToString::to_string).chain([endpoint.hostname.clone()]).collect();
+        let port = if settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
+        Sibling { id: *node.id().as_bytes(), hosts, port }
+    };
+
+    let own_id = core.myself().id();
+    let peers = core.nodes().filter(|node| node.id() != own_id).map(|node| *node.id().as_bytes()).collect();
+    let forgotten = core.forgotten().map(|id| *id.as_bytes()).collect();
+    Roster::new(*own_id.as_bytes(), peers, core.siblings().map(sibling).collect(), forgotten)
 }
 
 /// The event that the member must get for an action of the cluster's core, if any.

@@ -229,6 +229,10 @@ pub fn end_batch<H: ClusterHost>(host: &mut H, flush_streams: impl FnOnce(&mut H
 // The core's actions.
 
 fn run_actions(host: &mut impl ClusterHost) {
+    if let Some(roster) = state(host).note_roster() {
+        host.node_mut().member_mut().set_roster(roster);
+    }
+
     loop {
         let is_suspended = host.is_script_suspended();
         let state = state(host);

@@ -6,6 +6,7 @@ use super::setslot::SetSlots;
 use super::{data, moment};
 use cluster::file::NodesFile;
 use cluster::{Action, Cluster, Data, Event, GroupRole, LogLevel, Millis, Settings};
+use member::quorum::Roster;
 use member::{HostPort, Member};
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ pub struct ClusterState {
     pub(super) settings: Settings,
     data: Data,
     ownership: Option<Arc<str>>,
+    /// The revision of the view that the member was last told of.
+    roster_revision: Option<u64>,
     /// Writes are paused, and the final offset has not been reported to the core yet.
     pub(super) owes_offset: bool,
     pub(super) deferred: Deferred,
@@ -54,6 +57,7 @@ impl ClusterState {
             settings,
             data: Data::default(),
             ownership: None,
+            roster_revision: None,
             owes_offset: false,
             deferred: Deferred::default(),
             setslots: SetSlots::default(),
@@ -111,6 +115,16 @@ impl ClusterState {
         }
         self.ownership = ownership.cloned();
         Some(self.ownership.clone())
+    }
+
+    /// Returns the nodes that the core knows, if they may have changed since the last call.
+    #[inline]
+    pub(super) fn note_roster(&mut self) -> Option<Roster> {
+        let revision = self.core.revision();
+        if self.roster_revision.replace(revision) == Some(revision) {
+            return None;
+        }
+        Some(data::roster(&self.core, &self.settings))
     }
 
     /// Remembers `data`, and returns whether it has changed since the last call.

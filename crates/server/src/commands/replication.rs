@@ -276,6 +276,11 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.zstd_pieces |= is(value, "zstd-pieces");
             }
             () if is(option, "zone") => contact(services, e).zone = base::zone::label(value),
+            () if is(option, "node-id") => {
+                let id = cluster::wire::NodeId::parse(value);
+                let id = id.ok_or(Error::fixed("ERR a node ID has 40 lowercase letters and digits"))?;
+                contact(services, e).node_id = Some(*id.as_bytes());
+            }
             () if is(option, "site") => {
                 let name = str::from_utf8(value).ok().filter(|name| base::site::is_name(name));
                 let name = name.ok_or_else(|| Error::new(format!("ERR a site's name has {}", base::site::FORM)))?;

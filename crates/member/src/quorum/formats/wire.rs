@@ -351,7 +351,7 @@ pub enum Reply {
     Refused(PeerState),
     /// The probe's number, and who answers.
     Alive(u64, Id),
-    /// Who answers, the voters that it reaches, and its time of day in Unix seconds if that was asked for.
+    /// The server that answers, the voters that it reaches, and its time of day in Unix seconds if that was asked for.
     Peers(PeerState, Vec<Voter>, Option<i64>),
     /// The primary that answers, whom the standby is to follow, and the commit offset.
     Source(PeerState, Source, u64),
@@ -425,6 +425,8 @@ pub enum PeerError {
     EarlierRelease,
     /// The operator has removed the sender from the group.
     Removed,
+    /// This server's cluster has forgotten the sender, or has not heard of it yet.
+    UnknownNode,
     /// The sender is in a standby site, and another member holds that site's link, or is about to.
     NotHolder,
     /// This server follows another product, and passes its records on without keeping their rules.
@@ -441,6 +443,9 @@ impl fmt::Display for PeerError {
             Self::EarlierRelease => f.write_str("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it"),
             Self::Removed => f.write_str(
                 "NOMEMBER this machine has been removed from the group, and may be switched off. `rekindle group add` lets it in again",
+            ),
+            Self::UnknownNode => f.write_str(
+                "NOMEMBER the cluster does not know this node. If it was removed, switch it off, or add it again with an empty data directory",
             ),
             // Members of all releases try again soon after an error that begins with BUSY.
             Self::DuplicateId => f.write_str(

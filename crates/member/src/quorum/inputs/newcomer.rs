@@ -37,6 +37,10 @@ impl Newcomer<'_> {
             // Rule 2: the replica then follows this server as it would follow the other product.
             return Err(PeerError::BehindStranger);
         }
+        if Voters::is_outside_cluster(client, state.id, &role_state.local, &cx.node) {
+            complain(PeerError::UnknownNode, cx);
+            return Err(PeerError::UnknownNode);
+        }
         if let Some(error) = self.why_no_member(role_state) {
             // The replica still gets the answer, since it may follow without being a voter.
             if role_state.size > 0 {

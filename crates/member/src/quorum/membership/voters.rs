@@ -1,4 +1,4 @@
-//! The replicas that could vote, and how a primary changes the list of voters (rules 12, 13, 39 and 46).
+//! The replicas that could vote, and how a primary changes the list of voters (rules 12, 13, 39, 46 and 61).
 
 use super::calls;
 use super::removal::RemovalError;
@@ -13,6 +13,7 @@ use crate::quorum::formats::sites::Resident;
 use crate::quorum::formats::wire::{PeerState, Request};
 use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::Call;
+use crate::quorum::state::roster::Standing;
 use crate::quorum::timers::Timer;
 use repl::mutants::{Mutant, breaks};
 use repl::{Node, Progress, ReplicaId, ReplicaState};
@@ -23,6 +24,7 @@ use std::net::IpAddr;
 /// A reason to remove a voter (rule 12).
 #[derive(Clone, Copy, Debug)]
 enum Removal {
+    OutsideCluster,
     Replaced,
     Silent,
     Stalled,
@@ -35,7 +37,8 @@ enum Removal {
 
 impl Removal {
     /// The most urgent first.
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
+        Self::OutsideCluster,
         Self::Replaced,
         Self::Silent,
         Self::Resigned,
@@ -48,6 +51,7 @@ impl Removal {
 
     fn words(self) -> &'static str {
         match self {
+            Self::OutsideCluster => "it is no node of this shard",
             Self::Replaced => "its address has a new id",
             Self::Silent => "it has been silent for repl-timeout",
             Self::Stalled => "it has made no progress for repl-timeout",
@@ -142,9 +146,12 @@ impl Voters {
     }
 
     /// The replicas that are about to stop or have been removed, and so are no successors.
-    pub fn leaving_addresses(&self, record: &Record, node: &Node) -> Vec<HostPort> {
-        let is_leaving =
-            |voter: &Voter| self.leaving.contains_key(&voter.id) || record.has_removed(voter.id, &voter.address);
+    pub fn leaving_addresses(&self, record: &Record, local: &LocalVoter, node: &Node) -> Vec<HostPort> {
+        let is_leaving = |voter: &Voter| {
+            self.leaving.contains_key(&voter.id)
+                || record.has_removed(voter.id, &voter.address)
+                || self.standing_of(voter.id, local, node).is_some_and(|standing| !standing.gets_data())
+        };
         self.replicas(node).map(|(.., voter)| voter).filter(is_leaving).map(|voter| voter.address).collect()
     }
 
@@ -163,12 +170,28 @@ impl Voters {
             .is_some_and(|contact| record.has_removed(id, &(contact.ip().to_owned(), contact.port)))
     }
 
-    /// Rule 38: a removed machine that still replicates from this server.
-    pub fn removed_replica(&self, record: &Record, node: &Node) -> Option<ReplicaId> {
+    /// Rule 61: whether a client with this ID gets no data, because the cluster does not know it. A listed voter gets
+    /// data until its seat is gone, since the record that takes the seat may need its acknowledgement.
+    pub fn is_outside_cluster(client: ReplicaId, id: Id, local: &LocalVoter, node: &Node) -> bool {
+        let Some(contact) = node.replicas().contact(client) else { return false };
+        local.affiliation.record().is_some_and(|record| !record.lists(id))
+            && !local.roster.standing_of(contact).gets_data()
+    }
+
+    /// What a connected server is to the cluster.
+    fn standing_of(&self, id: Id, local: &LocalVoter, node: &Node) -> Option<Standing> {
+        Some(local.roster.standing_of(node.replicas().contact(self.replica_of(id)?)?))
+    }
+
+    /// Rules 38 and 61: a removed machine that still replicates from this server.
+    pub fn removed_replica(&self, local: &LocalVoter, node: &Node) -> Option<ReplicaId> {
+        let record = local.affiliation.record()?;
+        let is_removed = |client: ReplicaId, id: Id| {
+            Self::is_removed(client, id, record, node) || Self::is_outside_cluster(client, id, local, node)
+        };
+
         let mut replicas = self.introduced.iter().filter(|(client, _)| node.replicas().get(**client).is_some());
-        replicas
-            .find(|(client, replica)| Self::is_removed(**client, replica.state.id, record, node))
-            .map(|(client, _)| *client)
+        replicas.find(|(client, replica)| is_removed(**client, replica.state.id)).map(|(client, _)| *client)
     }
 
     /// Rule 38: the primary's record without a voter that the operator removes.
@@ -182,11 +205,7 @@ impl Voters {
     ) -> Result<Record, RemovalError> {
         let review = self.review(now_ms, self.mark, is_reached, leader, local, cx);
         let rest = review.without(voter).ok_or(RemovalError::NoMajority)?;
-        // A voter whose machine has just failed still counts as up, so demand a recent answer.
-        let answers = |id| {
-            id == local.id() || leader.probes.answered_ms(id).is_some_and(|at_ms| now_ms - at_ms < Timer::Late.ms())
-        };
-        if rest.has_majority(answers) { Ok(rest) } else { Err(RemovalError::Busy) }
+        if rest.has_majority(|id| review.has_just_answered(id)) { Ok(rest) } else { Err(RemovalError::Busy) }
     }
 
     /// Rule 33: notes that a server is about to stop. Returns whether that server should wait, because the list of voters is changing or
@@ -407,7 +426,13 @@ impl Voters {
             let contact = self.replica_of(voter.id).and_then(|client| node.replicas().contact(client));
             let is_standby = contact.is_some_and(|contact| local.takes_for_standby(voter.id, contact.site()));
             let offers_to_vote = state.votes && !is_standby && (!is_removed || breaks(Mutant::QuorumServesRemoved));
-            if is_new && offers_to_vote && progress.state() == ReplicaState::Streaming && ready(voter.id, progress) {
+            let is_known = self.standing_of(voter.id, local, node) == Some(Standing::Good);
+            if is_new
+                && is_known
+                && offers_to_vote
+                && progress.state() == ReplicaState::Streaming
+                && ready(voter.id, progress)
+            {
                 offers.push((rank(self.priority_of(voter.id, node).unwrap_or(state.priority)), voter.clone()));
             }
             seen.push(voter);
@@ -583,6 +608,12 @@ impl Review<'_> {
         id == self.local.id() || is_connected && (self.leader.is_up(self.now_ms, id) || self.is_incoming(id))
     }
 
+    /// A voter whose machine has just failed still counts as up, but has no recent answer.
+    fn has_just_answered(&self, id: Id) -> bool {
+        let answered_ms = self.leader.probes.answered_ms(id);
+        id == self.local.id() || answered_ms.is_some_and(|at_ms| self.now_ms - at_ms < Timer::Late.ms())
+    }
+
     /// Whether each voter is known to be either running or down. A voter whose machine has just failed still appears to be up.
     fn knows_who_runs(&self) -> bool {
         if breaks(Mutant::QuorumDropsRunningVoter) {
@@ -629,12 +660,13 @@ impl Review<'_> {
         None
     }
 
-    /// Whether this reason for removal applies. A voter is removed only if the list is too long, or if a spare is ready.
+    /// Whether this reason for removal applies. Rule 61 aside, the list must be too long or a spare must be ready.
     fn applies(&self, removal: Removal, voter: &Voter) -> bool {
         let (has_spare, makes_room) = (self.spare().is_some(), self.makes_room());
         match removal {
             Removal::Leaving => makes_room && self.voters.is_leaving(voter.id) && self.knows_who_runs(),
-            Removal::Replaced
+            Removal::OutsideCluster
+            | Removal::Replaced
             | Removal::Silent
             | Removal::Stalled
             | Removal::Resigned
@@ -645,8 +677,12 @@ impl Review<'_> {
             {
                 false
             }
+            Removal::OutsideCluster => {
+                self.is_outside_cluster(voter)
+                    && self.without(voter).is_some_and(|rest| rest.has_majority(|id| self.has_just_answered(id)))
+            }
             Removal::Replaced => (self.is_too_long() || has_spare) && self.is_replaced(voter),
-            Removal::Silent => makes_room && self.is_silent(voter),
+            Removal::Silent => makes_room && self.silent_ms(voter) > self.cx.settings.replication.timeout_ms,
             Removal::Stalled => {
                 let stalled_ms = self.leader.acknowledged(voter.id).map_or(0, |last| last.stalled_ms);
                 makes_room && self.leader.is_stalled(voter.id) && stalled_ms > self.cx.settings.replication.timeout_ms
@@ -658,6 +694,23 @@ impl Review<'_> {
             }
             Removal::SurplusAndDown => self.is_too_long() && !self.is_up(voter.id),
             Removal::Surplus => self.is_too_long() && self.knows_who_runs(),
+        }
+    }
+
+    /// Rule 61: whether the voter belongs to no node of this shard.
+    fn is_outside_cluster(&self, voter: &Voter) -> bool {
+        let node = &self.cx.node;
+        let has_no_node = || {
+            let replicas: Vec<_> = self.voters.clients().filter_map(|client| node.replicas().contact(client)).collect();
+            self.local.roster.leaves_only(&replicas)
+        };
+
+        match self.voters.standing_of(voter.id, self.local, node) {
+            Some(Standing::Good) => false,
+            Some(Standing::Forgotten) => true,
+            // A node that has only lost its `nodes.conf` is a better voter than none.
+            Some(Standing::Unknown | Standing::Doubtful) => self.makes_room() || has_no_node(),
+            None => self.silent_ms(voter) >= Timer::VoterUp.ms() && has_no_node(),
         }
     }
 
@@ -675,9 +728,9 @@ impl Review<'_> {
         has_newcomer && !has_moved
     }
 
-    fn is_silent(&self, voter: &Voter) -> bool {
+    fn silent_ms(&self, voter: &Voter) -> i64 {
         let heard_ms = self.leader.acknowledged(voter.id).map_or(self.leader.since_ms(), |last| last.at_ms);
-        self.now_ms - heard_ms > self.cx.settings.replication.timeout_ms
+        self.now_ms - heard_ms
     }
 
     fn has_resigned(&self, voter: &Voter) -> bool {

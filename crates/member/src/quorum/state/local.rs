@@ -12,6 +12,7 @@ use super::known_ancestry::KnownAncestry;
 use super::patience::Patience;
 use super::peers::{Contact, Peers};
 use super::place::Place;
+use super::roster::Roster;
 use super::silence::Silence;
 use super::time_of_day::TimeOfDay;
 use super::twins::{Call, Suspicion, TwinSearch};
@@ -37,6 +38,7 @@ pub struct LocalVoter {
     pub place: Place,
     pub addresses: Addresses,
     pub peers: Peers,
+    pub roster: Roster,
     pub silence: Silence,
     pub patience: Patience,
     pub disk: DiskHealth,
@@ -60,6 +62,7 @@ impl LocalVoter {
             place: Place::default(),
             addresses: Addresses::default(),
             peers: Peers::default(),
+            roster: Roster::default(),
             silence: Silence::default(),
             patience: Patience::default(),
             disk: DiskHealth::default(),

@@ -13,6 +13,7 @@
 //! | `addresses.rs` | its own address, its seeds, and where the other members are |
 //! | `directory.rs` | what other members report of addresses |
 //! | `abandoned.rs` | the members that `FORCE` has left behind |
+//! | `roster.rs` | the nodes that the cluster bus knows |
 //! | `peers.rs` | the links to other members |
 //! | `twins.rs` | the search for another server with this one's ID |
 //! | `silence.rs` | how long the server has not heard its primary |
@@ -37,6 +38,7 @@ pub mod local;
 pub mod patience;
 pub mod peers;
 pub mod place;
+pub mod roster;
 pub mod silence;
 pub mod start;
 pub mod time_of_day;

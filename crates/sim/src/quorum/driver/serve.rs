@@ -191,6 +191,7 @@ impl Driver<'_> {
                         ["ip-address", host] => contact.announced_ip = (*host).into(),
                         ["version", version] => contact.field_format = FieldFormat::of_version(version.as_bytes()),
                         ["zone", zone] => contact.zone = (*zone).into(),
+                        ["node-id", id] => contact.node_id = id.as_bytes().try_into().ok(),
                         ["site", site] => contact.site = Some((*site).into()),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,

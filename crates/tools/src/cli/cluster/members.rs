@@ -119,7 +119,7 @@ fn del_dead_node(group: &mut Group, dead: &Line) -> Result {
     }
     forget(group, id)?;
     println!(
-        "[WARNING] Node {address} does not answer, so it was not reset. Delete its nodes.conf before it starts again."
+        "[WARNING] Node {address} does not answer, so it was not reset. Delete its nodes.conf and its data before you add it again."
     );
     require_forgotten(group, id)
 }
