@@ -91,6 +91,8 @@ pub enum Mutant {
     FollowsAbandonedPrimary,
     /// The voters keep a primary that the cluster has forgotten.
     KeepsForgottenPrimary,
+    /// A node that was reset rejoins the group that its files name.
+    RejoinsAfterReset,
 }
 
 base::mutant_switch!(Mutant);

@@ -410,6 +410,11 @@ impl Member {
         (shard::seat_of(role_state), role_state.local.affiliation.record().and_then(|record| record.ownership.as_ref()))
     }
 
+    /// Whether only the data or `quorum-group` has put this server into its commit quorum at the start.
+    pub fn lacks_voter_file(&self) -> bool {
+        shard::lacks_voter_file(&self.quorum.role_state)
+    }
+
     /// Tells the commit quorum which nodes the cluster bus knows.
     pub fn set_roster(&mut self, roster: crate::quorum::Roster) {
         self.quorum.role_state.local.roster = roster;

@@ -264,6 +264,11 @@ pub enum Event<'a> {
         /// The offset that the data came with, or 0.
         offset: u64,
     },
+    /// The start has put the node into a commit quorum of which it has no voter file. This precedes [`Event::Loaded`].
+    NoVoterFile {
+        /// The data has a record of that group. Otherwise only `quorum-group` names it.
+        has_record: bool,
+    },
     /// A link of [`Action::Connect`] is open, after its TLS handshake if it has one.
     Connected(LinkId),
     /// A link could not be opened or is gone. The driver does not report links that [`Action::Close`] closed.

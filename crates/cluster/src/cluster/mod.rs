@@ -85,6 +85,8 @@ pub struct Cluster {
     group_role: Option<GroupRole>,
     /// Whether a link has shown this node's address since the start. The address in the file may be an old one.
     has_seen_own_ip: bool,
+    /// The node has started without a `nodes.conf`.
+    is_new: bool,
     dropped_kind: i64,
     closes_on_drop: bool,
     pub(crate) last_check: LastCheck,
@@ -97,7 +99,8 @@ impl Cluster {
         let blacklist = Blacklist::from_file(file.as_ref().map_or(&[], |file| &file.forgotten), now);
         let loaded = file.and_then(|file| View::from_file(&file, now.monotonic, || random.id()));
         let saving = Saving::new(loaded.as_ref().map(SavedState::of));
-        let greeting = if loaded.is_some() { "Node configuration loaded" } else { "No cluster configuration found" };
+        let is_new = loaded.is_none();
+        let greeting = if is_new { "No cluster configuration found" } else { "Node configuration loaded" };
         let view = loaded.unwrap_or_else(|| {
             View::new(Node::new(random.id(), random.id(), Endpoint::default(), Role::Primary, now.monotonic))
         });
@@ -149,6 +152,7 @@ impl Cluster {
             held_replies: Vec::new(),
             group_role: None,
             has_seen_own_ip: false,
+            is_new,
             dropped_kind: DROP_NONE,
             closes_on_drop: false,
             last_check: LastCheck::default(),
@@ -165,6 +169,7 @@ impl Cluster {
         match event {
             Event::Tick => {}
             Event::Loaded { slots_with_keys, offset } => self.finish_loading(slots_with_keys, offset),
+            Event::NoVoterFile { has_record } => group::leave_again(cx, self.is_new, has_record),
             Event::Connected(link) => self.open_link(link),
             Event::Closed(link) => self.lose_link(link),
             Event::Dropped(link, reason) => self.drop_link(link, reason),

@@ -136,6 +136,11 @@ pub fn report_data(host: &mut impl ClusterHost) {
 
 /// Reports that the data loaded at startup is installed, so the node may join the bus.
 pub fn loaded(host: &mut impl ClusterHost, slots_with_keys: &SlotSet) {
+    if host.node().member.lacks_voter_file() {
+        let has_record = host.node().member.quorum_record_text().is_some();
+        handle(host, Event::NoVoterFile { has_record });
+    }
+
     let offset = data::of(&host.node().member, || host.has_data()).offset;
     handle(host, Event::Loaded { slots_with_keys, offset });
 }

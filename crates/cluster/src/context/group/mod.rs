@@ -266,6 +266,21 @@ pub fn leave(cx: &mut Context) {
     }
 }
 
+/// Rule 62: leaving removes the voter file, but an old snapshot or `quorum-group` may still name the group at the next
+/// start. `nodes.conf` tells whether the node has left, unless the node `is_new`.
+pub fn leave_again(cx: &mut Context, is_new: bool, has_record: bool) {
+    let myself = cx.view.myself();
+    let has_left = match &cx.group.ownership {
+        Some(ownership) => !is_new && ownership.shard != myself.shard,
+        None => !has_record && myself.is_primary() && myself.slots().is_empty(),
+    };
+
+    if has_left && !breaks(Mutant::RejoinsAfterReset) {
+        cx.has_foreign_data = myself.is_replica();
+        leave(cx);
+    }
+}
+
 /// The part of a claim that this node does not accept because its group owns the slots.
 pub fn refused(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) -> SlotSet {
     if breaks(Mutant::YieldsOwnedSlots) {

@@ -41,6 +41,12 @@ pub(crate) fn forced_since(role_state: &RoleState) -> u64 {
     role_state.local.identity.highest_epoch().saturating_sub(FORCE_EPOCHS / 2)
 }
 
+/// Whether the server has started in a group of which it has no voter file.
+pub(crate) fn lacks_voter_file(role_state: &RoleState) -> bool {
+    let local = &role_state.local;
+    local.affiliation.group().is_some_and(|group| local.identity.has_no_file_of(group))
+}
+
 /// Whether the server obeys an order of the cluster bus. A voter finds its primary by the group's rules. Other members must obey: they get
 /// no probes, and would keep following a primary that has become a replica.
 pub(crate) fn obeys(role_state: &RoleState, order: &ClusterOrder) -> bool {
@@ -91,7 +97,13 @@ pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder,
         ShardOrder::PassOn { timeout_ms } => hand_over(now, next_voter(role_state, now, cx), timeout_ms, cx),
         ShardOrder::Leave { founds_anew } => {
             let size = role_state.size;
-            role_state.leave_by_force(now, cx);
+            role_state.obey(now, cx);
+            role_state.leave("this node has been taken out of its shard", cx);
+
+            // The files have the group's record. Anything that was appended to them would pass for the group's data.
+            cx.node.drop_link(now.ms, None);
+            cx.node.data_differs(now.ms);
+
             if founds_anew && size > 0 {
                 role_state.size = size;
                 role_state.intent = Intent::AwaitGroup;

@@ -123,6 +123,11 @@ impl Identity {
         Some(file)
     }
 
+    /// Whether the disk is known to have no voter file, or one of another group.
+    pub fn has_no_file_of(&self, group: Id) -> bool {
+        self.disk.known.as_ref().is_some_and(|file| file.as_ref().is_none_or(|file| file.group != group))
+    }
+
     /// Takes over the ID in the voter file if the file's durability holds for the loaded data. Otherwise returns why the server has a new
     /// ID.
     pub fn resume(&mut self, found: Found) -> Result<(), &'static str> {
