@@ -149,8 +149,10 @@ pub enum NotReady {
     NotListed,
     /// The server is a member of a commit quorum that should not be its primary.
     Unfit(Ailment),
-    /// The cluster has slots and is down. A node that knows of no slots is ready, because the cluster is created through that node.
+    /// The cluster has slots and is down. A new node that knows of no slots is ready, because the cluster is created through it.
     ClusterDown,
+    /// The node is in a commit quorum, but knows no owner of any slot, for example because it has lost `nodes.conf`.
+    NoSlots,
     /// A script has run for longer than `busy-reply-threshold`.
     Busy,
 }
@@ -177,6 +179,7 @@ impl NotReady {
             Self::Unfit(Ailment::DiskSlow) => "not ready: the disk is far slower than those of the other voters\n",
             Self::Unfit(Ailment::ClockWrong) => "not ready: the clock is far from those of the other voters\n",
             Self::ClusterDown => "not ready: the cluster is down\n",
+            Self::NoSlots => "not ready: this node knows no owner of any slot\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
             // The reason may quote keys, and this route needs no token.
             Self::BrokenStream => {
@@ -222,7 +225,8 @@ impl Services {
         let reach = self.membership.quorum_report(membership::now(engine)).reach;
         let keeps_clients_out = |obstacle: &NotReady| match obstacle {
             NotReady::Stopping | NotReady::AskingSentinels | NotReady::Loading => true,
-            NotReady::CutOff | NotReady::Removed | NotReady::NoPrimaryPort | NotReady::ClusterDown => true,
+            NotReady::CutOff | NotReady::Removed | NotReady::NoPrimaryPort => true,
+            NotReady::ClusterDown | NotReady::NoSlots => true,
             // Every election has these for a moment.
             NotReady::NoQuorum | NotReady::StaleLink => reach == Reach::Unknown,
             // A relay needs no data and no vote, and each machine leads to the same busy primary.
@@ -257,6 +261,7 @@ impl Services {
             (quorum.reach == Reach::Removed, NotReady::Removed),
             (!quorum.is_settled, NotReady::NotListed),
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
+            (status.quorum_group.is_some() && core.is_some_and(|core| core.summary().size == 0), NotReady::NoSlots),
             (engine.busy().is_some(), NotReady::Busy),
         ];
         let reasons = reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason));
