@@ -252,6 +252,7 @@ impl Handshake {
         match self.awaiting {
             Await::Pong if is_redis_reply(line) => Ok(Step::Send(self.log_in())),
             Await::Pong => Err(HandshakeError::Ping(text())),
+            Await::Auth if is_temporary(line) => Err(HandshakeError::NotYet(text())),
             Await::Auth if line.starts_with(b"-") => Err(HandshakeError::Auth(text())),
             Await::Auth => Ok(Step::Send(self.after_login())),
             Await::Group if line.strip_prefix(b"-").is_none_or(group_name::is_unknown_request) => {

@@ -185,7 +185,7 @@ impl Engine {
         }
         if !self.become_user_with(self.clients.current, name, password) {
             self.note_refusal(args, Reason::Auth, &args[0], name);
-            return Err(error::WRONG_PASS);
+            return Err(self.refusal_of_early_login(name).unwrap_or(error::WRONG_PASS));
         }
         Ok(())
     }

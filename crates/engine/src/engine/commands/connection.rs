@@ -118,6 +118,9 @@ fn log_in(e: &mut Engine, a: &Args, user: &[u8], password: &[u8]) -> Result<bool
 fn auth(e: &mut Engine, a: &Args) -> Result {
     let (user, password) = match a.len() {
         2 if e.acl.users.default_user().needs_no_password() => {
+            if let Some(error) = e.refusal_of_early_login(DEFAULT_NAME) {
+                return Err(error);
+            }
             return Err(Error::fixed(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
             ));

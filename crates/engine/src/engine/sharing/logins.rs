@@ -7,6 +7,7 @@ use super::{Conditions, Engine};
 use crate::clients::{Class, ClientFlags};
 use crate::error::Error;
 use acl::UserId;
+use shared::Kind;
 use spec::Flags;
 use std::ops::Range;
 
@@ -18,7 +19,26 @@ pub(super) const UNCONFIRMED: Error = Error::fixed(
     "LOADING The group's users are not loaded yet. Until then only a user in replicate-acl-local can change this server",
 );
 
+/// The error for a login that the group's users may allow. Libraries retry it, while they give up on `WRONGPASS`.
+const NOT_YET: Error = Error::fixed("LOADING The group's users are not loaded yet, so this login cannot be checked");
+
 impl Engine {
+    /// The error for a failed login as this user, if the users that are still to come may allow it.
+    pub(in crate::engine) fn refusal_of_early_login(&self, name: &[u8]) -> Option<Error> {
+        if !self.shares_users() || self.sharing.is_local(name) {
+            return None;
+        }
+        if self.conditions.any(Conditions::LOADING | Conditions::RECEIVING) {
+            return Some(NOT_YET);
+        }
+
+        // No load balancer keeps a cluster's clients away from a node that has lost its disk.
+        let awaits_shard = self.is_cluster()
+            && self.status.quorum_voters > 0
+            && (self.awaits_quorum() || self.store.is_replica && !self.sharing.table.shares(&Kind::User));
+        (awaits_shard && self.acl.users.find(name).is_none()).then_some(NOT_YET)
+    }
+
     /// Whether the running client's user is one that the data which is loading may revoke.
     pub(super) fn is_caller_unconfirmed(&self) -> bool {
         self.shares_users()
