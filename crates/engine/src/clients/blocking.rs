@@ -192,6 +192,11 @@ impl Blocking {
         self.retrying == Some(client)
     }
 
+    /// Whether a client waits for keys, as in `BLPOP`.
+    pub fn waits_for_keys(&self, client: ClientKey) -> bool {
+        self.waits.get(&client).is_some_and(|wait| !wait.keys.is_empty())
+    }
+
     /// Whether a client waits.
     pub(crate) fn has(&self, client: ClientKey) -> bool {
         self.waits.contains_key(&client)

@@ -134,6 +134,9 @@ impl Engine {
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
         );
         for key in self.blocking.unblockable() {
+            if self.cluster.succession.holds_blocked() && self.blocking.waits_for_keys(key) {
+                continue;
+            }
             self.unblock_with(key, Some(&ROLE_CHANGED));
             self.clients.close_after_reply(key);
         }
@@ -152,6 +155,9 @@ impl Engine {
 
     /// Answers those whose time is up.
     pub fn end_waits(&mut self) {
+        if self.cluster.succession.is_overdue(self.clock.steady_ms) && !self.script_suspended() {
+            self.end_succession();
+        }
         while let Some((key, error)) = self.blocking.next_timed_out(self.clock.steady_ms) {
             self.unblock_with(key, error.as_ref());
         }

@@ -447,6 +447,9 @@ impl Engine {
         if let Some(error) = self.refusal_while_loading(request_flags.any) {
             return Some(self.refuse(Some(command), error));
         }
+        if self.cluster.succession.holds_all() && !obeyed && request_flags.any.has(Flags::USES_DATA) {
+            return Some(Flow::Postponed);
+        }
         if self.is_cluster()
             && !obeyed
             && let Some(error) = self.redirect_for(request, request_flags.any)

@@ -125,6 +125,10 @@ impl Engine {
     fn change_role(&mut self, status: &Status) {
         let was_replica = self.store.is_replica;
         if status.is_replica && !was_replica {
+            if self.is_cluster() && self.status.leads_quorum {
+                let is_planned = self.status.hands_over && status.pauses.contains(&Holder::Failover);
+                self.cluster.succession.begin(self.clock.steady_ms, is_planned);
+            }
             self.move_sessions(&status.replication_id);
             if self.config.close_clients_on_demotion {
                 self.clients.dismiss_clients();

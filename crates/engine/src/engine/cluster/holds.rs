@@ -205,8 +205,9 @@ impl Engine {
     pub(crate) fn passes_over(&mut self, client: ClientKey) -> bool {
         let is_held =
             |args: Args| self.resolve(&args).is_ok_and(|command| self.may_write_held_key(client, command, &args));
-        let waits = self.conditions.any(Conditions::HELD_KEYS)
+        let writes_held_key = self.conditions.any(Conditions::HELD_KEYS)
             && self.blocking.request_of(client).is_some_and(|request| is_held(request.args()));
+        let waits = writes_held_key || self.cluster.succession.holds_blocked();
         self.cluster.holds.has_passed_over |= waits;
         waits
     }

@@ -4,14 +4,16 @@ mod dropping;
 mod holds;
 mod import_room;
 mod moves;
+mod succession;
 mod usage;
 
 pub use holds::{Decoding, HoldId};
 pub use import_room::announce_size;
 pub use moves::MoveNews;
+pub use succession::Succession;
 
 use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::{Conditions, Engine};
+use crate::engine::{Action, Conditions, Engine};
 use crate::error::{Error, Result};
 use crate::routing::{Router, Routes, Routing, ScriptRoutes};
 use crate::table::request::Request;
@@ -30,6 +32,7 @@ pub(super) struct Cluster {
     pub meter: usage::Meter,
     pub holds: holds::Holds,
     pub turns: Turns,
+    pub succession: Succession,
 }
 
 impl Engine {
@@ -94,11 +97,38 @@ impl Engine {
         }
         self.routing = Routing::new(routes);
         self.empty_returned_slots();
-        self.redirect_blocked();
+
+        // The node follows its successor on the bus, or has won again.
+        let routes = self.routing.routes();
+        let is_decided = routes.is_replica() || !self.store.is_replica && !routes.is_down();
+        if !self.cluster.succession.holds_blocked() {
+            self.redirect_blocked();
+        } else if is_decided {
+            self.end_succession();
+        }
+
         let is_lost = |channel: &[u8]| !self.routing.routes().is_here(slot_of(channel));
         for channel in self.pubsub.shard.keys().filter(|channel| is_lost(channel)).cloned().collect::<Vec<_>>() {
             self.pubsub.close_shard_channel(&mut self.clients, &mut self.out, &channel);
         }
+    }
+
+    /// Whether this node has just stepped down, and keeps clients waiting for its successor.
+    pub fn succession(&self) -> Succession {
+        self.cluster.succession
+    }
+
+    /// Gives those clients the answers of the present routes.
+    #[cold]
+    pub(super) fn end_succession(&mut self) {
+        self.cluster.succession.end();
+        self.redirect_blocked();
+        if self.store.is_replica {
+            self.dismiss_blocked();
+        } else {
+            self.wake_passed_over();
+        }
+        self.clients.actions.push_back(Action::ResumePostponed);
     }
 
     /// A full sync has replaced the data, and has brought this list of the primary's open slots.

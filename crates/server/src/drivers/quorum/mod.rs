@@ -153,6 +153,11 @@ impl Quorum {
 }
 
 fn close_clients(cx: &mut Context, waiting: &[Waiting]) {
+    let succession = cx.engine.succession();
+    if succession.holds_all() {
+        return;
+    }
+
     let mut spared: Vec<ClientKey> = cx.engine.blocking().clients_in_shutdown().into_iter().collect();
     spared.extend(waiting.iter().filter_map(|waiting| client_of(cx.engine, waiting.client)));
 
@@ -165,6 +170,8 @@ fn close_clients(cx: &mut Context, waiting: &[Waiting]) {
     for (key, flags) in clients.map(|(key, client)| (key, client.flags)).collect::<Vec<_>>() {
         if flags.any(ClientFlags::MOVING) && !flags.any(ClientFlags::BLOCKED) {
             // This client runs nothing more on this server. The commit gate closes it if a reply is held.
+        } else if succession.holds_blocked() && cx.engine.blocking().waits_for_keys(key) {
+            // The engine redirects this client when the bus has named the successor.
         } else if flags.any(ClientFlags::BLOCKED) {
             // A script is still running. It either belongs to this client or could wake this client.
             cx.engine.close(key);
