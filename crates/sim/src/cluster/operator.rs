@@ -136,8 +136,8 @@ impl Operator {
         Some(())
     }
 
-    /// Machine 0 stays, so that there is one address at which all nodes find each other.
-    pub fn remove(&mut self, world: &mut impl Site, target: usize) -> Option<()> {
+    /// Chooses a replica that all nodes are to forget. Machine 0 stays, so that all nodes find each other there.
+    pub fn choose_removed(&mut self, world: &impl Site, target: usize) -> Option<(usize, NodeId)> {
         // A node that another one takes for a primary may be the only one that knows its successor.
         let is_replica_for_all = |id| {
             let mut cores = (0..world.machine_count()).filter(|at| !world.is_removed(*at)).map(|at| world.running(at));
@@ -145,8 +145,13 @@ impl Operator {
         };
         let machine = find(world, target, |at, node| at != 0 && is_replica_for_all(node.id()))?;
         let id = id_of(world, machine);
-        world.remove(machine);
         self.removed.push(id);
+        Some((machine, id))
+    }
+
+    pub fn remove(&mut self, world: &mut impl Site, target: usize) -> Option<()> {
+        let (machine, id) = self.choose_removed(world, target)?;
+        world.remove(machine);
         self.begin(5, running(world).into_iter().map(|at| (at, format!("FORGET {id}"))));
         Some(())
     }

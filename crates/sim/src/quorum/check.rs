@@ -127,6 +127,8 @@ pub struct Counts {
     pub promotions: u64,
     /// Nodes that went to another shard.
     pub shard_changes: u64,
+    /// Nodes that were forgotten, and whose machines stayed.
+    pub expulsions: u64,
     /// Keys that `MIGRATE` has moved.
     pub migrated_keys: u64,
     /// Writes that were refused because a `MIGRATE` of their slot was interrupted.
@@ -188,6 +190,7 @@ impl std::ops::AddAssign for Counts {
         self.equal_tables += other.equal_tables;
         self.promotions += other.promotions;
         self.shard_changes += other.shard_changes;
+        self.expulsions += other.expulsions;
         self.migrated_keys += other.migrated_keys;
         self.frozen_writes += other.frozen_writes;
         self.handoffs += other.handoffs;

@@ -111,6 +111,8 @@ impl NodeChecker {
         let verdict = match group_role {
             None => self.bus.see_promotion(server, core),
             Some(GroupRole::Leader { .. }) => Ok(()),
+            // The node has been reset, and the member leaves its group next.
+            Some(GroupRole::Follower) if core.nodes().count() == 1 => Ok(()),
             Some(GroupRole::Follower) => Err("takes the slots of a group that it does not lead".into()),
         };
         self.judge(server, verdict);

@@ -14,6 +14,7 @@
 //! | `plan.rs` | what a seed means |
 //! | `layout.rs` | the machines of the start, and their `nodes.conf` |
 //! | `world.rs`, `clients.rs`, `resharding.rs` | who is told what happens; the clients; moves of slots with keys |
+//! | `outsiders.rs` | removed nodes that keep running or return |
 //! | `phases.rs`, `check.rs` | what is awaited after the faults; what must never happen |
 //!
 //! Limits: there are three keys, which never expire, and no Pub/Sub. All nodes are ours.
@@ -21,10 +22,12 @@
 pub(crate) mod check;
 mod clients;
 mod layout;
+mod outsiders;
 mod phases;
 mod plan;
 mod resharding;
 mod world;
 
+pub use outsiders::Exit;
 pub use phases::run;
 pub use plan::{Fault, Kind, Plan, Promise, Target};

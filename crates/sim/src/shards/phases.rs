@@ -1,8 +1,8 @@
 //! A run: faults strike while nothing wrong may happen, and after the healing the cluster must come to rest with its data.
 
 use super::plan::Plan;
-use super::resharding;
 use super::world::{Load, World};
+use super::{outsiders, resharding};
 use crate::cluster::NO_AGREEMENT;
 use crate::cluster::check::{Running, disagreement_of};
 use crate::cluster::operator::Site;
@@ -39,7 +39,7 @@ fn unsettled(world: &World) -> Option<String> {
 }
 
 fn disagreement(world: &World) -> Option<String> {
-    let running = world.stage.processes().filter_map(|(at, process)| {
+    let running = world.members().filter_map(|(at, process)| {
         let member = process.member();
         let follows = member.primary().map(|(host, _)| world.stage.wire.resolve(host));
         Some(Running {
@@ -61,7 +61,7 @@ fn unwritten_key(world: &World) -> Option<String> {
 }
 
 fn lagging_replica(world: &World) -> Option<String> {
-    world.stage.processes().find_map(|(s, process)| {
+    world.members().find_map(|(s, process)| {
         let primary = world.process(crate::quorum::wire::locate(&process.member().primary()?.0).0)?;
         let is_equal = process.member().is_linked() && process.store.values == primary.store.values;
         (!is_equal).then(|| format!("server {s} does not get the data of its primary"))
@@ -84,7 +84,7 @@ fn misplacement(world: &World) -> Option<String> {
         {
             return Some(format!("key {key} has lost write {lost} on server {owner}"));
         }
-        let mut primaries = world.stage.processes().filter(|(s, process)| *s != owner && process.is_primary());
+        let mut primaries = world.members().filter(|(s, process)| *s != owner && process.is_primary());
         let stray = primaries.find(|(_, process)| process.store.values[key] != 0);
         let stray = stray.filter(|_| world.keeps_acknowledged());
         stray.map(|(s, _)| format!("server {s} keeps key {key} of another shard"))
@@ -101,7 +101,7 @@ fn is_stranded(world: &World) -> bool {
 
 /// A primary of the bus that is not the primary of its group, or the other way round.
 fn leaderless_shard(world: &World) -> Option<String> {
-    world.stage.processes().filter(|_| world.plan.stage.voters > 0).find_map(|(s, process)| {
+    world.members().filter(|_| world.plan.stage.voters > 0).find_map(|(s, process)| {
         let (myself, leads) = (world.running(s)?.myself(), process.report().state == State::Leading);
         let is_right = if myself.is_replica() { !leads } else { leads || myself.slots().is_empty() };
         (!is_right).then(|| format!("the bus and the group differ on whether server {s} is a primary"))
@@ -123,6 +123,7 @@ fn wait(world: &mut World, limit: Time, complaint: impl Fn(&World) -> Option<Str
 /// The operator finishes what faults have interrupted.
 fn tidy_up(world: &mut World) -> Result<(), Violation> {
     world.run_until(1000, |world| !world.operator.is_busy())?;
+    outsiders::tidy_up(world, agreement_ms(&world.plan))?;
     for _ in 0..KEYS + FIX_RETRIES {
         if !resharding::is_interrupted(world) {
             break;
@@ -164,6 +165,7 @@ fn recover(world: &mut World) -> Result<(), Violation> {
             .or_else(|| leaderless_shard(world))
             .or_else(|| misplacement(world))
             .or_else(|| endless_job(world))
+            .or_else(|| outsiders::intrusion(world))
     };
     wait(world, aftermath_ms + agreement_ms, unrest)?;
     world.stage.check.counts.recoveries += u64::from(world.plan.stage.voters > 0 && !is_stranded(world));

@@ -1,5 +1,6 @@
 //! What a seed means: the shards, their options, the keys, and a few faults and operations that come close together.
 
+use super::outsiders::Exit;
 use super::phases::run;
 use super::world::SERVES_AT;
 use crate::explore::{Explored, Outcome};
@@ -64,6 +65,8 @@ pub enum Kind {
     Add,
     /// A replica is stopped and forgotten.
     Remove,
+    /// A replica in a commit quorum is forgotten, and its machine stays.
+    Expel(Exit),
     /// `CLUSTER BUMPEPOCH`.
     Bump,
     /// The next write at the server is a script, which is suspended until the fault ends.
@@ -170,7 +173,7 @@ impl Plan {
             let may_wait = !self.faults.is_empty() && self.promise != Promise::Replicated;
             let waits_for = (may_wait && rng.below(3) == 0).then(|| (pick(rng, &moments), pick(rng, &[0, 0, 2, 20])));
             let target = match kind {
-                Kind::Failover(_) => Target::Sibling(near),
+                Kind::Failover(_) | Kind::Expel(_) => Target::Sibling(near),
                 Kind::RestartEmpty | Kind::RestartOld | Kind::CancelMoves | Kind::Script => Target::Owner,
                 Kind::Strike(_) if waits_for.is_some() && rng.below(3) > 0 => Target::Cause,
                 Kind::Strike(_) | Kind::Handover | Kind::Readdress | Kind::Bump => {
@@ -273,7 +276,19 @@ impl Plan {
         } else if plan.stage.voters > 0 && rng.below(3) == 0 {
             plan.stage.place_in_zones(rng, &[1, 2, 5]);
         }
+        if plan.stage.voters > 0 && rng.below(3) == 0 {
+            plan.draw_expulsion(rng);
+        }
         plan
+    }
+
+    /// Removes a replica shortly before one of the faults.
+    fn draw_expulsion(&mut self, rng: &mut Rng) {
+        let fault = pick(rng, &self.faults);
+        let at = fault.at - pick(rng, &[5, 40, 400]);
+        let kind = Kind::Expel(pick(rng, &[Exit::Dead, Exit::Running, Exit::Reset]));
+        let target = Target::Sibling(rng.below(12) as usize);
+        self.faults.push(Fault { at, waits_for: None, target, kind, ..fault });
     }
 
     /// Some voters of the first shard cannot save `nodes.conf` from one of the faults on.

@@ -2,6 +2,7 @@
 
 use super::check::Owed;
 use super::clients::Client;
+use super::outsiders::{self, Outsider};
 use super::plan::{Fault, Kind, Plan, Promise, Target};
 use super::{layout, resharding};
 use crate::cluster::operator::{Operator, Site, find};
@@ -48,6 +49,7 @@ pub struct World {
     pub owed: Owed,
     pub load: Load,
     pub operator: Operator,
+    pub outsider: Option<Outsider>,
     /// The clients, each with the time of its next call.
     clients: Vec<(Client, Time)>,
     rushes_until: Time,
@@ -69,6 +71,7 @@ impl World {
             owed: Owed([Version::EMPTY; KEYS]),
             load: Load::Random,
             operator: Operator::default(),
+            outsider: None,
             clients: (0..WRITE_PERCENT.len()).map(|index| (Client::new(index), Time::MAX)).collect(),
             rushes_until: 0,
             owners: [0; KEYS],
@@ -81,6 +84,11 @@ impl World {
 
     pub fn process(&self, s: usize) -> Option<&Process> {
         self.stage.servers[s].process.as_deref()
+    }
+
+    /// The running servers that the operator has not removed.
+    pub fn members(&self) -> impl Iterator<Item = (usize, &Process)> {
+        self.stage.processes().filter(|(s, _)| !self.is_removed(*s))
     }
 
     /// The running server that claims a key's slot with the greatest epoch.
@@ -295,6 +303,7 @@ impl World {
             Kind::CancelMoves => _ = self.request(s, "CANCELSLOTMIGRATIONS"),
             Kind::Add => _ = self.operate(|operator, world| operator.add(world, s)),
             Kind::Remove => _ = self.operate(|operator, world| operator.remove(world, s)),
+            Kind::Expel(exit) => outsiders::expel(self, s, exit, ms),
             Kind::Script => {
                 let ends_at = self.time() + ms;
                 if let Some(process) = &mut self.stage.servers[s].process {
@@ -307,8 +316,8 @@ impl World {
 
     /// Whether all servers serve and all replicas are in step, which a rolling restart waits for.
     fn is_whole(&self) -> bool {
-        self.stage.servers.iter().filter(|server| !server.machine.is_retired).all(|server| {
-            server.process.as_ref().is_some_and(|process| {
+        (0..self.machine_count()).filter(|s| !self.is_removed(*s)).all(|s| {
+            self.process(s).is_some_and(|process| {
                 let member = process.member();
                 !member.is_starting()
                     && member.stop_deadline_ms().is_none()
@@ -345,6 +354,9 @@ impl Site for World {
     }
 
     fn running(&self, s: usize) -> Option<&Cluster> {
+        if self.is_removed(s) {
+            return None;
+        }
         self.process(s)?.node.cluster()
     }
 
@@ -353,7 +365,7 @@ impl Site for World {
     }
 
     fn is_removed(&self, s: usize) -> bool {
-        self.stage.servers[s].machine.is_retired
+        self.stage.servers[s].machine.is_retired || self.outsider.as_ref().is_some_and(|outsider| outsider.server == s)
     }
 
     fn add(&mut self) -> usize {

@@ -2,7 +2,7 @@
 
 use super::scenarios::{self, Verdict};
 use super::{addresses, group_moves, moves};
-use crate::shards::scenarios as whole;
+use crate::shards::{outsiders, scenarios as whole};
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
 use sim::explore::Explored;
@@ -95,6 +95,8 @@ const WITH_CLIENTS: &[Directed] = &[
     (Mutant::YieldsOwnedSlots, whole::a_winner_keeps_its_slots_against_a_greater_epoch, NO_AGREEMENT),
     (Mutant::TakesLateKeys, whole::keys_that_come_late_overwrite_nothing, "has lost write"),
     (Mutant::FollowsAbandonedPrimary, whole::a_forced_shard_serves_and_the_old_side_joins_it, "does not serve"),
+    (Mutant::KeepsForgottenPrimary, outsiders::a_forgotten_node_that_wins_is_deposed, NO_AGREEMENT),
+    (Mutant::RejoinsAfterReset, outsiders::a_reset_lasts_through_a_restart, "was reset"),
     (Mutant::HandsOverWithoutPause, whole::a_shard_that_cannot_save_holds_few_elections, "too many elections"),
     (Mutant::HandsOverByPriorityOnly, whole::the_role_reaches_the_only_voter_that_can_save, "too many elections"),
     (Mutant::FailsOverBehind, whole::a_manual_failover_waits_for_a_lagging_replica, "has lost write"),

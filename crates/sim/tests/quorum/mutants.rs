@@ -312,6 +312,11 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::QuorumSwitchLosesGround, sites::a_switch_is_called_off_when_the_far_site_gains_no_ground, "spread"),
     (Mutant::QuorumReturnsOverFullLink, sites::the_voters_return_over_a_link_that_the_writers_keep_full, "spread"),
     (Mutant::QuorumIgnoresWayToRecord, sites::the_voters_return_over_a_link_that_the_writers_keep_full, "steps down"),
+    (
+        Mutant::QuorumServesForgotten,
+        crate::shards::outsiders::a_removed_node_stays_out_through_a_rolling_restart,
+        "is forgotten",
+    ),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 

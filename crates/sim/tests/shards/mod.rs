@@ -1,5 +1,6 @@
 //! Many random worlds of whole clusters. `SHARDS_SEEDS=n` runs n of them, from seed `SHARDS_FIRST` on; `SHARDS_SEED=s` shows one.
 
+pub mod outsiders;
 pub mod scenarios;
 
 use sim::explore;

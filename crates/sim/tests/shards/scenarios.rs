@@ -10,7 +10,7 @@ pub type Verdict = Result<(), Violation>;
 /// The cluster serves by then, and clients have written.
 const BEGIN: u64 = 2400;
 
-fn fault(after_ms: u64, target: Target, kind: Kind) -> Fault {
+pub fn fault(after_ms: u64, target: Target, kind: Kind) -> Fault {
     Fault { at: BEGIN + after_ms, waits_for: None, ms: 0, key: 0, target, kind }
 }
 
@@ -18,7 +18,7 @@ fn hold(plan: Plan, faults: &[Fault]) -> Verdict {
     count(plan, faults).map(drop)
 }
 
-fn count(mut plan: Plan, faults: &[Fault]) -> Result<Counts, Violation> {
+pub fn count(mut plan: Plan, faults: &[Fault]) -> Result<Counts, Violation> {
     plan.faults = faults.into();
     plan.stage.heal_at = faults.iter().map(|fault| fault.at + fault.ms).max().unwrap() + 300;
     run(&plan, false).map(|(_, counts)| counts)

@@ -407,6 +407,7 @@ impl ClusterHost for Driver<'_> {
             Action::Flush => (0..KEYS).for_each(|key| self.delete(key)),
             Action::DropSlots(slots) => self.drop_slots(&slots),
             Action::PauseWrites => self.reach(Moment::Pause),
+            Action::Group(cluster::GroupOrder::Leave { .. }) => self.p.has_left = true,
             Action::ResumeWrites | Action::Group(_) => {}
             Action::Move(action) => self.carry_out_move(action),
             Action::Deliver { .. } => unreachable!("no client of a cluster publishes"),
