@@ -430,7 +430,10 @@ impl Session {
 
         let Some(unanswered) = self.requests.in_flight(progress.executed) else { return false };
         if !unanswered.is_empty() {
-            let Some(is_repeatable) = settings.is_repeatable.filter(|_| !self.is_repeating) else { return false };
+            if self.is_repeating {
+                return false;
+            }
+            let Some(is_repeatable) = settings.is_repeatable else { return false };
             if !reads::Parser::default().are_all(unanswered, is_repeatable) && !breaks(Mutant::RepeatsWrites) {
                 return false;
             }

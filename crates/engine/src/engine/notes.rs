@@ -57,7 +57,7 @@ impl Engine {
 
     /// The script of the group that has this SHA-1. As in Redis, a replica's clients see only the scripts that they load.
     pub(super) fn group_script(&self, sha: &Sha) -> Option<&GroupScript> {
-        self.notes.script(sha).filter(|_| !self.store.is_replica)
+        if self.store.is_replica { None } else { self.notes.script(sha) }
     }
 
     /// The running client relies on this script from now on. Whichever of the cache and the group has the script gives it
@@ -81,7 +81,10 @@ impl Engine {
             self.scripts.cache_script(self.script_terms(), sha, &known.text, known.is_kept)?;
         }
 
-        let Some(cached) = self.scripts.get(sha).filter(|_| self.may_write_notes()) else { return Ok(()) };
+        if !self.may_write_notes() {
+            return Ok(());
+        }
+        let Some(cached) = self.scripts.get(sha) else { return Ok(()) };
         let script = GroupScript { text: cached.body.clone(), is_kept: cached.is_kept() };
         self.scripts.mark_offered(sha);
 

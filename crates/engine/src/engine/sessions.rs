@@ -150,8 +150,9 @@ impl Engine {
     /// The request in which a session is blocked, as the next primary is to run it.
     fn replay_of(&self, key: ClientKey) -> Option<Vec<u8>> {
         let request = match self.clients.big_reads.waiting.get(&key) {
-            Some(read) => Some(&read.request).filter(|_| read.sent_ahead.is_none()),
-            None => self.blocking.request_of(key).filter(|_| self.blocking.may_be_unblocked(key)),
+            Some(read) if read.sent_ahead.is_none() => Some(&read.request),
+            None if self.blocking.may_be_unblocked(key) => self.blocking.request_of(key),
+            Some(_) | None => None,
         };
         let args = request.map(|request| request.args()).filter(|args| args.raw().len() <= REPLAY_BYTES_MAX)?;
         let Some(deadline_ms) = self.blocking.deadline_of(key) else { return Some(args.raw().to_vec()) };

@@ -43,16 +43,22 @@ fn a_primary_that_boots_with_a_wrong_clock_after_a_power_cut_never_serves() -> V
     // The others return at each phase of its surveys. If only one returns, nobody can tell which clock is right.
     for (head_start_ms, running) in (0..1500).step_by(50).flat_map(|ms| [(ms, 2), (ms, 3)]) {
         let mut stage = Stage::new(plan(3).with_seeds())?;
-        (0..3).for_each(|s| stage.kill(s, Loss::Power));
+        for s in 0..3 {
+            stage.kill(s, Loss::Power);
+        }
         stage.strike(0, FaultKind::WrongClock(TWO_HOURS), FOR_EVER);
 
         stage.start(0);
         stage.run_for(head_start_ms);
-        (1..running).for_each(|s| stage.start(s));
+        for s in 1..running {
+            stage.start(s);
+        }
 
         stage.wait(|world| (0..3).any(|s| world.is(s, State::Leading)))?;
         assert!(!stage.is(0, State::Leading), "{head_start_ms} ms, {running} running");
-        (running..3).for_each(|s| stage.start(s));
+        for s in running..3 {
+            stage.start(s);
+        }
         stage.end()?;
     }
     Ok(())

@@ -132,7 +132,8 @@ pub(super) fn supply_rules(admin: &AdminFolder) -> Result<Option<String>, Error>
 }
 
 fn prometheus(group: &GroupFile) -> String {
-    let (name, beside) = (&group.name, if group.has_tls { "admin.token, ca.crt" } else { "admin.token" });
+    let name = &group.name;
+    let beside = if group.has_tls { "admin.token, ca.crt" } else { "admin.token" };
     let tls = if group.has_tls {
         format!("    scheme: https\n    tls_config: {{ca_file: {AUTHORITY}}}\n")
     } else {

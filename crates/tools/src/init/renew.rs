@@ -224,7 +224,11 @@ pub(super) fn run(
     }
 
     match &running {
-        Some(group) => folders::record_machines(&admin, group, &[])?.iter().for_each(say),
+        Some(group) => {
+            for note in folders::record_machines(&admin, group, &[])? {
+                say(&note);
+            }
+        }
         None if may_be_founded(&admin) && admin.file().has_tls => warn(format_args!(
             "no server of the group answers, so the list of machines in this directory is unchecked. \
              If the group has further ones: rekindle init {} HOST… --renew",
@@ -245,7 +249,9 @@ pub(super) fn run(
         }
     }
     certify(&admin, &mut kit, &placed, is_issuer_new, days)?;
-    folders::supply_rules(&admin)?.iter().for_each(say);
+    if let Some(note) = folders::supply_rules(&admin)? {
+        say(&note);
+    }
 
     if let Some(address) = &address {
         folders::record_address(&admin, &kit.group, address)?;

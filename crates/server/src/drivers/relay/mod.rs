@@ -742,7 +742,10 @@ impl Relay {
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
     fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
-        let Some(sockets) = self.sessions[id].as_mut().filter(|_| self.core.has(id)) else { return };
+        if !self.core.has(id) {
+            return;
+        }
+        let Some(sockets) = self.sessions[id].as_mut() else { return };
         match sockets.ending {
             Ending::Open => {}
             Ending::Broken(_) => return self.forward_last_requests(cx, id),

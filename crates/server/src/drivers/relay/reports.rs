@@ -29,7 +29,7 @@ impl Reports {
         let now_ms = cx.engine.steady_ms();
         for (conn, until_ms) in std::mem::take(&mut self.links) {
             let has_progress = cx.key(conn).is_some() && cx.connections.poll_peer_progress(conn);
-            if let Some(key) = cx.key(conn).filter(|_| has_progress) {
+            if has_progress && let Some(key) = cx.key(conn) {
                 cx.engine.clients_mut()[key].active_ms = now_ms;
             }
 
