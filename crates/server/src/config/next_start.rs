@@ -1,13 +1,32 @@
 //! The options that a server from `rekindle init` would have after a restart. The verdict reports those that differ.
 
+use super::ports::{self, Clash};
 use super::read::read_again;
 use crate::os::file_thread::{self, Latest};
 use options::{Config, OPTIONS};
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The value of each option, in the order of [`OPTIONS`].
 pub type Values = Vec<String>;
+
+/// Why the next start would fail.
+#[derive(Clone, Debug)]
+pub enum Obstacle {
+    /// A file is unreadable or invalid, as this message says.
+    Files(String),
+    Ports(Clash),
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Files(message) => f.write_str(message),
+            Self::Ports(clash) => clash.fmt(f),
+        }
+    }
+}
 
 /// How this process was started.
 #[derive(Debug)]
@@ -43,16 +62,17 @@ impl NextStart {
     }
 
     /// Reads the files as they are now. While their disk hangs, returns the last result, if there is one.
-    pub fn values(self: &Arc<Self>) -> Option<Result<Values, String>> {
-        static LATEST: Latest<Result<Values, String>> = Latest::new(&file_thread::SECRETS);
+    pub fn values(self: &Arc<Self>) -> Option<Result<Values, Obstacle>> {
+        static LATEST: Latest<Result<Values, Obstacle>> = Latest::new(&file_thread::SECRETS);
 
         let start = self.clone();
         LATEST.refresh(move || start.read())
     }
 
-    fn read(&self) -> Result<Values, String> {
-        let config = read_again(&self.args, &self.working_folder).map_err(|error| without_quote(&error))?;
-        super::ports::check(&config)?;
+    fn read(&self) -> Result<Values, Obstacle> {
+        let config =
+            read_again(&self.args, &self.working_folder).map_err(|error| Obstacle::Files(without_quote(&error)))?;
+        ports::client_ports(&config).map_err(Obstacle::Ports)?;
 
         let mut next = values(&config);
         for (at, value) in next.iter_mut().enumerate() {

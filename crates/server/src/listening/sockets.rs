@@ -367,21 +367,20 @@ fn names_an_address(config: &Config) -> bool {
 
 /// The endpoints that the settings ask for.
 fn wanted(config: &Config, bus_port: Option<u16>) -> Result<Vec<Wanted>, String> {
-    crate::config::ports::check(config)?;
+    let ports = crate::config::ports::client_ports(config).map_err(|clash| clash.to_string())?;
 
-    let ports = [
-        (config.port.get(), false, Listening::Tcp),
-        (config.tls_port.get(), true, Listening::Tls),
-        (config.primary_port.get(), false, Listening::Primary { is_secure: false }),
-        (config.tls_primary_port.get(), true, Listening::Primary { is_secure: true }),
-    ];
     let mut all = Vec::new();
-    for &(port, is_secure, kind) in ports.iter().filter(|(port, ..)| *port > 0) {
-        add_wanted(&config.bind.0, port as u16, is_secure, kind, &mut all)?;
+    for port in &ports {
+        let kind = match (port.leads_to_primary, port.is_secure) {
+            (true, is_secure) => Listening::Primary { is_secure },
+            (false, true) => Listening::Tls,
+            (false, false) => Listening::Tcp,
+        };
+        add_wanted(&config.bind.0, port.number, port.is_secure, kind, &mut all)?;
     }
     if let Some(bus_port) = bus_port {
         cluster::own_port(config).map_err(|error| error.to_string())?;
-        if ports.iter().any(|(port, ..)| *port == i64::from(bus_port)) {
+        if ports.iter().any(|port| port.number == bus_port) {
             return Err(format!(
                 "the cluster bus needs the port {bus_port} for itself: change `port`, `tls-port` or `cluster-port`"
             ));

@@ -33,7 +33,7 @@ pub(super) fn list(Source { services, e, .. }: Source, out: &mut Snapshot) {
     rows!(out, "group_has_local_file" => !config.group_secrets.get().is_empty(););
     let next_values = services.facts.next_start.as_ref().and_then(|start| start.values());
     if let Some(Err(error)) = &next_values {
-        rows!(out, "group_files_error" => error.clone(););
+        rows!(out, "group_files_error" => error.to_string(););
     }
 
     let defaults = Config::default();
