@@ -235,7 +235,7 @@ pub struct Server {
     /// How to log in, if that is needed.
     password: Option<String>,
     /// The options of the last start.
-    options: Vec<String>,
+    pub options: Vec<String>,
 }
 
 /// Starts one of ours.

@@ -5,7 +5,7 @@ use super::own_tools::pair;
 use crate::support::{Client, PATIENCE, Product, Server, newest_products, wait_until};
 
 /// Each command, and its error. All keys are in slot 3300, and only the streams exist.
-const WAITS: [(&str, &str); 11] = [
+pub const WAITS: [(&str, &str); 11] = [
     ("XREADGROUP GROUP g c BLOCK 0 STREAMS b >", "ASK"),
     ("XREADGROUP GROUP g c BLOCK 0 STREAMS b {b}stays > >", "TRYAGAIN"),
     ("XREAD BLOCK 0 STREAMS b $", "MOVED"),
@@ -19,7 +19,7 @@ const WAITS: [(&str, &str); 11] = [
     ("BZMPOP 0 1 {b}1 MIN", "MOVED"),
 ];
 
-fn block(server: &Server, mut client: Client, line: &str) -> Client {
+pub fn block(server: &Server, mut client: Client, line: &str) -> Client {
     let before = server.number("blocked_clients");
     client.send(&line.split(' ').collect::<Vec<_>>());
     wait_until(PATIENCE, || server.number("blocked_clients") > before);

@@ -51,6 +51,8 @@ mod operators;
 mod own_tools;
 mod partial_jobs;
 mod quorum;
+mod quorum_clients;
+mod quorum_members;
 mod quorum_moves;
 mod restarts;
 mod revocations;

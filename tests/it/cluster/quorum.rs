@@ -7,7 +7,7 @@ use super::traffic::{Load, Writer};
 use crate::support::faulty_disk::FaultyDisk;
 use crate::support::{Client, PATIENCE, Product, have, holds_within, wait_until};
 
-const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
+pub const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
 
 /// The primary and the replicas of a shard of [`shards`] at its start.
 pub fn members(shard: usize) -> [usize; 3] {
@@ -29,7 +29,7 @@ pub fn shards(more: &[&str]) -> Nodes {
 }
 
 /// A cluster that is one shard: node 0 has all slots.
-fn one_shard(more: &[&str]) -> Nodes {
+pub fn one_shard(more: &[&str]) -> Nodes {
     let nodes = Nodes::apart(3, Product::Ours, &[&OPTIONS, more].concat());
     ok(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 16383");
     for replica in [1, 2] {

@@ -3,6 +3,7 @@
 use super::atomic_moves::{FILLED, PATIENT, contents, wait_for_keys, wait_for_state};
 use super::nodes::{Nodes, node, ok, run};
 use super::quorum::{fail_over, members, shards, wait_for_voters};
+use super::quorum_members::{replace_dead_node, restart_all_beside};
 use super::quorum_moves::grant;
 use super::traffic::Writer;
 use crate::it::sentinel_upgrades::start_earlier_release;
@@ -105,4 +106,14 @@ fn mixed_shards_complete_a_move_across_failovers() {
             wait_for_keys(&nodes[at], keys);
         }
     }
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
+fn mixed_shards_give_a_forgotten_node_no_vote() {
+    let (mut nodes, mut removed) = replace_dead_node();
+    start_earlier_release(&mut removed);
+    ok(&removed, "CONFIG SET replica-priority 1");
+    removed.wait_for_link();
+    restart_all_beside(&mut nodes, &removed);
 }

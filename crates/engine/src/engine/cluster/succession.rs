@@ -3,8 +3,8 @@
 //! Without a quorum the role and the routes change together, and waiting clients get `MOVED`. In a quorum the role
 //! changes first. An answer in between could only be an error, so those clients keep waiting for a moment.
 
-/// How long clients wait for the successor's claim. A handover that takes longer has been given up.
-const WAIT_MS: i64 = 3000;
+/// How long clients wait for the successor's claim. A manual failover without a quorum has the same limit.
+const WAIT_MS: i64 = 5000;
 
 /// Whether a former primary waits for its successor.
 #[derive(Clone, Copy, Debug, Default)]
