@@ -368,6 +368,11 @@ impl Plan {
         self.pin
     }
 
+    /// Keeps only the parts whose slots meet a condition. `None` stands for all slots.
+    pub fn retain_parts(&mut self, mut is_needed: impl FnMut(Option<&SlotSet>) -> bool) {
+        self.plan.parts.retain(|part| is_needed(part.slots.as_ref()));
+    }
+
     /// How many bytes it reads from the store. [`Plan::replay`] reports as many.
     pub fn bytes(&self) -> u64 {
         self.plan.parts.iter().map(|part| part.route.bytes()).sum()

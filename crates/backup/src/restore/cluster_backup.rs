@@ -26,6 +26,8 @@ pub enum BackupError {
     Node(usize),
     /// No file has the keys of so many slots.
     MissingSlots(usize),
+    /// No file has the keys of these ranges of `--slots`.
+    MissingChosen(String),
 }
 
 impl fmt::Display for BackupError {
@@ -33,6 +35,7 @@ impl fmt::Display for BackupError {
         match self {
             Self::Syntax(why) => write!(f, "this is no list of nodes: {why}"),
             Self::Node(number) => write!(f, "entry {number} lacks a valid name, host, port or list of slots"),
+            Self::MissingChosen(ranges) => write!(f, "the backup lacks the slots {ranges}. Leave them out of --slots"),
             Self::MissingSlots(count) => {
                 write!(f, "the backup lacks {count} slots. --allow-missing-slots restores the others")
             }
@@ -50,7 +53,8 @@ pub fn list_of(source: &Path) -> Option<PathBuf> {
 }
 
 /// The shards that have slots. Those that were importing come last, so that their copy of a key that was moving wins.
-pub fn parse(json: &[u8], allows_missing: bool) -> Result<Vec<Shard>, BackupError> {
+/// Each of the `required` slots must have an owner.
+pub fn parse(json: &[u8], required: &SlotSet) -> Result<Vec<Shard>, BackupError> {
     let nodes: Vec<Value> = serde_json::from_slice(json).map_err(|error| BackupError::Syntax(error.to_string()))?;
     let (mut shards, mut owned) = (Vec::new(), SlotSet::EMPTY);
     for (at, node) in nodes.iter().enumerate().filter(|(_, node)| node["replicate"].is_null()) {
@@ -63,7 +67,11 @@ pub fn parse(json: &[u8], allows_missing: bool) -> Result<Vec<Shard>, BackupErro
             shards.push((!importing.is_empty(), Shard { file, slots }));
         }
     }
-    if owned.len() < SLOTS && (!allows_missing || owned.is_empty()) {
+    let lacking: SlotSet = required.iter().filter(|slot| !owned.contains(*slot)).collect();
+    if !lacking.is_empty() && required.len() < SLOTS {
+        return Err(BackupError::MissingChosen(client::health::slot_ranges(&lacking)));
+    }
+    if !lacking.is_empty() || owned.is_empty() {
         return Err(BackupError::MissingSlots(SLOTS - owned.len()));
     }
     shards.sort_by_key(|(imports, _)| *imports);
@@ -118,18 +126,18 @@ mod tests {
             Shard { file: "redis-node-::1-7000-b.rdb".into(), slots: [9].into_iter().chain(11..=16383).collect() },
             Shard { file: "redis-node-::1-7000-.._a.rdb".into(), slots: (0..=10).collect() },
         ];
-        assert_eq!(parse(format!("[{}]", nodes.join(",")).as_bytes(), false).unwrap(), expected);
+        assert_eq!(parse(format!("[{}]", nodes.join(",")).as_bytes(), &(0..16384).collect()).unwrap(), expected);
     }
 
     #[test]
     fn a_list_that_lacks_slots_or_is_malformed_is_refused() {
         let list = |slots: &str| format!("[{}]", node("a", &format!(r#""slots": {slots}"#))).into_bytes();
-        assert_eq!(parse(&list("[[0,16380]]"), false), Err(BackupError::MissingSlots(3)));
-        assert_eq!(parse(&list("[[0,16380]]"), true).unwrap().len(), 1);
-        assert_eq!(parse(b"[]", true), Err(BackupError::MissingSlots(16384)));
+        assert_eq!(parse(&list("[[0,16380]]"), &(0..16384).collect()), Err(BackupError::MissingSlots(3)));
+        assert_eq!(parse(&list("[[0,16380]]"), &SlotSet::EMPTY).unwrap().len(), 1);
+        assert_eq!(parse(b"[]", &SlotSet::EMPTY), Err(BackupError::MissingSlots(16384)));
         for bad in ["[[0,16384]]", "[[]]", "[0]", "null", "[[0,16383],[0]]"] {
-            assert_eq!(parse(&list(bad), true), Err(BackupError::Node(1)), "{bad}");
+            assert_eq!(parse(&list(bad), &SlotSet::EMPTY), Err(BackupError::Node(1)), "{bad}");
         }
-        assert!(matches!(parse(b"{", true), Err(BackupError::Syntax(_))));
+        assert!(matches!(parse(b"{", &SlotSet::EMPTY), Err(BackupError::Syntax(_))));
     }
 }

@@ -70,13 +70,17 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     println!("Restored {} to {}. To serve them: rekindle server --dir {dir}", counted(keys, "key"), path.display());
     report_expired(expired);
     let target = if client::has_group() { "--into-group" } else { "--into redis://HOST:PORT" };
-    let command = format!("rekindle restore {file} {target} --replace");
+    let mut command = format!("rekindle restore {file} {target} --replace");
+    if let Some(slots) = &options.slots {
+        command += &format!(" --slots {slots}");
+    }
     match &options.keys {
         _ if keys == 0 => warn_of_no_keys(options),
         // Without the pattern, `--replace` would delete all other keys.
         Some(pattern) => {
             println!("To replace these keys in a running group or cluster: {command} --keys={}", shell_word(pattern));
         }
+        None if options.slots.is_some() => println!("To replace these slots in a running cluster: {command}"),
         None => println!("To replace the data of a running group or cluster: {command}"),
     }
     Ok(())

@@ -1,9 +1,10 @@
-//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, the record in a base, the target's replies, and the framing of a snapshot.
-//! The target `doctor` has the discovery.
+//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, `--slots`, the record in a base, the target's replies,
+//! and the framing of a snapshot. The target `doctor` has the discovery.
 
 use super::cluster_backup;
 use super::live::marker;
 use super::live::position::Position;
+use super::slots::Slots;
 use crate::time;
 use client::{Info, Refusal};
 
@@ -12,12 +13,15 @@ use client::{Info, Refusal};
 /// # Panics
 /// If a backup's file would lie outside its folder, an error would have control characters other than tabs, or a primary would lack its own writes.
 pub fn fuzz_restore(data: &[u8]) {
-    for shard in cluster_backup::parse(data, true).unwrap_or_default() {
+    for shard in cluster_backup::parse(data, &base::slots::SlotSet::EMPTY).unwrap_or_default() {
         assert!(!shard.file.contains('/') && !shard.slots.is_empty());
     }
     let text = String::from_utf8_lossy(data);
     if let Ok(time) = time::Time::parse(&text) {
         _ = (time.second(), time::shown(time.unix_ms));
+    }
+    if let Ok(slots) = Slots::parse(&text) {
+        assert_eq!(Slots::parse(&slots.to_string()), Ok(slots));
     }
     _ = crate::archive::warnings::forks_in(&text);
     let refusal = Refusal::new("restore", data);

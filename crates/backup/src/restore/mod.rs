@@ -14,6 +14,7 @@ mod folder;
 pub mod fuzz;
 mod live;
 mod part;
+pub(crate) mod slots;
 mod source;
 
 use crate::archive::recover::{Choice, StoreOptions};
@@ -21,6 +22,7 @@ use crate::time::Time;
 use crate::tool::ServerOptions;
 use client::access::{Access, SentinelAccess};
 use client::tool::counted;
+use slots::Slots;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -44,12 +46,15 @@ pub struct Options {
     /// Restore into the running group of REKINDLE_GROUP.
     #[arg(long, conflicts_with = "into")]
     into_group: bool,
-    /// Delete what the running target has first: all keys and functions, or with --keys only the keys that match.
+    /// Delete what the running target has first: all keys and functions, or only the keys of --keys and --slots.
     #[arg(long)]
     replace: bool,
     /// Bring back only the keys that match this glob-style pattern, and no functions.
     #[arg(long, value_name = "PATTERN")]
     keys: Option<String>,
+    /// Bring back only the keys of these hash slots, such as 0-5460,6000, and no functions. No other slot is touched.
+    #[arg(long, value_name = "RANGES", value_parser = Slots::parse)]
+    slots: Option<Slots>,
     /// Give keys and hash fields the time to live that they had at the restored moment, counted from now.
     #[arg(long)]
     resume_ttl: bool,
@@ -64,7 +69,7 @@ pub struct Options {
     #[arg(long, conflicts_with = "with_shared")]
     without_shared: bool,
     /// Restore a cluster's backup although it lacks some slots.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "slots")]
     allow_missing_slots: bool,
     #[command(flatten)]
     server: ServerOptions,
@@ -79,6 +84,17 @@ pub struct Options {
     /// Give up when the target takes no writes for this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86400))]
     timeout: u64,
+}
+
+impl Options {
+    /// The pattern of the keys that the restore covers within its slots. `None` if it covers all keys and functions.
+    fn pattern(&self) -> Option<&str> {
+        match (&self.keys, &self.slots) {
+            (Some(pattern), _) => Some(pattern),
+            (None, Some(_)) => Some("*"),
+            (None, None) => None,
+        }
+    }
 }
 
 fn complete(options: &mut Options) -> Result<(), String> {
@@ -110,5 +126,5 @@ pub fn main(args: &[String]) -> ExitCode {
 }
 
 fn warn_of_no_keys(options: &Options) {
-    eprintln!("Warning: the source has no keys{}", if options.keys.is_some() { " that match" } else { "" });
+    eprintln!("Warning: the source has no keys{}", if options.pattern().is_some() { " that match" } else { "" });
 }

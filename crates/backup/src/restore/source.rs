@@ -8,6 +8,7 @@ use crate::archive::recover::{self, Pin, Plan};
 use crate::time::{BadTime, Time, shown};
 use crate::tool::{file_error, progress_bar};
 use base::slots::{SLOTS, Slot, SlotSet};
+use client::health::slot_ranges;
 use client::tool::size;
 use engine::engine::replay::Replayer;
 use std::io::Read;
@@ -35,6 +36,30 @@ pub enum Version {
 impl Source {
     /// Finds out what there is to read, without reading the data.
     pub fn open(options: &Options) -> Result<Self, RestoreError> {
+        Self::open_whole(options)?.narrowed(options)
+    }
+
+    /// Leaves out the shards that have none of the chosen slots, so that neither their size nor their damage matters.
+    fn narrowed(mut self, options: &Options) -> Result<Self, RestoreError> {
+        let Some(chosen) = &options.slots else { return Ok(self) };
+        let mut lacking = chosen.set().clone();
+        let mut is_needed = |slots: Option<&SlotSet>| {
+            let own = chosen.among(slots.unwrap_or(chosen.set()));
+            for slot in own.iter() {
+                lacking.remove(slot);
+            }
+            !own.is_empty()
+        };
+
+        match &mut self {
+            Self::Files(_) => return Ok(self),
+            Self::ClusterBackup(_, shards) => shards.retain(|shard| is_needed(Some(&shard.slots))),
+            Self::Archive(plan) => plan.retain_parts(is_needed),
+        }
+        if lacking.is_empty() { Ok(self) } else { Err(RestoreError::LacksSlots(slot_ranges(&lacking))) }
+    }
+
+    fn open_whole(options: &Options) -> Result<Self, RestoreError> {
         let is_in_ms = options.to.is_some_and(Time::looks_like_milliseconds);
         if recover::is_archive(&options.source) {
             if is_in_ms {
@@ -65,7 +90,12 @@ impl Source {
         let mut json = Vec::new();
         let read = |file: std::fs::File| file.take(cluster_backup::LIST_BYTES_MAX).read_to_end(&mut json);
         std::fs::File::open(&list).and_then(read).map_err(file_error(&list))?;
-        match cluster_backup::parse(&json, options.allow_missing_slots) {
+        let required = match &options.slots {
+            Some(chosen) => chosen.set().clone(),
+            None if options.allow_missing_slots => SlotSet::EMPTY,
+            None => (0..SLOTS as Slot).collect(),
+        };
+        match cluster_backup::parse(&json, &required) {
             Ok(shards) => Ok(Self::ClusterBackup(persist::disk::parent(&list).to_owned(), shards)),
             Err(error) => Err(RestoreError::Backup(list, error)),
         }
@@ -73,7 +103,8 @@ impl Source {
 
     /// The archive that the options name, at the moment of an earlier run.
     pub fn archive_at(pin: Pin, options: &Options) -> Result<Self, RestoreError> {
-        Ok(Self::Archive(Box::new(recover::plan_again(&options.source, &options.store, pin, &options.choice)?)))
+        let plan = recover::plan_again(&options.source, &options.store, pin, &options.choice)?;
+        Self::Archive(Box::new(plan)).narrowed(options)
     }
 
     pub fn version(&self) -> Result<Version, RestoreError> {
@@ -103,6 +134,9 @@ impl Source {
         if let (Some(to), Self::Files(_)) = (options.to, self) {
             println!("Would stop at the end of the second {}", shown(to.second().saturating_mul(1000)));
         }
+        if let Some(slots) = &options.slots {
+            println!("Would take only the keys of the slots {slots}");
+        }
         if let Some(pattern) = &options.keys {
             println!("Would take only the keys that match {}", base::text::quoted(pattern.as_bytes()));
         }
@@ -116,8 +150,11 @@ impl Source {
         take: &mut dyn FnMut(Part) -> Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
         let mut give = |replayer: Replayer, slots: Option<&SlotSet>, moment_ms| {
-            let all = (0..SLOTS as Slot).collect();
-            let mut part = Part::select(replayer.finish(), slots.unwrap_or(&all), options.keys.as_deref(), moment_ms);
+            let mut slots = slots.cloned().unwrap_or_else(|| (0..SLOTS as Slot).collect());
+            if let Some(chosen) = &options.slots {
+                slots = chosen.among(&slots);
+            }
+            let mut part = Part::select(replayer.finish(), &slots, options.pattern(), moment_ms);
             if part.remove_markers() {
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));

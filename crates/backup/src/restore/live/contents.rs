@@ -18,9 +18,9 @@ pub fn databases(primary: &Primary) -> BTreeSet<usize> {
 /// What is done with a page of keys of a database.
 pub type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Vec<u8>>) -> Result<(), LiveError>;
 
-/// Visits the keys of all primaries that match.
+/// Visits the keys that match, in the slots that the restore covers.
 pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
-    for primary in target.layout().primaries().to_vec() {
+    for primary in target.primaries() {
         for db in databases(&primary) {
             let mut cursor = Some(b"0".to_vec());
             while let Some(current) = cursor {
@@ -29,7 +29,9 @@ pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), Live
                     link.session.select(db)?;
                     link.session.scan(&current, &[b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"])
                 })?;
-                visit(target, &primary.address, db, keys.into_iter().collect())?;
+                let covered =
+                    keys.into_iter().filter(|key| target.slots().is_none_or(|slots| slots.has_key(key))).collect();
+                visit(target, &primary.address, db, covered)?;
             }
         }
     }
@@ -43,9 +45,13 @@ pub fn require_none(target: &mut Target, pattern: Option<&str>) -> Result<(), Li
         if let Some(primary) = target.layout().primaries().iter().find(has_functions).filter(|_| pattern.is_none()) {
             return Err(LiveError::HasData(primary.address.clone(), "libraries of functions".into()));
         }
-        scan(target, pattern.unwrap_or("*"), &mut |_, address, db, keys| {
+        scan(target, pattern.unwrap_or("*"), &mut |target, address, db, keys| {
             let Some(key) = keys.first() else { return Ok(()) };
-            let kind = if pattern.is_some() { "keys that match" } else { "data" };
+            let kind = match (pattern, target.slots()) {
+                (None, _) => "data",
+                (Some("*"), Some(_)) => "keys in these slots",
+                (Some(_), _) => "keys that match",
+            };
             Err(LiveError::HasData(address.clone(), format!("{kind}, such as {:.200} in database {db}", quoted(key))))
         })
     })
@@ -64,7 +70,7 @@ pub enum Deletion<'a> {
 pub fn delete(target: &mut Target, deletion: Deletion, kept: Option<(&Marker, Unfinished)>) -> Result<(), LiveError> {
     target.retry_unmoved(|target| {
         let Deletion::Matching(pattern) = deletion else {
-            let mut primaries = target.layout().primaries().to_vec();
+            let mut primaries = target.primaries();
             if let Some((marker, restore)) = kept {
                 marker.outlast_flush(target, restore)?;
                 primaries.retain(|primary| primary.address != marker.owner(target));
@@ -83,7 +89,7 @@ pub fn delete(target: &mut Target, deletion: Deletion, kept: Option<(&Marker, Un
 /// Memory that is not freed yet counts against `maxmemory`.
 fn await_freeing(target: &mut Target) -> Result<(), LiveError> {
     let deadline = Instant::now() + target.patience();
-    for primary in target.layout().primaries().to_vec() {
+    for primary in target.primaries() {
         target.ask(&primary.address, |link| {
             loop {
                 let memory = link.session.info(&["memory"])?;

@@ -30,7 +30,7 @@ fn limits_of(target: &mut Target, primary: &Address) -> Result<Option<Lengths>, 
 /// The memory of the largest stream whose payload all primaries take. It is half of their limits, because that memory is an estimate.
 pub fn stream_bytes_max(target: &mut Target) -> Result<usize, LiveError> {
     let mut bytes_max = STREAM_BYTES_MAX;
-    for primary in target.layout().primaries().to_vec() {
+    for primary in target.primaries() {
         if let Some(limits) = limits_of(target, &primary.address)? {
             bytes_max = bytes_max.min(limits.argument.min(limits.request) / 2);
         }
@@ -44,7 +44,7 @@ impl Lengths {
         if self.argument.max(self.request) <= LIMIT_MIN {
             return Ok(());
         }
-        for primary in target.layout().primaries().to_vec() {
+        for primary in target.primaries() {
             let too_low = match limits_of(target, &primary.address)? {
                 Some(limits) if self.argument > limits.argument => Some(("proto-max-bulk-len", self.argument)),
                 Some(limits) if self.request > limits.request => Some(("client-query-buffer-limit", self.request)),

@@ -8,6 +8,7 @@ use super::error::LiveError;
 use super::target::Target;
 use crate::archive::recover::Pin;
 use crate::restore::Options;
+use crate::restore::slots::Slots;
 use crate::restore::source::Version;
 use crate::tool::now_ms;
 use archive::{Position, ReplicationId};
@@ -111,9 +112,11 @@ impl Marker {
     pub fn of(options: &Options) -> Self {
         let source = std::fs::canonicalize(&options.source).unwrap_or_else(|_| options.source.as_str().into());
         let request = (source, options.to.map(|to| to.unix_ms), &options.choice, &options.keys);
-        let digest = Sha256::digest(format!("{request:?}"));
+        let slots = options.slots.as_ref().map(Slots::to_string).unwrap_or_default();
+        let tag = options.slots.as_ref().map(Slots::tag).unwrap_or_default();
+        let digest = Sha256::digest(format!("{request:?}{slots}"));
         let hex: String = digest[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-        Self { key: format!("{PREFIX}{hex}").into_bytes() }
+        Self { key: format!("{PREFIX}{hex}{tag}").into_bytes() }
     }
 
     /// What an interrupted run of the same command was restoring.

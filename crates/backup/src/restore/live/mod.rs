@@ -58,7 +58,7 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         None => Mode::Fill,
     };
     match (mode, unfinished) {
-        (Mode::Fill, _) => contents::require_none(&mut target, options.keys.as_deref())?,
+        (Mode::Fill, _) => contents::require_none(&mut target, options.pattern())?,
         (Mode::Repeat, Some(Unfinished { replaces: true, .. })) => return Err(LiveError::ReplaceUnfinished.into()),
         (Mode::Repeat | Mode::Replace, Some(Unfinished { version: Version::Moment(pin), .. })) => {
             println!("The target has an unfinished restore, so this one takes the same moment: {pin}");
@@ -88,7 +88,7 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     let shared = plan_shared(&needs, &mut target, options)?;
     if mode == Mode::Fill {
         // Clients may have written while the source was read.
-        contents::require_none(&mut target, options.keys.as_deref())?;
+        contents::require_none(&mut target, options.pattern())?;
     }
     println!("Going to {}", intent(mode, &target, options));
     if let Version::Moment(pin @ (Pin::Time(_) | Pin::Before(_))) = version {
@@ -138,7 +138,7 @@ fn connect(options: &Options) -> Result<Target, RestoreError> {
     if let Some(uri) = uri {
         check_uri(uri).map_err(|why| RestoreError::Usage(why.into()))?;
     }
-    Ok(Target::open(discovery, patience)?)
+    Ok(Target::open(discovery, options.slots.clone(), patience)?)
 }
 
 fn check_uri(uri: &str) -> Result<(), &'static str> {
@@ -158,12 +158,17 @@ fn check_uri(uri: &str) -> Result<(), &'static str> {
 
 /// What is about to be done to the target, in words.
 fn intent(mode: Mode, target: &Target, options: &Options) -> String {
-    let primaries = target.layout().primaries();
-    let place = primaries.iter().map(|primary| primary.address.bracketed()).collect::<Vec<_>>().join(", ");
+    let primaries = target.primaries();
+    let mut place = primaries.iter().map(|primary| primary.address.bracketed()).collect::<Vec<_>>().join(", ");
+    if let Some(slots) = &options.slots {
+        place += &format!(" (only the slots {slots})");
+    }
+
     match mode {
         Mode::Fill => format!("write to {place}"),
         Mode::Repeat => format!("repeat the unfinished restore to {place}"),
         Mode::Replace if options.keys.is_some() => format!("delete the keys that match on {place}, and write there"),
+        Mode::Replace if options.slots.is_some() => format!("delete the keys on {place}, and write there"),
         Mode::Replace => {
             let keys = primaries.iter().map(|primary| primary.report.keys()).fold(0, u64::saturating_add);
             format!("delete {} and all functions on {place}, and write there", counted(keys, "key"))
@@ -177,7 +182,7 @@ fn survey(source: &Source, target: &mut Target, options: &Options) -> Result<(Ne
     target.retry(|target| rights::require(target, "restore", &[b"", b"0", b""]))?;
     let limit_on_keys = target.retry(rights::limit_on_keys)?;
     let has_all_keys = limit_on_keys.is_none();
-    if let Some(refusal) = limit_on_keys.filter(|_| options.replace && options.keys.is_none()) {
+    if let Some(refusal) = limit_on_keys.filter(|_| options.replace && options.pattern().is_none()) {
         // `FLUSHALL` would delete keys that the user may not touch.
         return Err(refusal.into());
     }
@@ -192,6 +197,10 @@ fn survey(source: &Source, target: &mut Target, options: &Options) -> Result<(Ne
     })?;
     needs.extras.compile()?;
     if needs.keys == 0 {
+        // A single file does not say which shard it is from.
+        if options.slots.is_some() && options.keys.is_none() {
+            return Err(RestoreError::EmptySlots);
+        }
         warn_of_no_keys(options);
     }
     Ok((needs, only_part))
@@ -205,7 +214,7 @@ fn check<'a>(
     options: &'a Options,
 ) -> Result<Option<Deletion<'a>>, LiveError> {
     needs.check(target)?;
-    let pattern = options.keys.as_deref();
+    let pattern = options.pattern();
     let deletion = if mode == Mode::Replace { Some(rights::choose_deletion(target, pattern)?) } else { None };
     rights::check_commands(target, &needs.commands, deletion)?;
     if pattern.is_none() {
@@ -240,6 +249,15 @@ fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<
     let shared = target.retry(|target| Shared::plan(&needs.extras, target, has_admin_folder))?;
     println!("Bringing back {what}");
     Ok(shared)
+}
+
+/// Functions belong to no slot, so a shard that replaces a lost one gets none from the restore.
+fn warn_of_missing_functions(target: &Target) {
+    let libraries = |primary: &Primary| primary.report.count("number_of_libraries");
+    let most = target.layout().primaries().iter().map(libraries).max().unwrap_or(0);
+    for primary in target.primaries().iter().filter(|primary| libraries(primary) < most) {
+        eprintln!("Warning: {} lacks functions that other shards have. Load them with FUNCTION LOAD", primary.address);
+    }
 }
 
 /// A restore that has passed all checks.
@@ -283,7 +301,7 @@ impl Run<'_> {
                 outcome => outcome?,
             };
             contents::delete(target, deletion, is_placed.then_some((&*marker, restore)))?;
-            if options.keys.is_none() {
+            if options.pattern().is_none() {
                 // A full cache evicts for the marker, and those keys were to be deleted anyway.
                 target.retry(Target::refresh)?;
                 target.forget_evictions();
@@ -321,6 +339,9 @@ impl Run<'_> {
         self.shared.apply_own_user(&mut self.target)?;
         println!("Restored {}.", counted(written, "key"));
         report_expired(expired);
+        if options.slots.is_some() {
+            warn_of_missing_functions(&self.target);
+        }
         if lagging > 0 {
             eprintln!(
                 "Warning: the data has not reached {} yet. A failover now would lose some of it.",
@@ -332,7 +353,7 @@ impl Run<'_> {
 
     /// Each primary of a cluster needs its own copy.
     fn write_functions(&mut self) -> Result<(), LiveError> {
-        if self.options.keys.is_some() {
+        if self.options.pattern().is_some() {
             return Ok(());
         }
         let libraries = self.needs.extras.libraries();

@@ -91,7 +91,7 @@ impl Needs {
 
     /// Checks that the target knows the data's formats, and has its databases.
     pub fn check(&self, target: &mut Target) -> Result<(), LiveError> {
-        for primary in target.layout().primaries().to_vec() {
+        for primary in target.primaries() {
             let lacks = |what: String| LiveError::Lacks(primary.address.clone(), what);
             let features = [
                 (true, [7, 0], Some([7, 0]), "the format of Redis 7.0"),

@@ -6,6 +6,7 @@ use super::error::LiveError;
 use super::marker;
 use super::target::Target;
 use crate::restore::part::Part;
+use crate::restore::slots::Slots;
 use client::Refusal;
 use client::listing::Address;
 use std::collections::BTreeMap;
@@ -38,7 +39,7 @@ fn probe(
     args: &[&[u8]],
     is_denial: fn(&Refusal) -> bool,
 ) -> Result<Option<LiveError>, LiveError> {
-    for primary in target.layout().primaries().to_vec() {
+    for primary in target.primaries() {
         let denial = target.ask(&primary.address, |link| {
             link.session.select(0)?;
             Ok(link.session.try_run(command, args)?.err().filter(is_denial))
@@ -71,7 +72,8 @@ pub fn choose_deletion<'a>(target: &mut Target, pattern: Option<&'a str>) -> Res
 /// Checks the rights to the commands that write keys and the marker, and to those of a deletion.
 pub fn check_commands(target: &mut Target, commands: &Commands, deletion: Option<Deletion>) -> Result<(), LiveError> {
     // A probe may create this key, so a later restore must recognize it as no data.
-    let scratch = format!("{}probe", marker::PREFIX).into_bytes();
+    let tag = target.slots().map(Slots::tag).unwrap_or_default();
+    let scratch = format!("{}probe{tag}", marker::PREFIX).into_bytes();
     // No server takes an empty payload.
     require(target, "restore", &[&scratch, b"0", b""])?;
     let scans = matches!(deletion, Some(Deletion::Matching(_)));
@@ -80,7 +82,7 @@ pub fn check_commands(target: &mut Target, commands: &Commands, deletion: Option
     }
     if scans {
         require(target, "scan", &[FILLER])?;
-        for primary in target.layout().primaries().to_vec() {
+        for primary in target.primaries() {
             for db in contents::databases(&primary) {
                 target.ask(&primary.address, |link| link.session.select(db))?;
             }

@@ -6,6 +6,7 @@ use super::evictions::Evictions;
 use super::link::{Identity, Link};
 use super::needs::dialect_of;
 use super::position::Position;
+use crate::restore::slots::Slots;
 use base::slots::Slot;
 use client::group::{Layout, Primary};
 use client::listing::Address;
@@ -32,6 +33,8 @@ pub struct Target {
     /// The last one that had a layout. One from the middle of a failover may lack nodes.
     topology: Topology,
     layout: Layout,
+    /// The slots that the restore is confined to.
+    slots: Option<Slots>,
     /// The form of payloads that each primary of the layout reads.
     dialects: Vec<RdbDialect>,
     /// Something suggests that the layout has changed.
@@ -84,7 +87,7 @@ fn check_first(topology: &Topology) -> Result<()> {
 }
 
 impl Target {
-    pub fn open(discovery: Discovery, patience: Duration) -> Result<Self> {
+    pub fn open(discovery: Discovery, slots: Option<Slots>, patience: Duration) -> Result<Self> {
         let mut topology = discovery.discover().map_err(LiveError::Discovery)?;
         check_first(&topology)?;
         let (layout, dialects) = persist(patience, |has_failed| {
@@ -104,6 +107,7 @@ impl Target {
             discovery,
             topology,
             layout,
+            slots,
             dialects,
             is_stale: false,
             links,
@@ -118,7 +122,10 @@ impl Target {
 
     fn note_evictions(&mut self) {
         for node in self.topology.nodes.iter().filter(|node| node.is_server()) {
-            if let Ok(report) = &node.report {
+            let is_bystander = self.layout.find(&node.asked_at).is_some_and(|at| !self.is_concerned(at));
+            if let Ok(report) = &node.report
+                && !is_bystander
+            {
                 self.evictions.note(&node.asked_at, report.info.get("run_id"), &report.info);
             }
         }
@@ -136,6 +143,23 @@ impl Target {
 
     pub fn layout(&self) -> &Layout {
         &self.layout
+    }
+
+    pub fn slots(&self) -> Option<&Slots> {
+        self.slots.as_ref()
+    }
+
+    /// Whether the primary at this position of the layout has a slot that the restore covers.
+    fn is_concerned(&self, primary: usize) -> bool {
+        let Some(view) = &self.layout.primaries()[primary].report.cluster else { return true };
+        let mut own = view.myself.slots.iter().chain(view.myself.importing.keys().copied());
+        self.slots().is_none_or(|chosen| own.any(|slot| chosen.set().contains(slot)))
+    }
+
+    /// The primaries of the slots that the restore covers.
+    pub fn primaries(&self) -> Vec<Primary> {
+        let all = self.layout.primaries().iter().enumerate();
+        all.filter(|(at, _)| self.is_concerned(*at)).map(|(_, primary)| primary.clone()).collect()
     }
 
     /// The form of payloads that the owner of a slot reads.
