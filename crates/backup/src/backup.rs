@@ -3,6 +3,7 @@
 //! The file gets its name only after it has been read back and its checksum verified, so a failed backup never replaces a good one.
 //! Data for the standard output is verified as it passes, and only the exit status says whether it is whole.
 
+use crate::coverage::{CLUSTER_ADVICE, Coverage};
 use crate::tool::{ToolError, file_error, progress_bar, progress_of, write_whole};
 use client::feed::Snapshot;
 use client::listing::Address;
@@ -216,7 +217,21 @@ fn connect(options: &Options) -> Result<Connection, ToolError> {
     if text(&mut connection, &["REPLCONF"])?.contains("primary-port") {
         return connect_to_primary(options, &target, &mut connection);
     }
+
+    let coverage = Coverage::ask(&mut connection).map_err(|error| ToolError::Server(reason(&error)))?;
+    if matches!(coverage, Coverage::Shard(_)) && names_whole_group(options) {
+        return Err(ToolError::Server(format!(
+            "the group is a cluster, and one file would have only one shard. {CLUSTER_ADVICE}"
+        )));
+    }
+    coverage.warn();
     Ok(connection)
+}
+
+/// Whether the operator has asked for the data of `REKINDLE_GROUP`, and not for that of one server.
+fn names_whole_group(options: &Options) -> bool {
+    let Some(server) = &options.server else { return true };
+    matches!(client::AdminFolder::from_env(), Ok(Some(folder)) if folder.name() == server)
 }
 
 fn log_in(options: &Options, target: &Target) -> Result<Connection, ToolError> {

@@ -6,6 +6,7 @@ pub mod archive;
 pub mod backup;
 pub mod check_aof;
 pub mod check_rdb;
+mod coverage;
 mod renames;
 pub mod restore;
 mod stats;

@@ -50,7 +50,7 @@ pub mod nodes;
 mod operators;
 mod own_tools;
 mod partial_jobs;
-mod quorum;
+pub mod quorum;
 mod quorum_clients;
 mod quorum_members;
 mod quorum_moves;

@@ -6,7 +6,7 @@ use crate::support::client::texts;
 use crate::support::{Folder, PATIENCE, Server, ours, wait_until};
 
 /// Waits until the archive has all that the server has now.
-fn await_archive(server: &Server) {
+pub fn await_archive(server: &Server) {
     let end = server.number("master_repl_offset");
     wait_until(PATIENCE, || {
         let lines = server.info_lines("replication");

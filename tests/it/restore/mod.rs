@@ -5,6 +5,7 @@ mod clusters;
 mod faults;
 mod gate;
 mod servers;
+mod slots;
 
 use crate::support::waiting::Ending;
 use crate::support::{Folder, Killed, Server, program};
