@@ -64,12 +64,10 @@ fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
         (to.is_sentinel(), "TO is a sentinel: give the address of a server"),
         (
             from.info.is_clustered(),
-            "FROM runs in cluster mode: a cluster moves node by node, with CLUSTER REPLICATE and CLUSTER FAILOVER",
+            "FROM runs in cluster mode: a cluster moves node by node, with CLUSTER REPLICATE and CLUSTER FAILOVER, \
+             or key by key, with --by-copy",
         ),
-        (
-            to.info.is_clustered(),
-            "TO runs in cluster mode: copy the keys into a cluster with rekindle cli --cluster import",
-        ),
+        (to.info.is_clustered(), "TO runs in cluster mode: add --by-copy, which copies the keys into a cluster"),
         (is_in_quorum(from), "FROM is in a commit quorum: switch that off first, with CONFIG SET quorum-voters 0"),
         (is_in_quorum(to), QUORUM_ADVICE),
         (is_starting(from), "FROM is loading its data: try again later"),

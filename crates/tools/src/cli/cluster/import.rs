@@ -1,5 +1,6 @@
-//! `import`: a server outside the cluster sends each key of its database 0 to the key's owner, with `MIGRATE`. Each primary gets its functions.
+//! `import`: brings each key of a standalone server's database 0 to its owner. Each primary gets its functions.
 
+use super::carrying::carry;
 use super::group::Group;
 use super::node::Link;
 use super::{Failure, Result, check, complaint, migrate_options, progress_bar, show_progress};
@@ -7,6 +8,7 @@ use crate::cli::options::Options;
 use base::slots::slot_of;
 use client::listing::Address;
 use client::uri::Target;
+use resp::Value;
 use std::collections::BTreeMap;
 
 pub fn import(options: &Options, entry: &Address) -> Result {
@@ -18,11 +20,18 @@ pub fn import(options: &Options, entry: &Address) -> Result {
     println!(">>> Importing data from {from} to cluster {entry}");
     let mut group = Group::load(options, entry)?;
     check::require_health(&mut group)?;
-    let mut source = open_source(options, &from)?;
+    let login = source_login(options, &from)?;
+    let mut source = Link::open(options, &login, &from)?;
+    source.wait_without_limit()?;
     let info = client::Info::parse(&source.text("INFO")?);
     if info.number("cluster_enabled") != 0 {
         return Err(Failure::Finding("[ERR] The source node should not be a cluster node.".into()));
     }
+    let way = choose_way(options, &mut source, &login)?;
+    if way == Way::ThroughTool && !info.is_primary() {
+        return Err(Failure::Finding(format!("[ERR] The source node {from} is a replica. Name its primary.")));
+    }
+
     let count = info.part("db0", "keys").parse().unwrap_or(0);
     println!("*** Importing {count} keys from DB 0");
     let others: Vec<String> = info.numbered("db").filter(|(db, _)| *db != 0).map(|(db, _)| db.to_string()).collect();
@@ -36,7 +45,7 @@ pub fn import(options: &Options, entry: &Address) -> Result {
         let keys;
         (keys, cursor) = client::reply::page(&reply).map_err(|_| source.puzzled_by("SCAN"))?;
         for key in &keys {
-            send(&group, &mut source, key, bar.is_hidden())?;
+            send(&mut group, &mut source, key, way, bar.is_hidden())?;
             bar.inc(1);
         }
     }
@@ -95,39 +104,79 @@ fn copy_functions(group: &mut Group, source: &mut Link) -> Result {
 }
 
 /// The source has a login of its own, and never gets the cluster's for it.
-fn open_source(options: &Options, address: &Address) -> Result<Link> {
+fn source_login(options: &Options, address: &Address) -> Result<Target> {
+    let user = options.manager.from_user.clone();
     let mut password = options.manager.from_password.clone();
     if options.manager.asks_from_password {
         let typed = crate::cli::repl::ask_password("Please input import source node password: ");
         password = Some(typed.map_err(|error| complaint(format!("Error: {error}")))?);
     }
-    let login = Target { user: options.manager.from_user.clone(), password, ..options.target.clone() };
-    let source = Link::open(options, &login, address)?;
-    source.wait_without_limit()?;
-    Ok(source)
+    let login = Target { user, password, ..options.target.at(address) };
+
+    let failed = |error| complaint(format!("Error: {error}"));
+    match options.started_as.group(true).map_err(failed)? {
+        // The options for TLS describe the cluster, and a group has an authority of its own.
+        Some(group) if group.contains(&login) => {
+            group.complete(Target { is_secure: false, tls: tls::ClientSettings::default(), ..login }).map_err(failed)
+        }
+        Some(_) | None => Ok(login),
+    }
 }
 
-fn send(group: &Group, source: &mut Link, key: &[u8], is_printed: bool) -> Result {
-    let slot = slot_of(key);
-    let owner = group.nodes.iter().find(|node| node.own.slots.contains(slot));
-    let to = owner.ok_or_else(|| Failure::Finding(format!("[ERR] Slot {slot} has no owner.")))?.address();
-    let name = String::from_utf8_lossy(key);
-    if is_printed {
-        show_progress(&format!("Migrating {name} to {to}: "));
+/// How the keys get into the cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Way {
+    Migrate,
+    ThroughTool,
+}
+
+/// `MIGRATE` uses TLS exactly if the source has `tls-cluster`. Trying it out would send the password unencrypted.
+fn choose_way(options: &Options, source: &mut Link, login: &Target) -> Result<Way> {
+    let cluster = &options.target;
+    if !cluster.is_secure && !login.is_secure {
+        return Ok(Way::Migrate);
     }
-    let (port, timeout) = (to.port.to_string(), group.options.manager.timeout_ms.to_string());
-    let mut words = vec!["MIGRATE", &to.host, &port, "", "0", &timeout];
-    words.extend(group.options.manager.copies.then_some("COPY"));
-    words.extend(migrate_options(group.options));
-    match source.call(&words.into_iter().map(str::as_bytes).chain([&b"KEYS"[..], key]).collect::<Vec<_>>()) {
-        Err(Failure::Refused { by, error }) => {
-            let head = if is_printed { String::new() } else { format!("Migrating {name} to {to}: ") };
-            return Err(Failure::Finding(format!("{head}Source {by} replied with error:\n{error}")));
-        }
-        reply => reply?,
+
+    let reply = source.call_raw(&[b"CONFIG", b"GET", b"tls-cluster"])?;
+    let can_migrate = match client::reply::field(&reply, "tls-cluster").as_str() {
+        "yes" => cluster.is_secure && login.tls.authority == cluster.tls.authority,
+        "no" => !cluster.is_secure,
+        // A user that is made for `redis-cli` may have no right but to `MIGRATE`.
+        _ => matches!(source.call_raw(&[b"DUMP", b""])?, Value::Error(_)),
     };
+    Ok(if can_migrate { Way::Migrate } else { Way::ThroughTool })
+}
+
+fn send(group: &mut Group, source: &mut Link, key: &[u8], way: Way, is_printed: bool) -> Result {
+    let slot = slot_of(key);
+    let owner = group.nodes.iter_mut().find(|node| node.own.slots.contains(slot));
+    let owner = owner.ok_or_else(|| Failure::Finding(format!("[ERR] Slot {slot} has no owner.")))?;
+    let mut head = format!("Migrating {} to {}: ", String::from_utf8_lossy(key), owner.address());
+    if is_printed {
+        show_progress(&std::mem::take(&mut head));
+    }
+
+    let outcome = match way {
+        Way::Migrate => migrate(group.options, source, owner.address(), key),
+        Way::ThroughTool => carry(source, &mut owner.link, key, &group.options.manager),
+    };
+    if let Err(Failure::Refused { by, error }) = outcome {
+        let side = if by == source.address { "Source" } else { "Target" };
+        return Err(Failure::Finding(format!("{head}{side} {by} replied with error:\n{error}")));
+    }
+
+    outcome?;
     if is_printed {
         println!("OK");
     }
     Ok(())
+}
+
+fn migrate(options: &Options, source: &mut Link, to: &Address, key: &[u8]) -> Result {
+    let port = to.port.to_string();
+    let timeout = options.manager.timeout_ms.to_string();
+    let mut words = vec!["MIGRATE", &to.host, &port, "", "0", &timeout];
+    words.extend(options.manager.copies.then_some("COPY"));
+    words.extend(migrate_options(options));
+    source.call(&words.into_iter().map(str::as_bytes).chain([&b"KEYS"[..], key]).collect::<Vec<_>>()).map(drop)
 }

@@ -6,6 +6,7 @@
 
 mod atomic;
 mod backup;
+mod carrying;
 mod check;
 mod create;
 mod fix;
