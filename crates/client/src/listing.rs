@@ -49,6 +49,8 @@ pub struct Line {
     pub address: Address,
     /// The port of the node's cluster bus.
     pub bus_port: u16,
+    /// The node's `cluster-announce-hostname`.
+    pub hostname: Option<String>,
     flags: Vec<String>,
     /// The ID of the node's primary, if the node is a replica.
     pub primary: Option<String>,
@@ -75,6 +77,7 @@ impl Line {
             id: (*id).into(),
             address: Address::parse(address)?,
             bus_port: address.split_once('@')?.1.split(',').next()?.parse().ok()?,
+            hostname: address.split(',').nth(1).filter(|name| !name.is_empty()).map(String::from),
             flags: flags.split(',').map(String::from).collect(),
             primary: (*primary != "-").then(|| (*primary).into()),
             epoch: epoch.parse().ok()?,

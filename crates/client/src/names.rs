@@ -1,7 +1,8 @@
 //! Looks host names up, and keeps a slow name server from passing for a silent machine.
 //!
 //! If the first name server of this machine is dead, each lookup takes seconds, which is all the time that a server has to answer. So a tool
-//! looks the names up before that time begins, and remembers the result of each slow lookup. A quick lookup is never remembered.
+//! looks the names up before that time begins, and remembers the result of each slow lookup.
+//! No connection reuses a quick lookup.
 
 use crate::{Cause, Unreached, reason};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,8 @@ const KEPT: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(12);
 /// The most names that [`prepare`] looks up, each on a thread.
 const PREPARED_MAX: usize = 64;
+/// The most names that [`last_found`] knows.
+const NOTED_MAX: usize = 4096;
 
 /// A lookup that was slow.
 struct Slow {
@@ -31,6 +34,24 @@ fn slow_lookups() -> MutexGuard<'static, BTreeMap<String, Slow>> {
     let mut all = ALL.lock().unwrap_or_else(PoisonError::into_inner);
     all.retain(|_, slow| slow.ended.elapsed() < KEPT);
     all
+}
+
+fn last_results() -> MutexGuard<'static, BTreeMap<String, Vec<IpAddr>>> {
+    static ALL: Mutex<BTreeMap<String, Vec<IpAddr>>> = Mutex::new(BTreeMap::new());
+    ALL.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn note_result(host: &str, found: &[SocketAddr]) {
+    let mut all = last_results();
+    if all.len() >= NOTED_MAX {
+        all.clear();
+    }
+    all.insert(host.into(), found.iter().map(SocketAddr::ip).collect());
+}
+
+/// Where a name has led when this process last resolved it. This asks no name server.
+pub(crate) fn last_found(host: &str) -> Vec<IpAddr> {
+    last_results().get(host).cloned().unwrap_or_default()
 }
 
 /// The addresses of a host, or why there are none.
@@ -48,6 +69,7 @@ pub fn look_up(host: &str, port: u16) -> Result<Vec<SocketAddr>, Unreached> {
 
     let mut found = found.map_err(|why| Unreached::new(Cause::Unresolved, why))?;
     found.iter_mut().for_each(|address| address.set_port(port));
+    note_result(host, &found);
     Ok(found)
 }
 

@@ -3,9 +3,9 @@
 use base::rights::Role;
 use client::AdminFolder;
 use client::group::Picture;
-use client::health::SetUp;
+use client::health::{SetUp, ShardUsers};
 use client::reply::text;
-use client::topology::{Discovery, Topology};
+use client::topology::{Discovery, Node, Topology};
 use resp::Value;
 use sha2::{Digest, Sha256};
 
@@ -50,9 +50,25 @@ pub fn compare(users: &Value, role: Role, hash: &str) -> Passwords {
     }
 }
 
+/// The users of each shard, if there are several to compare.
+fn shard_users(discovery: &Discovery, topology: &Topology) -> Vec<ShardUsers> {
+    let primaries: Vec<&Node> = topology.slot_owners().map(|seen| seen.node).collect();
+    if primaries.len() < 2 {
+        return Vec::new();
+    }
+
+    let replies = discovery.call_all(&primaries, ShardUsers::QUESTIONS.map(Vec::from).into());
+    let answers = primaries.iter().zip(replies);
+    answers.filter_map(|(node, replies)| ShardUsers::parse(node.address.clone(), &replies.ok()?)).collect()
+}
+
 /// What this tool knows of a group that it has just discovered. A user who may not list the users gets the verdict without them.
 pub fn read(admin: Option<&AdminFolder>, discovery: &Discovery, topology: &Topology) -> SetUp {
-    let mut set_up = SetUp { slow_name: client::names::slowest(), ..SetUp::default() };
+    let mut set_up = SetUp {
+        slow_name: client::names::slowest(),
+        shard_users: shard_users(discovery, topology),
+        ..SetUp::default()
+    };
     let Some(admin) = admin else { return set_up };
     set_up.folder = Some(admin.file().clone());
     let groups = Picture::all_in(topology);

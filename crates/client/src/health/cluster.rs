@@ -1,12 +1,16 @@
 //! Whether a cluster serves all of its slots.
 
-use super::Severity::Critical;
+use super::Severity::{Critical, Warning};
 use super::{Findings, counted};
-use crate::topology::Topology;
+use crate::topology::{Shard, Topology};
 use base::slots::{SLOTS, Slot, SlotSet};
 
 /// How many ranges of slots a reason names.
 const RANGES_MAX: usize = 8;
+
+/// Where to read on if no node has a shard's data.
+pub(super) const LOST_SHARD: &str =
+    "If all disks of a shard are lost, docs/reference/restore.md has the steps under One lost shard.";
 
 /// The first ranges of a set of slots, in words.
 pub fn slot_ranges(slots: &SlotSet) -> String {
@@ -22,18 +26,29 @@ pub(super) fn lost_shards(count: usize) -> String {
     format!("{} without a primary", counted(count as u64, "shard", "shards"))
 }
 
+fn is_lost(topology: &Topology, shard: &Shard) -> bool {
+    shard.is_failed || shard.primary.is_none_or(|at| topology.is_outside(at))
+}
+
+/// Whether each slot has a primary that is not known to have failed.
+pub(super) fn serves_all_slots(topology: &Topology) -> bool {
+    let serves = |shard: &&Shard| !is_lost(topology, shard) && !shard.primary.is_some_and(|at| topology.is_down(at));
+    topology.shards.iter().filter(serves).map(|shard| shard.slots.len()).sum::<usize>() >= SLOTS
+}
+
 pub(super) fn examine(topology: &Topology, found: &mut Findings) {
-    let view = |at: usize| topology.nodes[at].report.as_ref().ok()?.cluster.as_deref();
+    // What a node outside the cluster finds says nothing about the cluster.
+    let view = |at: usize| if topology.is_outside(at) { None } else { topology.nodes[at].cluster() };
     if !topology.servers().any(|seen| view(seen.at).is_some()) {
         return;
     }
-    let lost: Vec<_> = topology.shards.iter().filter(|shard| shard.is_failed || shard.primary.is_none()).collect();
+    let lost: Vec<_> = topology.shards.iter().filter(|shard| is_lost(topology, shard)).collect();
     for shard in &lost {
         let slots = slot_ranges(&shard.slots);
         let reason = format!("The primary of these slots has failed, and no replica has taken over: {slots}.");
-        let cure = "Start that primary, or run CLUSTER FAILOVER FORCE on one of its replicas.";
+        let cure = format!("Start that primary, or run CLUSTER FAILOVER FORCE on one of its replicas. {LOST_SHARD}");
         found
-            .add(Critical, "slots-uncovered", shard.primary.as_slice(), &reason, cure)
+            .add(Critical, "slots-uncovered", shard.primary.as_slice(), &reason, &cure)
             .summarize(lost_shards(lost.len()));
     }
     let mut unowned: SlotSet = (0..SLOTS as Slot).collect();
@@ -45,9 +60,16 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         let cure = "Run rekindle cli --cluster fix HOST:PORT";
         found.add(Critical, "slots-uncovered", &[], &reason, cure).summarize("Slots without an owner");
     }
+
+    let is_up = |shard: &Shard| shard.primary.and_then(view).is_some_and(|view| !view.is_down);
+    let (severity, summary) = if serves_all_slots(topology) && topology.shards.iter().all(is_up) {
+        (Warning, "A node serves no keys")
+    } else {
+        (Critical, "The cluster is down")
+    };
     for seen in topology.servers().filter(|seen| view(seen.at).is_some_and(|view| view.is_down)) {
         let reason = "The node finds the cluster down, and serves no keys.";
         let cure = "Give every slot a running primary, and check that this node reaches a majority of the primaries on the bus.";
-        found.add(Critical, "cluster-down", &[seen.at], reason, cure).summarize("The cluster is down");
+        found.add(severity, "cluster-down", &[seen.at], reason, cure).summarize(summary);
     }
 }

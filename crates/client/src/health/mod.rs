@@ -7,7 +7,9 @@
 
 mod cluster;
 mod findings;
+mod machines;
 mod nodes;
+mod outsiders;
 mod quorum;
 mod replication;
 mod scripts;
@@ -15,6 +17,7 @@ mod sentinels;
 mod server;
 mod set_up;
 mod settings;
+mod shard_users;
 mod sharing;
 mod sites;
 
@@ -27,6 +30,7 @@ pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
 pub use set_up::SetUp;
 pub use settings::{how_to_keep, how_to_set};
+pub use shard_users::ShardUsers;
 pub use sites::DisasterCost;
 
 use crate::group::Picture;
@@ -79,8 +83,8 @@ pub struct Health {
     pub level: Level,
     /// The worst fault in a few words, such as `1 node down`, or else the level in words.
     pub summary: String,
-    /// How many more voters a commit quorum can lose and still serve. In a cluster that is the lowest number among the shards. `None`
-    /// without a commit quorum that has a primary.
+    /// How many more machines a commit quorum can lose and still serve. In a cluster that is the lowest number among the
+    /// shards. `None` without a commit quorum that has a primary, or if a shard has no commit quorum.
     pub survivable_losses: Option<u64>,
     /// The greatest lag of an archive, if there is an archive.
     pub archive: Option<ArchiveLag>,
@@ -92,6 +96,8 @@ pub struct Health {
     weaker_promises: Vec<&'static str>,
     survives_zone_loss: bool,
     is_cluster: bool,
+    /// A whole cluster runs at one loopback address, so it has no machine to lose.
+    counts_servers: bool,
 }
 
 impl Health {
@@ -115,6 +121,7 @@ impl Health {
         quorum::missing_primaries(topology, &groups, &mut found);
         cluster::examine(topology, &mut found);
         nodes::failures(topology, &groups, &mut found);
+        outsiders::examine(topology, &groups, &mut found);
         nodes::loading(topology, &mut found);
         groups.iter().for_each(|group| quorum::examine_leader(group, &mut found));
         let disaster_cost = groups.iter().find_map(|group| sites::examine(group, &mut found));
@@ -122,6 +129,8 @@ impl Health {
         server::examine(topology, &mut found);
         sentinels::examine(topology, &mut found);
         sharing::examine(topology, drifts, &mut found);
+        shard_users::examine(topology, &set_up.shard_users, &mut found);
+        machines::examine(topology, &groups, &mut found);
         let weaker_promises = settings::examine(topology, &mut found);
         set_up::examine(topology, &groups, set_up, &mut found);
 
@@ -140,13 +149,14 @@ impl Health {
             name: topology.name.as_deref().or(group_name).map(|name| format!("{name:.100}")),
             level,
             summary,
-            survivable_losses: groups.iter().filter_map(Picture::survivable_losses).min(),
+            survivable_losses: machines::survivable_losses(topology, &groups),
             archive: topology.servers().filter_map(|seen| seen.server.archive).max_by_key(|lag| lag.ms),
             disaster_cost,
             findings,
             weaker_promises,
             survives_zone_loss: quorum::survives_zone_loss(&groups),
             is_cluster: topology.is_cluster(),
+            counts_servers: topology.is_cluster() && machines::is_trial(topology, &groups),
         }
     }
 
@@ -171,7 +181,8 @@ impl Health {
             Level::Critical => format!("{name} is in a critical state: {fault}"),
         };
         let or_zone = if self.survives_zone_loss { " or any one zone" } else { "" };
-        let machines = |count| counted(count, "machine", "machines") + or_zone;
+        let unit = if self.counts_servers { "server" } else { "machine" };
+        let machines = |count| counted(count, unit, &format!("{unit}s")) + or_zone;
         text += &match (self.survivable_losses, self.level) {
             (None, _) | (Some(1..), Level::Critical) => ".".into(),
             (Some(0), _) => ". The next failure could stop it.".into(),
@@ -229,5 +240,7 @@ pub fn disagreement(topology: &Topology, values: Vec<(usize, String)>) -> Option
     (holders.len() > 1).then(|| (nodes, holders.iter().map(words).collect::<Vec<_>>().join("; ")))
 }
 
+#[cfg(test)]
+mod cluster_tests;
 #[cfg(test)]
 mod tests;

@@ -55,7 +55,13 @@ fn unreachable(
     found: &mut Findings,
 ) {
     let node = &topology.nodes[at];
-    let kind = if node.role == Role::Unknown { "server" } else { node.role.name() };
+    // A cluster lists a failed primary as a primary until it returns, also when its successor has all its slots.
+    let is_dispensable = !topology.shards.is_empty() && !topology.owns_slots(at);
+    let kind = if node.role == Role::Unknown || node.role == Role::Primary && is_dispensable {
+        "server"
+    } else {
+        node.role.name()
+    };
     let why = if let Failure::Unreachable(why) = failure { why } else { &Unreached::from("a sentinel finds it down") };
     let is_of_quorum = (node.is_voter || super::is_managed(topology)) && node.is_server() && !topology.is_cluster();
     let if_gone = if is_of_quorum && !can_change {
@@ -98,7 +104,8 @@ fn unreachable(
             ),
         ),
     };
-    let is_needed = node.role == Role::Primary || (node.link.is_none() && !topology.replicas_of(at).is_empty());
+    let is_source = node.role == Role::Primary || (node.link.is_none() && !topology.replicas_of(at).is_empty());
+    let is_needed = is_source && !is_dispensable;
     let has_answer = topology.nodes.iter().any(|other| other.report.is_ok());
     let is_lost = |owner: &Option<usize>| owner.is_none_or(|at| down.contains(&at));
     let lost_shards = topology.shards.iter().filter(|shard| shard.is_failed || is_lost(&shard.primary)).count();

@@ -241,6 +241,7 @@ fn writes(seen: Seen, found: &mut Findings) {
         "quorum-not-joined",
         "quorum-cannot-store",
         "cluster-down",
+        "cluster-not-joined",
         "script-running",
     ];
     let cure = match code {

@@ -18,6 +18,8 @@ pub struct SetUp {
     pub locked_out: Vec<Role>,
     /// The users that accept that password, and another too.
     pub with_more_passwords: Vec<Role>,
+    /// In a cluster, the users of each shard that has listed them.
+    pub shard_users: Vec<super::ShardUsers>,
     /// A name that this machine has been slow to look up, and the time that it took.
     pub slow_name: Option<(String, Duration)>,
 }

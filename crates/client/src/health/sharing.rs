@@ -4,7 +4,7 @@ use super::Severity::Warning;
 use super::{Findings, how_to_set};
 use crate::topology::{Drift, Topology};
 
-const DIFFER: &str = "Users or settings differ";
+pub(super) const DIFFER: &str = "Users or settings differ";
 
 pub(super) fn examine(topology: &Topology, drifts: &[(usize, Drift)], found: &mut Findings) {
     let address = |at: usize| topology.nodes[at].address.bracketed();

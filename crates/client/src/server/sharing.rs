@@ -18,6 +18,10 @@ pub struct Sharing {
     pub digest: String,
     /// The digest of the entries that all shards of a cluster share.
     pub cluster_digest: String,
+    /// How many users, options and libraries the table has.
+    pub entries: u64,
+    /// How many users the server keeps to itself.
+    pub local_users: u64,
     /// The entries that the server cannot apply.
     pub unapplied: u64,
     /// The server's files grant something that the shared users do not have.
@@ -34,6 +38,8 @@ impl Sharing {
             has_options: info.is_on("shared_config"),
             digest: info.get("shared_digest").into(),
             cluster_digest: info.get("shared_cluster_digest").into(),
+            entries: info.count("shared_entries"),
+            local_users: info.count("shared_local_users"),
             unapplied: info.count("shared_unapplied"),
             files_grant_more: info.count("shared_files_granting") > 0,
             files_grant_less: info.count("shared_files_lacking") > 0,

@@ -4,10 +4,11 @@
 //! password is sent only to nodes that the first address or another member has named: see [`Standing`].
 
 use super::report::member_address;
-use super::{Answer, Hello, Link, LinkState, Node, Report, Role, Shard, Topology};
+use super::{Answer, Hello, Hosts, Link, LinkState, Listed, Node, Report, Role, Shard, Topology};
 use crate::listing::{Address, Line};
 use crate::{Failure, Refusal};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// The most addresses that a discovery asks. A cluster is meant for a thousand nodes at most.
 pub const NODES_MAX: usize = 1024;
@@ -60,8 +61,9 @@ enum Vouching {
 pub struct Crawl {
     entries: BTreeMap<Address, Entry>,
     name: Option<String>,
-    /// The first `CLUSTER NODES` reply that has arrived, and the address of its sender.
+    /// The first `CLUSTER NODES` reply with slots, or else the first of all, and the address of its sender.
     listing: Option<(Address, Vec<Line>)>,
+    hosts: Hosts,
     is_truncated: bool,
     vouching: Vouching,
 }
@@ -73,7 +75,7 @@ pub(super) fn as_meant(teller: &Address, named: &Address) -> Address {
 }
 
 /// The address of a line in the `CLUSTER NODES` of `teller`. A node that has met no other does not know its own host.
-fn listed_address(teller: &Address, line: &Line) -> Option<Address> {
+pub(super) fn listed_address(teller: &Address, line: &Line) -> Option<Address> {
     let named = member_address(line).map(|address| as_meant(teller, &address));
     named.or_else(|| line.has_flag("myself").then(|| teller.clone()))
 }
@@ -86,6 +88,7 @@ impl Crawl {
             entries: BTreeMap::from([(first, entry)]),
             name,
             listing: None,
+            hosts: Hosts::default(),
             is_truncated: false,
             vouching: Vouching::All,
         }
@@ -175,7 +178,10 @@ impl Crawl {
                     self.add(peer.address.clone(), standing);
                 }
             }
-            if self.listing.is_none() && !listing.is_empty() {
+            // A node that has lost its disk knows nothing of the cluster, and may be the first to answer.
+            let has_slots = |lines: &[Line]| lines.iter().any(|line| !line.slots.is_empty());
+            let is_better = self.listing.as_ref().is_none_or(|(_, known)| !has_slots(known) && has_slots(&listing));
+            if is_better && !listing.is_empty() {
                 self.listing = Some((teller.clone(), listing));
             }
             report
@@ -220,16 +226,32 @@ impl Crawl {
         }
     }
 
+    /// Takes the IP addresses that the hosts of all nodes have led to.
+    pub fn handle_lookups(&mut self, found: impl Fn(&str) -> Vec<IpAddr>) {
+        self.hosts = Hosts(self.entries.keys().map(|address| (address.host.clone(), found(&address.host))).collect());
+    }
+
     /// The topology. Nodes that have not been asked yet appear with [`Failure::NotAsked`].
     pub fn finish(self) -> Topology {
         let mut nodes = merged(self.entries);
+        if let Some((teller, lines)) = &self.listing {
+            super::hostnames::join(&mut nodes, teller, lines, &self.hosts);
+        }
         super::translation::join(&mut nodes);
         let mut builder = Builder::new(nodes);
         builder.take_own_words();
         builder.take_words_of_primaries();
-        let shards = self.listing.map(|(teller, lines)| builder.take_listing(&teller, lines)).unwrap_or_default();
+        let (shards, listed) =
+            self.listing.map(|(teller, lines)| builder.take_listing(&teller, lines)).unwrap_or_default();
         builder.take_words_of_sentinels();
-        Topology { nodes: builder.nodes, name: self.name, shards, is_truncated: self.is_truncated }
+        Topology {
+            nodes: builder.nodes,
+            name: self.name,
+            shards,
+            listed,
+            hosts: self.hosts,
+            is_truncated: self.is_truncated,
+        }
     }
 }
 
@@ -324,13 +346,18 @@ impl Builder {
         }
     }
 
-    fn take_listing(&mut self, teller: &Address, lines: Vec<Line>) -> Vec<Shard> {
+    fn take_listing(&mut self, teller: &Address, lines: Vec<Line>) -> (Vec<Shard>, Vec<Listed>) {
         let position = |line: &Line| self.positions.get(&listed_address(teller, line)?).copied();
         let positions: Vec<Option<usize>> = lines.iter().map(position).collect();
         let mut shards = BTreeMap::new();
+        let mut listed = Vec::new();
         for (line, at) in lines.iter().zip(&positions) {
             let primary = lines.iter().position(|other| Some(&other.id) == line.primary.as_ref());
-            match (*at, primary.and_then(|primary| positions[primary])) {
+            let primary = primary.and_then(|primary| positions[primary]);
+            if !line.has_flag("handshake") {
+                listed.push(Listed { id: line.id.clone(), node: *at, primary, is_displaced: line.has_flag("noaddr") });
+            }
+            match (*at, primary) {
                 (Some(at), Some(primary)) => self.suggest(at, Some(link(primary, LinkState::Down))),
                 (Some(at), None) if line.is_primary() => self.suggest(at, None),
                 (Some(_) | None, _) => {}
@@ -340,7 +367,7 @@ impl Builder {
                     .insert(first, Shard { primary: *at, slots: line.slots.clone(), is_failed: line.has_flag("fail") });
             }
         }
-        shards.into_values().collect()
+        (shards.into_values().collect(), listed)
     }
 
     fn take_words_of_sentinels(&mut self) {

@@ -207,6 +207,7 @@ impl Discovery {
         deadline += HELLO_WAIT;
         self.listen(&mut crawl, deadline);
         self.ask_all(&mut crawl, &mut deadline);
+        crawl.handle_lookups(crate::names::last_found);
         Ok(crawl.finish())
     }
 
@@ -225,6 +226,7 @@ impl Discovery {
             crawl.add_seed(seed.clone());
         }
         self.ask_all(&mut crawl, &mut (Instant::now() + self.timeout * TIMEOUTS_MAX));
+        crawl.handle_lookups(crate::names::last_found);
         let topology = crawl.finish();
         self.sessions.keep_only(&topology);
         topology

@@ -51,6 +51,8 @@ pub fn discover(data: &[u8]) -> Topology {
     for report in topology.nodes.iter().filter_map(|node| node.report.as_ref().ok()) {
         let _ = (report.events(), report.peers(true), report.own_voter());
     }
+    let users = [Value::Array(text.lines().map(bulk).collect()), table(&text)];
+    _ = crate::health::ShardUsers::parse(first.clone(), &users);
     let mut identity = Identity::parse(&text);
     for _ in 0..2 {
         let verdict = identity.judge_and_learn(&mut topology.clone(), Some(&first));

@@ -15,6 +15,8 @@ mod crawl;
 mod discovery;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+mod hostnames;
+mod hosts;
 mod report;
 mod sharing;
 mod survey;
@@ -23,12 +25,13 @@ mod translation;
 pub use crate::server::{LinkState, Product, Role};
 pub use crawl::{Crawl, NODES_MAX, Question, Standing};
 pub use discovery::{Discovery, DiscoveryError, SURVEYED_SECTIONS, Sessions};
+pub use hosts::Hosts;
 pub use report::{Answer, ClusterView, Event, Hello, Peer, Report, Watch};
 pub use sharing::Drift;
 pub use survey::{Own, SURVEY_CONNECTIONS_MAX, Survey};
 
 use crate::listing::Address;
-use crate::server::{Condition, Holding, Quorum, Server};
+use crate::server::{Condition, Holding, Quorum, QuorumState, Server};
 use crate::{Cause, Failure, Info};
 use base::slots::SlotSet;
 
@@ -42,8 +45,12 @@ pub struct Topology {
     pub nodes: Vec<Node>,
     /// The name under which sentinels watch the primary.
     pub name: Option<String>,
-    /// In a cluster, the primaries that have slots, in the order of their slots, as the first node to answer sees them.
+    /// In a cluster, the primaries that have slots, in the order of their slots, as one node that knows them says.
     pub shards: Vec<Shard>,
+    /// In a cluster, all nodes that the same node knows.
+    pub listed: Vec<Listed>,
+    /// Which addresses are on one machine.
+    pub hosts: Hosts,
     /// More than [`NODES_MAX`] addresses were named, and the rest is left out.
     pub is_truncated: bool,
 }
@@ -119,7 +126,30 @@ pub struct Shard {
     pub is_failed: bool,
 }
 
+/// A node as its cluster lists it.
+#[derive(Clone, Debug)]
+pub struct Listed {
+    /// Its node ID.
+    pub id: String,
+    /// The index of whatever is at its address.
+    pub node: Option<usize>,
+    /// The index of its primary.
+    pub primary: Option<usize>,
+    /// The cluster has dropped its address, because a node with another ID has answered there.
+    pub is_displaced: bool,
+}
+
 impl Node {
+    /// Whether this is one of the node's addresses.
+    pub fn has_address(&self, address: &Address) -> bool {
+        self.address == *address || self.aliases.contains(address)
+    }
+
+    /// What the node knows of its cluster, if it was asked for that.
+    pub fn cluster(&self) -> Option<&ClusterView> {
+        self.report.as_ref().ok()?.cluster.as_deref()
+    }
+
     /// The node's `INFO`, which is empty if the node has not answered.
     pub fn info(&self) -> &Info {
         static EMPTY: Info = Info::EMPTY;
@@ -163,7 +193,7 @@ impl Node {
 impl Topology {
     /// The node that has this address.
     pub fn find(&self, address: &Address) -> Option<usize> {
-        self.nodes.iter().position(|node| node.address == *address || node.aliases.contains(address))
+        self.nodes.iter().position(|node| node.has_address(address))
     }
 
     /// The nodes that have answered, except the one at the first address. The next survey asks them too, in case that address is gone.
@@ -259,6 +289,33 @@ impl Topology {
     /// Whether the servers run in cluster mode.
     pub fn is_cluster(&self) -> bool {
         self.nodes.iter().filter_map(Node::server).any(|server| server.is_clustered)
+    }
+
+    /// Whether this node is the primary of a shard that has slots.
+    pub fn owns_slots(&self, at: usize) -> bool {
+        self.shards.iter().any(|shard| shard.primary == Some(at))
+    }
+
+    /// The primaries that have slots and have answered.
+    pub fn slot_owners(&self) -> impl Iterator<Item = Seen<'_>> {
+        let answering = self.shards.iter().filter_map(|shard| self.server(shard.primary?));
+        answering.filter(|seen| !seen.server.is_starting() && !self.is_outside(seen.at))
+    }
+
+    /// Whether a server runs in cluster mode and is no part of the cluster, as after the loss of its disk.
+    pub fn is_outside(&self, at: usize) -> bool {
+        let Some(seen) = self.server(at) else { return false };
+        if !seen.server.is_clustered || seen.server.is_starting() {
+            return false;
+        }
+
+        if let Some(view) = seen.node.cluster() {
+            let is_listed = self.listed.iter().any(|listed| listed.id == view.myself.id);
+            return view.myself.slots.is_empty() && (view.is_alone || !is_listed);
+        }
+        // A survey does not ask the other nodes for their views.
+        let is_listed = self.listed.iter().any(|listed| listed.node == Some(at));
+        !is_listed && !self.shards.is_empty() && seen.server.quorum_state() == Some(QuorumState::Founding)
     }
 
     /// The replication trees. Each tree lists its nodes with their depth, every node before its replicas. Every server is in exactly one

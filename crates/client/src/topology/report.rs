@@ -75,6 +75,8 @@ pub struct ClusterView {
     pub owners_hash: u64,
     /// `CLUSTER INFO` says that the node serves no keys.
     pub is_down: bool,
+    /// The node knows no other node.
+    pub is_alone: bool,
 }
 
 /// A sentinel's announcement of itself.
@@ -138,7 +140,8 @@ impl Answer {
         };
         let owners_hash = lines.iter().filter(|line| !line.slots.is_empty()).map(hash).fold(0, u64::wrapping_add);
         let is_down = Info::of(info).get("cluster_state") == "fail";
-        self.report.cluster = Some(Box::new(ClusterView { myself, owners_hash, is_down }));
+        let is_alone = lines.iter().filter(|line| !line.has_flag("handshake")).count() == 1;
+        self.report.cluster = Some(Box::new(ClusterView { myself, owners_hash, is_down, is_alone }));
         self.listing = lines;
     }
 }

@@ -45,7 +45,7 @@ impl Topology {
 
     fn drifts_of_shards(&self) -> Vec<(usize, Drift)> {
         let shares = |seen: &Seen| seen.node.role == Role::Primary && seen.server.sharing.options.contains(&Some(true));
-        let mut primaries: Vec<Seen> = self.servers().filter(shares).collect();
+        let mut primaries: Vec<Seen> = self.servers().filter(shares).filter(|seen| !self.is_outside(seen.at)).collect();
         let agree = |one: &Seen, other: &Seen| one.server.sharing.cluster_digest == other.server.sharing.cluster_digest;
         let holders = |seen: &Seen| primaries.iter().filter(|other| agree(seen, other)).count();
         // `max_by_key` returns the last of equal items, so reverse the list to get the first.

@@ -112,6 +112,7 @@ impl Survey {
             crawl.add(member.clone(), Standing::Member);
         }
         own.ask_all(&mut crawl, ask);
+        crawl.handle_lookups(crate::names::last_found);
         let mut topology = crawl.finish();
         for node in topology.nodes.iter_mut().filter(|node| node.address == here()) {
             node.address = own.address.clone();

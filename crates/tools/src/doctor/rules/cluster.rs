@@ -8,8 +8,9 @@ use client::health::slot_ranges;
 use client::topology::ClusterView;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
-    let views: Vec<(usize, &ClusterView)> =
+    let mut views: Vec<(usize, &ClusterView)> =
         facts.servers().iter().filter_map(|server| Some((server.at, server.report.cluster.as_deref()?))).collect();
+    views.retain(|(at, _)| !facts.topology.is_outside(*at));
     if !views.is_empty() {
         slots(&views, found);
         shards(facts, found);

@@ -90,7 +90,9 @@ fn quorum(facts: &Facts, group: &Picture, found: &mut Findings) {
     let listed = leader.quorum.voter_count;
     let voters: Vec<usize> = nodes.iter().copied().filter(|at| facts.topology.nodes[*at].is_voter).collect();
     let together = on_fullest_host(facts, &voters);
-    if together.len() > 1 && together.len() as u64 * 2 >= listed {
+    // The verdict has this check too, but lets a trial on loopback addresses pass.
+    let is_reported = together.iter().any(|at| found.has(&["voters-on-one-host"], *at));
+    if !is_reported && together.len() > 1 && together.len() as u64 * 2 >= listed {
         let reason =
             format!("{} of {listed} voters are on one host. Without that host the group stops.", together.len());
         found.add(Warning, "voters-on-one-host", &together, &reason, "Run each voter on a machine of its own.");

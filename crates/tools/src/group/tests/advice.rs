@@ -12,7 +12,8 @@ use client::health::{Health, Level, SetUp};
 use std::collections::BTreeSet;
 
 /// The checks of the verdict that only sentinels, clusters and replicas without a commit quorum can have.
-const OF_OTHER_GROUPS: [&str; 3] = ["no-primary", "slots-uncovered", "cluster-down"];
+const OF_OTHER_GROUPS: [&str; 6] =
+    ["no-primary", "slots-uncovered", "cluster-down", "cluster-not-joined", "node-replaced", "users-differ"];
 
 fn verdict(shop: &Shop) -> Health {
     Health::against(&shop.topology(), &SetUp { folder: Some(shop.file.clone()), ..SetUp::default() })
@@ -197,7 +198,7 @@ fn no_command_refuses_what_the_verdict_advises() {
 fn the_states_cover_every_check_of_the_verdict() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/src/health");
     // These come from the tool's side, and have tests of their own.
-    let others = ["password-differs", "names-slow", "permission-missing", "shared-shards-differ"];
+    let others = ["password-differs", "names-slow", "permission-missing", "shared-shards-differ", "voters-on-one-host"];
     let states = states();
     let covered: BTreeSet<&str> =
         states.iter().flat_map(|(.., checks)| checks.split(' ')).chain(others).chain(OF_OTHER_GROUPS).collect();
