@@ -43,6 +43,7 @@ mod copies;
 mod failover;
 mod file;
 mod full_targets;
+mod imports;
 mod maintenance;
 mod moves;
 mod names;
@@ -64,6 +65,7 @@ mod traffic;
 mod trimming;
 mod up;
 mod upgrades;
+mod verdict;
 
 pub use nodes::{Nodes, node, ok};
 pub use own_tools::{expect, reshard};
