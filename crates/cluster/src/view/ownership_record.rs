@@ -314,6 +314,8 @@ mod tests {
         assert_eq!(*ownership.slots, (0..=8000).collect());
         let ownership = released(include_bytes!("../../../../tests/fixtures/released/97a9b4d/deed.rdb"));
         assert_eq!((ownership.copied, ownership.open.into_keys().collect()), ([3300].into(), alloc::vec![3300]));
+        let ownership = released(include_bytes!("../../../../tests/fixtures/released/f753c939/deed.rdb"));
+        assert_eq!(*ownership.former, (100..=199).chain(9000..=16383).collect());
     }
 
     #[test]
