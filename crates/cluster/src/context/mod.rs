@@ -110,6 +110,11 @@ pub struct Context {
 }
 
 impl Context {
+    /// A server that has lost `nodes.conf` rejoins its commit quorum, but is a new node to the bus.
+    pub fn has_met_nobody(&self) -> bool {
+        self.view.peers().next().is_none() && self.blacklist.forgotten().next().is_none()
+    }
+
     pub fn now(&self) -> u64 {
         self.clock.monotonic
     }

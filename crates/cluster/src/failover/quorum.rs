@@ -71,8 +71,7 @@ fn follow_holder(cx: &mut Context) -> Option<u64> {
 
 /// Rule 61: a forgotten node may win before it has lost its seat. The bus ignores its claim, so nobody serves the slots.
 fn depose_stranger(cx: &mut Context, epoch: u64, holder: NodeId) -> Option<u64> {
-    let is_alone = cx.view.peers().next().is_none();
-    if is_alone || cx.primary_link != PrimaryLink::Up || breaks(Mutant::KeepsForgottenPrimary) {
+    if cx.has_met_nobody() || cx.primary_link != PrimaryLink::Up || breaks(Mutant::KeepsForgottenPrimary) {
         return None;
     }
 

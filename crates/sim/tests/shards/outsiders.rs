@@ -60,6 +60,16 @@ fn removed_nodes_get_no_data_and_no_vote() {
 }
 
 #[test]
+fn a_node_that_has_forgotten_all_others_takes_its_shard_back() {
+    let faults = [
+        fault(0, Target::Any(2), Kind::Remove),
+        fault(50, Target::Any(1), Kind::Expel(Exit::Running)),
+        fault(300, Target::Any(1), Kind::Strike(FaultKind::Order(Order::Promote))),
+    ];
+    recovers(Plan::quiet(&[3], 3), &faults).unwrap();
+}
+
+#[test]
 fn random_worlds_find_a_removed_node_that_returns() {
     let finds = |exit: Exit, words: &str| {
         let has_exit = |plan: &Plan| plan.faults.iter().any(|fault| fault.kind == Kind::Expel(exit));

@@ -209,7 +209,7 @@ impl Term {
     pub fn begin_term(&mut self, cx: &mut Context) {
         let may_claim =
             self.stage == Stage::Forced || (self.stage == Stage::Elected && self.has_committed(self.number));
-        if may_claim && !is_alone(cx) {
+        if may_claim && !cx.has_met_nobody() {
             cx.saving.hurry();
             self.stage = Stage::Saving { config_epoch: cx.view.next_epoch(), revision: cx.view.touch() };
         }
@@ -308,9 +308,4 @@ fn warn_of_frozen_slot(cx: &mut Context, slot: u16) {
         "A MIGRATE of slot {slot} was interrupted, so the target may have copies of its keys. The slot takes no write here \
          until its move is finished: run `rekindle cli --cluster fix --cluster-replace`."
     ));
-}
-
-/// A server that has lost its folder rejoins the group at its old address, but is a new node to the bus.
-fn is_alone(cx: &Context) -> bool {
-    cx.view.peers().next().is_none()
 }

@@ -76,8 +76,8 @@ impl Roster {
         match replica.node_id {
             Some(id) if self.peers.contains(&id) => Standing::Good,
             Some(id) if self.forgotten.contains(&id) => Standing::Forgotten,
-            // A server that knows nobody has lost its own view, and must be able to hand its role over.
-            Some(_) if self.peers.is_empty() => Standing::Good,
+            // A server that has met nobody has lost its own view, and must be able to hand its role over.
+            Some(_) if self.peers.is_empty() && self.forgotten.is_empty() => Standing::Good,
             Some(_) => Standing::Unknown,
             None if self.forgotten.is_empty() => Standing::Good,
             None if self.siblings.iter().any(|sibling| sibling.is(replica)) => Standing::Good,
