@@ -102,7 +102,8 @@ fn check_backup_of_one_shard(product: Product) {
     save(&format!("redis://saver:secret@{}", nodes.address(1)));
 
     set_all(&nodes, "new");
-    backup.is_refused(nodes[0].port, &["--slots", "0-5460", "--replace"], "no key in these slots");
+    backup.is_refused(nodes[0].port, &["--slots", "0-5460", "--replace"], "no key in the slots 0-5460");
+    backup.is_refused(nodes[0].port, &["--slots", "3000-10922", "--replace"], "no key in the slots 3000-5460");
     backup.restore(nodes[0].port, &["--slots", "5461-10922", "--replace"], "Restored 1 key");
     assert_eq!(values(&nodes), ["new", "old", "new"]);
 }

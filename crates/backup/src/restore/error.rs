@@ -19,8 +19,8 @@ pub enum RestoreError {
     Live(LiveError),
     /// The source does not cover these ranges of the chosen slots.
     LacksSlots(String),
-    /// The source has no key in the chosen slots.
-    EmptySlots,
+    /// The source has no key in these ranges of the chosen slots.
+    EmptySlots(String),
     /// The arguments do not fit together, for this reason.
     Usage(String),
     /// The data has shared users or options, as these words say, and nobody has said whether to restore them.
@@ -63,9 +63,10 @@ impl fmt::Display for RestoreError {
             Self::Backup(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Live(error) => error.fmt(f),
             Self::LacksSlots(ranges) => write!(f, "the source lacks the slots {ranges}. Leave them out of --slots"),
-            Self::EmptySlots => f.write_str(
-                "the source has no key in these slots, so nothing was changed. It may be from another shard, or from \
-                 after the loss: --to chooses an earlier moment. To go on anyway, add --keys '*'",
+            Self::EmptySlots(ranges) => write!(
+                f,
+                "the source has no key in the slots {ranges}, so nothing was changed. It may be from another shard, \
+                 or from after the loss: --to chooses an earlier moment. To go on anyway, add --keys '*'",
             ),
             Self::Usage(text) => f.write_str(text),
             Self::Undecided(what) => {

@@ -196,14 +196,33 @@ fn survey(source: &Source, target: &mut Target, options: &Options) -> Result<(Ne
         Ok(())
     })?;
     needs.extras.compile()?;
+    require_keys_for_slots(source, &needs, target, options)?;
     if needs.keys == 0 {
-        // A single file does not say which shard it is from.
-        if options.slots.is_some() && options.keys.is_none() {
-            return Err(RestoreError::EmptySlots);
-        }
         warn_of_no_keys(options);
     }
     Ok((needs, only_part))
+}
+
+/// Refuses `--slots` that the source probably does not cover, since `--replace` would only delete there.
+fn require_keys_for_slots(
+    source: &Source,
+    needs: &Needs,
+    target: &Target,
+    options: &Options,
+) -> Result<(), RestoreError> {
+    let (Some(chosen), None) = (&options.slots, &options.keys) else { return Ok(()) };
+    let mut parts = vec![chosen.set().clone()];
+
+    // A single file does not say which shard it is from, so each shard of the target must find keys in it.
+    if let Source::Files(_) = source {
+        let views = target.layout().primaries().iter().filter_map(|primary| primary.report.cluster.as_ref());
+        parts.extend(views.map(|view| chosen.among(&view.myself.slots)));
+    }
+
+    match parts.iter().find(|part| !part.is_empty() && !part.iter().any(|slot| needs.slots.contains(slot))) {
+        Some(part) => Err(RestoreError::EmptySlots(client::health::slot_ranges(part))),
+        None => Ok(()),
+    }
 }
 
 /// Checks the formats, rights and limits that the restore needs. Returns how it deletes, if it does.

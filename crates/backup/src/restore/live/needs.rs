@@ -10,6 +10,7 @@ use crate::restore::error::RestoreError;
 use crate::restore::part::{Extras, Part, end_of};
 use crate::tool::now_ms;
 use base::kind::Feature;
+use base::slots::{SlotSet, slot_of};
 use client::Failure;
 use client::topology::{Product, Report};
 use keyspace::{EntryRef, StrRef};
@@ -21,6 +22,8 @@ use std::collections::BTreeSet;
 #[derive(Debug, Default)]
 pub struct Needs {
     pub keys: u64,
+    /// The slots that have any of those keys.
+    pub slots: SlotSet,
     pub extras: Extras,
     /// A larger stream is written in commands.
     pub stream_bytes_max: usize,
@@ -62,6 +65,7 @@ impl Needs {
         for (number, db) in part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {
             self.databases.insert(number);
             db.scan(0, usize::MAX, |entry| {
+                self.slots.insert(slot_of(entry.key()));
                 if resumes_ttl || end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
                     self.add_key(entry);
                 }
