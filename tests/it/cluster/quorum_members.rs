@@ -3,6 +3,7 @@
 use super::nodes::{KEYS, Nodes, node, ok, run, start, wait_for};
 use super::own_tools::expect;
 use super::quorum::{OPTIONS, fail_over, one_shard, wait_for_voters};
+use super::verdict::{OUTSIDE, advice, verdict_at};
 use crate::it::monitoring::get;
 use crate::support::{PATIENCE, Product, Server, free_port, wait_until};
 
@@ -60,15 +61,32 @@ pub fn restart_all_beside(nodes: &mut Nodes, removed: &Server) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_forgotten_node_that_boots_again_gets_no_data_and_no_vote() {
     let (mut nodes, mut removed) = replace_dead_node();
     let admin_port = free_port();
     restart_with_more(&mut removed, &["--replica-priority", "1", "--admin-port", &admin_port.to_string()]);
     wait_until(PATIENCE, || removed.log().contains("the cluster does not know this node"));
     assert_eq!(get(admin_port, "/readyz").0, 503);
+    advice(&verdict_at(&removed, OUTSIDE), "cluster-not-joined", "switch it off");
 
     restart_all_beside(&mut nodes, &removed);
     assert!(removed.info("db0").starts_with("keys=1,"));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_forgotten_voter_stays_for_as_long_as_its_shard_needs_it() {
+    let mut nodes = one_shard(&DURABLE);
+    nodes.all[1].kill();
+    wait_for(&nodes[0], "INFO replication", "quorum_voters_up:2");
+    ok(&nodes[0], &format!("CLUSTER FORGET {}", nodes.ids[2]));
+    advice(&verdict_at(&nodes[0], "The cluster is degraded"), "cluster-not-joined", "Keep it running");
+    ok(&nodes[0], "SET k v");
+
+    nodes.all[1].restart();
+    wait_until(PATIENCE, || nodes[2].log().contains("the cluster does not know this node"));
+    ok(&nodes[0], "SET k w");
 }
 
 #[test]
@@ -97,6 +115,7 @@ fn a_reset_node_stays_out_of_its_quorum_until_it_is_added_again() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_group_that_restarts_in_cluster_mode_and_meets_a_cluster_keeps_its_keys() {
     let other = start(Product::Ours, &[]);
     ok(&other, "CLUSTER ADDSLOTSRANGE 0 16383");
@@ -133,6 +152,20 @@ fn a_group_that_restarts_in_cluster_mode_and_meets_a_cluster_keeps_its_keys() {
     for server in &group {
         wait_for(server, "INFO keyspace", "keys=3,");
     }
+    verdict_at(&other, "The cluster is degraded: a shard has keys and no slot");
+
+    // `del-node` leaves the keys a majority, which can become a group again.
+    group.sort_by_key(|server| server.info("role"));
+    let remove =
+        |server: &Server| format!("cli --cluster del-node 127.0.0.1:{} {}", other.port, run(server, "CLUSTER MYID"));
+    expect(&remove(&group[2]), true, "CLUSTER RESET");
+    expect(&remove(&group[1]), false, "no majority of voters");
+    for server in &mut group[..2] {
+        server.kill();
+        restart_with_more(server, &["--cluster-enabled", "no"]);
+    }
+    let append = |server: &Server| server.client().try_call(&["APPEND", "a", ""]).ok();
+    wait_until(PATIENCE, || group[..2].iter().any(|server| append(server) == Some(resp::Value::Int(1))));
 }
 
 #[test]
@@ -178,7 +211,7 @@ fn a_node_that_has_lost_its_place_on_the_bus_is_not_ready() {
     });
     assert_eq!(nodes[2].info("quorum_is_voter"), "1");
 
-    ok(&nodes[0], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[2].port));
+    ok(&nodes[2], &advice(&verdict_at(&nodes[0], OUTSIDE), "cluster-not-joined", "CLUSTER MEET"));
     wait_until(PATIENCE, || get(admin_port, "/readyz").0 == 200);
     assert_eq!(run(&nodes[2], "GET b"), format!("MOVED 3300 {}", nodes.address(0)));
 }

@@ -3,13 +3,13 @@
 use super::nodes::{Nodes, ok, run, wait_for};
 use super::own_tools::expect;
 use super::quorum::{fail_over, wait_for_voters};
-use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, holds_within, program};
+use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, Server, holds_within, program};
 use serde_json::Value as Json;
 use std::process::Command;
 
 const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
 const HEALTHY: &str = "The cluster is healthy, and survives the loss of 1 machine.";
-const OUTSIDE: &str = "The cluster is degraded: a node is outside the cluster.";
+pub const OUTSIDE: &str = "The cluster is degraded: a node is outside the cluster.";
 
 /// Starts a node, which becomes a replica of node 0 unless it is that node.
 fn add(nodes: &mut Nodes, options: &str) {
@@ -42,10 +42,15 @@ fn shard(options: [String; 3]) -> Nodes {
 /// Repeats `rekindle group` at a node until its headline begins like this.
 #[track_caller]
 fn verdict(nodes: &Nodes, at: usize, headline: &str) -> Json {
+    verdict_at(&nodes[at], headline)
+}
+
+#[track_caller]
+pub fn verdict_at(server: &Server, headline: &str) -> Json {
     let mut json = Json::Null;
     let has_it = holds_within(PATIENCE, || {
         let mut tool = Command::new(program());
-        tool.args(["group", &nodes.address(at), "--json"]).env_remove("REDISCLI_AUTH");
+        tool.args(["group", &format!("127.0.0.1:{}", server.port), "--json"]).env_remove("REDISCLI_AUTH");
         json = serde_json::from_slice(&tool.output().unwrap().stdout).unwrap_or_default();
         json["health"]["headline"].as_str().is_some_and(|own| own.starts_with(headline))
     });
@@ -55,7 +60,7 @@ fn verdict(nodes: &Nodes, at: usize, headline: &str) -> Json {
 
 /// The cure of a check from these words on, to the end of that sentence.
 #[track_caller]
-fn advice(json: &Json, check: &str, beginning: &str) -> String {
+pub fn advice(json: &Json, check: &str, beginning: &str) -> String {
     let finding = json["findings"].as_array().unwrap().iter().find(|finding| finding["check"] == check);
     let cure = finding.and_then(|finding| finding["cure"].as_str()).unwrap_or_default();
     let start = cure.find(beginning).unwrap_or_else(|| panic!("{check} does not advise {beginning}: {json:#}"));

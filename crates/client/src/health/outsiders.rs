@@ -21,6 +21,8 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], found: &mut Findi
             .add(Warning, "cluster-not-joined", &[seen.at], reason, &how_to_join(topology, groups, seen))
             .summarize(OUTSIDE);
     }
+    keys_without_slots(groups, found);
+
     // Until then, a former node may be the only one with the data of its slots.
     if serves_all_slots(topology) {
         former_nodes(topology, !outsiders.is_empty(), found);
@@ -36,15 +38,28 @@ fn without_cluster(outsiders: &[Seen], found: &mut Findings) {
         [..] => (Critical, "The nodes form no cluster"),
     };
 
-    let reason = "The node is in no cluster, and serves no keys. It is new, was reset, or has lost its disk.";
+    let reason =
+        "The node is in no cluster, and serves no keys. It is new to cluster mode, was reset, or has lost files.";
     let cure = "If the cluster exists, run rekindle doctor with the address of another node, which says how to add this one. \
         Otherwise run rekindle cli --cluster create";
     found.add(severity, "cluster-not-joined", &nodes, reason, cure).summarize(summary);
 }
 
 fn how_to_join(topology: &Topology, groups: &[Picture], seen: Seen) -> String {
+    let own_group = groups.iter().find(|group| group.contains(seen.node));
     if seen.node.cluster().is_some_and(|view| !view.is_alone) {
+        if own_group.is_some_and(|group| group.votes(&seen.node.address)) {
+            return "Keep it running: it still votes, and its shard may need that. If it was removed, it loses its \
+                vote when the other voters run, or when you add a replica."
+                .into();
+        }
         return "If it is being added, wait. If it was removed, switch it off.".into();
+    }
+    if own_group.is_some() && seen.node.quorum().is_some_and(|quorum| quorum.has_data) {
+        return format!(
+            "Keep its data, which belongs to a commit quorum. Send it CLUSTER MEET {}",
+            ip_and_port(topology)
+        );
     }
 
     let has_its_seat = |group: &&Picture| {
@@ -76,6 +91,36 @@ fn add_command(topology: &Topology, new: &str, primary: Option<usize>) -> String
 /// The address of a node that is in the cluster.
 fn entry(topology: &Topology) -> String {
     topology.slot_owners().next().map_or("HOST:PORT".into(), |seen| seen.node.address.bracketed())
+}
+
+/// The same as `CLUSTER MEET` takes it.
+fn ip_and_port(topology: &Topology) -> String {
+    let words = |seen: Seen| {
+        let ip = topology.hosts.ips(&seen.node.address.host).next()?;
+        let own = &seen.node.cluster()?.myself;
+        Some(format!("{ip} {} {}", own.address.port, own.bus_port))
+    };
+    topology.slot_owners().find_map(words).unwrap_or_else(|| "IP PORT".into())
+}
+
+/// A group that has restarted in cluster mode and has met a cluster keeps its keys, but cannot serve them.
+fn keys_without_slots(groups: &[Picture], found: &mut Findings) {
+    for primary in groups.iter().filter_map(Picture::primary) {
+        let Some(view) = primary.node.cluster() else { continue };
+        if primary.server.keys == 0 || !view.myself.slots.is_empty() || !view.myself.importing.is_empty() {
+            continue;
+        }
+
+        let reason = "The shard has keys and no slot, so no client reaches them.";
+        let cure = format!(
+            "After a move of slots, wait until they are deleted. If the servers were a group of their own, restart \
+             them without cluster-enabled. To save the keys, run rekindle backup {} FILE",
+            primary.node.address.bracketed()
+        );
+        found
+            .add(Warning, "keys-without-slots", &[primary.at], reason, &cure)
+            .summarize("A shard has keys and no slot");
+    }
 }
 
 /// The cluster drops the address of such a node. So unless a voter remembers it, this is all that shows of the loss.

@@ -4,7 +4,7 @@ use super::Severity::{Critical, Warning};
 use super::{Findings, add_command, counted, machine_name, name_of};
 use crate::group::{Picture, Presence, Voter, broken_paths};
 use crate::server::{Doubt, Miss, QuorumState, Server, Writes, ZoneLoss};
-use crate::topology::{Member, Role, Topology};
+use crate::topology::{LinkState, Member, Role, Topology};
 
 /// How many machines a reason or a cure names.
 const NAMED_MAX: usize = 7;
@@ -215,10 +215,15 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
             "Only {up} of {wanted} voters are up, so the commit quorum survives fewer failures than it should."
         );
         let down = names(&group.voters(), |voter| voter.presence == Presence::Down);
+        let is_syncing = |member: Member| member.server.replication.link == LinkState::Syncing;
         let cure = if !down.is_empty() && group.primary().is_none() {
             format!("Start {down}.")
         } else if !down.is_empty() {
             format!("Start {down}, or {add}")
+        } else if topology.is_cluster() && group.members().any(is_syncing) {
+            "Wait: a replica is still getting the data.".to_owned()
+        } else if topology.is_cluster() && group.voters().iter().any(|voter| voter.presence == Presence::Replaced) {
+            format!("A voter has lost its files or has left the shard. See the other findings, or {add}")
         } else if up < listed {
             "All voters are running, but some are catching up, cannot store, or cannot be reached by the primary. \
              See the other findings, and the primary's log."

@@ -79,6 +79,10 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
         };
         return found.add(Warning, "quorum-not-joined", &[at], reason, &cure).summarize("A removed machine still runs");
     }
+    if found.has(&["cluster-not-joined"], at) {
+        return;
+    }
+
     let reason = format!("The replica has no link to {primary}, so its data grows stale.");
     let server = topology.nodes[at].server();
     // One server of a site copies the data over the link between the sites, and the others then copy it from that one.

@@ -6,6 +6,7 @@
 use super::report::member_address;
 use super::{Answer, Hello, Hosts, Link, LinkState, Listed, Node, Report, Role, Shard, Topology};
 use crate::listing::{Address, Line};
+use crate::server::Server;
 use crate::{Failure, Refusal};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -61,8 +62,8 @@ enum Vouching {
 pub struct Crawl {
     entries: BTreeMap<Address, Entry>,
     name: Option<String>,
-    /// The first `CLUSTER NODES` reply with slots, or else the first of all, and the address of its sender.
-    listing: Option<(Address, Vec<Line>)>,
+    /// The first of the best `CLUSTER NODES` replies, and the address of its sender.
+    listing: Option<(Address, Vec<Line>, Worth)>,
     hosts: Hosts,
     is_truncated: bool,
     vouching: Vouching,
@@ -72,6 +73,29 @@ pub struct Crawl {
 pub(super) fn as_meant(teller: &Address, named: &Address) -> Address {
     let host = if named.is_loopback() && !teller.is_loopback() { &teller.host } else { &named.host };
     Address { host: host.clone(), port: named.port }
+}
+
+/// How well one node's `CLUSTER NODES` describes the cluster. Any node may be the first to answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Worth {
+    /// The node knows no slots, as after the loss of its disk.
+    Empty,
+    /// The node has no link to its commit quorum. If the cluster has forgotten it, only the node still lists itself.
+    Detached,
+    Current,
+}
+
+impl Worth {
+    fn of(server: &Server, lines: &[Line]) -> Self {
+        let is_follower = server.quorum.as_ref().is_some_and(|quorum| quorum.lead.is_none());
+        if lines.iter().all(|line| line.slots.is_empty()) {
+            Self::Empty
+        } else if is_follower && server.replication.link != LinkState::Up {
+            Self::Detached
+        } else {
+            Self::Current
+        }
+    }
 }
 
 /// The address of a line in the `CLUSTER NODES` of `teller`. A node that has met no other does not know its own host.
@@ -178,11 +202,9 @@ impl Crawl {
                     self.add(peer.address.clone(), standing);
                 }
             }
-            // A node that has lost its disk knows nothing of the cluster, and may be the first to answer.
-            let has_slots = |lines: &[Line]| lines.iter().any(|line| !line.slots.is_empty());
-            let is_better = self.listing.as_ref().is_none_or(|(_, known)| !has_slots(known) && has_slots(&listing));
-            if is_better && !listing.is_empty() {
-                self.listing = Some((teller.clone(), listing));
+            let worth = Worth::of(&report.server, &listing);
+            if !listing.is_empty() && self.listing.as_ref().is_none_or(|(.., known)| worth > *known) {
+                self.listing = Some((teller.clone(), listing, worth));
             }
             report
         });
@@ -234,7 +256,7 @@ impl Crawl {
     /// The topology. Nodes that have not been asked yet appear with [`Failure::NotAsked`].
     pub fn finish(self) -> Topology {
         let mut nodes = merged(self.entries);
-        if let Some((teller, lines)) = &self.listing {
+        if let Some((teller, lines, _)) = &self.listing {
             super::hostnames::join(&mut nodes, teller, lines, &self.hosts);
         }
         super::translation::join(&mut nodes);
@@ -242,7 +264,7 @@ impl Crawl {
         builder.take_own_words();
         builder.take_words_of_primaries();
         let (shards, listed) =
-            self.listing.map(|(teller, lines)| builder.take_listing(&teller, lines)).unwrap_or_default();
+            self.listing.map(|(teller, lines, _)| builder.take_listing(&teller, lines)).unwrap_or_default();
         builder.take_words_of_sentinels();
         Topology {
             nodes: builder.nodes,

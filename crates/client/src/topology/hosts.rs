@@ -9,7 +9,8 @@ use std::net::IpAddr;
 pub struct Hosts(pub(super) BTreeMap<String, Vec<IpAddr>>);
 
 impl Hosts {
-    fn ips(&self, host: &str) -> impl Iterator<Item = IpAddr> {
+    /// The IP addresses of a host, as far as they are known.
+    pub fn ips(&self, host: &str) -> impl Iterator<Item = IpAddr> {
         let resolved = self.0.get(host).into_iter().flatten().copied();
         resolved.chain(host.parse().ok()).map(|ip| ip.to_canonical())
     }

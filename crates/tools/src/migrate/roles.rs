@@ -67,7 +67,11 @@ fn unfit(from: &Report, to: &Report) -> Option<&'static str> {
             "FROM runs in cluster mode: a cluster moves node by node, with CLUSTER REPLICATE and CLUSTER FAILOVER, \
              or key by key, with --by-copy",
         ),
-        (to.info.is_clustered(), "TO runs in cluster mode: add --by-copy, which copies the keys into a cluster"),
+        (
+            to.info.is_clustered(),
+            "TO runs in cluster mode: add --by-copy, which copies the keys into an empty cluster. \
+             For one with data, run rekindle cli --cluster import",
+        ),
         (is_in_quorum(from), "FROM is in a commit quorum: switch that off first, with CONFIG SET quorum-voters 0"),
         (is_in_quorum(to), QUORUM_ADVICE),
         (is_starting(from), "FROM is loading its data: try again later"),

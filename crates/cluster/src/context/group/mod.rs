@@ -219,8 +219,8 @@ pub fn warn_of_keys_without_slot(cx: &mut Context, slots_with_keys: &SlotSet) {
     let stray = difference(&difference(slots_with_keys, &recorded), cx.view.head_of(cx.view.myself()).slots());
     if cx.group.is_member() && !stray.is_empty() {
         cx.warn(format!(
-            "This shard has keys in {} slots that it has never owned. It keeps them, and serves them if it gets \
-             those slots by CLUSTER ADDSLOTSRANGE. A move of such a slot into this shard can delete them.",
+            "This shard has keys in {} slots that it has never owned. It keeps them, but no client reaches them, \
+             and a move of such a slot into this shard can delete them. `rekindle backup` saves them.",
             stray.len()
         ));
     }

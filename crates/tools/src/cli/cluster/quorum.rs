@@ -60,8 +60,13 @@ pub fn wait_for_service(group: &mut Group) -> Result {
 
 /// Refuses to remove a voter without which its shard has no majority.
 pub fn require_majority_without(group: &mut Group, leaving: usize) -> Result {
-    let serves_it = |at: &usize| !group.nodes[*at].own.slots.is_empty() && group.replicas_of(*at).contains(&leaving);
+    let serves_it = |at: &usize| group.replicas_of(*at).contains(&leaving);
     let Some(primary) = group.primaries().into_iter().find(serves_it) else { return Ok(()) };
+    // A group that has restarted in cluster mode has keys, and no slot.
+    if group.nodes[primary].own.slots.is_empty() && group.nodes[primary].used_databases()?.is_empty() {
+        return Ok(());
+    }
+
     // The primary stays in place of the replica that leaves.
     let (staying, info) = (group.replicas_of(primary).len() as i64, info(&mut group.nodes[leaving])?);
     if info.get("quorum_is_voter") == "1" && staying <= info.number("quorum_voters") / 2 {

@@ -12,8 +12,15 @@ use client::health::{Health, Level, SetUp};
 use std::collections::BTreeSet;
 
 /// The checks of the verdict that only sentinels, clusters and replicas without a commit quorum can have.
-const OF_OTHER_GROUPS: [&str; 6] =
-    ["no-primary", "slots-uncovered", "cluster-down", "cluster-not-joined", "node-replaced", "users-differ"];
+const OF_OTHER_GROUPS: [&str; 7] = [
+    "no-primary",
+    "keys-without-slots",
+    "slots-uncovered",
+    "cluster-down",
+    "cluster-not-joined",
+    "node-replaced",
+    "users-differ",
+];
 
 fn verdict(shop: &Shop) -> Health {
     Health::against(&shop.topology(), &SetUp { folder: Some(shop.file.clone()), ..SetUp::default() })
