@@ -51,6 +51,8 @@ pub struct Voter {
 pub enum Presence {
     /// The server with the voter's ID answers, and may have lost this much of its files.
     Running(Doubt),
+    /// The server with the voter's ID answers, but has not got the group's data yet, so it cannot vote.
+    Joining,
     /// The server is still reading its files, so it does not know its ID yet.
     Loading,
     /// The machine could not be examined, and is not known to be down.
@@ -64,7 +66,7 @@ pub enum Presence {
 impl Voter {
     /// Whether the server with this voter ID answers.
     pub fn is_running(&self) -> bool {
-        matches!(self.presence, Presence::Running(_))
+        matches!(self.presence, Presence::Running(_) | Presence::Joining)
     }
 }
 
@@ -180,7 +182,9 @@ impl<'a> Picture<'a> {
     pub fn voters(&self) -> Vec<Voter> {
         let voter = |listed: &ListedVoter| {
             if let Some(member) = self.members().find(|member| member.quorum.id == listed.id) {
-                let (address, presence) = (&member.node.address, Presence::Running(member.quorum.doubt));
+                let address = &member.node.address;
+                let is_joining = member.quorum.state == QuorumState::Joining;
+                let presence = if is_joining { Presence::Joining } else { Presence::Running(member.quorum.doubt) };
                 return Voter { address: self.announced(address), presence, is_ready: self.is_ready(address) };
             }
             let presence = match self.topology.find(&listed.address) {
