@@ -8,6 +8,7 @@
 mod cluster;
 mod findings;
 mod nodes;
+mod pods;
 mod quorum;
 mod replication;
 mod scripts;
@@ -21,6 +22,7 @@ mod sites;
 pub use cluster::slot_ranges;
 pub use findings::{Finding, Findings, Severity};
 pub use nodes::{login_cure, report_unexamined};
+pub use pods::{Release, advise_for_pods};
 pub use replication::LAG_S;
 pub use scripts::script_cure;
 pub use sentinels::needed_sentinels;
@@ -125,7 +127,8 @@ impl Health {
         let weaker_promises = settings::examine(topology, &mut found);
         set_up::examine(topology, &groups, set_up, &mut found);
 
-        let findings = found.into_sorted();
+        let mut findings = found.into_sorted();
+        advise_for_pods(topology, &mut findings);
         let fault = findings.iter().find_map(|finding| Some((finding.severity, finding.summary.clone()?)));
         let (level, summary) = match fault {
             Some((Severity::Critical, summary)) => (Level::Critical, summary),

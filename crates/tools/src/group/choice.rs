@@ -7,6 +7,7 @@ use super::words::{cause, name};
 use crate::init::machines;
 use client::admin_folder::address_of;
 use client::group::{Named, Picture};
+use client::health::Release;
 use client::listing::Address;
 use client::server::Server;
 use client::topology::Node;
@@ -22,6 +23,9 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
         _ if group.id().is_some() => Ok(()),
         _ if failures.len() == nodes.len() => {
             Err(Pending::new(failures.join(".\n  ")).because("no server answers").into())
+        }
+        Named::Folder(_) if Release::of(group.topology()).is_some() => {
+            wait("no running pod has a group. rekindle group shows what the pods wait for")
         }
         Named::Folder(file) if file.founded.is_none() => Err(Error::NotFounded(file.name.clone()).into()),
         Named::Folder(_) => wait(

@@ -10,6 +10,7 @@ use crate::init::folders;
 use crate::wording::{count, progress, say, warn};
 use base::text::as_line;
 use client::group::{Picture, Presence};
+use client::health::Release;
 use client::listing::Address;
 use client::server::{Doubt, Holding, Quorum, Sighting};
 use client::tool::size;
@@ -73,8 +74,10 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
     if let Some(site) = &plan.promoted_site {
         say(format_args!("{} is the active site now. {complete_until}", as_line(site)));
     }
+    // The chart writes a pod's list of machines.
+    let admin = if Release::of(group.topology()).is_some() { None } else { remote.admin.as_ref() };
     // An old copy of the admin folder may list none of the survivors. The recovery is done, whether the folder can be written or not.
-    match remote.admin.as_ref().map(|admin| folders::record_machines(admin, &group, &[])) {
+    match admin.map(|admin| folders::record_machines(admin, &group, &[])) {
         Some(Ok(notes)) => notes.iter().for_each(say),
         Some(Err(error)) => warn(format_args!("the admin directory keeps its old list of machines: {error}")),
         None => {}
@@ -305,6 +308,14 @@ pub(super) fn has_recovered(group: &Picture, survivor: &Address) -> Decision<Add
 fn advise(group: &Picture) {
     let (running, lost): (Vec<Address>, Vec<Address>) =
         group.machines_in(group.active_site()).into_iter().partition(|address| group.is_running(address));
+    if let Some(release) = Release::of(group.topology()) {
+        if !lost.is_empty() {
+            let replace = release.replace_volume("POD");
+            say(format_args!("Get {} running again. For a pod whose volume is gone, run {replace}", names(&lost)));
+        }
+        return;
+    }
+
     let missing = 3usize.saturating_sub(running.len());
     let remove =
         if lost.is_empty() { String::new() } else { format!("\n  rekindle group remove {}", arguments(&lost)) };

@@ -13,7 +13,7 @@ mod server;
 mod sharing;
 
 use super::facts::Facts;
-use client::health::{Finding, Findings, Health, SetUp, Severity};
+use client::health::{Finding, Findings, Health, SetUp, Severity, advise_for_pods};
 
 /// The verdict that the other tools give too. The doctor has looked twice, so it leaves out the drifts that were only momentary.
 pub fn health(facts: &Facts, set_up: &SetUp) -> Health {
@@ -42,7 +42,10 @@ pub fn examine(facts: &Facts, health: &Health) -> Vec<Finding> {
     ] {
         rules(facts, &mut found);
     }
-    found.into_sorted()
+
+    let mut findings = found.into_sorted();
+    advise_for_pods(&facts.topology, &mut findings);
+    findings
 }
 
 /// The nodes on the host that has the most of these.

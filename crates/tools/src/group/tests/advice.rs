@@ -236,3 +236,42 @@ fn the_admin_folder_says_what_the_group_should_have() {
     shop.file.archive = Some("/backups".into());
     assert_eq!(verdict(&shop).summary, "There is no backup");
 }
+
+#[test]
+fn in_a_pod_the_verdict_is_the_same_and_advises_only_what_works_there() {
+    let foreign =
+        ["rekindle init", "archive run", "systemctl", ".conf", "admin directory", "own directory", "/etc/hosts"];
+    let mut wrong = Vec::new();
+
+    for (description, status, _) in states() {
+        let shop = Shop::new(&description).into_pods();
+        let set_up =
+            SetUp { folder: Some(shop.file.clone()), with_more_passwords: vec![Role::App], ..SetUp::default() };
+        let health = Health::against(&shop.topology(), &set_up);
+        assert_eq!(health.level.exit_status(), status, "{description}");
+
+        for finding in &health.findings {
+            let cure = &finding.cure;
+            let is_refused = commands(cure).iter().any(|words| !["recover", "switch"].contains(&&*words[0]));
+            let lacks_host = cure.matches("rekindle cli ").count() > cure.matches("rekindle cli -h ").count();
+            let risks_data = cure.contains("delete pvc") && shop.picture().primary().is_none();
+            if is_refused || lacks_host || risks_data || foreign.iter().any(|words| cure.contains(words)) {
+                wrong.push(format!("{description}: {}: {cure}", finding.check));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+
+    let cure = &verdict(&Shop::new(DB3_DOWN).into_pods()).findings[0].cure;
+    assert!(cure.contains("kubectl -n live delete pvc data-shop-2 "), "{cure}");
+}
+
+#[test]
+fn voters_that_are_still_joining_elect_nobody_so_recover_goes_ahead() {
+    let joining = "unlinked quorum_state:joining quorum_can_stand:0 quorum_epoch:0";
+    let shop = Shop::new(&format!("db1 deposed; db2 {joining}; db3 {joining}; {}", sightings("no-data", "no-data")));
+
+    let cure = &verdict(&shop).findings[0].cure;
+    assert!(cure.ends_with("rekindle group recover db1"), "{cure}");
+    assert_eq!(shown(recovery(&shop, Some("db1"))), "send db1: replicaof NO ONE FORCE");
+}

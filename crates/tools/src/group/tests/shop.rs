@@ -107,6 +107,20 @@ impl Shop {
         Self { machines, file: GroupFile { founded: Some("g".into()), ..GroupFile::new("shop".into(), listed) } }
     }
 
+    /// The same group with the host names of the Helm chart: db1 is the pod `shop-0` in the namespace `live`.
+    pub fn into_pods(self) -> Self {
+        let rename = |text: &String| {
+            let pod = |number: u8| format!("shop-{}.shop-pods.live.svc.cluster.local", number - 1);
+            (1..=9).fold(text.clone(), |text, number| text.replace(&format!("db{number}"), &pod(number)))
+        };
+
+        let mut machines = BTreeMap::new();
+        for (host, fields) in &self.machines {
+            machines.insert(rename(host), fields.iter().map(|(name, value)| (name.clone(), rename(value))).collect());
+        }
+        Self { machines, file: GroupFile::parse(rename(&self.file.to_string()).as_bytes()).unwrap() }
+    }
+
     /// The words `down`, `hidden` and `locked` stand for a closed port, a path that is closed only from here, and a wrong password.
     fn answer(&self, address: &Address) -> Result<Answer, Failure> {
         let fields = self.machines.get(&address.host).filter(|fields| !fields.contains_key("down"));
@@ -121,7 +135,7 @@ impl Shop {
     }
 
     pub fn topology(&self) -> Topology {
-        let mut crawl = Crawl::new(address("db1"), None);
+        let mut crawl = Crawl::new(address_of(&self.file.machines[0]), None);
         for host in self.machines.keys() {
             crawl.add_seed(Question { address: address(host), standing: Standing::Member });
         }
