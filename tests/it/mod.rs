@@ -107,6 +107,7 @@ mod streams;
 mod successors;
 mod sync_fallback;
 mod sync_options;
+mod tending;
 mod threads;
 mod thresholds;
 mod tools;

@@ -7,7 +7,7 @@ use base::rights::Role;
 use std::time::Duration;
 
 /// The login and TLS.
-#[derive(clap::Args, Debug, Default)]
+#[derive(clap::Args, Clone, Debug, Default)]
 pub struct Access {
     /// The ACL user.
     #[arg(long)]
@@ -105,6 +105,11 @@ fn as_uri(server: &str) -> String {
 }
 
 impl Access {
+    /// Takes a password as if `--pass` had given it.
+    pub fn set_password(&mut self, password: &str) {
+        self.pass = Some(password.to_owned());
+    }
+
     fn apply_tls(&self, target: &mut Target) {
         target.is_secure |= self.tls;
         target.tls.authority.file = self.cacert.clone().unwrap_or_default();

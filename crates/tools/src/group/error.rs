@@ -13,6 +13,7 @@ use client::group::{SeveralGroups, Stage};
 use client::listing::Address;
 use client::server::Ailment;
 use client::topology::DiscoveryError;
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -38,6 +39,8 @@ pub enum Error {
     Init(init::Error),
     /// The options for the login and TLS are wrong, in the words that all tools share.
     Access(client::AccessError),
+    /// The file of `--pass-file` cannot be read.
+    PasswordFile(PathBuf, io::Error),
     EmptyMember,
     CertificatesWithoutTls,
     Discovery(DiscoveryError),
@@ -169,6 +172,9 @@ impl fmt::Display for Error {
             }
             Self::Init(error) => error.fmt(f),
             Self::Access(error) => error.fmt(f),
+            Self::PasswordFile(path, error) => {
+                write!(f, "cannot read the password in {}: {}", path.display(), client::reason(error))
+            }
             Self::EmptyMember => f.write_str("--member needs HOST:PORT"),
             Self::CertificatesWithoutTls => {
                 f.write_str("--cacert, --cert and --key need --tls: without it the password would be sent in the clear")

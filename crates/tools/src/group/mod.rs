@@ -10,6 +10,7 @@
 //! | `remote.rs` | the loop that looks at the group and carries decisions out |
 //! | `pending.rs`, `words.rs`, `error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
 //! | `choice.rs`, `voters.rs` | the decisions that several commands share |
+//! | `tend.rs` | the command that runs beside a server, and reuses the decisions of `found.rs` and `voters.rs` |
 //! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
 //! | `tests/` | a table for each decision |
 
@@ -27,6 +28,7 @@ mod remove;
 mod restart;
 mod status;
 mod switch;
+mod tend;
 #[cfg(test)]
 mod tests;
 mod voters;
@@ -133,6 +135,10 @@ enum Command {
         #[command(flatten)]
         reach: Reach,
     },
+    /// Runs beside each server, as in the Helm chart: founds the group, keeps the number of voters, and expects the archive.
+    ///
+    /// It follows the admin directory until it is killed. It creates no users: if the servers' files lack them, run found too.
+    Tend(tend::Options),
 }
 
 /// Runs the command with these arguments.
@@ -171,6 +177,7 @@ fn check_word(word: &str) -> Result<(), Error> {
 fn run(command: &Command) -> Result<u8, Error> {
     let done = match command {
         Command::Status(options) => return status::run(options),
+        Command::Tend(options) => tend::run(options),
         Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
         Command::Add { hosts, zones, site, reach } => {
             add::run(&mut Remote::open(reach, PATIENCE_OF_ADD, hosts)?, hosts, zones, site.as_deref())

@@ -11,7 +11,7 @@ use client::group::{Named, Picture, Tracker};
 use client::health::{Health, SetUp};
 use client::listing::Address;
 use client::topology::{Discovery, Question, Sessions, Standing};
-use client::{AdminFolder, Failure, Pipeline, Refusal};
+use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -126,6 +126,11 @@ impl Remote {
         self.admin.as_ref().map_or("the group", AdminFolder::name)
     }
 
+    /// The login with which the servers are asked.
+    pub fn login(&self) -> Option<&Login> {
+        self.discovery.login.as_ref()
+    }
+
     /// Also asks these new machines in each look. They get the password, so the operator must have named them.
     pub fn include(&mut self, machines: &[Address]) {
         self.seeds.extend(machines.iter().cloned());
@@ -155,6 +160,17 @@ impl Remote {
             Refusal::check(request.name, reply.clone())?;
         }
         Ok(Refusal::check(request.name, last)?)
+    }
+
+    /// Looks at the group once, and carries one decision out. What is left is a result, a wait or a refusal.
+    pub fn step<T>(&mut self, mut decide: impl Decide<T>) -> Decision<T> {
+        let group = self.look()?;
+        let mut replies = Replies::default();
+
+        match replies.supply(|request| self.send(&group, request), |replies| decide(&group, replies)) {
+            Err(Next::Send(order)) => Err(self.carry_out(&group, *order, &mut replies, &mut Sent::new())),
+            decision => decision,
+        }
     }
 
     /// Carries decisions out until one has a result, or there is no progress for `--timeout`. `advice` ends the message then.

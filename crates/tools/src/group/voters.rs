@@ -9,6 +9,7 @@ use crate::wording::{count, say, warn};
 use client::group::{BrokenPath, Picture, Voter, broken_paths};
 use client::listing::Address;
 use client::server::Miss;
+use client::topology::Node;
 use options::voters_for;
 use std::time::{Duration, Instant};
 
@@ -30,22 +31,10 @@ pub fn settle(remote: &mut Remote, change: Change) -> Result<Picture<'static>, E
 
 /// Takes the next step towards a complete list of the right length.
 pub(super) fn resize(group: &Picture, replies: &Replies, change: Change) -> Decision<()> {
-    let primary = decision::primary(group)?.node;
-    let machines = willing(group, replies)?;
-    let present: usize = (replies.option(primary, "quorum-voters")?.parse())
-        .map_err(|_| Error::Unreadable(primary.address.clone(), "its quorum-voters"))?;
-    let suitable = match change {
-        Change::Grow => present.max(voters_for(machines.len())),
-        Change::Shrink => present.min(voters_for(machines.len())),
-    };
-    // A machine that is down and does not vote could not fill a new place in the list, so it is no reason to grow.
-    let usable = machines.iter().filter(|address| group.votes(address) || group.is_running(address)).count();
-    let size = suitable.min(present.max(voters_for(usable)));
-    if size != present {
-        let request = Request::new(primary, "config|set", &["quorum-voters", &size.to_string()]);
-        let order = Order::new(request, format!("the primary does not take {size} voters"));
-        return Err(order.with_notice(format!("Changing from {present} to {size} voters.")).into());
-    }
+    decision::primary(group)?;
+    let machines = willing(group, replies, group.machines_in(group.active_site()))?;
+    let size = choose_size(group, replies, &machines, change)?;
+
     let (voters, is_spare) =
         (group.voters(), |address: &Address| machines.contains(address) && group.is_spare(address));
     let has_new_id = voters.iter().any(|voter| !voter.is_running() && is_spare(&voter.address));
@@ -56,10 +45,39 @@ pub(super) fn resize(group: &Picture, replies: &Replies, change: Change) -> Deci
     confirmed(group)
 }
 
-/// The machines of the active site that may vote. One that is down counts, since it cannot be asked.
-fn willing(group: &Picture, replies: &Replies) -> Decision<Vec<Address>> {
+/// Sets `quorum-voters` to the number that suits these machines. Returns that number once the primary has it.
+pub(super) fn choose_size(group: &Picture, replies: &Replies, machines: &[Address], change: Change) -> Decision<usize> {
+    let primary = decision::primary(group)?.node;
+    let present: usize = (replies.option(primary, "quorum-voters")?.parse())
+        .map_err(|_| Error::Unreadable(primary.address.clone(), "its quorum-voters"))?;
+    let suitable = match change {
+        Change::Grow => present.max(voters_for(machines.len())),
+        Change::Shrink => present.min(voters_for(machines.len())),
+    };
+
+    // A machine that is down and does not vote could not fill a new place in the list, so it is no reason to grow.
+    let usable = machines.iter().filter(|address| group.votes(address) || group.is_running(address)).count();
+    let size = suitable.min(present.max(voters_for(usable)));
+
+    set_size(primary, present, size)?;
+    Ok(size)
+}
+
+/// Changes a primary's `quorum-voters` from `present` to `size`, if they differ.
+pub(super) fn set_size(primary: &Node, present: usize, size: usize) -> Decision<()> {
+    if size == present {
+        return Ok(());
+    }
+
+    let request = Request::new(primary, "config|set", &["quorum-voters", &size.to_string()]);
+    let order = Order::new(request, format!("the primary has not taken {size} voters yet"));
+    Err(order.with_notice(format!("Changing from {present} to {size} voters.")).into())
+}
+
+/// The machines among these that may vote. One that is down counts, since it cannot be asked.
+pub(super) fn willing(group: &Picture, replies: &Replies, candidates: Vec<Address>) -> Decision<Vec<Address>> {
     let mut machines = Vec::new();
-    for address in group.machines_in(group.active_site()) {
+    for address in candidates {
         match group.node(&address).filter(|_| group.is_spare(&address)) {
             Some(spare) if replies.option(spare, "replica-votes")? == "no" => {}
             Some(_) | None => machines.push(address),

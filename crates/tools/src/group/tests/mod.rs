@@ -4,3 +4,4 @@ mod advice;
 mod commands;
 mod progress;
 mod shop;
+mod tend;
