@@ -14,6 +14,7 @@
 pub mod abandoned;
 mod archiver;
 pub mod catalog;
+pub mod claim;
 mod clock;
 pub mod cut;
 mod cutter;

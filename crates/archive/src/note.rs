@@ -37,6 +37,12 @@ pub struct Note {
     pub run: u64,
     /// A hash of the machine's name and the spool's path. A restarted archiver recognizes its previous note by this hash.
     pub place: u64,
+    /// A hash of the kernel's boot ID and the inode that locks the spool. Whoever holds that lock now has outlived this run.
+    pub lock: Option<u64>,
+    /// The run IDs of the group's servers when they last answered.
+    pub servers: Vec<String>,
+    /// The longest time between two renewals of the note, in milliseconds. Earlier releases do not say.
+    pub renewal_ms: Option<i64>,
     /// The source, as the operator gave it.
     pub source: String,
     /// When the archive was handed to this archiver's group, or 0. The notes with the latest such time name the archive's owner.
@@ -91,6 +97,9 @@ impl Note {
             let time = || value.parse().ok().filter(|ms| (0..=TIME_MAX_MS).contains(ms));
             match key {
                 "place" => note.place = u64::from_str_radix(value, 16).ok()?,
+                "lock" => note.lock = Some(u64::from_str_radix(value, 16).ok()?),
+                "server" => note.servers.push(value.to_owned()),
+                "renewal" => note.renewal_ms = Some(time()?),
                 "source" => note.source = value.to_owned(),
                 "owner-since" => note.owner_since_ms = time()?,
                 "since" => note.since_ms = time()?,
@@ -140,6 +149,7 @@ impl Note {
         let ids = |note: &Self| note.anchors.iter().map(|anchor| anchor.id).collect::<Vec<_>>();
         (&self.group, &self.keyless, &self.unknown) != (&stored.group, &stored.keyless, &stored.unknown)
             || ids(self) != ids(stored)
+            || self.servers != stored.servers
     }
 
     /// Takes over the anchors, the former histories and the unknown commands of the run that this run replaces.
@@ -186,6 +196,15 @@ impl fmt::Display for Note {
         writeln!(f, "{HEAD}place {:016x}\nsource {}", self.place, base::text::as_line(&self.source))?;
         writeln!(f, "owner-since {}\nsince {}", self.owner_since_ms, self.since_ms)?;
         writeln!(f, "written {}\nuntil {}\nkeep {}", self.written_ms, self.until_ms, self.keep_ms)?;
+        if let Some(lock) = self.lock {
+            writeln!(f, "lock {lock:016x}")?;
+        }
+        if let Some(renewal_ms) = self.renewal_ms {
+            writeln!(f, "renewal {renewal_ms}")?;
+        }
+        for id in &self.servers {
+            writeln!(f, "server {id}")?;
+        }
         self.anchors.iter().try_for_each(|anchor| writeln!(f, "anchor {} {}", anchor.id, anchor.offset))?;
         self.left.iter().try_for_each(|(id, at_ms)| writeln!(f, "left {id} {at_ms}"))?;
         self.keyless.ranges().try_for_each(|range| writeln!(f, "keyless {} {}", range.start(), range.end()))?;

@@ -83,6 +83,8 @@ pub enum ArchiveError {
         /// When it counts as dead, Unix milliseconds.
         until_ms: i64,
     },
+    /// The archiver of this source has other servers, although the names are the same.
+    Namesake(String),
     /// The spool cannot be used.
     Spool(PathBuf, io::Error),
     /// The archiver has stopped while so many objects wait in this spool.
@@ -168,6 +170,12 @@ impl fmt::Display for ArchiveError {
                 "another archiver is storing {} here, and this source looks like a copy of that one. Choose another destination. If that archiver was killed, add --accept-new-history or wait until {}",
                 as_line(source),
                 time(*until_ms)
+            ),
+            Self::Namesake(source) => write!(
+                f,
+                "another archiver was seen storing other servers here, as {}, so this source looks like a copy of those. \
+                 Choose another destination. If this source has replaced them, stop that archiver and add --accept-new-history once",
+                as_line(source)
             ),
             Self::Spool(path, error) => {
                 write!(f, "the spool {}: {error}. --spool names another directory", path.display())

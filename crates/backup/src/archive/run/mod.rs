@@ -167,7 +167,8 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         dest: &options.place.dest,
         catalog: &catalog,
         notes: &notes,
-        spool: spool.path(),
+        store: &*store,
+        spool: &spool,
         accepts_new_history: options.accept_new_history,
     };
     let Some(Admitted { source, mut note, predecessors }) = start.admit(&is_stopped)? else { return Ok(()) };

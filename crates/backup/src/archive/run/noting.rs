@@ -2,6 +2,7 @@
 
 use super::hub::{Complaint, Hub, lock, say};
 use crate::archive::words::unknown_command;
+use archive::claim::RENEWAL_MS;
 use archive::note::Note;
 use archive::upkeep::Policy;
 use std::sync::Arc;
@@ -32,7 +33,10 @@ fn renew(hub: &Hub, policy: Policy) -> Option<(Note, bool)> {
 /// Runs until the archiver stops. Its last note says that it has.
 pub fn keep_note(hub: &Arc<Hub>, policy: Policy, mut predecessors: Vec<u64>) {
     let (mut stored, mut complaint): (Option<(Note, Instant)>, _) = (None, Complaint::default());
-    let period = Duration::from_millis(policy.merge_ms as u64);
+    let renewal_ms = policy.merge_ms.min(RENEWAL_MS);
+    let period = Duration::from_millis(renewal_ms as u64);
+    lock(&hub.note).renewal_ms = Some(renewal_ms);
+
     loop {
         let is_last = hub.is_stopping();
         let Some((note, has_anchors)) = renew(hub, policy) else { return };

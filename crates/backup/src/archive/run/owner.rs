@@ -2,16 +2,18 @@
 
 use super::clock;
 use super::hub::{Complaint, say};
-use super::source::{Source, failures};
+use super::source::{Source, failures, run_ids};
+use super::spool::Spool;
 use crate::archive::error::ArchiveError;
 use archive::catalog::Catalog;
+use archive::claim::{Claim, Evidence, Ruling};
 use archive::note::{Note, Notes};
+use archive::store::Store;
 use client::group::{Identity, Objection, Verdict};
 use client::topology::{Discovery, DiscoveryError, Node, Question, Topology};
 use client::{Admission, Failure};
 use sha2::{Digest, Sha256};
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const PAUSE: Duration = Duration::from_millis(400);
 
@@ -21,7 +23,8 @@ pub struct Start<'a> {
     pub dest: &'a str,
     pub catalog: &'a Catalog,
     pub notes: &'a Notes,
-    pub spool: &'a Path,
+    pub store: &'a dyn Store,
+    pub spool: &'a Spool,
     pub accepts_new_history: bool,
 }
 
@@ -48,6 +51,10 @@ fn check_login(topology: &Topology) -> Result<(), ArchiveError> {
         Some(node) => Err(ArchiveError::Source(format!("{}: {}", node.address.bracketed(), Failure::LoginRefused))),
         None => Ok(()),
     }
+}
+
+fn short_hash(bytes: &[u8]) -> u64 {
+    Sha256::digest(bytes).iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 impl Start<'_> {
@@ -106,6 +113,7 @@ impl Start<'_> {
         let (mut identity, is_same_source) = self.identity();
         let mut owner_since_ms = self.notes.of_owner().next().map_or(0, |note| note.owner_since_ms);
         let mut is_handed_over = self.catalog.entries().is_empty() && !self.notes.intact.is_empty();
+        let mut watch = None;
         while !is_stopped() {
             let surveyed_ms = clock::now().ms;
             let mut topology = match self.survey(&identity, is_same_source) {
@@ -126,7 +134,14 @@ impl Start<'_> {
                     owner_since_ms = surveyed_ms.max(owner_since_ms + 1);
                 } else if !self.accepts_new_history {
                     self.refuse_copy(&topology, &verdict)?;
+                    if let Some(why) = self.refuse_namesake(&mut watch, &topology)? {
+                        complaint.raise(format!("Waiting to start: {why}"));
+                        std::thread::sleep(PAUSE);
+                        continue;
+                    }
                 }
+                self.set_refused(false)?;
+
                 let mut note = self.first_note(owner_since_ms)?;
                 let predecessors = self.predecessors(&note, &topology, &verdict);
                 for earlier in self.notes.intact.iter().filter(|earlier| predecessors.contains(&earlier.run)) {
@@ -162,15 +177,24 @@ impl Start<'_> {
 
     fn first_note(&self, owner_since_ms: i64) -> Result<Note, ArchiveError> {
         let run = getrandom::u64().map_err(|error| ArchiveError::System(std::io::Error::other(error.to_string())))?;
-        Ok(Note { run, place: self.place(), source: self.source_text(), owner_since_ms, ..Note::default() })
+        Ok(Note {
+            run,
+            place: self.place(),
+            lock: self.lock(),
+            source: self.source_text(),
+            owner_since_ms,
+            ..Note::default()
+        })
     }
 
     /// The spool's lock lets only one archiver at a time have this place.
     fn place(&self) -> u64 {
-        let spool = self.spool.canonicalize().unwrap_or_else(|_| self.spool.to_owned());
-        let hash = Sha256::new().chain_update(rustix::system::uname().nodename().to_bytes());
-        let hash = hash.chain_update(spool.as_os_str().as_encoded_bytes()).finalize();
-        hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
+        let spool = self.spool.path().canonicalize().unwrap_or_else(|_| self.spool.path().to_owned());
+        short_hash(&[rustix::system::uname().nodename().to_bytes(), spool.as_os_str().as_encoded_bytes()].concat())
+    }
+
+    fn lock(&self) -> Option<u64> {
+        self.spool.lock_name().map(|name| short_hash(name.as_bytes()))
     }
 
     /// Whether an archiver has had the same source, or one of these primaries in its group.
@@ -190,6 +214,48 @@ impl Start<'_> {
             Some(note) => Err(ArchiveError::Taken { source: note.source.clone(), until_ms: note.until_ms }),
             None => Ok(()),
         }
+    }
+
+    /// Refuses a copy that also has the original's addresses. Returns what the start has to wait for, if anything.
+    fn refuse_namesake(
+        &self,
+        watch: &mut Option<(Claim, Instant)>,
+        topology: &Topology,
+    ) -> Result<Option<String>, ArchiveError> {
+        if self.owners().next().is_none() {
+            return Ok(None);
+        }
+
+        let asked_at = Instant::now();
+        let present = match Notes::load(self.store) {
+            Ok(notes) => notes,
+            Err(error) => {
+                // Nobody can renew a note in a store that is away, so the watch begins again.
+                *watch = None;
+                return Ok(Some(error.to_string()));
+            }
+        };
+        let (claim, began) =
+            watch.get_or_insert_with(|| (Claim::new(present.clone(), clock::now().ms), Instant::now()));
+        let watched_ms = asked_at.saturating_duration_since(*began).as_millis() as i64;
+
+        let evidence =
+            Evidence { servers: &run_ids(topology), lock: self.lock(), was_refused: self.spool.was_refused() };
+        match claim.judge(evidence, &present, watched_ms) {
+            Ruling::Granted => Ok(None),
+            Ruling::Watch(ms) => Ok(Some(format!(
+                "the last archiver had other servers, and it takes {} s to see whether it is still running",
+                ms / 1000
+            ))),
+            Ruling::Refused(source) => {
+                self.set_refused(true)?;
+                Err(ArchiveError::Namesake(source))
+            }
+        }
+    }
+
+    fn set_refused(&self, is_refused: bool) -> Result<(), ArchiveError> {
+        self.spool.set_refused(is_refused).map_err(|error| ArchiveError::Spool(self.spool.path().to_owned(), error))
     }
 
     /// The pods of two installations can have the same name and spool, so the place alone is not enough.

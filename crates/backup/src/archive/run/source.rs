@@ -106,6 +106,14 @@ fn own_line(node: &Node) -> Option<&Line> {
     Some(&node.report.as_ref().ok()?.cluster.as_ref()?.myself)
 }
 
+/// The run IDs of the servers that answer, in order. Strangers must have been taken out of the topology.
+pub fn run_ids(topology: &Topology) -> Vec<String> {
+    let is_id = |id: &String| id.len() == 40 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let mut ids: Vec<String> = topology.servers().map(|seen| seen.server.run_id.clone()).filter(is_id).collect();
+    ids.sort();
+    ids
+}
+
 impl Source {
     /// The source as a survey at `surveyed_ms` has found it.
     pub fn new(
@@ -127,6 +135,10 @@ impl Source {
             note.keyless = all();
         }
         note.group = self.identity.to_string();
+        if !self.verdict.primaries.is_empty() {
+            note.servers = run_ids(&self.topology);
+        }
+
         let mut assigned = SlotSet::EMPTY;
         for node in self.verdict.primaries.iter().map(|at| &self.topology.nodes[*at]) {
             let has_keys = node.report.as_ref().is_ok_and(|report| report.keys() > 0);

@@ -17,6 +17,8 @@ use std::path::{Path, PathBuf};
 
 /// The file that is locked, and that names the archive which the spool belongs to.
 const OWNER: &str = "destination";
+/// The empty file that says that this spool's archiver was refused as that of a copy.
+const REFUSED: &str = "refused";
 /// How many archivers of one destination may use default folders on one machine.
 const DEFAULTS_MAX: usize = 8;
 
@@ -81,6 +83,7 @@ impl Spool {
             if !earlier.is_empty() && !spool.scan()?.is_empty() {
                 return Err(io::Error::other(format!("it holds objects for {}", base::text::as_line(&earlier))));
             }
+            spool.set_refused(false)?;
             spool.owner.set_len(0)?;
             spool.owner.write_all(identity.as_bytes())?;
         }
@@ -89,6 +92,26 @@ impl Spool {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Names the lock that this process holds. A copy of the folder has another name, on this machine or any other.
+    pub fn lock_name(&self) -> Option<String> {
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        let file = self.owner.metadata().ok()?;
+        Some(format!("{} {} {}", boot.trim(), file.dev(), file.ino()))
+    }
+
+    /// Whether an earlier start with this spool and this destination was refused as that of a copy.
+    pub fn was_refused(&self) -> bool {
+        self.path.join(REFUSED).exists()
+    }
+
+    pub fn set_refused(&self, is_refused: bool) -> io::Result<()> {
+        match (self.was_refused(), is_refused) {
+            (false, true) => fs::write(self.path.join(REFUSED), ""),
+            (true, false) => fs::remove_file(self.path.join(REFUSED)),
+            (false, false) | (true, true) => Ok(()),
+        }
     }
 
     /// Removes drafts, and returns the whole objects in order.
