@@ -52,16 +52,30 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - run: docker build --tag "rekindle:${GITHUB_REF_NAME#v}" .
+      # The image's offer of source code refers to this label.
+      - run: docker build --tag "rekindle:${GITHUB_REF_NAME#v}" --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
       - run: .ci/release-image "${GITHUB_REF_NAME#v}"
       - uses: actions/upload-artifact@v7
         with:
           name: published-image-${{ matrix.arch }}
           path: target/published/rekindle*
           if-no-files-found: error
+  chart:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: .ci/release-chart "${GITHUB_REF_NAME#v}" "ghcr.io/${GITHUB_REPOSITORY,,}"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: published-chart
+          path: target/published/rekindle*
+          if-no-files-found: error
   # Only this job may write to the repository, and it runs none of the repository's code.
   draft:
-    needs: [test, files, image]
+    needs: [test, files, image, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
