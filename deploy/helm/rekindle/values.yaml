@@ -2,8 +2,10 @@
 
 # For a chart that has this one as a dependency, with `condition: rekindle.enabled`. This chart does not read it.
 enabled: true
+# The name of the StatefulSet, the main Service and the Secret, in place of RELEASE-rekindle. It cannot change later.
+fullnameOverride: ""
 
-# Required: the image that you have built and pushed, with its tag.
+# The image, with its tag. A published chart has that of its release. In a checkout, name the one that you have pushed.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []
@@ -13,7 +15,7 @@ imagePullSecrets: []
 # sentinel  asynchronous replicas, with a sentinel in each pod
 # cluster   shards with asynchronous replicas, for cluster clients
 layout: quorum
-# The pods of quorum and sentinel: 3 or 5. A quorum can grow from 3 to 5.
+# The pods of quorum and sentinel: 3 or 5. A quorum can change between them.
 replicas: 3
 cluster:
   shards: 3
@@ -93,12 +95,24 @@ persistence:
 service:
   type: ClusterIP
   annotations: {}
+  # These two also apply to the Service for reads. Empty for the cluster's default.
+  ipFamilyPolicy: ""
+  ipFamilies: []
+  # The networks that a LoadBalancer admits. Empty for all.
+  loadBalancerSourceRanges: []
 
 # Only the release's own pods reach the ports that have no password, such as the cluster bus.
 networkPolicy:
   enabled: true
   # Who reaches the other ports, as the `from` of a NetworkPolicy. Empty for everybody.
   from: []
+  # Further ports for those clients, such as that of a sidecar.
+  extraPorts: []
+
+# The service mesh that the pods are in: none, istio (sidecars), istio-ambient or linkerd. See docs/reference/kubernetes.md.
+mesh: none
+# Leaves the user and the groups of podSecurityContext to OpenShift.
+openShift: false
 
 resources:
   requests: {cpu: 100m, memory: 256Mi}

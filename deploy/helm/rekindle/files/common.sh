@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2034,SC2154
-# What the pods' scripts share. The chart's file `settings` gives layout, name, group, domain, pods, shards, primary_name, sharing, secret and tls.
+# What the pods' scripts share. The chart's file `settings` gives layout, name, domain, pods, shards, primary_name, sharing, secret and tls.
 set -eu
 umask 077
 # shellcheck source=/dev/null
@@ -11,8 +11,10 @@ trap 'exit 0' TERM
 
 host_of() { echo "$name-$1.$domain"; }
 
+# A quorum changes its size without a restart, so this reads the number again.
 others() {
-  for number in $(seq 0 $((pods - 1))); do
+  count=$(sed -n 's/^pods=//p' /etc/rekindle/settings)
+  for number in $(seq 0 $((count - 1))); do
     [ "$number" = "$ordinal" ] || host_of "$number"
   done
 }

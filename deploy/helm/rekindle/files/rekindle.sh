@@ -5,19 +5,25 @@
 . /etc/rekindle/settings
 program=/usr/local/bin/rekindle directory=/run/rekindle/admin
 
-if [ "${1-}" != group ]; then
-  # In a release with the user `default`, the other tools keep their default address, which is this pod's.
-  [ -e $directory/admin.password ] || exec $program "$@"
-  export REKINDLE_GROUP="${REKINDLE_GROUP-$directory}"
-  [ "${1-}" = cli ] || exec $program "$@"
-  shift
-  exec $program cli $tls "$@"
-fi
+case "$* " in
+  'group '* | 'doctor ' | 'doctor --json ' | 'restore '*'--into-group '*) ;;
+  *)
+    if [ -e $directory/admin.password ]; then
+      export REKINDLE_GROUP="${REKINDLE_GROUP-$directory}"
+    else
+      # In a release with the user `default`, the other tools keep their default address, which is this pod's.
+      case "$*" in "cli -h $name"-[0-9]".$domain "*) ;; *) tls= ;; esac
+    fi
+    [ "${1-}" = cli ] || exec $program "$@"
+    shift
+    exec $program cli $tls "$@"
+    ;;
+esac
 
 login=
 if [ ! -e $directory/admin.password ]; then
   # A command that names a server or a user is complete.
-  case "$*" in *:* | *--user*) exec $program "$@" ;; esac
+  case "$*" in group*:* | *--user*) exec $program "$@" ;; esac
   login='--user default'
   # After a new password, the variable of the pod's start no longer fits the pods that have restarted.
   if [ -e /run/rekindle/server-password ]; then
@@ -26,18 +32,19 @@ if [ ! -e $directory/admin.password ]; then
   fi
 fi
 
-case ${2-} in
-  found | add | remove | restart)
+case "$1 ${2-}" in
+  'group found' | 'group add' | 'group remove' | 'group restart')
     echo "rekindle group $2: on Kubernetes the chart does that. Use helm upgrade, kubectl rollout restart or kubectl delete pod." >&2
     exit 1
     ;;
 esac
+tool=$1
 for word; do
   shift
   case $word in
     --tls | --cacert* | --cert* | --key*) tls= ;;
     # The name of a pod stands for its host name.
-    "$name"-[0-9]) word=$word.$domain ;;
+    "$name"-[0-9]) [ "$tool" != group ] || word=$word.$domain ;;
   esac
   set -- "$@" "$word"
 done

@@ -9,6 +9,8 @@ cd /data
 
 is_voter() { [ -e quorum-6379.voter ]; }
 has_data() { [ -e appendonlydir ] || [ -e dump.rdb ] || is_voter; }
+# A quorum may begin with a dump.rdb that somebody has put on a new volume.
+is_used() { if [ "$layout" = quorum ]; then [ -e appendonlydir ] || is_voter; else has_data; fi; }
 
 # A pod that is down or out of reach does not count as empty. The answer is a name, because an address may have passed to another pod.
 others_are_empty() {
@@ -38,7 +40,7 @@ choose_sharing() {
     echo "$sharing"
   elif [ -e sharing ]; then
     cat sharing
-  elif has_data; then
+  elif is_used; then
     echo no
   else
     # A new volume does as the group does. An earlier release answers with no such option.
@@ -66,7 +68,7 @@ role=
 if [ "$layout" = cluster ]; then
   sh /etc/rekindle/cluster.sh join &
 elif [ "$layout" = quorum ] && ! $is_plain; then
-  role="group $group $hosts
+  role="$(grep '^group ' /etc/rekindle/group.conf)
 group-machine $self"
 elif ! has_data; then
   await_role
@@ -80,7 +82,7 @@ fi
 
 if [ "$sharing" != auto ]; then
   rm -f sharing-guessed
-elif [ "$layout" = quorum ] && [ ! -e sharing ] && ! has_data; then
+elif [ "$layout" = quorum ] && [ ! -e sharing ] && ! is_used; then
   replace sharing-guessed </dev/null
 fi
 sharing=$(choose_sharing)
@@ -97,11 +99,9 @@ if [ -e unsynced ]; then
   ) &
 fi
 
+# A server that starts with voters serves nothing until it has a group, so a plain one gets them from the new pods.
 voters=0
-if $is_plain; then
-  # A server that starts with the option serves nothing until it has a group.
-  (until [ "$(ask 127.0.0.1 config set quorum-voters "$pods")" = OK ]; do sleep 1; done) &
-else
+if ! $is_plain; then
   [ "$layout" != quorum ] || voters=$pods
   echo "$layout" | replace layout
 fi
@@ -121,10 +121,7 @@ more_users=
 # The Secrets decide about their users at each start, so the group does not share those.
 local_users=$(awk '$1 == "user" { print $2 }' /run/rekindle/users.acl | while read -r user; do printf ' %s' "$(quoted "$user")"; done)
 
-if [ "$layout" = quorum ]; then
-  write_admin_directory
-  join_group &
-fi
+[ "$layout" != quorum ] || write_admin_directory
 
 logins="masterauth $(quoted "$REDISCLI_AUTH")
 sentinel-hint-pass $(quoted "$REDISCLI_AUTH")"
@@ -137,6 +134,11 @@ elif [ "$sharing" = yes ]; then
   # A single server logs in only during a migration, which sets masterauth.
   [ "$layout" = single ] || logins="masterauth-file /run/rekindle/server-password
 sentinel-hint-pass-file /run/rekindle/server-password"
+fi
+
+if [ "$layout" = quorum ]; then
+  tend_group &
+  if [ -e sharing-guessed ]; then settle_sharing & fi
 fi
 
 zone=

@@ -1,6 +1,44 @@
-{{/* A StatefulSet adds 11 characters to its name in a label, which holds 63. */}}
-{{- define "rekindle.name" -}}
+{{/* The name without an alias or fullnameOverride. A StatefulSet adds 11 characters to its name in a label, which holds 63. */}}
+{{- define "rekindle.plainName" -}}
 {{- ternary .Release.Name (printf "%s-rekindle" .Release.Name) (contains "rekindle" .Release.Name) | trunc 52 | trimSuffix "-" -}}
+{{- end -}}
+
+{{/* The chart or the alias that has made an object, by its label. */}}
+{{- define "rekindle.maker" -}}
+{{ regexReplaceAll `-[0-9]+\.[0-9]+\..*$` (dig "metadata" "labels" "helm.sh/chart" "" .) "" }}
+{{- end -}}
+
+{{/*
+The name under an alias. Earlier charts gave an alias the plain name, and a new name would leave the volumes behind.
+The ConfigMap or the Secret shows which name a release has. `helm template` sees neither, and it needs auth.existingSecret,
+so with that value the plain name is the default.
+*/}}
+{{- define "rekindle.aliasName" -}}
+{{- $plain := include "rekindle.plainName" . -}}
+{{- $own := printf "%s-%s" .Release.Name .Chart.Name | lower | replace "_" "-" | trunc 52 | trimSuffix "-" -}}
+{{- $name := ternary $own $plain (empty .Values.auth.existingSecret) -}}
+{{- range $kind := list "Secret" "ConfigMap" -}}
+  {{- range list $plain $own -}}
+    {{- if eq (include "rekindle.maker" (lookup "v1" $kind $.Release.Namespace .)) $.Chart.Name }}{{ $name = . }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* The name of the objects. That of an alias is remembered, because each lookup is a request. */}}
+{{- define "rekindle.name" -}}
+{{- if .Values.fullnameOverride -}}
+  {{- .Values.fullnameOverride -}}
+{{- else if eq .Chart.Name "rekindle" -}}
+  {{- include "rekindle.plainName" . -}}
+{{- else -}}
+  {{- if not .aliasName }}{{ $_ := set . "aliasName" (include "rekindle.aliasName" .) }}{{ end -}}
+  {{- .aliasName -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "rekindle.archiverName" -}}
+{{ include "rekindle.name" . | trunc 43 | trimSuffix "-" }}-archiver
 {{- end -}}
 
 {{/* What follows a pod's name in its host name. */}}
@@ -39,7 +77,11 @@
 {{/* Not empty if the release has the users of `rekindle init`. A release whose Secret has the password of `default` keeps that user. */}}
 {{- define "rekindle.hasInitUsers" -}}
 {{- $data := lookup "v1" "Secret" .Release.Namespace (include "rekindle.secret" .) | dig "data" dict -}}
-{{- $isNew := and .Release.IsInstall (not .Values.auth.existingSecret) -}}
+{{- $isNew := not .Values.auth.existingSecret -}}
+{{- /* A dependency can be new in an upgrade of its parent. */ -}}
+{{- if and $isNew (not .Release.IsInstall) (not $data) -}}
+  {{- $isNew = empty (lookup "v1" "ConfigMap" .Release.Namespace (include "rekindle.name" .)) -}}
+{{- end -}}
 {{- if and (eq .Values.layout "quorum") (not (hasKey $data (include "rekindle.passwordKey" .))) (or $isNew (hasKey $data "admin.password")) -}}
 yes
 {{- end -}}
@@ -59,14 +101,17 @@ yes
 {{- end -}}
 {{- end -}}
 
+{{/* A selector cannot change, so the plain name keeps its own. It must not match the pods of a release's other groups. */}}
 {{- define "rekindle.selector" -}}
-app.kubernetes.io/name: rekindle
+{{- $name := include "rekindle.name" . -}}
+app.kubernetes.io/name: {{ eq $name (include "rekindle.plainName" .) | ternary "rekindle" (print "rekindle." $name) }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
 {{/* The archiver has another name, so that the servers' Services, budget and anti-affinity leave it out. */}}
 {{- define "rekindle.archiver" -}}
-app.kubernetes.io/name: rekindle-archiver
+{{- $name := include "rekindle.name" . -}}
+app.kubernetes.io/name: {{ eq $name (include "rekindle.plainName" .) | ternary "rekindle-archiver" (print "archiver." $name) }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
@@ -75,6 +120,42 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end -}}
+
+{{/*
+The hash of the files whose change restarts the pods. A quorum's size is left out: Kubernetes would stop a third voter
+together with the two that go.
+*/}}
+{{- define "rekindle.checksum" -}}
+{{- $data := omit (include (print .Template.BasePath "/configmap.yaml") . | fromYaml).data "group.conf" -}}
+{{- if eq .Values.layout "quorum" }}{{ $_ := set $data "settings" (regexReplaceAll `(?m)^pods=.*$` $data.settings "") }}{{ end -}}
+{{- toJson $data | sha256sum -}}
+{{- end -}}
+
+{{/* The hash of all that an upgrade can change beside the number of pods. */}}
+{{- define "rekindle.setUp" -}}
+{{ list (omit .Values "replicas" "global") (include "rekindle.checksum" .) | toJson | sha256sum }}
+{{- end -}}
+
+{{/* OpenShift gives each namespace its own range of users and groups. */}}
+{{- define "rekindle.podSecurityContext" -}}
+{{- $context := .Values.podSecurityContext | default dict -}}
+{{- if .Values.openShift }}{{ $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}{{ end -}}
+{{- toYaml $context -}}
+{{- end -}}
+
+{{/* The annotations of a pod, for a list of the root and the seconds for which a mesh's proxy must outlast the order to stop. */}}
+{{- define "rekindle.podAnnotations" -}}
+{{- $values := (first .).Values -}}
+{{- $all := dict -}}
+{{- if eq (toString $values.mesh) "istio" -}}
+  {{- $proxy := dict "holdApplicationUntilProxyStarts" true "terminationDrainDuration" (printf "%ds" (last .)) -}}
+  {{- $_ := set $all "proxy.istio.io/config" (toJson $proxy) -}}
+{{- else if eq (toString $values.mesh) "linkerd" -}}
+  {{- $_ := set $all "config.alpha.linkerd.io/proxy-wait-before-exit-seconds" (toString (last .)) -}}
+  {{- $_ := set $all "config.linkerd.io/opaque-ports" "6379,6380,16379,26379" -}}
+{{- end -}}
+{{- with mergeOverwrite $all ($values.podAnnotations | default dict) }}{{ toYaml . }}{{ end -}}
 {{- end -}}
 
 {{/* The lines that open a port, for a list of the root and the port. */}}

@@ -1,7 +1,7 @@
 {{- /* `--reuse-values` from an earlier chart has no archive. */ -}}
 {{- if (.Values.archive).enabled -}}
 {{- $name := include "rekindle.name" . -}}
-{{- $own := printf "%s-archiver" (trunc 43 $name | trimSuffix "-") -}}
+{{- $own := include "rekindle.archiverName" . -}}
 {{- $archive := .Values.archive -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -18,8 +18,8 @@ spec:
   template:
     metadata:
       labels: {{- merge (include "rekindle.archiver" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
-      {{- with .Values.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
+      {{- with include "rekindle.podAnnotations" (list . 10) }}
+      annotations: {{- . | nindent 8 }}
       {{- end }}
     spec:
       automountServiceAccountToken: {{ (.Values.serviceAccount).automountToken | default false }}
@@ -27,7 +27,7 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       enableServiceLinks: false
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      securityContext: {{- include "rekindle.podSecurityContext" . | nindent 8 }}
       {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
       {{- if $value }}
       {{- dict $key $value | toYaml | nindent 6 }}

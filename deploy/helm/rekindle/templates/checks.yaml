@@ -15,6 +15,16 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]*$" $name) -}}
   {{- fail "The release's name must begin with a letter and have no dot, as the name of a Service must" -}}
 {{- end -}}
+{{- /* All charts of a release share this dictionary, and see nothing else of each other. */ -}}
+{{- range list $name (print $name "-read") (print $name "-pods") (and (.Values.archive).enabled (include "rekindle.archiverName" .)) | compact -}}
+  {{- with get $.Release (print "rekindle/" .) -}}
+    {{- fail (printf "The dependencies %s and %s would share the name %s. Give the new one a fullnameOverride" . $.Chart.Name $name) -}}
+  {{- end -}}
+  {{- $_ := set $.Release (print "rekindle/" .) $.Chart.Name -}}
+{{- end -}}
+{{- if and .Values.service.loadBalancerSourceRanges (ne .Values.service.type "LoadBalancer") -}}
+  {{- fail "service.loadBalancerSourceRanges needs service.type=LoadBalancer" -}}
+{{- end -}}
 {{- if and .Values.localReads (or (eq .Values.layout "cluster") (eq (toString .Values.sharing) "false")) -}}
   {{- fail "localReads needs sharing, and another layout than cluster" -}}
 {{- end -}}
@@ -32,16 +42,33 @@
 
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
   {{- $was := .metadata.annotations -}}
+  {{- $ready := list -}}
+  {{- range $ordinal := until (int .spec.replicas) -}}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name $ordinal) -}}
+    {{- range dig "status" "conditions" list $pod -}}
+      {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) -}}{{- $ready = append $ready $ordinal -}}{{- end -}}
+    {{- end -}}
+  {{- end -}}
   {{- if and (has $was.layout (list "single" "quorum")) (eq $.Values.layout "quorum") (lt (int $was.pods) $pods) -}}
     {{- range untilStep (int $was.pods) $pods 1 -}}
       {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) -}}
-        {{- fail (printf "The claim data-%s-%d is left from an earlier group, whose data would be served again. Delete it first" $name .) -}}
+        {{- fail (printf "The claim data-%s-%d is left from an earlier group or size, and its data could be served again. Delete it first" $name .) -}}
       {{- end -}}
     {{- end -}}
   {{- else if ne $was.layout $.Values.layout -}}
     {{- fail (printf "The layout cannot change from %s to %s. Only single can change, to quorum" $was.layout $.Values.layout) -}}
+  {{- else if and (eq $was.layout "quorum") (gt (int $was.pods) $pods) -}}
+    {{- /* Until the voters have followed, the pods that stay are a bare majority. */ -}}
+    {{- range until $pods -}}
+      {{- if and $ready (not (has . $ready)) -}}
+        {{- fail (printf "The pod %s-%d is not ready, and the group needs it to go from five voters to three" $name .) -}}
+      {{- end -}}
+    {{- end -}}
+    {{- if and (has 3 $ready) (has 4 $ready) (ne (toString $was.setUp) (include "rekindle.setUp" $)) -}}
+      {{- fail "Go from five pods to three in an upgrade of its own. Another change would stop a third voter at the same time" -}}
+    {{- end -}}
   {{- else if or (ne $was.pods (toString $pods)) (and (eq $was.layout "cluster") (ne $was.shards (toString $.Values.cluster.shards))) -}}
-    {{- fail (printf "The release has %s pods, and the chart cannot change their number or their shards. Only a quorum can grow" $was.pods) -}}
+    {{- fail (printf "The release has %s pods, and the chart cannot change their number or their shards. Only a quorum can grow and shrink" $was.pods) -}}
   {{- end -}}
   {{- $size := (first .spec.volumeClaimTemplates).spec.resources.requests.storage -}}
   {{- if and $was.size (ne (toString $was.size) $.Values.persistence.size) -}}
@@ -50,13 +77,8 @@
   {{- /* Under Parallel the controller replaces pods from the last one down, and does not look at those below. */ -}}
   {{- if ne (toString $.Values.updateStrategy) "OnDelete" -}}
     {{- $unready := "" -}}
-    {{- range until (int .spec.replicas) -}}
-      {{- $pod := lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) -}}
-      {{- $isReady := false -}}
-      {{- range dig "status" "conditions" list $pod -}}
-        {{- if and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp) -}}{{- $isReady = true -}}{{- end -}}
-      {{- end -}}
-      {{- if not $isReady -}}
+    {{- range until (min .spec.replicas $pods | int) -}}
+      {{- if not (has . $ready) -}}
         {{- $unready = printf "%s-%d" $name . -}}
       {{- else if $unready -}}
         {{- fail (printf "The pod %s is not ready, and a rolling update would stop %s-%d nevertheless. Wait for it, or upgrade with updateStrategy=OnDelete and delete it first" $unready $name .) -}}
@@ -80,5 +102,13 @@
   {{- end -}}
   {{- if ne $was.tls (empty $.Values.tls.existingSecret | not | toString) -}}
     {{- fail "A rolling update cannot turn TLS on or off, because old and new pods would not reach each other. Delete the StatefulSet first: its volumes stay" -}}
+  {{- end -}}
+{{- else -}}
+  {{- range (and .Release.IsUpgrade (lookup "apps/v1" "StatefulSet" .Release.Namespace "") | default dict).items -}}
+    {{- $was := .metadata.annotations | default dict -}}
+    {{- $isOfChart := and (eq (include "rekindle.maker" .) $.Chart.Name) (eq ($was.chart | default $.Template.BasePath) $.Template.BasePath) -}}
+    {{- if and $was.layout $isOfChart (eq (get $was "meta.helm.sh/release-name") $.Release.Name) -}}
+      {{- fail (printf "The name cannot change from %s to %s, because the volumes would stay behind. Set fullnameOverride=%s" .metadata.name $name .metadata.name) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}

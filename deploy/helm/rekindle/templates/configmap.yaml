@@ -9,7 +9,6 @@ data:
   settings: |
     layout={{ .Values.layout }}
     name={{ $name }}
-    group={{ include "rekindle.group" . }}
     domain={{ include "rekindle.domain" . }}
     pods={{ include "rekindle.pods" . }}
     shards={{ .Values.cluster.shards }}
@@ -47,6 +46,10 @@ data:
     quorum-failover-after {{ .Values.failoverAfterMs }}
     {{- end }}
     {{- end }}
+    {{- if and (eq .Values.layout "quorum") (.Values.archive).enabled }}
+    {{- /* Each pod then raises the alert, also without sharing or before there is a group. */}}
+    archive-expected yes
+    {{- end }}
     {{- with .Values.config }}
     {{- trim . | nindent 4 }}
     {{- end }}
@@ -56,9 +59,12 @@ data:
   quorum.sh: | {{- .Files.Get "files/quorum.sh" | trim | nindent 4 }}
   rekindle.sh: | {{- .Files.Get "files/rekindle.sh" | trim | nindent 4 }}
   rights: | {{- .Files.Get "files/rights" | trim | nindent 4 }}
-  {{- if (.Values.archive).enabled }}
-  archive: {{ .Values.archive.destination | default "/data/archive" | quote }}
-  {{- end }}
+  group.conf: |
+    group {{ include "rekindle.group" . }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}{{ end }}
+    tls {{ if $tls }}yes{{ else }}no{{ end }}
+    {{- if (.Values.archive).enabled }}
+    archive {{ .Values.archive.destination | default "/data/archive" | quote }}
+    {{- end }}
   {{- else if eq .Values.layout "cluster" }}
   cluster.sh: | {{- .Files.Get "files/cluster.sh" | trim | nindent 4 }}
   {{- else if eq .Values.layout "sentinel" }}

@@ -28,8 +28,19 @@ spec:
         - podSelector:
             matchLabels: {{- include "rekindle.archiver" . | nindent 14 }}
         {{- end }}
-    - ports: [{port: 6379}, {port: 6380}, {port: 26379}, {port: 9121}, {port: 9123}]
+    {{- /* A mesh carries its clients to the port of its proxy. */}}
+    {{- $tunnel := get (dict "istio-ambient" 15008 "linkerd" 4143) (toString .Values.mesh) }}
+    - ports:
+        {{- range concat (list 6379 6380 26379 9121 9123 $tunnel) (.Values.networkPolicy.extraPorts | default list) | compact }}
+        - port: {{ . }}
+        {{- end }}
       {{- with .Values.networkPolicy.from }}
       from: {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if eq (toString .Values.mesh) "istio-ambient" }}
+    {{- /* Istio gives the kubelet's probes these addresses. */}}
+    - from:
+        - ipBlock: {cidr: 169.254.7.127/32}
+        - ipBlock: {cidr: "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128"}
+    {{- end }}
 {{- end }}

@@ -8,6 +8,11 @@ metadata:
   annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
 spec:
   type: {{ .Values.service.type }}
+  {{- range $key, $value := pick .Values.service "ipFamilyPolicy" "ipFamilies" "loadBalancerSourceRanges" }}
+  {{- if $value }}
+  {{- dict $key $value | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
   selector: {{- include "rekindle.selector" . | nindent 4 }}
   ports:
     - {name: redis, port: 6379, targetPort: {{ ternary "redis" "primary" (eq $layout "cluster") }}}
@@ -22,6 +27,11 @@ metadata:
   name: {{ $name }}-read
   labels: {{- include "rekindle.labels" . | nindent 4 }}
 spec:
+  {{- range $key, $value := pick .Values.service "ipFamilyPolicy" "ipFamilies" }}
+  {{- if $value }}
+  {{- dict $key $value | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
   selector: {{- include "rekindle.selector" . | nindent 4 }}
   ports:
     - {name: redis, port: 6379, targetPort: redis}

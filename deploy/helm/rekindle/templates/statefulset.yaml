@@ -12,6 +12,8 @@ metadata:
     size: {{ .Values.persistence.size | quote }}
     domain: {{ include "rekindle.domain" . }}
     tls: {{ empty .Values.tls.existingSecret | not | quote }}
+    chart: {{ .Template.BasePath | quote }}
+    setUp: {{ include "rekindle.setUp" . | quote }}
 spec:
   serviceName: {{ $name }}-pods
   replicas: {{ include "rekindle.pods" . }}
@@ -25,10 +27,10 @@ spec:
     metadata:
       labels: {{- merge (include "rekindle.selector" . | fromYaml) .Values.podLabels | toYaml | nindent 8 }}
       annotations:
-        checksum/config: {{ (include (print .Template.BasePath "/configmap.yaml") . | fromYaml).data | toJson | sha256sum }}
+        checksum/config: {{ include "rekindle.checksum" . }}
         kubectl.kubernetes.io/default-container: server
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
+        {{- with include "rekindle.podAnnotations" (list . (add .Values.drainSeconds 25)) }}
+        {{- . | nindent 8 }}
         {{- end }}
     spec:
       automountServiceAccountToken: {{ (.Values.serviceAccount).automountToken | default false }}
@@ -37,7 +39,7 @@ spec:
       {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      securityContext: {{- include "rekindle.podSecurityContext" . | nindent 8 }}
       {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
       {{- if $value }}
       {{- dict $key $value | toYaml | nindent 6 }}
