@@ -1,6 +1,6 @@
 //! Installs and upgrades of the chart on a real kube-apiserver with its etcd. Nothing runs the pods.
 
-use super::{EVERYTHING, LAYOUTS, Tools};
+use super::{CHART, EVERYTHING, LAYOUTS, Tools};
 use crate::containers::engine::LIMIT;
 use crate::support::certificates::Certificates;
 use crate::support::{Killed, free_port, holds_within, wait_until};
@@ -115,6 +115,7 @@ fn refuses_upgrades_that_endanger_data(api: &ApiServer) {
         ("quorum", "tls.existingSecret=certificate", "cannot turn TLS on or off"),
         ("quorum", "auth.existingSecret=login", "between the user default and the users of rekindle init"),
         ("quorum", "clusterDomain=example", "clusterDomain cannot change"),
+        ("quorum", "fullnameOverride=other", "cannot change from quorum-rekindle to other"),
         ("cluster", "layout=cluster,cluster.shards=4", "has 6 pods"),
         ("single", "layout=quorum", "data-single-rekindle-2 is left from an earlier group"),
     ] {
@@ -143,7 +144,6 @@ fn a_real_api_server_takes_every_layout_and_only_safe_upgrades() {
     assert!(before.contains(r#""app.url""#) && !before.contains(r#""password""#), "{before}");
     api.tools.helm(&["upgrade", "quorum"], "replicas=5").unwrap();
     assert_eq!(secret(), before);
-    assert!(api.tools.helm(&["upgrade", "quorum"], "replicas=3").unwrap_err().contains("has 5 pods"));
     // No garbage collector runs here, so a plain deletion leaves the pods, as `--cascade=orphan` does in a real cluster.
     api.kubectl("delete statefulset quorum-rekindle");
     api.tools.helm(&["upgrade", "quorum"], "replicas=5,persistence.size=16Gi").unwrap();
@@ -191,9 +191,54 @@ fn an_upgrade_stops_no_further_pod_while_the_first_is_not_ready() {
     }
     assert_eq!(api.kubectl("get pods -o jsonpath={.items[*].spec.containers[0].image}"), "second second second");
 
+    // Five voters become three only while no other pod is down, or is about to be replaced.
+    let staying = [0, 1, 2].map(uid);
+    upgrade("image=second,replicas=5").unwrap();
+    mark(3, "True");
+    mark(4, "True");
+    assert!(upgrade("image=third").unwrap_err().contains("an upgrade of its own"));
+    mark(2, "False");
+    assert!(upgrade("image=second").unwrap_err().contains("rekindle-2 is not ready"));
+    mark(2, "True");
+    upgrade("image=second").unwrap();
+    wait_until(LIMIT, || uid(3).is_empty());
+    assert_eq!([0, 1, 2].map(uid), staying);
+
     // Without the chart's check the controller does stop another pod.
     mark(0, "False");
     let last = uid(2);
     api.kubectl("rollout restart statefulset/rekindle");
     wait_until(LIMIT, || uid(2) != last);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_new_dependency_gets_the_users_of_init_and_existing_ones_keep_their_names_and_users() {
+    let Some(api) = ApiServer::start() else { return };
+    let deploy = |release: &str, values: &str| {
+        api.tools.run("helm", &["upgrade", "--install", release, "shop", "--set", values]);
+    };
+    let secret = |name: &str| api.kubectl(&format!("get secret {name} -o jsonpath={{.data}}"));
+    let sets = || api.kubectl("get statefulsets -o jsonpath={.items[*].metadata.name}");
+
+    // The earlier chart gives an alias the plain name, and a late dependency the user `default`.
+    api.tools.write_parent(&api.tools.earlier_chart(), &["cache"]);
+    deploy("shop", "cache.enabled=false");
+    deploy("shop", "cache.enabled=true");
+    let before = secret("shop-rekindle");
+    assert!(before.contains(r#""password""#), "{before}");
+
+    api.tools.write_parent(CHART, &["cache", "jobs"]);
+    for values in ["jobs.enabled=true", "jobs.auth.existingSecret=shop-jobs"] {
+        deploy("shop", values);
+        assert_eq!(sets(), "shop-jobs shop-rekindle");
+        assert_eq!(secret("shop-rekindle"), before);
+    }
+
+    api.tools.write_parent(CHART, &["rekindle"]);
+    deploy("mail", "rekindle.enabled=false");
+    deploy("mail", "rekindle.enabled=true");
+    for keys in ["shop-jobs", "mail-rekindle"].map(secret) {
+        assert!(keys.contains(r#""app.url""#) && !keys.contains(r#""password""#), "{keys}");
+    }
 }

@@ -1,15 +1,15 @@
 //! The layout `quorum` in a real cluster, with the chart's default timers, under a writer that goes through the Service.
 
-use super::CHART;
 use super::cluster::Cluster;
 use super::writer::{Writer, connect};
-use crate::containers::engine::ROOT;
+use super::{CHART, EARLIER};
 use crate::support::client::{text, texts};
-use crate::support::missing;
-use std::process::Command;
+use crate::support::{missing, ours};
+use serde_json::json;
 use std::time::Instant;
 
 const ON_ONE_NODE: &str = "antiAffinity=preferred,imagePullPolicy=Never";
+const NEEDS_ROOM: &str = r"resources.limits.example\.com/room=1";
 
 /// A release of the chart, with a writer.
 struct Release<'a> {
@@ -64,10 +64,18 @@ impl<'a> Release<'a> {
 
     /// Asks for an eviction, as `kubectl drain` does.
     fn evict(&self, pod: &str) -> Result<String, String> {
-        let eviction = serde_json::json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
+        let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}});
         std::fs::write(self.cluster.tools.folder.file("eviction.json"), eviction.to_string()).unwrap();
         let path = format!("/api/v1/namespaces/default/pods/{pod}/eviction");
         self.cluster.try_kubectl(&format!("create --raw {path} -f eviction.json"))
+    }
+
+    /// Keeps a pod away until the others have acknowledged writes.
+    fn write_without(&self, pod: &str) {
+        self.cluster.kubectl("cordon node");
+        self.cluster.kubectl(&format!("delete pod {pod}"));
+        self.writer.await_writes();
+        self.cluster.kubectl("uncordon node");
     }
 
     /// Deletes the claims of pods and then the pods, as the manual says.
@@ -83,6 +91,29 @@ impl<'a> Release<'a> {
             assert_ne!(self.cluster.kubectl(&volume(pod)), old);
         }
     }
+}
+
+/// Gives the node room for so many pods that have the value [`NEEDS_ROOM`].
+fn make_room(cluster: &Cluster, pods: &str) {
+    let status = json!({"status": {"capacity": {"example.com/room": pods}}});
+    cluster.kubectl(&format!("patch node node --subresource status -p {status}"));
+    cluster.expect(r"get node node -o jsonpath={.status.allocatable.example\.com/room}", pods);
+}
+
+/// Makes the claim of a release's first pod, with a `dump.rdb` that has the key `moved`.
+fn claim_volume_with_dump(cluster: &Cluster, release: &str) {
+    let old = ours(&[]);
+    old.ok(&["SET", "moved", "in"]);
+    old.ok(&["SAVE"]);
+    std::fs::copy(old.folder.file("dump.rdb"), cluster.tools.folder.file("volumes/30/dump.rdb")).unwrap();
+
+    let claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": format!("data-{release}-0")},
+        "spec": {"volumeName": "volume-30", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "8Gi"}}},
+    });
+    std::fs::write(cluster.tools.folder.file("claim.json"), claim.to_string()).unwrap();
+    cluster.kubectl("create -f claim.json");
+    cluster.expect("get pv volume-30 -o jsonpath={.status.phase}", "Bound");
 }
 
 fn applications_cannot_reconfigure(release: &Release) {
@@ -106,9 +137,10 @@ fn applications_cannot_reconfigure(release: &Release) {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn a_new_release_loses_no_write_to_deletions_updates_evictions_lost_volumes_or_growth() {
+fn a_new_release_loses_no_write_to_deletions_updates_evictions_lost_volumes_or_new_sizes() {
     let Some(cluster) = &Cluster::start(None) else { return };
-    cluster.tools.helm(&["install", "rekindle"], ON_ONE_NODE).unwrap();
+    make_room(cluster, "4");
+    cluster.tools.helm(&["install", "rekindle"], &format!("{ON_ONE_NODE},{NEEDS_ROOM}")).unwrap();
     let release = Release::open(cluster, "rekindle", 3, "app", "app.password");
     release.step("an installation", 3, || applications_cannot_reconfigure(&release));
     release.step("a deleted primary", 3, || _ = cluster.kubectl(&format!("delete pod {}", release.primary())));
@@ -128,27 +160,46 @@ fn a_new_release_loses_no_write_to_deletions_updates_evictions_lost_volumes_or_g
     });
     release.step("a rolling update", 3, || release.upgrade("config=maxmemory 200mb"));
     release.step("the primary's volume lost", 3, || release.lose_volumes(&[&release.primary()]));
+
+    release.step("five pods with room for four, and a rollback", 3, || {
+        release.upgrade("replicas=5");
+        cluster.expect("get statefulset rekindle -o jsonpath={.status.readyReplicas}", "4");
+        cluster.expect("exec rekindle-0 -- cat /etc/rekindle/group.conf", "rekindle-4");
+        cluster.tools.run("helm", &["rollback", "rekindle"]);
+        cluster.kubectl("delete pvc data-rekindle-3 data-rekindle-4 --timeout 90s");
+    });
+    release.step("the next stop", 3, || release.write_without("rekindle-2"));
+
+    make_room(cluster, "5");
+    let first_three =
+        || cluster.kubectl("get pods rekindle-0 rekindle-1 rekindle-2 -o jsonpath={.items[*].metadata.uid}");
+    let before = first_three();
     release.step("three pods to five", 5, || release.upgrade("replicas=5"));
+    release.step("five pods to three, without the primary", 3, || {
+        cluster.kubectl("exec rekindle-0 -- rekindle group failover rekindle-4");
+        release.upgrade("replicas=3");
+    });
+    assert_eq!(first_three(), before);
+    release.step("the next stop", 3, || release.write_without("rekindle-1"));
 }
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_upgrade() {
-    let Ok(released) = std::env::var("RELEASED_PROGRAM") else { return missing("RELEASED_PROGRAM, of d87494bd") };
+    let Ok(released) = std::env::var("RELEASED_PROGRAM") else {
+        return missing(&format!("RELEASED_PROGRAM, of {EARLIER}"));
+    };
     let Some(cluster) = &Cluster::start(Some(&released)) else { return };
-    let unpack = format!("git -C '{ROOT}' archive d87494bd deploy | tar -x");
-    let status =
-        Command::new("bash").args(["-o", "pipefail", "-c", &unpack]).current_dir(cluster.tools.folder.path()).status();
-    assert!(status.unwrap().success());
+    let earlier = cluster.tools.earlier_chart();
     let users = "--from-literal=users.acl=user reader on >reader ~* +scard";
     cluster.tools.run("kubectl", &["create", "secret", "generic", "users", users]);
     for (name, values) in [("rekindle", "auth.aclSecret=users,failoverAfterMs=4000"), ("one-rekindle", "layout=single")]
     {
         let values = format!("image=released,{ON_ONE_NODE},{values}");
-        cluster.tools.run("helm", &["install", name, "deploy/helm/rekindle", "--set", &values]);
+        cluster.tools.run("helm", &["install", name, &earlier, "--set", &values]);
     }
 
-    let release = Release::open(cluster, "rekindle", 3, "default", "password");
+    let release = Release::open(cluster, "rekindle", 3, "admin", "admin.password");
     assert_eq!(text(&release.call(&["ACL", "SETUSER", "shop", "on", ">shop", "+ping"])), "OK");
     let set_up = || {
         let options =
@@ -161,7 +212,7 @@ fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_up
         )
     };
     let before = set_up();
-    release.step("an upgrade from d87494bd", 3, || release.upgrade("image=rekindle"));
+    release.step("an upgrade from the earlier chart", 3, || release.upgrade("image=rekindle"));
     assert_eq!(set_up(), before);
 
     release.step("two of three volumes lost", 3, || {
@@ -174,5 +225,23 @@ fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_up
     cluster.tools.run("helm", &["uninstall", "rekindle"]);
 
     let single = Release::open(cluster, "one-rekindle", 1, "default", "password");
-    single.step("single of d87494bd to quorum", 3, || single.upgrade("image=rekindle,layout=quorum"));
+    single.step("single of the earlier chart to quorum", 3, || single.upgrade("image=rekindle,layout=quorum"));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_new_release_begins_with_the_dump_on_its_first_volume_and_expects_its_archive() {
+    let Some(cluster) = &Cluster::start(None) else { return };
+    claim_volume_with_dump(cluster, "shop");
+    let values = format!("{ON_ONE_NODE},fullnameOverride=shop,archive.enabled=true");
+    cluster.tools.helm(&["install", "rekindle"], &values).unwrap();
+
+    let release = Release::open(cluster, "shop", 3, "admin", "admin.password");
+    release.step("an installation on a dump", 3, || assert_eq!(text(&release.call(&["GET", "moved"])), "in"));
+    assert_eq!(texts(&release.call(&["CONFIG", "GET", "replicate-acl"])), ["replicate-acl", "yes"]);
+
+    for ordinal in 0..3 {
+        let metrics = format!("exec shop-{ordinal} -- wget -Y off -qO- http://127.0.0.1:9121/metrics");
+        cluster.expect(&metrics, "\nrekindle_archive_expected 1");
+    }
 }

@@ -24,7 +24,7 @@ fn expect_waiting(pods: &Pods, ordinal: usize) {
 
 /// The pod's server runs, and neither has a group nor founds one.
 fn expect_no_group(pods: &Pods, ordinal: usize) {
-    pods.engine.expect(&format!("docker logs server-{ordinal}"), "...This volume has no group. Waiting...");
+    pods.engine.expect(&format!("docker logs server-{ordinal}"), "...rekindle group tend: Waiting...");
     pods.expect(ordinal, "info replication | grep quorum_group", "quorum_group:-");
     assert!(!pods.is_ready(ordinal));
 }
@@ -130,6 +130,7 @@ fn the_users_of_init_get_new_passwords_under_tls_and_an_admin_restores_from_thei
     let Some(mut pods) = Pods::install(&values) else { return };
     pods.wait_until_ready();
     pods.engine.expect("docker exec server-0 rekindle group || true", "...there is no backup...");
+    pods.engine.expect("docker exec server-0 rekindle doctor || true", "...kubectl...logs...rekindle-archiver-0...");
     pods.start_archiver();
     let cli = |words: &str| format!("docker exec server-1 rekindle cli {words}");
     pods.engine.expect(&cli("acl users"), "admin\napp\narchiver\ndefault\nmonitor\nreader\nserver");
@@ -330,7 +331,7 @@ fn a_cluster_forms_by_itself_and_takes_back_a_pod_that_has_lost_its_volume() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn three_voters_become_five_under_a_writer() {
+fn three_voters_become_five_and_three_again_under_a_writer() {
     let Some(mut pods) = Pods::install("failoverAfterMs=1000") else { return };
     pods.wait_until_ready();
     let writer = start_writer(&pods);
@@ -339,6 +340,17 @@ fn three_voters_become_five_under_a_writer() {
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
     pods.replace(0);
     pods.expect(pods.primary(), "info replication", "...quorum_voters_up:5...");
+
+    // The pod starts its command again.
+    for ordinal in 0..3 {
+        pods.engine
+            .run(&format!("docker exec server-{ordinal} sh -c 'kill -9 $(pidof rekindle | xargs -n1 | grep -vx 1)'"));
+    }
+    pods.upgrade("failoverAfterMs=1000");
+    pods.kill(3);
+    pods.kill(4);
+    pods.engine.expect("docker exec server-0 rekindle group", "...is healthy, and survives the loss of 1 machine...");
+    pods.kill(2);
     check(&writer, &pods);
 }
 
@@ -347,6 +359,14 @@ fn three_voters_become_five_under_a_writer() {
 fn the_archiver_follows_a_quorum_under_tls_to_a_new_primary_and_its_pod_undoes_a_flushall() {
     let Some(mut pods) = Pods::install(&format!("archive.enabled=true,failoverAfterMs=2000,{SECURED}")) else { return };
     pods.wait_until_ready();
+
+    // The commands that the verdict advises work with the user `default` too.
+    let verdict = pods.engine.try_run("docker exec server-1 rekindle group --json").1;
+    let advice = verdict.split_once("rekindle cli ").unwrap().1.split('"').next().unwrap();
+    pods.engine.expect(&format!("docker exec server-1 rekindle cli {advice}"), "OK");
+    pods.expect(0, "config get archive-expected", "archive-expected\nyes");
+    pods.engine.expect("docker exec server-1 rekindle doctor || true", "...rekindle-archiver-0...");
+
     pods.start_archiver();
     let is_archived =
         |pods: &Pods| pods.expect(pods.primary(), "info replication | grep archive_lag_bytes", "archive_lag_bytes:0");
@@ -357,4 +377,24 @@ fn the_archiver_follows_a_quorum_under_tls_to_a_new_primary_and_its_pod_undoes_a
     pods.expect(pods.primary(), "flushall", "OK");
     undo_flushall(&pods, "", "");
     (0..3).for_each(|ordinal| pods.expect(ordinal, "get greeting", "hello"));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn each_pod_exports_that_it_expects_the_archive_until_that_is_switched_off() {
+    // OpenShift chooses such a user.
+    let values = "sharing=false,podSecurityContext.runAsUser=1000680000,podSecurityContext.runAsGroup=0";
+    let Some(mut pods) = Pods::install(&format!("{values},archive.enabled=true")) else { return };
+    let metrics = |ordinal| format!("docker exec server-{ordinal} wget -Y off -qO- http://127.0.0.1:9121/metrics");
+
+    pods.wait_until_ready();
+    for ordinal in 0..3 {
+        assert!(pods.engine.run(&metrics(ordinal)).contains("\nrekindle_archive_expected 1"));
+    }
+
+    pods.upgrade(values);
+    pods.crash_all();
+    for ordinal in 0..3 {
+        assert!(!pods.engine.run(&metrics(ordinal)).contains("rekindle_archive_expected"));
+    }
 }

@@ -4,24 +4,31 @@
 
 mod api_server;
 mod cluster;
+mod drill;
 mod kubelet;
 mod layouts;
 mod pods;
 mod writer;
 
+use crate::containers::engine::ROOT;
 use crate::support::{Folder, free_port, missing};
 use base::rights::Role;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/rekindle");
+/// The release from whose chart the tests upgrade.
+const EARLIER: &str = "884a0ff6";
 const LAYOUTS: [&str; 4] = ["quorum", "single", "sentinel", "cluster"];
 /// Values that switch on all that is optional.
 const EVERYTHING: &str = "auth.existingSecret=login,auth.aclSecret=users,tls.existingSecret=certificate,tls.authClients=true,\
     metrics.tokenSecret=token,metrics.serviceMonitor.enabled=true,metrics.rules.enabled=true,config=maxmemory 100mb,\
     antiAffinity=preferred,zones=true,nodeSelector.disk=fast,tolerations[0].operator=Exists,imagePullSecrets[0].name=registry,\
     archive.enabled=true,archive.destination=s3://backups/shop,archive.existingSecret=store,archive.extraArgs[0]=--virtual-hosted,\
+    mesh=istio-ambient,openShift=true,networkPolicy.extraPorts[0]=8080,service.type=LoadBalancer,\
+    service.ipFamilyPolicy=PreferDualStack,service.ipFamilies[0]=IPv4,service.loadBalancerSourceRanges[0]=192.0.2.0/24,\
     podLabels.team=shop,podAnnotations.team=shop,persistence.storageClass=fast,networkPolicy.from[0].podSelector.matchLabels.team=shop";
 
 /// The programs, with settings of their own: they know no cluster but the one that a test starts at `port`.
@@ -79,7 +86,36 @@ impl Tools {
 
     /// The objects of the release `rekindle`.
     fn render(&self, values: &str) -> Vec<Value> {
-        std::fs::write(self.folder.file("all.yaml"), self.helm(&["template", "rekindle"], values).unwrap()).unwrap();
+        self.parse(&self.helm(&["template", "rekindle"], values).unwrap())
+    }
+
+    /// Unpacks the chart of [`EARLIER`], and returns its path.
+    fn earlier_chart(&self) -> String {
+        let unpack = format!("git -C '{ROOT}' archive {EARLIER} deploy | tar -x");
+        let status =
+            Command::new("bash").args(["-o", "pipefail", "-c", &unpack]).current_dir(self.folder.path()).status();
+        assert!(status.unwrap().success());
+        self.folder.file("deploy/helm/rekindle")
+    }
+
+    /// Writes the chart `shop`, which has a chart as a dependency under each of these names. A value switches each on.
+    fn write_parent(&self, chart: &str, names: &[&str]) {
+        let packages = self.folder.file("shop/charts");
+        _ = std::fs::remove_dir_all(&packages);
+        self.run("helm", &["package", chart, "--destination", &packages]);
+
+        let dependency =
+            |name| json!({"name": "rekindle", "version": "*", "alias": name, "condition": format!("{name}.enabled")});
+        let dependencies: Vec<Value> = names.iter().map(dependency).collect();
+        let parent = json!({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": dependencies});
+        std::fs::write(self.folder.file("shop/Chart.yaml"), parent.to_string()).unwrap();
+
+        let values: String = names.iter().map(|name| format!("{name}: {{image: rekindle}}\n")).collect();
+        std::fs::write(self.folder.file("shop/values.yaml"), values).unwrap();
+    }
+
+    fn parse(&self, yaml: &str) -> Vec<Value> {
+        std::fs::write(self.folder.file("all.yaml"), yaml).unwrap();
         let json =
             self.run("kubectl", &["patch", "--local", "-f", "all.yaml", "--type=merge", "-p", "{}", "-o", "json"]);
         serde_json::Deserializer::from_str(&json).into_iter().map(Result::unwrap).collect()
@@ -122,6 +158,9 @@ fn values_that_cannot_work_are_refused_with_their_name() {
         ("tls.authClients=true", "needs tls.existingSecret"),
         ("archive.enabled=true,archive.destination=s3://backups", "needs archive.existingSecret"),
         ("archive.destination=s3://key:secret@backups", "destination"),
+        ("mesh=consul", "mesh"),
+        ("fullnameOverride=Shop", "fullnameOverride"),
+        ("service.loadBalancerSourceRanges[0]=192.0.2.0/24", "needs service.type=LoadBalancer"),
         ("drainSeconds=50", "terminationGracePeriodSeconds"),
     ] {
         let complaint = tools.helm(&["template", "rekindle"], values).unwrap_err();
@@ -153,7 +192,7 @@ fn sidecars_volumes_an_account_and_another_key_reach_the_pods() {
 #[ignore = "runs in .ci/nightly"]
 fn servers_and_sentinels_share_a_group_name_that_no_other_release_has() {
     let Some(tools) = Tools::find() else { return };
-    let mut names = std::collections::BTreeSet::new();
+    let mut names = BTreeSet::new();
     for (release, namespace) in [("shop", "live"), ("shop", "drill"), ("mail", "live")] {
         let text = tools.helm(&["template", release, "--namespace", namespace], "layout=sentinel").unwrap();
         let own: Vec<&str> = text.lines().filter_map(|line| line.trim().strip_prefix("group-name ")).collect();
@@ -196,4 +235,79 @@ fn the_archiver_gets_its_keys_from_a_secret_and_no_service_leads_to_it() {
     assert!(!of_kind("PodDisruptionBudget").any(|budget| selects(&budget["selector"]["matchLabels"])));
     let admitted = of_kind("NetworkPolicy").next().unwrap()["ingress"][0]["from"].as_array().unwrap();
     assert!(admitted.iter().any(|peer| selects(&peer["podSelector"]["matchLabels"])));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn two_aliases_share_no_name_and_select_only_their_own_pods() {
+    let Some(tools) = Tools::find() else { return };
+    tools.write_parent(CHART, &["cache", "jobs"]);
+    let template = |values: &str| tools.try_run("helm", &["template", "shop", "shop", "--set", values]);
+
+    let secrets = "cache.auth.existingSecret=a,jobs.auth.existingSecret=b";
+    assert!(template(secrets).unwrap_err().contains("fullnameOverride"));
+
+    for (values, expected) in [
+        ("cache.enabled=true", ["shop-cache", "shop-jobs"]),
+        (&format!("{secrets},jobs.fullnameOverride=rekindle"), ["shop-rekindle", "rekindle"]),
+    ] {
+        let objects = tools.parse(&template(values).unwrap());
+        let names: BTreeSet<String> =
+            objects.iter().map(|object| format!("{} {}", object["kind"], object["metadata"]["name"])).collect();
+        assert_eq!(names.len(), objects.len());
+
+        for name in expected {
+            let is_service = |object: &&Value| object["kind"] == "Service" && object["metadata"]["name"] == name;
+            let selector = objects.iter().find(is_service).unwrap()["spec"]["selector"].as_object().unwrap();
+            let is_selected = |set: &&Value| {
+                selector.iter().all(|(label, value)| set["spec"]["template"]["metadata"]["labels"][label] == *value)
+            };
+            let selected: Vec<&Value> =
+                objects.iter().filter(is_selected).map(|set| &set["metadata"]["name"]).collect();
+            assert_eq!(selected, [name]);
+        }
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn meshes_openshift_and_load_balancers_get_their_settings() {
+    let Some(tools) = Tools::find() else { return };
+    let rendered = |values: &str, kind: &str| {
+        let is_it = |object: &Value| object["kind"] == kind && object["metadata"]["name"] == "rekindle";
+        tools.render(values).into_iter().find(is_it).unwrap()["spec"].to_string()
+    };
+
+    for (values, kind, text) in [
+        ("mesh=istio-ambient", "NetworkPolicy", r#"{"port":15008}"#),
+        ("mesh=linkerd", "NetworkPolicy", r#"{"port":4143}"#),
+        ("mesh=linkerd", "StatefulSet", r#"proxy-wait-before-exit-seconds":"30""#),
+        ("mesh=istio,drainSeconds=10", "StatefulSet", r#"terminationDrainDuration\":\"35s"#),
+        (EVERYTHING, "NetworkPolicy", r#"{"port":8080}"#),
+        (EVERYTHING, "Service", r#""ipFamilyPolicy":"PreferDualStack""#),
+        (EVERYTHING, "Service", r#""loadBalancerSourceRanges":["192.0.2.0/24"]"#),
+    ] {
+        assert!(rendered(values, kind).contains(text) && !rendered("mesh=none", kind).contains(text), "{text}");
+    }
+
+    let all = tools.helm(&["template", "rekindle"], "openShift=true,archive.enabled=true").unwrap();
+    assert!(
+        all.contains("runAsNonRoot") && !["runAsUser", "runAsGroup", "fsGroup:"].iter().any(|key| all.contains(key))
+    );
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_published_chart_names_the_image_of_its_release() {
+    let Some(tools) = Tools::find() else { return };
+    let pack = |version: &str| {
+        let mut command = tools.command(&format!("{ROOT}/.ci/release-chart"));
+        command.env("PATH", format!("{}:/usr/bin:/bin", tools.bin.display()));
+        command.args([version, "example.com/rekindle", "."]).output().unwrap().status.success()
+    };
+
+    let version = env!("CARGO_PKG_VERSION");
+    assert!(pack(version) && !pack("0.0.1"));
+    let objects = tools.run("helm", &["template", "rekindle", &format!("rekindle-{version}.tgz")]);
+    assert!(objects.contains(&format!(r#"image: "example.com/rekindle:{version}""#)));
 }

@@ -126,6 +126,9 @@ impl Pods {
         let Some(volume) = named(&spec["volumes"], &mount["name"]) else {
             return format!("-v {}-{ordinal}:{path} ", text(&mount["name"]));
         };
+        if let Some(folder) = volume["hostPath"]["path"].as_str() {
+            return format!("-v {folder}:{path} ");
+        }
         match volume["configMap"]["name"].as_str().or(volume["secret"]["secretName"].as_str()) {
             Some(object) => format!("-v {}:{path}:ro ", self.tools.folder.file(object)),
             None => format!("--tmpfs {path}:mode=777,exec "),
@@ -167,7 +170,8 @@ impl Pods {
         options.extend(list(&container["env"]).iter().map(|variable| self.variable(variable, 0, "")));
         options.extend(list(&container["volumeMounts"]).iter().map(|mount| self.mount(spec, mount, 0)));
         self.engine.run(&format!(
-            "docker run -d --name archiver --network pods --dns-option timeout:1 --dns-option attempts:1 {options} \
+            "docker run -d --name archiver --hostname rekindle-archiver-0 --network pods \
+             --dns-option timeout:1 --dns-option attempts:1 {options} \
              --read-only --cap-drop ALL --no-healthcheck --entrypoint '' {} {}",
             text(&container["image"]),
             quoted(&container["command"])
