@@ -68,9 +68,9 @@ fn the_archiver_of_a_drill_is_refused_and_that_of_a_crashed_original_is_not() {
     write(&production, "both");
     await_archived(&production, "both");
 
-    production.engine.run("docker pause server-0 server-1 server-2 archiver");
+    production.engine.run("docker kill -s STOP server-0 server-1 server-2 archiver");
     tar(&production, &shared, "-c .");
-    production.engine.run("docker unpause server-0 server-1 server-2 archiver");
+    production.engine.run("docker kill -s CONT server-0 server-1 server-2 archiver");
 
     // A thread is in the network of one engine.
     std::thread::scope(|scope| scope.spawn(|| run_drill(&production, &shared, &values)).join().unwrap());
