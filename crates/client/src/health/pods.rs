@@ -81,9 +81,10 @@ impl<'a> Release<'a> {
 
     /// The cure in a pod, where it is a different one.
     fn cure(self, finding: &Finding, nodes: &[&Node], groups: &[Picture]) -> Option<String> {
-        let pod = match nodes {
-            [node] => locate(&node.address.host).map_or("POD", |(pod, _)| pod),
-            [..] => "POD",
+        // Copied data names the pods of another release, whose namesakes here must not lose their volumes.
+        let pod = match nodes.first().and_then(|node| locate(&node.address.host)) {
+            Some((pod, release)) if release == self && nodes.len() == 1 => pod,
+            Some(_) | None => "POD",
         };
         let has_primary = groups.iter().any(|group| group.primary().is_some());
         let adds_machine = finding.cure.contains("rekindle group add");

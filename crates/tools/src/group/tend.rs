@@ -25,7 +25,7 @@ use crate::wording::progress;
 use client::Login;
 use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
-use client::group::Picture;
+use client::group::{Picture, Stage};
 use client::listing::Address;
 use client::server::{Doubt, Role};
 use client::topology::Seen;
@@ -203,7 +203,13 @@ impl Tender<'_> {
     }
 
     fn maintain(&self, group: &Picture, replies: &Replies) -> Decision<()> {
-        decision::primary(group)?;
+        // Copied data names the original's voters, and has their group's ID. Only a link shows whose primary this is.
+        let primary = decision::primary(group)?;
+        running(group, &primary.node.address)?;
+        if !matches!(group.stage(self.own), Stage::Ready | Stage::Behind(_)) {
+            return Err(Pending::machine(group, self.own).into());
+        }
+
         follow_machines(group, replies)?;
 
         if self.file.archive.is_some() {

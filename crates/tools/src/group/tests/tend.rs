@@ -95,3 +95,11 @@ fn a_group_with_an_archive_expects_it() {
     tend("db2", &format!("{THREE}\narchive /backups"), &rows);
     tend("db2", THREE, &[("all archive-expected:no", "done"), rows[1]]);
 }
+
+#[test]
+fn a_copy_of_a_group_changes_nothing_on_the_original() {
+    let copy = |name: &str| ["db4", "db5", "db6"].map(|host| format!("{host} deposed group_name:{name}")).join(";");
+
+    tend("db4", "group drill db4 db5 db6", &[(&copy("drill"), "wait …db1 belongs to another group")]);
+    tend("db4", "group shop db4 db5 db6", &[(&copy("shop"), "wait db4 has not found the primary")]);
+}
