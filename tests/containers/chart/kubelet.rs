@@ -137,10 +137,9 @@ fn applications_cannot_reconfigure(release: &Release) {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn a_new_release_loses_no_write_to_deletions_updates_evictions_lost_volumes_or_new_sizes() {
+fn a_new_release_loses_no_write_to_deletions_updates_evictions_or_lost_volumes() {
     let Some(cluster) = &Cluster::start(None) else { return };
-    make_room(cluster, "4");
-    cluster.tools.helm(&["install", "rekindle"], &format!("{ON_ONE_NODE},{NEEDS_ROOM}")).unwrap();
+    cluster.tools.helm(&["install", "rekindle"], ON_ONE_NODE).unwrap();
     let release = Release::open(cluster, "rekindle", 3, "app", "app.password");
     release.step("an installation", 3, || applications_cannot_reconfigure(&release));
     release.step("a deleted primary", 3, || _ = cluster.kubectl(&format!("delete pod {}", release.primary())));
@@ -160,27 +159,6 @@ fn a_new_release_loses_no_write_to_deletions_updates_evictions_lost_volumes_or_n
     });
     release.step("a rolling update", 3, || release.upgrade("config=maxmemory 200mb"));
     release.step("the primary's volume lost", 3, || release.lose_volumes(&[&release.primary()]));
-
-    release.step("five pods with room for four, and a rollback", 3, || {
-        release.upgrade("replicas=5");
-        cluster.expect("get statefulset rekindle -o jsonpath={.status.readyReplicas}", "4");
-        cluster.expect("exec rekindle-0 -- cat /etc/rekindle/group.conf", "rekindle-4");
-        cluster.tools.run("helm", &["rollback", "rekindle"]);
-        cluster.kubectl("delete pvc data-rekindle-3 data-rekindle-4 --timeout 90s");
-    });
-    release.step("the next stop", 3, || release.write_without("rekindle-2"));
-
-    make_room(cluster, "5");
-    let first_three =
-        || cluster.kubectl("get pods rekindle-0 rekindle-1 rekindle-2 -o jsonpath={.items[*].metadata.uid}");
-    let before = first_three();
-    release.step("three pods to five", 5, || release.upgrade("replicas=5"));
-    release.step("five pods to three, without the primary", 3, || {
-        cluster.kubectl("exec rekindle-0 -- rekindle group failover rekindle-4");
-        release.upgrade("replicas=3");
-    });
-    assert_eq!(first_three(), before);
-    release.step("the next stop", 3, || release.write_without("rekindle-1"));
 }
 
 #[test]
@@ -230,11 +208,12 @@ fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_up
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn a_new_release_begins_with_the_dump_on_its_first_volume_and_expects_its_archive() {
+fn a_release_begins_with_a_dump_expects_its_archive_and_its_voters_follow_its_pods() {
     let Some(cluster) = &Cluster::start(None) else { return };
     claim_volume_with_dump(cluster, "shop");
-    let values = format!("{ON_ONE_NODE},fullnameOverride=shop,archive.enabled=true");
-    cluster.tools.helm(&["install", "rekindle"], &values).unwrap();
+    make_room(cluster, "4");
+    let values = format!("{ON_ONE_NODE},{NEEDS_ROOM},fullnameOverride=shop,archive.enabled=true");
+    cluster.tools.helm(&["install", "shop"], &values).unwrap();
 
     let release = Release::open(cluster, "shop", 3, "admin", "admin.password");
     release.step("an installation on a dump", 3, || assert_eq!(text(&release.call(&["GET", "moved"])), "in"));
@@ -244,4 +223,24 @@ fn a_new_release_begins_with_the_dump_on_its_first_volume_and_expects_its_archiv
         let metrics = format!("exec shop-{ordinal} -- wget -Y off -qO- http://127.0.0.1:9121/metrics");
         cluster.expect(&metrics, "\nrekindle_archive_expected 1");
     }
+
+    release.step("five pods with room for four, and a rollback", 3, || {
+        release.upgrade("replicas=5");
+        cluster.expect("get statefulset shop -o jsonpath={.status.readyReplicas}", "4");
+        cluster.expect("exec shop-0 -- cat /etc/rekindle/group.conf", "shop-4");
+        cluster.tools.run("helm", &["rollback", "shop"]);
+        cluster.kubectl("delete pvc data-shop-3 data-shop-4 --timeout 90s");
+    });
+    release.step("the next stop", 3, || release.write_without("shop-2"));
+
+    make_room(cluster, "5");
+    let first_three = || cluster.kubectl("get pods shop-0 shop-1 shop-2 -o jsonpath={.items[*].metadata.uid}");
+    let before = first_three();
+    release.step("three pods to five", 5, || release.upgrade("replicas=5"));
+    release.step("five pods to three, without the primary", 3, || {
+        cluster.kubectl("exec shop-0 -- rekindle group failover shop-4");
+        release.upgrade("replicas=3");
+    });
+    assert_eq!(first_three(), before);
+    release.step("the next stop", 3, || release.write_without("shop-1"));
 }
