@@ -216,3 +216,22 @@ fn a_spare_replaces_a_voter_whose_acknowledgements_never_advance() -> Verdict {
     stage.run_for(55_000);
     stage.expect_soon(|world| world.report(3).is_some_and(|report| report.is_voter), "the spare stays a spare")
 }
+
+#[test]
+fn a_forced_primary_that_waits_for_its_voters_stays_fit() -> Verdict {
+    let mut stage = Stage::new(plan(3))?;
+    stage.kill(1, Loss::Disk);
+    stage.kill(2, Loss::Disk);
+    stage.run_for(5000);
+    stage.order(0, Order::ForceAnyway);
+    stage.wait(|world| world.is(0, State::Founding))?;
+    stage.run_for(15_000);
+    assert_eq!(ailment(&stage, 0), None);
+
+    stage.start(1);
+    stage.start(2);
+    stage.await_leader(0)?;
+    stage.run_for(5000);
+    assert_eq!(stage.finish()?.elections, 0);
+    Ok(())
+}

@@ -334,8 +334,10 @@ impl Leader {
     pub fn loses_large_checks(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
         let record = local.affiliation.record().expect("a primary has its record");
         let answers = |id| self.probes.answered_ms(id) >= Some(now_ms + -Timer::PrimaryAlive.ms());
+        let loses = |id| local.checks.is_lossy(id) && answers(id);
 
-        !record.has_majority(|id| !(local.checks.is_lossy(id) && answers(id)))
+        // The empty list after `FORCE` has no majority either.
+        record.voters.iter().any(|voter| loses(voter.id)) && !record.has_majority(|id| !loses(id))
     }
 
     /// Whether a voter has shown that it runs since the last record was appended.
