@@ -239,6 +239,20 @@ fn the_archiver_gets_its_keys_from_a_secret_and_no_service_leads_to_it() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn a_new_size_of_a_quorum_restarts_no_pod() {
+    let Some(tools) = Tools::find() else { return };
+    let templates = |replicas: u8| -> Vec<Value> {
+        let objects = tools.render(&format!("archive.enabled=true,replicas={replicas}"));
+        let sets = objects.iter().filter(|object| object["kind"] == "StatefulSet");
+        sets.map(|set| set["spec"]["template"].clone()).collect()
+    };
+
+    assert_eq!(templates(3).len(), 2);
+    assert_eq!(templates(3), templates(5));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn two_aliases_share_no_name_and_select_only_their_own_pods() {
     let Some(tools) = Tools::find() else { return };
     tools.write_parent(CHART, &["cache", "jobs"]);

@@ -47,6 +47,7 @@ spec:
             - sh
             - -c
             {{- /* The archiver finds the other pods through the first one that takes a connection. */}}
+            {{- /* Any majority has one of a quorum's first three pods, so a new size need not restart the archiver. */}}
             - |
               trap "exit 0" TERM
               {{- if eq .Values.layout "quorum" }}
@@ -56,7 +57,7 @@ spec:
               fi
               {{- end }}
               while true; do
-                for number in $(seq 0 {{ sub (include "rekindle.pods" . | int) 1 }}); do
+                for number in $(seq 0 {{ eq .Values.layout "quorum" | ternary 2 (sub (include "rekindle.pods" . | int) 1) }}); do
                   host={{ $name }}-$number.{{ include "rekindle.domain" . }}
                   if nc -w 2 "$host" 6379 -e true; then exec rekindle archive run "$host:6379" "$@"; fi
                 done

@@ -17,8 +17,9 @@
 {{- end -}}
 {{- /* All charts of a release share this dictionary, and see nothing else of each other. */ -}}
 {{- range list $name (print $name "-read") (print $name "-pods") (and (.Values.archive).enabled (include "rekindle.archiverName" .)) | compact -}}
+  {{- $object := . -}}
   {{- with get $.Release (print "rekindle/" .) -}}
-    {{- fail (printf "The dependencies %s and %s would share the name %s. Give the new one a fullnameOverride" . $.Chart.Name $name) -}}
+    {{- fail (printf "The dependencies %s and %s would share the name %s. Give the new one a fullnameOverride" . $.Chart.Name $object) -}}
   {{- end -}}
   {{- $_ := set $.Release (print "rekindle/" .) $.Chart.Name -}}
 {{- end -}}
