@@ -43,6 +43,7 @@ pub fn advise_for_pods(topology: &Topology, findings: &mut [Finding]) {
 
         for (elsewhere, here) in [
             ("rekindle group restart", release.restart().as_str()),
+            ("run rekindle group recover", "open a pod's shell with kubectl exec -it, and run rekindle group recover"),
             ("rekindle cli config ", &format!("{cli}config ")),
             ("rekindle cli quorum ", &format!("{cli}quorum ")),
             ("local.conf", "the chart's value config"),
@@ -76,7 +77,12 @@ impl<'a> Release<'a> {
     fn archiver_log(self) -> String {
         // As the chart shortens it.
         let name = format!("{:.43}", self.name);
-        self.kubectl(&format!("logs {}-archiver-0", name.strip_suffix('-').unwrap_or(&name)))
+        let log = self.kubectl(&format!("logs {}-archiver-0", name.strip_suffix('-').unwrap_or(&name)));
+        format!("{log}. {}", self.missing_pod())
+    }
+
+    fn missing_pod(self) -> String {
+        format!("If there is no such pod: {}", self.kubectl("get events --field-selector reason=FailedCreate"))
     }
 
     /// The cure in a pod, where it is a different one.
@@ -110,7 +116,8 @@ impl<'a> Release<'a> {
                     self.replace_volume("POD")
                 )
             }
-            "wrong-machine" | "not-callable" => {
+            "not-examined" if !matches!(nodes.first()?.report, Err(Failure::Unreachable(_))) => return None,
+            "wrong-machine" | "not-callable" | "not-examined" => {
                 "After a pod has restarted, the cluster's DNS may give its old address \
                 for 30 s. If this lasts, check the DNS, and that the network lets the pods reach each other."
                     .into()
@@ -145,7 +152,11 @@ impl<'a> Release<'a> {
             return "Put a valid certificate and its ca.crt into the Secret of tls.existingSecret.".into();
         }
 
-        let look = format!("See why with {}", self.kubectl(&format!("describe pod {pod}")));
+        // This word is a prefix for `kubectl describe`, so the release's name shows all its pods.
+        let described = if pod == "POD" { self.name } else { pod };
+        let look =
+            format!("See why with {}. {}", self.kubectl(&format!("describe pod {described}")), self.missing_pod());
+
         // Without a primary, this volume may have the only copy of a write.
         if !has_primary {
             return look;
