@@ -24,14 +24,15 @@ pub fn a_removed_node_stays_out_through_a_rolling_restart() -> Verdict {
     Ok(())
 }
 
-/// Server 2 is down, so the primary cannot do without server 1 yet.
+/// Server 2 is gone, so the primary cannot do without server 1. With one shard it has forgotten every other node.
 pub fn a_forgotten_node_that_wins_is_deposed() -> Verdict {
     let faults = [
-        fault(0, Target::Any(1), Kind::Expel(Exit::Running)),
-        Fault { ms: 1500, ..fault(1, Target::Any(2), Kind::Strike(FaultKind::Crash(Loss::Process))) },
+        fault(0, Target::Any(2), Kind::Remove),
+        fault(100, Target::Any(1), Kind::Expel(Exit::Running)),
         fault(300, Target::Any(1), Kind::Strike(FaultKind::Order(Order::Promote))),
     ];
-    recovers(Plan::quiet(&[3, 3], 3), &faults)
+    recovers(Plan::quiet(&[3, 3], 3), &faults)?;
+    recovers(Plan::quiet(&[3], 3), &faults)
 }
 
 /// The restart finds a snapshot from before the reset, or an append-only file at each stage of its rewrite.
@@ -57,16 +58,6 @@ fn removed_nodes_get_no_data_and_no_vote() {
     a_removed_node_stays_out_through_a_rolling_restart().unwrap();
     a_forgotten_node_that_wins_is_deposed().unwrap();
     a_reset_lasts_through_a_restart().unwrap();
-}
-
-#[test]
-fn a_node_that_has_forgotten_all_others_takes_its_shard_back() {
-    let faults = [
-        fault(0, Target::Any(2), Kind::Remove),
-        fault(50, Target::Any(1), Kind::Expel(Exit::Running)),
-        fault(300, Target::Any(1), Kind::Strike(FaultKind::Order(Order::Promote))),
-    ];
-    recovers(Plan::quiet(&[3], 3), &faults).unwrap();
 }
 
 #[test]

@@ -99,7 +99,7 @@ fn winners_in_a_quorum_keep_slots_and_moves() {
 pub fn keys_that_come_late_overwrite_nothing() -> Verdict {
     // Few timings cut the keys off on the wire and also let a client write them first. The first three do.
     let mut timings =
-        [(10, 3, 1000), (11, 4, 1000), (27, 4, 1000)].into_iter().chain((1..=40).map(|seed| (seed, 4 + seed % 8, 950)));
+        [(2, 4, 1000), (25, 3, 1000), (33, 4, 1000)].into_iter().chain((1..=40).map(|seed| (seed, 4 + seed % 8, 950)));
     timings.try_for_each(|(seed, after_ms, cut_ms)| keys_come_late(seed, after_ms, cut_ms))
 }
 
@@ -252,7 +252,7 @@ pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
     let cases = [(Order::ForceAnyway, false), (Order::ForceAlone, false), (Order::ForceAnyway, true)];
     cases.into_iter().try_for_each(|(order, is_spare_late)| force_shard(1, order, is_spare_late))?;
     // With this seed a spare has its new link before it has the new ownership record.
-    force_shard(4, Order::ForceAnyway, false)
+    force_shard(37, Order::ForceAnyway, false)
 }
 
 fn force_shard(seed: u64, order: Order, is_spare_late: bool) -> Verdict {
