@@ -201,7 +201,7 @@ fn a_claim_of_another_shard_deletes_no_key() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_winner_that_the_bus_does_not_know_hands_the_shard_back() {
-    let mut nodes = one_shard(&["--quorum-failover-after", "1000"]);
+    let mut nodes = one_shard(&["--quorum-failover-after", "1000", "--appendonly", "yes"]);
     wait_for(&nodes[0], "SET k v", "OK");
     nodes.all[2].kill();
     std::fs::remove_file(nodes[2].folder.file("nodes.conf")).unwrap();
