@@ -19,6 +19,12 @@ fn join(nodes: &Nodes, at: usize) {
     wait_for_voters(nodes, 0);
 }
 
+/// A signal waits for a new append-only file, while `SHUTDOWN` is refused until that is written.
+fn stop(server: &mut Server) {
+    server.signal("TERM");
+    assert!(server.wait_for_end().success());
+}
+
 fn restart_with_more(server: &mut Server, more: &[&str]) {
     server.options.extend(more.iter().map(ToString::to_string));
     server.restart();
@@ -47,8 +53,7 @@ pub fn replace_dead_node() -> (Nodes, Server) {
 /// Restarts each node. A stopping voter would give its seat to any spare.
 pub fn restart_all_beside(nodes: &mut Nodes, removed: &Server) {
     for at in 0..3 {
-        nodes[at].signal("TERM");
-        assert!(nodes.all[at].wait_for_end().success());
+        stop(&mut nodes.all[at]);
         nodes.all[at].restart();
         wait_for(&nodes[at], "INFO replication", "master_link_status:up");
         nodes.settle();
@@ -98,7 +103,7 @@ fn a_reset_node_stays_out_of_its_quorum_until_it_is_added_again() {
 
     // `CONFIG REWRITE` has put the group into the file of many a node.
     for more in [&[][..], &["--quorum-group", &group]] {
-        nodes.all[2].shutdown(&[]);
+        stop(&mut nodes.all[2]);
         restart_with_more(&mut nodes.all[2], more);
         assert_eq!(nodes[2].info("quorum_state"), "founding");
         assert!(!run(&nodes[2], "INFO everything").contains(&group));
@@ -184,7 +189,7 @@ fn the_next_primary_deletes_and_logs_the_keys_of_a_slot_that_its_shard_gave_up()
     ok(&nodes[other], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port));
     nodes.all[1].restart();
     nodes.settle();
-    nodes.all[1].shutdown(&[]);
+    stop(&mut nodes.all[1]);
     nodes.all[1].restart();
     nodes.wait_for_replica(1, 0);
     assert!(nodes[0].info("db0").starts_with("keys=3,"));
