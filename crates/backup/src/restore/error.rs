@@ -66,7 +66,7 @@ impl fmt::Display for RestoreError {
             Self::EmptySlots(ranges) => write!(
                 f,
                 "the source has no key in the slots {ranges}, so nothing was changed. It may be from another shard, \
-                 or from after the loss: --to chooses an earlier moment. To go on anyway, add --keys '*'",
+                 or from after the loss: --to chooses an earlier moment. To restore anyway, add --keys '*'",
             ),
             Self::Usage(text) => f.write_str(text),
             Self::Undecided(what) => {

@@ -38,7 +38,7 @@ fn by_machine(group: &Picture) -> Vec<Vec<Address>> {
     machines
 }
 
-/// How many machines may fail, whichever they are, while all commit quorums go on serving.
+/// How many machines may fail, whichever they are, while all commit quorums keep serving.
 pub(super) fn survivable_losses(topology: &Topology, groups: &[Picture]) -> Option<u64> {
     // The other shards' voters promise nothing for a shard without any.
     if topology.slot_owners().any(|seen| seen.server.group_id().is_none()) {
