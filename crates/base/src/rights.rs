@@ -1,5 +1,9 @@
 //! The rights that each kind of client needs. Servers with `group-secrets`, `rekindle group found` and the manual all read this table.
 
+/// What [`Role::Server`] also needs in a shard: to hand over, to move slots, and to pass shared entries on.
+pub const SHARD_SERVER_RULES: &str = "+cluster|failover +cluster|myid +cluster|nodes +cluster|info +cluster|syncslots \
+    +select +@write ~* +shared|merge +acl|setuser +config|set +function|load";
+
 /// What a user is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {

@@ -6,7 +6,8 @@ use super::values::{OptionValue, Words, one, text};
 use super::{Config, OptionSpec, backlog, find};
 use base::group_name::GroupName;
 use base::machine::{MACHINES_MAX, Machine, files};
-use base::rights::Role;
+use base::rights::{Role, SHARD_SERVER_RULES};
+use base::shard::ShardNumber;
 
 /// `group`: a group's name, and the machines that a server asks for that group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -128,6 +129,11 @@ impl OptionSpec {
 }
 
 impl Config {
+    /// The option `group-shard`.
+    pub fn shard(&self) -> Option<ShardNumber> {
+        ShardNumber::new(self.group_shard.get() as u16)
+    }
+
     /// The first conflict of `group` or its companions, as the option to change and the reason.
     pub fn group_conflict(&self) -> Option<(&'static str, String)> {
         let has_secrets = !self.group_secrets.get().is_empty();
@@ -137,7 +143,7 @@ impl Config {
             return is_given.then(|| (option, format!("{option} needs the option `group NAME HOST...`")));
         } else if self.sentinel {
             ("group", "group is for data servers: such a group needs no sentinels")
-        } else if self.is_cluster() {
+        } else if self.is_cluster() && self.shard().is_none() {
             ("group", "group cannot be combined with cluster mode: give a cluster's shards quorum-voters instead")
         } else if self.replicaof.0.is_some() {
             ("replicaof", "group replaces replicaof, since the server finds its primary by itself: remove this line")
@@ -188,7 +194,34 @@ impl Config {
                 self.imply_tls(&secrets.folder);
             }
         }
+        if self.shard().is_some() {
+            self.imply_cluster();
+        }
         self.imply_addresses(is_secure);
+    }
+
+    fn imply_cluster(&mut self) {
+        let databases = self.databases.get().to_string();
+        for (option, value) in [
+            ("cluster-enabled", "yes"),
+            ("replicate-functions", "yes"),
+            // The files of a converted group may select any of its databases.
+            ("cluster-databases", &databases),
+            // Otherwise one shard without a majority would stop all.
+            ("cluster-require-full-coverage", "no"),
+            ("cluster-allow-replica-migration", "no"),
+            // Otherwise a series of reboots would leave all primaries on one machine.
+            ("quorum-return-after", "30000"),
+        ] {
+            self.imply(option, value);
+        }
+
+        if self.tls_replication {
+            self.imply("tls-cluster", "yes");
+        }
+        if let Some(machine) = self.group_machine.0.clone() {
+            self.imply("cluster-announce-ip", machine.host());
+        }
     }
 
     fn imply_logins(&mut self, secrets: &Secrets) {
@@ -202,7 +235,10 @@ impl Config {
         let passwords =
             [(server, format!(">{}", secrets.server_password)), (admin, format!("#{}", secrets.admin_hash))];
         for (role, password) in passwords {
-            let rules: Vec<&str> = ["on", &password].into_iter().chain(role.rules().split(' ')).collect();
+            let mut rules: Vec<&str> = ["on", &password].into_iter().chain(role.rules().split(' ')).collect();
+            if role == server && self.shard().is_some() {
+                rules.extend(SHARD_SERVER_RULES.split(' '));
+            }
             self.imply_user(role.user(), &rules);
         }
         if self.requirepass.get().is_empty() {
@@ -237,7 +273,12 @@ impl Config {
         // A server without a port, or without room after it, gets no further ports.
         if let Ok(ports) = Machine::new("localhost", self.servers_port()) {
             let is_encrypted = self.tls_replication && self.tls_port.get() > 0;
-            self.imply(if is_encrypted { "tls-primary-port" } else { "primary-port" }, &ports.app_port().to_string());
+            if self.shard().is_none() {
+                self.imply(
+                    if is_encrypted { "tls-primary-port" } else { "primary-port" },
+                    &ports.app_port().to_string(),
+                );
+            }
             self.imply("admin-port", &ports.admin_port().to_string());
         }
         // The admin port faces the network only behind a token. It still follows a `bind` to one loopback address, so that several

@@ -652,6 +652,9 @@ options! {
     /// The directory with the certificates and secrets that `rekindle init` has written, and with your own options in `local.conf`. A relative
     /// path begins at the configuration file.
     group_secrets: Text = "".into(), "group-secrets", Fixed, Works(Quorum), marks [Own];
+    /// Makes the servers of `group` the shard with this number in a cluster, with the settings that a shard needs; 0 is a group without
+    /// shards. `rekindle init --shards` and `rekindle group convert` write it.
+    group_shard: Int<0, { base::shard::SHARDS_MAX as i64 }> = Int(0), "group-shard", Fixed, Works(Quorum), marks [Own];
     /// Whether `group-secrets` switches TLS on. Use `no` only on a trusted network.
     group_tls: bool = true, "group-tls", Fixed, Works(Quorum), marks [Own];
     /// Whether the group should have an archiver, so that its verdict and its alerts report a missing one. `rekindle group found` sets it

@@ -147,6 +147,10 @@ fn start(
         Some(Err(error)) => log!(Warning, "Can't make a socket for syslog: {error}"),
         None => {}
     }
+    // The data folder of a further shard is inside that of shard 1, which this machine may not have.
+    if config.shard() > Some(base::shard::ShardNumber::FIRST) {
+        create_data_folder(persist::disk::parent(config.dir.get().as_ref()))?;
+    }
     if config.group.is_set() {
         create_data_folder(config.dir.get().as_ref())?;
     }

@@ -134,11 +134,13 @@ impl VoterFile {
         // Earlier releases wrote the first address of `bind` as the owner.
         let bound = config.bind.0.iter().map(|word| word.trim_start_matches('-'));
         let bound = bound.chain(config.bind.0.is_empty().then_some("*"));
+        // In a shard, seeds would let a server join the commit quorum without the cluster bus.
+        let seeds = if config.shard().is_some() { &[] } else { config.group.seeds() };
         Ok(Start {
             voters: config.quorum_voters.get() as u8,
             group: config.quorum_group.to_string(),
             site: config.site.0.clone(),
-            seeds: config.group.seeds().iter().map(|seed| (seed.host().to_owned(), seed.port())).collect(),
+            seeds: seeds.iter().map(|seed| (seed.host().to_owned(), seed.port())).collect(),
             commit_note: Vec::new(),
             voter_file,
             owner,

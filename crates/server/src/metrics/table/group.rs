@@ -16,6 +16,9 @@ pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &m
     if let Some(machine) = &e.config().group_machine.0 {
         rows!(out, "group_machine" => machine.to_string(););
     }
+    if let Some(shard) = e.config().shard() {
+        rows!(out, "group_shard" => shard.get(););
+    }
     // List only the replicas that have logged in as the reader's user. Any user who may replicate can announce any address, but the reader
     // risks nothing by sending its password to a replica that already knows that login.
     if let Some(reader) = reader {

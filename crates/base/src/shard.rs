@@ -1,0 +1,120 @@
+//! The number of a shard from `rekindle init --shards`, which decides the ports and the file of its servers.
+//!
+//! A *machine* has one directory and one certificate, and runs one *server* for each of its shards. Both are written as
+//! a [`Machine`]. The server of shard 1 has the machine's own port.
+
+use crate::machine::Machine;
+use alloc::format;
+use alloc::string::String;
+use core::fmt;
+use core::str::FromStr;
+
+/// The highest number of a shard.
+pub const SHARDS_MAX: u16 = 32;
+/// How far the port of the cluster bus is above a server's own.
+pub const BUS_OFFSET: u16 = 10_000;
+/// The distance between the ports of two shards on one machine.
+const PORT_STEP: u16 = 10;
+
+/// A number from 1 to [`SHARDS_MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShardNumber(u16);
+
+/// A text is no number of a shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct InvalidShard;
+
+impl ShardNumber {
+    /// The shard that a converted group becomes, and that cannot be removed.
+    pub const FIRST: Self = Self(1);
+
+    /// The shard with this number, if there can be one.
+    pub fn new(number: u16) -> Option<Self> {
+        (1..=SHARDS_MAX).contains(&number).then_some(Self(number))
+    }
+
+    /// All numbers, in their order.
+    pub fn all() -> impl Iterator<Item = Self> {
+        (1..=SHARDS_MAX).map(Self)
+    }
+
+    /// The number.
+    pub fn get(self) -> u16 {
+        self.0
+    }
+
+    /// This shard's server on a machine. `None` if its bus would have no port.
+    pub fn server_on(self, machine: &Machine) -> Option<Machine> {
+        let port = machine.port().checked_add(self.port_offset())?;
+        port.checked_add(BUS_OFFSET)?;
+        Machine::new(machine.host(), port).ok()
+    }
+
+    /// The machine of one of this shard's servers.
+    pub fn machine_of(self, server: &Machine) -> Option<Machine> {
+        let machine = Machine::new(server.host(), server.port().checked_sub(self.port_offset())?).ok()?;
+        self.server_on(&machine)?;
+        Some(machine)
+    }
+
+    /// The name of a server's configuration file in its machine's directory.
+    pub fn file(self) -> String {
+        if self == Self::FIRST { "rekindle.conf".into() } else { format!("shard-{self}.conf") }
+    }
+
+    /// The name of a server's systemd unit.
+    pub fn unit(self) -> String {
+        if self == Self::FIRST { "rekindle".into() } else { format!("rekindle@{self}") }
+    }
+
+    fn port_offset(self) -> u16 {
+        PORT_STEP * (self.0 - 1)
+    }
+}
+
+impl FromStr for ShardNumber {
+    type Err = InvalidShard;
+
+    fn from_str(text: &str) -> Result<Self, InvalidShard> {
+        text.parse().ok().and_then(Self::new).ok_or(InvalidShard)
+    }
+}
+
+impl fmt::Display for ShardNumber {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl fmt::Display for InvalidShard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "it must be a number from 1 to {SHARDS_MAX}")
+    }
+}
+
+impl core::error::Error for InvalidShard {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_shard_is_ten_ports_further_as_long_as_its_bus_has_a_port() {
+        for (number, machine, server) in [
+            (1, "db1", Some("db1")),
+            (3, "db1", Some("db1:6399")),
+            (2, "[::1]:55525", Some("[::1]:55535")),
+            (2, "db1:55526", None),
+            (32, "db1:65533", None),
+        ] {
+            let shard = ShardNumber::new(number).unwrap();
+            let machine: Machine = machine.parse().unwrap();
+            let server: Option<Machine> = server.map(|server| server.parse().unwrap());
+
+            assert_eq!(shard.server_on(&machine), server);
+            if let Some(server) = server {
+                assert_eq!(shard.machine_of(&server), Some(machine));
+            }
+        }
+    }
+}
