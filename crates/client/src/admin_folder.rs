@@ -9,6 +9,7 @@
 //!                   script-time-limit MS   that option of new machines, if they get it
 //!                   save-points yes|no     with no, new machines get `save ""`; yes if the line is missing
 //!                   founded ID         the group ID, once `rekindle group found` has finished
+//!                   shard N ID HOST…   one line for each shard, if the group has shards
 //!   ca.crt          the authority's certificate, with TLS
 //!   USER.password   one line
 //!   former-addresses                   earlier load balancers that the certificates still name, one on each line
@@ -18,11 +19,13 @@
 //! A server's folder can stand in for it where the servers' login is enough: its `rekindle.conf` has the line `group`.
 
 use crate::listing::Address;
+use crate::shard_line::{NO_ID, ShardLine};
 use crate::{Login, reason};
 use base::config_file::{Comment, Line, Text};
 use base::group_name::GroupName;
 use base::machine::{MACHINES_MAX, Machine, files};
 use base::rights::Role;
+use base::shard::ShardNumber;
 use base::text::{as_line, quoted};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -38,6 +41,8 @@ pub const SERVER_FILE: &str = "rekindle.conf";
 const LOCAL_FILE: &str = "local.conf";
 /// The file with the earlier load balancers that the certificates still name.
 pub const FORMER_ADDRESSES: &str = "former-addresses";
+/// The length of the ID of a commit quorum.
+const GROUP_ID_DIGITS: usize = 16;
 /// The largest file that is read.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
@@ -72,6 +77,8 @@ pub struct GroupFile {
     pub has_save_points: bool,
     /// The ID of the group that `rekindle group found` has finished founding.
     pub founded: Option<String>,
+    /// The shards, in the order of their numbers. It is empty for a group without shards, and otherwise has shard 1.
+    pub shards: Vec<ShardLine>,
 }
 
 /// Why a file of the folder cannot be used.
@@ -85,6 +92,10 @@ pub enum Problem {
     Line(usize, String),
     /// `group.conf` has no line `group`.
     NoGroup,
+    /// `group.conf` has shards, but not the first.
+    NoFirstShard,
+    /// This machine is only in the line `group`, or only in lines `shard`.
+    Unmatched(Machine),
     /// A secret's file does not consist of one line of text.
     NotOneLine,
 }
@@ -109,6 +120,10 @@ impl fmt::Display for FolderError {
             Problem::Unreadable(why) => write!(f, "cannot read {path}: {why}"),
             Problem::Line(number, why) => write!(f, "{path}, line {number}: {why}"),
             Problem::NoGroup => write!(f, "{path} lacks the line 'group NAME HOST…'"),
+            Problem::NoFirstShard => write!(f, "{path} has shards, but lacks the line 'shard 1 ID HOST…'"),
+            Problem::Unmatched(machine) => {
+                write!(f, "{path} must name {machine} both in the line 'group' and in a line 'shard'")
+            }
             Problem::NotOneLine => write!(f, "{path} must have the secret on one line, and nothing else"),
         }
     }
@@ -135,6 +150,27 @@ fn name_and_machines(values: &[String]) -> Result<(String, Vec<Machine>), String
     if name.is_empty() || !(1..=MACHINES_MAX).contains(&hosts.len()) {
         return Err(format!("write 'group NAME HOST…', with at most {MACHINES_MAX} hosts"));
     }
+    Ok((name.clone(), parse_machines(hosts)?))
+}
+
+/// Reads the values of a line `shard`.
+fn parse_shard(values: &[String]) -> Result<ShardLine, String> {
+    let form = || format!("write 'shard NUMBER ID HOST…', with {NO_ID} as the ID of a shard that is not founded");
+    let [number, id, hosts @ ..] = values else { return Err(form()) };
+    let number = number.parse().map_err(|error| format!("'{}' is no shard: {error}", as_line(number)))?;
+
+    // A forgotten ID must not swallow the first host.
+    let is_id = id.len() == GROUP_ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if !is_id && id != NO_ID {
+        return Err(form());
+    }
+
+    let mut line = ShardLine::new(number, parse_machines(hosts)?).map_err(|error| error.to_string())?;
+    line.id = is_id.then(|| id.to_ascii_lowercase());
+    Ok(line)
+}
+
+fn parse_machines(hosts: &[String]) -> Result<Vec<Machine>, String> {
     let mut machines = Vec::new();
     for host in hosts {
         let machine: Machine = host.parse().map_err(|error| format!("'{}' is no machine: {error}", as_line(host)))?;
@@ -143,7 +179,7 @@ fn name_and_machines(values: &[String]) -> Result<(String, Vec<Machine>), String
         }
         machines.push(machine);
     }
-    Ok((name.clone(), machines))
+    Ok(machines)
 }
 
 impl GroupFile {
@@ -159,7 +195,73 @@ impl GroupFile {
             script_time_limit_ms: None,
             has_save_points: true,
             founded: None,
+            shards: Vec::new(),
         }
+    }
+
+    /// Whether the group is a cluster.
+    pub fn has_shards(&self) -> bool {
+        !self.shards.is_empty()
+    }
+
+    /// The shard with this number.
+    pub fn shard(&self, number: ShardNumber) -> Option<&ShardLine> {
+        self.shards.iter().find(|line| line.number() == number)
+    }
+
+    /// The shards that have a server on a machine.
+    pub fn shards_on(&self, machine: &Machine) -> Vec<ShardNumber> {
+        self.shards.iter().filter(|line| line.machines().contains(machine)).map(ShardLine::number).collect()
+    }
+
+    /// All servers, those of shard 1 first. Without shards, each machine is one server.
+    pub fn servers(&self) -> Vec<Machine> {
+        if self.has_shards() {
+            self.shards.iter().flat_map(ShardLine::servers).collect()
+        } else {
+            self.machines.clone()
+        }
+    }
+
+    /// Adds or replaces a shard. The list of machines follows.
+    pub fn set_shard(&mut self, line: ShardLine) {
+        self.shards.retain(|own| own.number() != line.number());
+        self.shards.push(line);
+        self.shards.sort_by_key(ShardLine::number);
+        self.follow_shards();
+    }
+
+    /// Removes a shard other than the first, and the machines that had no other.
+    pub fn remove_shard(&mut self, number: ShardNumber) {
+        assert_ne!(number, ShardNumber::FIRST, "a group with shards keeps the first");
+        self.shards.retain(|own| own.number() != number);
+        self.follow_shards();
+    }
+
+    fn follow_shards(&mut self) {
+        let used: Vec<&Machine> = self.shards.iter().flat_map(ShardLine::machines).collect();
+        self.machines.retain(|machine| used.contains(&machine));
+        for machine in used {
+            if !self.machines.contains(machine) {
+                self.machines.push(machine.clone());
+            }
+        }
+    }
+
+    fn check_shards(&self) -> Result<(), Problem> {
+        if !self.has_shards() {
+            return Ok(());
+        }
+        if self.shard(ShardNumber::FIRST).is_none() {
+            return Err(Problem::NoFirstShard);
+        }
+
+        for machine in self.shards.iter().flat_map(ShardLine::machines).chain(&self.machines) {
+            if !self.machines.contains(machine) || self.shards_on(machine).is_empty() {
+                return Err(Problem::Unmatched(machine.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Reads the file's contents.
@@ -171,13 +273,19 @@ impl GroupFile {
             let words = words(line).map_err(wrong)?;
             let Some((keyword, values)) = words.split_first() else { continue };
             let keyword = keyword.to_ascii_lowercase();
-            if seen.contains(&keyword) {
+            if seen.contains(&keyword) && keyword != "shard" {
                 return Err(wrong(format!("there is a line '{keyword}' already")));
             }
             file.take(&keyword, values).map_err(wrong)?;
             seen.push(keyword);
         }
-        if file.machines.is_empty() { Err(Problem::NoGroup) } else { Ok(file) }
+        if file.machines.is_empty() {
+            return Err(Problem::NoGroup);
+        }
+
+        file.shards.sort_by_key(ShardLine::number);
+        file.check_shards()?;
+        Ok(file)
     }
 
     /// Takes the group from a server's configuration file, in which a later line replaces an earlier one.
@@ -224,8 +332,15 @@ impl GroupFile {
             }
             "save-points" => self.has_save_points = yes_or_no()?,
             "founded" => self.founded = Some(only()?),
+            "shard" => {
+                let line = parse_shard(values)?;
+                if self.shard(line.number()).is_some() {
+                    return Err(format!("there is a line 'shard {}' already", line.number()));
+                }
+                self.shards.push(line);
+            }
             _ => {
-                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points and founded";
+                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points, founded and shard";
                 return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
             }
         }
@@ -256,6 +371,9 @@ impl fmt::Display for GroupFile {
             if let Some(value) = value {
                 writeln!(f, "{keyword} {}", as_word(value))?;
             }
+        }
+        for line in &self.shards {
+            writeln!(f, "{line}")?;
         }
         Ok(())
     }
@@ -353,7 +471,7 @@ impl AdminFolder {
     }
 
     fn with_file(path: PathBuf, file: GroupFile) -> Result<Self, FolderError> {
-        let folder = Self { addresses: file.machines.iter().map(address_of).collect(), path, file };
+        let folder = Self { addresses: file.servers().iter().map(address_of).collect(), path, file };
         if folder.file.has_tls {
             folder.read(files::AUTHORITY)?;
         }
@@ -375,7 +493,7 @@ impl AdminFolder {
         &self.file.name
     }
 
-    /// The addresses of the machines' ordinary ports, in the order of the file. There is at least one.
+    /// The addresses of all [servers](GroupFile::servers), in the order of the file. There is at least one.
     pub fn machines(&self) -> &[Address] {
         &self.addresses
     }

@@ -4,7 +4,7 @@
 //! that it does not list counts if the group names it, or if it has a certificate of the group's own authority.
 //! Options take precedence.
 
-use crate::admin_folder::{FolderError, VARIABLE, address_of};
+use crate::admin_folder::{FolderError, VARIABLE};
 use crate::listing::Address;
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
@@ -142,7 +142,7 @@ impl KnownGroup {
 
     /// The target for the group's first machine, completed as by [`KnownGroup::complete`]. `options` supplies everything but the address.
     pub fn first(&self, options: &Target) -> Result<Target, AccessError> {
-        self.complete(options.at(&address_of(&self.folder.file().machines[0])))
+        self.complete(options.at(&self.folder.machines()[0]))
     }
 
     /// The primary, completed as by [`KnownGroup::complete`]. It waits for an election, but not for a machine that is silent.

@@ -22,6 +22,7 @@ pub mod names;
 pub mod reply;
 pub mod server;
 mod session;
+pub mod shard_line;
 pub mod tool;
 pub mod topology;
 mod unreached;

@@ -29,4 +29,4 @@ pub use paths::{BrokenPath, broken_paths};
 pub use picture::{Picture, Presence, Voter};
 pub use progress::{Progress, Step};
 pub use stage::Stage;
-pub use tracker::{Named, SeveralGroups, Tracker};
+pub use tracker::{Named, SeveralGroups, Tracker, with_running_shards};

@@ -7,6 +7,7 @@ use crate::listing::Address;
 use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Miss, Quorum, QuorumState, Role, Server};
 use crate::topology::{Member, Node, Topology};
 use base::election::Votes;
+use base::shard::ShardNumber;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -22,6 +23,10 @@ pub(super) struct Known {
     pub name: Option<String>,
     /// The machines that the admin folder lists.
     pub listed: Vec<Address>,
+    /// The number of the shard that this commit quorum is.
+    pub shard: Option<ShardNumber>,
+    /// In a shard, the servers that the command removes and that the cluster no longer knows.
+    pub forgotten: Vec<Address>,
     /// The commit offset when the command began. A replica that lacks it has not caught up.
     pub first_commit: u64,
 }
@@ -80,9 +85,10 @@ impl<'a> Picture<'a> {
         let joined = || topology.members().filter(|member| member.quorum.has_joined());
         let ids: BTreeSet<&str> = joined().filter_map(|member| member.server.group_id()).collect();
         let picture = |id: &str| {
-            let own = joined().filter(|member| member.server.group_id() == Some(id));
-            let leader = own.filter_map(|member| Some((member.server.led_epoch()?, member.at))).max();
-            let known = Known { id: Some(id.to_owned()), ..Known::default() };
+            let own = || joined().filter(|member| member.server.group_id() == Some(id));
+            let shard = own().find_map(|member| member.server.shard);
+            let leader = own().filter_map(|member| Some((member.server.led_epoch()?, member.at))).max();
+            let known = Known { id: Some(id.to_owned()), shard, ..Known::default() };
             Self::new(Cow::Borrowed(topology), known, leader.map(|(_, at)| at))
         };
         ids.into_iter().map(picture).collect()
@@ -96,6 +102,11 @@ impl<'a> Picture<'a> {
     /// The group's ID, unless no server has a group.
     pub fn id(&self) -> Option<&str> {
         self.known.id.as_deref()
+    }
+
+    /// The shard's number, if the commit quorum is one shard of a group.
+    pub fn shard(&self) -> Option<ShardNumber> {
+        self.known.shard
     }
 
     /// The machines that the admin folder lists.
@@ -235,8 +246,12 @@ impl<'a> Picture<'a> {
         Some(lead.voters_up.min(left).saturating_sub(leader.quorum.majority()))
     }
 
-    /// The machines that `QUORUM REMOVE` keeps out.
+    /// The machines that `QUORUM REMOVE` keeps out. The record of a shard has no such list, so there they are the
+    /// servers of [`Tracker::expect_removal`](super::Tracker::expect_removal) that the cluster has forgotten.
     pub fn removed(&self) -> &[Address] {
+        if self.shard().is_some() {
+            return &self.known.forgotten;
+        }
         self.best_informed().map_or(&[], |member| &member.quorum.removed)
     }
 
@@ -342,7 +357,8 @@ impl<'a> Picture<'a> {
     /// A server without a group is no stranger, because `add` and `found` have to ask it.
     fn is_stranger(&self, server: &Server) -> bool {
         let has_other_name = self.known.name.as_ref().zip(server.group_name.as_ref()).is_some_and(|(a, b)| a != b);
-        has_other_name || server.group_id().is_some_and(|own| Some(own) != self.id())
+        let has_other_shard = self.shard().zip(server.shard).is_some_and(|(a, b)| a != b);
+        has_other_name || has_other_shard || server.group_id().is_some_and(|own| Some(own) != self.id())
     }
 
     /// How far a machine is from serving the group.

@@ -21,6 +21,7 @@ pub use sighting::{Holding, Sighting};
 
 use crate::listing::Address;
 use crate::{Failure, Info};
+use base::shard::ShardNumber;
 
 /// The longest name that DNS allows.
 const HOST_BYTES_MAX: usize = 253;
@@ -59,6 +60,8 @@ pub struct Server {
     pub group_name: Option<String>,
     /// The machine for which the server's folder was written. Only a server with the option `group` has one.
     pub machine: Option<String>,
+    /// The option `group-shard`.
+    pub shard: Option<ShardNumber>,
     /// The option `availability-zone`.
     pub zone: Option<String>,
     /// The server's site, if it is not the default or the group has several.
@@ -172,6 +175,7 @@ impl Server {
             keys: info.sum_of_databases("keys"),
             group_name: info.text("group_name"),
             machine: info.text("group_machine"),
+            shard: info.get("group_shard").parse().ok(),
             zone: info.text("availability_zone"),
             site: info.text("site"),
             is_stopping: info.text("shutdown_in_milliseconds").is_some(),

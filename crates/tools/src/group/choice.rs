@@ -19,7 +19,7 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
     let failure = |node: &Node| Some(cause(&node.address, node.report.as_ref().err()?));
     let failures: Vec<String> = nodes.iter().filter_map(failure).collect();
     match named {
-        _ if group.topology().is_cluster() => Err(Error::Cluster.into()),
+        _ if group.topology().is_cluster() && group.shard().is_none() => Err(Error::Cluster.into()),
         _ if group.id().is_some() => Ok(()),
         _ if failures.len() == nodes.len() => {
             Err(Pending::new(failures.join(".\n  ")).because("no server answers").into())
@@ -32,6 +32,12 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
             "no running server has the group's data. Start a machine that has it. If all disks are lost, \
              run rekindle group found and restore a backup",
         ),
+        Named::Shard(name, line) if line.id.is_none() => Err(Error::NotFounded(name.clone()).into()),
+        Named::Shard(_, line) => wait(format!(
+            "no running server has the shard's data. Start a machine that has it. If all its disks are lost, run \
+             rekindle group found --empty-shard {} and restore a backup",
+            line.number()
+        )),
         Named::Member(address) => wait(format!("{} is in no commit quorum", name(address))),
     }
 }

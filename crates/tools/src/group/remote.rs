@@ -87,7 +87,7 @@ impl Remote {
             Named::Folder(_) => {
                 "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
             }
-            Named::Member(_) => "",
+            Named::Member(_) | Named::Shard(..) => "",
         };
         remote.require(advice, |group, _| choice::has_group(group, &named))?;
         Ok(remote)
