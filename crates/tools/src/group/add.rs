@@ -10,7 +10,7 @@ use super::voters::{self, Change};
 use super::words::{add_command, name, names};
 use crate::init::kit::{Place, Site};
 use crate::init::zones::Zones;
-use crate::init::{self, folders, machines};
+use crate::init::{self, folders, machines, updates};
 use crate::set_up::{self, Passwords};
 use crate::wording::{list, progress, say, warn};
 use base::machine::Machine;
@@ -67,7 +67,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
     let notes = match &admin {
         Some(admin) => {
             warn_of_closed_ports(&new);
-            folders::record_machines(admin, &group, &new)?
+            updates::record_machines(admin, &group, &new)?
         }
         None => rewrite_files(remote)?,
     };
@@ -131,7 +131,7 @@ fn prepare(
         |machine: &Machine| Place { zone: addition.zones.get(machine).map(String::from), site: Some(site.clone()) };
     let places: Vec<(Machine, Place)> = silent.iter().map(|machine| (machine.clone(), place(machine))).collect();
     let former: Vec<&Machine> = silent.iter().filter(|machine| group.is_removed(&address_of(machine))).collect();
-    folders::prepare(admin, &[others, &running].concat(), &places, &former)?;
+    updates::prepare(admin, &[others, &running].concat(), &places, &former)?;
     let root = folders::root_of(admin);
     let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
     say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, &silent)));

@@ -12,6 +12,7 @@ use super::remote::{self, Remote};
 use super::voters;
 use super::words::{describe, expired, name, names};
 use crate::init::folders::{self, APP_URL};
+use crate::init::updates;
 use crate::set_up::{self, Passwords, SHARED_ROLES};
 use crate::wording::{list, say, warn};
 use base::machine::Machine;
@@ -45,7 +46,7 @@ pub fn run(patience: Duration) -> Result<(), Error> {
     if file.archive.is_some() {
         remote.wait(REPEAT, expect_archive)?;
     }
-    folders::record_founding(&admin, &id)?;
+    updates::record_founding(&admin, &id)?;
     say(format_args!(
         "Founded {} with {}. The application's URL is in {}.",
         admin.name(),

@@ -6,7 +6,7 @@ use super::error::Error;
 use super::pending::Pending;
 use super::remote::Remote;
 use super::words::{add_command, arguments, name, names};
-use crate::init::folders;
+use crate::init::updates;
 use crate::wording::{count, progress, say, warn};
 use base::text::as_line;
 use client::group::{Picture, Presence};
@@ -77,7 +77,7 @@ pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Resul
     // The chart writes a pod's list of machines.
     let admin = if Release::of(group.topology()).is_some() { None } else { remote.admin.as_ref() };
     // An old copy of the admin folder may list none of the survivors. The recovery is done, whether the folder can be written or not.
-    match admin.map(|admin| folders::record_machines(admin, &group, &[])) {
+    match admin.map(|admin| updates::record_machines(admin, &group, &[])) {
         Some(Ok(notes)) => notes.iter().for_each(say),
         Some(Err(error)) => warn(format_args!("the admin directory keeps its old list of machines: {error}")),
         None => {}

@@ -7,7 +7,7 @@ use super::remote::Remote;
 use super::voters::{self, Change};
 use super::words::{add_command, name, names};
 use super::{add, choice, failover};
-use crate::init::folders;
+use crate::init::{folders, updates};
 use crate::wording::say;
 use client::admin_folder::address_of;
 use client::group::Picture;
@@ -21,7 +21,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Resul
     remote.wait("Repeat the command to finish it.", |group, replies| advance(&before, group, replies, &leaving))?;
     let group = voters::settle(remote, Change::Shrink)?;
     let notes = match &remote.admin {
-        Some(admin) => folders::record_machines(admin, &group, &[])?,
+        Some(admin) => updates::record_machines(admin, &group, &[])?,
         None => add::rewrite_files(remote)?,
     };
     let (verb, pronoun) = if leaving.len() == 1 { ("is", "it") } else { ("are", "them") };

@@ -8,7 +8,8 @@
 //! | `chains.rs` | reading and checking the certificates of a company's CA |
 //! | `issuer.rs` | who signs, and the CA's files in the admin folder |
 //! | `kit.rs` | the files of one machine |
-//! | `folders.rs` | what each folder contains, and how `rekindle group` updates that |
+//! | `folders.rs` | what each folder contains |
+//! | `updates.rs` | how `rekindle group` updates the folders |
 //! | `balancer.rs` | the configuration of HAProxy |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
 //! | `renew.rs` | `--renew` |
@@ -24,6 +25,7 @@ mod issuer;
 pub(crate) mod kit;
 pub(crate) mod machines;
 pub(crate) mod renew;
+pub(crate) mod updates;
 pub(crate) mod zones;
 
 use crate::wording::{count, list, say, warn};

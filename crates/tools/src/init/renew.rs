@@ -1,10 +1,10 @@
 //! `rekindle init --renew`: new certificates for the machines' existing keys, so that one file changes on each machine.
 
-use super::Error;
 use super::files::{self, Entry};
 use super::folders::{self, ADMIN, APP_URL, ARCHIVER, SERVER_FILE};
 use super::issuer::Issuer;
 use super::kit::{Kit, Place, Refresh, Site};
+use super::{Error, updates};
 use crate::set_up;
 use crate::wording::{count, list, say, warn};
 use base::config_file::Text;
@@ -77,7 +77,7 @@ fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>
 /// zones and sites, so only a running server can tell its own.
 pub(crate) fn plan(file: &GroupFile, running: Option<&Picture>, named: &[Machine]) -> Vec<(Machine, Option<Place>)> {
     let mut machines =
-        running.map_or(file.machines.clone(), |group| folders::present_machines(&file.machines, group, &[]));
+        running.map_or(file.machines.clone(), |group| updates::present_machines(&file.machines, group, &[]));
     machines.extend(named.iter().filter(|machine| !machines.contains(machine)).cloned().collect::<Vec<_>>());
     let place = |machine: &Machine| {
         let (group, address) = (running?, address_of(machine));
@@ -225,7 +225,7 @@ pub(super) fn run(
 
     match &running {
         Some(group) => {
-            for note in folders::record_machines(&admin, group, &[])? {
+            for note in updates::record_machines(&admin, group, &[])? {
                 say(&note);
             }
         }
@@ -254,7 +254,7 @@ pub(super) fn run(
     }
 
     if let Some(address) = &address {
-        folders::record_address(&admin, &kit.group, address)?;
+        updates::record_address(&admin, &kit.group, address)?;
         say(format_args!(
             "Applications connect through {address}. Their URL is in {} once the group is founded.",
             admin.path().join(APP_URL).display()
