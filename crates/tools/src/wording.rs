@@ -31,3 +31,23 @@ pub fn list(items: impl IntoIterator<Item: Display>) -> String {
 pub fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
+
+/// What the operator has to do after a command. Several shards may give the same note, which is printed once.
+#[derive(Default)]
+pub struct Notes(Vec<String>);
+
+impl Notes {
+    pub fn add(&mut self, notes: impl IntoIterator<Item = String>) {
+        for note in notes {
+            if !self.0.contains(&note) {
+                self.0.push(note);
+            }
+        }
+    }
+
+    pub fn print(self) {
+        for note in self.0 {
+            say(note);
+        }
+    }
+}

@@ -15,7 +15,7 @@ use crate::set_up::{self, Passwords};
 use crate::wording::{list, progress, say, warn};
 use base::machine::Machine;
 use base::rights;
-use client::admin_folder::address_of;
+use client::admin_folder::{GroupFile, address_of};
 use client::group::{Picture, Stage};
 use client::listing::Address;
 use client::server::{QuorumState, Role, Server};
@@ -127,14 +127,19 @@ fn prepare(
         ));
         return Ok(());
     };
-    let place =
-        |machine: &Machine| Place { zone: addition.zones.get(machine).map(String::from), site: Some(site.clone()) };
+    let place = |machine: &Machine| Place {
+        zone: addition.zones.get(machine).map(String::from),
+        site: Some(site.clone()),
+        ..Place::default()
+    };
     let places: Vec<(Machine, Place)> = silent.iter().map(|machine| (machine.clone(), place(machine))).collect();
     let former: Vec<&Machine> = silent.iter().filter(|machine| group.is_removed(&address_of(machine))).collect();
-    updates::prepare(admin, &[others, &running].concat(), &places, &former)?;
+    let file = GroupFile { machines: [others, &running, &silent].concat(), ..admin.file().clone() };
+    updates::prepare(admin, &file, &places, &former)?;
     let root = folders::root_of(admin);
     let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
-    say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, &silent)));
+    let starts: Vec<init::Start> = silent.iter().map(|machine| (machine.clone(), Vec::new())).collect();
+    say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, &starts)));
     progress("This command waits for that. You may also stop it, and repeat it later.");
     Ok(())
 }

@@ -57,15 +57,25 @@ pub fn file(group: &GroupFile, address: &Address) -> Entry {
         bind_line(address),
         "    balance leastconn".into(),
         "    option allbackups".into(),
-        "    option httpchk GET /readyz?for=clients&restarting=404".into(),
-        "    # A machine that stops closes its own clients, each between two requests.".into(),
-        "    http-check disable-on-404".into(),
-        "    http-check expect status 200".into(),
-        format!("    default-server check inter 1s fastinter 250ms fall 3 rise 1{tls}"),
-        "    # A machine that is gone cannot close its clients, so HAProxy does.".into(),
-        "    default-server on-marked-down shutdown-sessions init-addr libc,none".into(),
     ];
-    lines.extend(group.machines.iter().map(server_line));
+    if group.has_shards() {
+        lines.extend([
+            "    # A cluster client only learns the servers' addresses here. Other shards stand in for shard 1.".into(),
+            "    option httpchk GET /primary".into(),
+            format!("    default-server check inter 500ms fastinter 100ms fall 3 rise 1{tls}"),
+        ]);
+    } else {
+        lines.extend([
+            "    option httpchk GET /readyz?for=clients&restarting=404".into(),
+            "    # A machine that stops closes its own clients, each between two requests.".into(),
+            "    http-check disable-on-404".into(),
+            "    http-check expect status 200".into(),
+            format!("    default-server check inter 1s fastinter 250ms fall 3 rise 1{tls}"),
+        ]);
+    }
+    lines.push("    # A machine that is gone cannot close its clients, so HAProxy does.".into());
+    lines.push("    default-server on-marked-down shutdown-sessions init-addr libc,none".into());
+    lines.extend(group.servers().iter().map(|server| server_line(group, server, false)));
     Entry::public(FILE, lines.join("\n") + "\n")
 }
 
@@ -78,9 +88,19 @@ fn bind_line(address: &Address) -> String {
     }
 }
 
-fn server_line(machine: &Machine) -> String {
-    let address = Address { host: machine.host().to_owned(), port: machine.app_port() };
-    format!("    server {} {} port {}", super::folders::name_of(machine), address.bracketed(), machine.admin_port())
+/// Each request to a standby crosses the link between the sites, so it gets clients only when no other machine can.
+fn server_line(group: &GroupFile, server: &Machine, is_standby: bool) -> String {
+    let is_further_shard = group.shards.first().is_some_and(|first| !first.servers().contains(server));
+    let rest = if is_further_shard {
+        " backup inter 2s"
+    } else if is_standby {
+        " backup"
+    } else {
+        ""
+    };
+
+    let address = super::folders::for_applications(group, server).bracketed();
+    format!("    server {} {address} port {}{rest}", super::folders::name_of(server), server.admin_port())
 }
 
 /// The name in a line `server NAME …`.
@@ -112,19 +132,19 @@ pub fn record_address(folder: &Path, group: &GroupFile, old: &Address, new: &Add
     if has_file { Ok(()) } else { file(group, new).write_into(folder) }
 }
 
-/// Adds and removes the lines of the machines by which the lists differ. Returns whether the file exists.
-pub fn record_machines(folder: &Path, old: &[Machine], new: &[Machine], standbys: &[Machine]) -> Result<bool, Error> {
-    edit(folder, |lines| change_servers(lines, old, new, standbys))
+/// Adds and removes the lines of the servers by which `group` differs from `old`. Returns whether the file exists.
+pub fn record_machines(folder: &Path, old: &[Machine], group: &GroupFile, standbys: &[Machine]) -> Result<bool, Error> {
+    edit(folder, |lines| change_servers(lines, old, group, standbys))
 }
 
-fn change_servers(lines: &mut Vec<Vec<u8>>, old: &[Machine], new: &[Machine], standbys: &[Machine]) {
+fn change_servers(lines: &mut Vec<Vec<u8>>, old: &[Machine], group: &GroupFile, standbys: &[Machine]) {
+    let new = &group.servers();
     let names = |line: &[u8], machine: &Machine| server_name(line) == Some(super::folders::name_of(machine).as_bytes());
     for added in new.iter().filter(|machine| !old.contains(machine)) {
         // An interrupted command may have added the line already.
         if !lines.iter().any(|line| names(line, added)) {
             let last = lines.iter().rposition(|line| old.iter().chain(new).any(|machine| names(line, machine)));
-            // Each request to a standby crosses the link between the sites, so it gets clients only when no other machine can.
-            let line = server_line(added) + if standbys.contains(added) { " backup" } else { "" };
+            let line = server_line(group, added, standbys.contains(added));
             lines.insert(last.map_or(lines.len(), |at| at + 1), line.into_bytes());
         }
     }
@@ -144,7 +164,12 @@ mod tests {
                      backend web\n    server db22 db22:80";
         let mut lines: Vec<Vec<u8>> = before.lines().map(Vec::from).collect();
         for _ in 0..2 {
-            change_servers(&mut lines, &machines("db1 db2 db3"), &machines("db1 db3 db4:7000"), &[]);
+            change_servers(
+                &mut lines,
+                &machines("db1 db2 db3"),
+                &GroupFile::new("shop".into(), machines("db1 db3 db4:7000")),
+                &[],
+            );
             assert_eq!(String::from_utf8(lines.join(&b'\n')).unwrap(), after);
         }
     }

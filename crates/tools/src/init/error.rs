@@ -5,9 +5,11 @@ use super::issuer::{AUTHORITY_KEY, PASSPHRASE};
 use super::kit::SIGNED;
 use crate::wording::{count, list};
 use base::machine::{MACHINES_MAX, Machine};
+use base::shard::ShardNumber;
 use base::text::as_line;
 use client::admin_folder::{FolderError, VARIABLE, address_of};
 use client::reason;
+use client::shard_line::BadShard;
 use openssl::error::ErrorStack;
 use std::path::PathBuf;
 use std::{fmt, io};
@@ -38,6 +40,22 @@ pub enum Error {
     ReservedFolder(Machine),
     SamePort(Machine, Machine),
     SameFolder(Machine, Machine),
+    NoWholeSets(Vec<Machine>),
+    /// There are fewer shards than sets of three machines.
+    IdleMachines {
+        shards: ShardNumber,
+        machines: usize,
+    },
+    BadShard(BadShard),
+    ShardsCollide {
+        one: Machine,
+        other: Machine,
+        port: u16,
+    },
+    /// A site was named for a new group, or for one with shards.
+    SiteRefused {
+        has_shards: bool,
+    },
     ZoneCount {
         zones: usize,
         hosts: usize,
@@ -127,6 +145,12 @@ impl From<FolderError> for Error {
     }
 }
 
+impl From<BadShard> for Error {
+    fn from(error: BadShard) -> Self {
+        Self::BadShard(error)
+    }
+}
+
 impl From<ErrorStack> for Error {
     fn from(error: ErrorStack) -> Self {
         Self::OpenSsl(error)
@@ -179,6 +203,30 @@ impl fmt::Display for Error {
                 f,
                 "{one} and {other} would share the directory {}. Use another name for one of them",
                 super::folders::name_of(other)
+            ),
+            Self::NoWholeSets(machines) => write!(
+                f,
+                "each shard needs three machines, so --shards takes 3, 6, 9 or more hosts in sets of three, and not {} ({}). \
+                 The first word is the group's name",
+                machines.len(),
+                list(machines)
+            ),
+            Self::IdleMachines { shards, machines } => write!(
+                f,
+                "with --shards {shards}, some of the {machines} machines would have no server. Use --shards {} or more, or fewer hosts",
+                machines / super::shards::SET
+            ),
+            Self::BadShard(error) => error.fmt(f),
+            Self::ShardsCollide { one, other, port } => write!(
+                f,
+                "{one} and {other} are on one host and both need the port {port}: each shard is 10 ports further, and its \
+                 bus another 10,000. Give them ports that are 1,000 apart"
+            ),
+            Self::SiteRefused { has_shards: true } => f.write_str(
+                "a group with shards has no standby site. To survive the loss of a site, keep its archive elsewhere",
+            ),
+            Self::SiteRefused { has_shards: false } => f.write_str(
+                "a group begins in one site. Add a standby site later: rekindle group add --site NAME HOST HOST HOST",
             ),
             Self::ZoneCount { zones, hosts } => write!(
                 f,

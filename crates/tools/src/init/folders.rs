@@ -1,4 +1,4 @@
-//! What the folders of a group contain.
+//! What the folders of a group contain. With shards, a machine also has `shard-N.conf` for each further shard.
 //!
 //! ```text
 //!   shop/HOST/       rekindle.conf  ca.crt server.crt server.key  server.password admin.sha256 admin.token
@@ -14,11 +14,12 @@ use super::files::{self, Entry, Folder};
 use super::issuer::Issuer;
 use super::kit::{Kit, Place, Refresh};
 use super::zones::Zones;
-use super::{Error, balancer};
+use super::{Error, balancer, shards};
 use crate::set_up::{SHARED_ROLES, hex};
 use base::machine::files::{ADMIN_TOKEN, AUTHORITY, CERTIFICATE, SERVER_PASSWORD};
 use base::machine::{DEFAULT_PORT, Machine};
 use base::rights::Role;
+use base::shard::ShardNumber;
 use client::AdminFolder;
 use client::admin_folder::{GROUP_FILE, GroupFile, password_file};
 use client::listing::Address;
@@ -34,6 +35,40 @@ pub const SERVER_FILE: &str = client::admin_folder::SERVER_FILE;
 pub const APP_URL: &str = "app.url";
 pub(super) const PROMETHEUS: &str = "prometheus.yml";
 const RULES: &str = "rekindle-rules.yml";
+
+/// The configuration file of one server, as far as the admin folder decides it.
+pub(super) struct ServerFile {
+    pub name: String,
+    pub shard: Option<ShardNumber>,
+    pub server: Machine,
+    /// The line `group`, which lists only the server's own shard.
+    pub group_line: String,
+}
+
+impl ServerFile {
+    /// The files of the servers on a machine.
+    pub fn all_of(group: &GroupFile, machine: &Machine) -> Vec<Self> {
+        if !group.has_shards() {
+            return vec![Self {
+                name: SERVER_FILE.into(),
+                shard: None,
+                server: machine.clone(),
+                group_line: group.group_line(),
+            }];
+        }
+
+        let mut files = Vec::new();
+        for line in group.shards.iter().filter(|line| line.machines().contains(machine)) {
+            files.push(Self {
+                name: line.number().file(),
+                shard: Some(line.number()),
+                server: line.number().server_on(machine).expect("a shard's machines have room for its ports"),
+                group_line: GroupFile::new(group.name.clone(), line.servers()).group_line(),
+            });
+        }
+        files
+    }
+}
 
 /// The name of a machine's folder.
 pub fn name_of(machine: &Machine) -> String {
@@ -82,7 +117,11 @@ pub(super) fn of_new_group(
     };
     let mut folders = Vec::new();
     for machine in &group.machines {
-        let place = Place { zone: zones.get(machine).map(String::from), site: None };
+        let place = Place {
+            zone: zones.get(machine).map(String::from),
+            site: None,
+            preferred_by: shards::preferring(group, machine),
+        };
         folders.push((name_of(machine), kit.files_of(machine, Some(&place), days, Refresh::Certificates)?));
     }
     let mut admin = vec![
@@ -148,15 +187,20 @@ fn prometheus(group: &GroupFile) -> String {
 pub(super) fn scrape_targets(group: &GroupFile) -> String {
     let target =
         |machine: &Machine| Address { host: machine.host().to_owned(), port: machine.admin_port() }.bracketed();
-    format!("[\"{}\"]", group.machines.iter().map(target).collect::<Vec<_>>().join("\", \""))
+    format!("[\"{}\"]", group.servers().iter().map(target).collect::<Vec<_>>().join("\", \""))
+}
+
+/// Where a server accepts applications. A shard has no `primary-port`.
+pub(super) fn for_applications(group: &GroupFile, server: &Machine) -> Address {
+    Address { host: server.host().to_owned(), port: if group.has_shards() { server.port() } else { server.app_port() } }
 }
 
 /// Where applications connect: at the load balancer, or else at the first machine.
 pub(super) fn app_address(group: &GroupFile) -> Address {
-    let first = &group.machines[0];
+    let first = &group.servers()[0];
     let Some((text, balancer)) = group.address.as_ref().and_then(|text| Some((text, text.parse::<Machine>().ok()?)))
     else {
-        return Address { host: first.host().to_owned(), port: first.app_port() };
+        return for_applications(group, first);
     };
     let has_port = text.ends_with(&format!(":{}", balancer.port())) && *text != balancer.host();
     Address { host: balancer.host().to_owned(), port: if has_port { balancer.port() } else { first.app_port() } }

@@ -2,13 +2,15 @@
 
 use super::certificates::Key;
 use super::files::{self, Entry, Folder};
-use super::folders::{SERVER_FILE, name_of, root_of, secret_file};
+use super::folders::{ServerFile, name_of, root_of, secret_file};
 use super::issuer::Issuer;
+use super::shards::PREFERRED_PRIORITY;
 use super::{Error, machines};
 use crate::set_up::hash;
 use base::machine::Machine;
 use base::machine::files::{ADMIN_HASH, ADMIN_TOKEN, AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
+use base::shard::ShardNumber;
 use client::AdminFolder;
 use client::admin_folder::{GroupFile, as_word, password_file};
 use std::path::PathBuf;
@@ -32,6 +34,8 @@ pub struct Site {
 pub struct Place {
     pub zone: Option<String>,
     pub site: Option<Site>,
+    /// The shards whose primaries should run on the machine.
+    pub preferred_by: Vec<ShardNumber>,
 }
 
 impl Place {
@@ -106,7 +110,9 @@ impl Kit {
             secret_file(ADMIN_TOKEN, &self.admin_token),
         ];
         if let Some(place) = place {
-            entries.push(Entry::public(SERVER_FILE, self.server_file(machine, place)?));
+            for file in ServerFile::all_of(&self.group, machine) {
+                entries.push(Entry::public(&file.name, self.server_file(machine, &file, place)?));
+            }
         }
 
         let Some(issuer) = &self.issuer else { return Ok(entries) };
@@ -137,21 +143,30 @@ impl Kit {
         Ok(entries)
     }
 
-    fn server_file(&self, machine: &Machine, place: &Place) -> Result<String, Error> {
+    fn server_file(&self, machine: &Machine, file: &ServerFile, place: &Place) -> Result<String, Error> {
         let (group, folder) = (&self.group, name_of(machine));
         let is_local = machines::is_loopback(machine);
         let shares_host =
             is_local || group.machines.iter().any(|other| other != machine && other.host() == machine.host());
-        let dir = match (group.data_dir.as_deref(), shares_host) {
+        let mut dir = match (group.data_dir.as_deref(), shares_host) {
             (None, _) if is_local => files::absolute(&self.root.join(&folder).join("data"))?,
             (dir, true) => format!("{}/{folder}", dir.unwrap_or(DATA_DIR).trim_end_matches('/')),
             (dir, false) => dir.unwrap_or(DATA_DIR).to_owned(),
         };
         let mut text = format!(
             "# The tools rewrite this file. Put your own options into local.conf beside it.\n{}\n",
-            group.group_line()
+            file.group_line
         );
-        text += &format!("group-machine {machine}\ngroup-secrets .\n");
+        text += &format!("group-machine {}\ngroup-secrets .\n", file.server);
+        if let Some(shard) = file.shard {
+            text += &format!("group-shard {shard}\n");
+            if place.preferred_by.contains(&shard) {
+                text += &format!("replica-priority {PREFERRED_PRIORITY}\n");
+            }
+            if shard != ShardNumber::FIRST {
+                dir = format!("{}/shard-{shard}", dir.trim_end_matches('/'));
+            }
+        }
         if !group.has_tls {
             text += "group-tls no\n";
         }
@@ -267,8 +282,12 @@ mod tests {
             admin_password: String::new(),
             admin_token: String::new(),
         };
-        let place = Place { zone: Some("east".into()), site: Some(Site { name: "far".into(), is_standby: true }) };
-        let text = kit.server_file(&machine, &place).unwrap();
+        let place = Place {
+            zone: Some("east".into()),
+            site: Some(Site { name: "far".into(), is_standby: true }),
+            ..Place::default()
+        };
+        let text = kit.server_file(&machine, &ServerFile::all_of(&kit.group, &machine)[0], &place).unwrap();
         assert!(text.contains("\navailability-zone east\nsite far\nrepl-compression sites\n"), "{text}");
     }
 }

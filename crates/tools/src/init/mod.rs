@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `machines.rs` | the checks of the hosts that the operator has typed |
 //! | `zones.rs` | `--zones` |
+//! | `shards.rs` | `--shards` |
 //! | `certificates.rs` | the authority, and the certificates that it signs |
 //! | `chains.rs` | reading and checking the certificates of a company's CA |
 //! | `issuer.rs` | who signs, and the CA's files in the admin folder |
@@ -25,6 +26,7 @@ mod issuer;
 pub(crate) mod kit;
 pub(crate) mod machines;
 pub(crate) mod renew;
+pub(crate) mod shards;
 pub(crate) mod updates;
 pub(crate) mod zones;
 
@@ -32,6 +34,7 @@ use crate::wording::{count, list, say, warn};
 use base::group_name::GroupName;
 use base::machine::Machine;
 use base::machine::files::AUTHORITY;
+use base::shard::ShardNumber;
 use base::text::as_line;
 use client::admin_folder::{GroupFile, VARIABLE};
 use client::tool;
@@ -68,6 +71,13 @@ pub struct Options {
     /// that the admin directory does not list yet.
     #[arg(value_name = "HOST", required_unless_present = "renew")]
     hosts: Vec<String>,
+    /// Split the keys over so many shards, each with a primary of its own. Name the hosts in sets of three: each shard
+    /// runs on one set. Applications then need a cluster client.
+    #[arg(long, value_name = "N", conflicts_with = "renew")]
+    shards: Option<ShardNumber>,
+    // This option exists only for its error, since `rekindle group add` has it.
+    #[arg(long, hide = true, conflicts_with = "renew")]
+    site: Option<String>,
     /// The load balancer or DNS name through which applications connect. It goes into the certificates and the application's URL,
     /// and the admin directory gets a configuration for HAProxy.
     #[arg(long, value_name = "NAME[:PORT]")]
@@ -137,8 +147,15 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
     let address = options.address.as_deref().map(checked_address).transpose()?;
     let name = checked_name(options.name.as_deref().unwrap_or_default())?;
     let machines = machines::parse(&options.hosts)?;
-    machines::check_count(&name, &machines)?;
-    machines::check_together(&machines)?;
+    if options.site.is_some() {
+        return Err(Error::SiteRefused { has_shards: options.shards.is_some() });
+    }
+
+    let mut lines = Vec::new();
+    match options.shards {
+        Some(last) => lines = shards::deal(&machines, last)?,
+        None => machines::check_count(&name, &machines)?,
+    }
     let zones = Zones::of(&machines, &options.zones)?;
     let is_local = machines.iter().all(machines::is_loopback);
     let group = GroupFile {
@@ -149,9 +166,25 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         script_time_limit_ms: Some(SCRIPT_TIME_LIMIT_MS),
         // A start reads only the append-only file, and each snapshot would write all the data again.
         has_save_points: false,
+        shards: lines,
         ..GroupFile::new(name, machines)
     };
+    shards::check_together(&group)?;
     Ok((group, zones))
+}
+
+fn warnings(group: &GroupFile, zones: &Zones) -> Vec<String> {
+    let mut warnings = machines::warnings(&group.machines, &group.machines);
+    if !group.has_shards() {
+        warnings.extend(zones.warning());
+        return warnings;
+    }
+
+    warnings.extend(group.machines.chunks(shards::SET).filter_map(|set| zones.among(set).warning()));
+    if !group.has_tls {
+        warnings.push(shards::OPEN_BUS.into());
+    }
+    warnings
 }
 
 fn create(options: &Options) -> Result<(), Error> {
@@ -160,7 +193,9 @@ fn create(options: &Options) -> Result<(), Error> {
     if !files::is_vacant(root)? {
         return Err(if root.join(ADMIN).exists() { Error::HasGroup(group.name) } else { Error::Occupied(group.name) });
     }
-    machines::warnings(&group.machines, &group.machines).iter().chain(&zones.warning()).for_each(warn);
+    for warning in warnings(&group, &zones) {
+        warn(warning);
+    }
     let is_local = group.machines.iter().all(machines::is_loopback);
     if let Some(dir) = group.data_dir.as_ref().filter(|dir| is_local && !Path::new(dir).is_dir()) {
         warn(format_args!(
@@ -233,7 +268,8 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
             group.name
         );
     }
-    text += &format!("1. {}\n", how_to_start(root, &group.machines));
+    let starts: Vec<Start> = group.machines.iter().map(|machine| (machine.clone(), group.shards_on(machine))).collect();
+    text += &format!("1. {}\n", how_to_start(root, &starts));
     text += &format!(
         "2. Bootstrap the group:\n     export {VARIABLE}=$PWD/{}\n     rekindle group found\n",
         admin.display()
@@ -247,6 +283,12 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     }
     if group.address.is_some() {
         text += &format!("\n{}\n", how_to_balance(&admin, group));
+    }
+    if group.has_shards() {
+        text += "\nApplications need a cluster client, and must reach each server's own port. docs/shards.md has the ports and the code.\n";
+    }
+    if let Some(note) = shards::memory_note(group) {
+        text += &format!("{note}\n");
     }
     let secrets = if has_key { "all passwords and the CA's key" } else { "all passwords" };
     text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
@@ -262,26 +304,55 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
 /// Tells the operator what the load balancer needs.
 fn how_to_balance(admin: &Path, group: &GroupFile) -> String {
     let beside = if group.has_tls { format!(", with {AUTHORITY} beside it") } else { String::new() };
+    let task = if group.has_shards() {
+        format!("forward to shard 1, at port {}, and check /primary", group.servers()[0].port())
+    } else {
+        "check /readyz?for=clients".to_owned()
+    };
     format!(
-        "HAProxy can use {}{beside}. Any other load balancer should check /readyz?for=clients on the monitoring port.",
+        "HAProxy can use {}{beside}. Any other load balancer should {task} on the monitoring port.",
         admin.join(balancer::FILE).display()
     )
 }
 
-/// Tells the operator how to start these machines from their folders below `root`.
-pub(crate) fn how_to_start(root: &Path, machines: &[Machine]) -> String {
+/// A machine, and the shards whose servers are to start there. In a group without shards that list is empty.
+pub(crate) type Start = (Machine, Vec<ShardNumber>);
+
+/// Tells the operator how to start these servers from their folders below `root`.
+pub(crate) fn how_to_start(root: &Path, starts: &[Start]) -> String {
     let folder = |machine: &Machine| root.join(folders::name_of(machine));
-    if machines.iter().all(machines::is_loopback) {
-        let lines =
-            machines.iter().map(|m| format!("\n     rekindle server {} &", folder(m).join(SERVER_FILE).display()));
-        return format!("Start each server:{}", lines.collect::<String>());
+    if starts.iter().all(|(machine, _)| machines::is_loopback(machine)) {
+        let mut text = "Start each server:".to_owned();
+        for (machine, shards) in starts {
+            for shard in if shards.is_empty() { &[ShardNumber::FIRST] } else { &shards[..] } {
+                text += &format!("\n     rekindle server {} &", folder(machine).join(shard.file()).display());
+            }
+        }
+        return text;
     }
-    let lines = machines.iter().map(|m| format!("\n     {}  to /etc/rekindle on {}", folder(m).display(), m.host()));
-    format!(
-        "Copy each directory to its machine, for the user that runs the server:{}\n   \
-         Start each server under a supervisor that always restarts it:\n     rekindle server /etc/rekindle/{SERVER_FILE}",
-        lines.collect::<String>()
-    )
+
+    let mut text = "Copy each directory to its machine, for the user that runs the server:".to_owned();
+    for (machine, _) in starts {
+        text += &format!("\n     {}  to /etc/rekindle on {}", folder(machine).display(), machine.host());
+    }
+
+    text += "\n   Start each server under a supervisor that always restarts it:";
+    if starts.iter().all(|(_, shards)| shards.is_empty()) {
+        text += &format!("\n     rekindle server /etc/rekindle/{SERVER_FILE}");
+    }
+    for shard in ShardNumber::all() {
+        let hosts: Vec<&Machine> =
+            starts.iter().filter(|(_, own)| own.contains(&shard)).map(|(host, _)| host).collect();
+        if !hosts.is_empty() {
+            text += &format!(
+                "\n     rekindle server /etc/rekindle/{:13}  on {} (the unit {})",
+                shard.file(),
+                list(hosts),
+                shard.unit()
+            );
+        }
+    }
+    text
 }
 
 #[cfg(test)]

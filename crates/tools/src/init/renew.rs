@@ -1,22 +1,24 @@
 //! `rekindle init --renew`: new certificates for the machines' existing keys, so that one file changes on each machine.
 
 use super::files::{self, Entry};
-use super::folders::{self, ADMIN, APP_URL, ARCHIVER, SERVER_FILE};
+use super::folders::{self, ADMIN, APP_URL, ARCHIVER, SERVER_FILE, ServerFile};
 use super::issuer::Issuer;
 use super::kit::{Kit, Place, Refresh, Site};
+use super::shards::{self, USUAL_PRIORITY};
 use super::{Error, updates};
 use crate::set_up;
-use crate::wording::{count, list, say, warn};
+use crate::wording::{Notes, count, list, say, warn};
 use base::config_file::Text;
 use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
 use client::AdminFolder;
 use client::admin_folder::{FORMER_ADDRESSES, GroupFile, address_of};
-use client::group::{Named, Picture, Tracker};
+use client::group::{Named, Picture, Tracker, with_running_shards};
 use client::health::SetUp;
+use client::server::Server;
 use client::topology::{Discovery, Sessions};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How long one server may take to answer.
@@ -32,10 +34,18 @@ fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
     admin.ok_or(Error::NoGroup(here))
 }
 
+/// Where the configuration files of a machine's servers belong.
+fn server_paths(root: &Path, group: &GroupFile, machine: &Machine) -> Vec<PathBuf> {
+    ServerFile::all_of(group, machine)
+        .iter()
+        .map(|file| root.join(folders::name_of(machine)).join(&file.name))
+        .collect()
+}
+
 /// The configuration files of the listed machines, as far as they are beside the admin folder.
 fn server_files(admin: &AdminFolder) -> Vec<Vec<u8>> {
     let root = folders::root_of(admin);
-    let paths = admin.file().machines.iter().map(|machine| root.join(folders::name_of(machine)).join(SERVER_FILE));
+    let paths = admin.file().machines.iter().flat_map(|machine| server_paths(&root, admin.file(), machine));
     paths.filter_map(|path| std::fs::read(path).ok()).collect()
 }
 
@@ -52,15 +62,15 @@ fn has_no_places(admin: &AdminFolder) -> bool {
     !may_be_founded(admin) && !server_files(admin).iter().any(names_place)
 }
 
-/// The running group, if a server of it answers. It does not when its certificates have expired, and `--renew` has to work then.
-fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>, SetUp)> {
+/// The running group or its shards, if a server of it answers. It does not when its certificates have expired, and `--renew` has to work then.
+fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Vec<Picture<'static>>, SetUp)> {
     if !may_be_founded(admin) {
         return None;
     }
 
     let discovery = Discovery {
         first: admin.machines()[0].clone(),
-        machines: admin.file().machines.iter().chain(named).map(address_of).collect(),
+        machines: admin.file().servers().iter().chain(named).map(address_of).collect(),
         tls: admin.tls(),
         login: admin.login(Role::Admin).ok(),
         sentinel_login: None,
@@ -68,24 +78,52 @@ fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Picture<'static>
         timeout: ANSWER_TIME,
         sessions: Sessions::default(),
     };
-    let group = Tracker::new(Named::Folder(admin.file().clone())).picture(discovery.revisit(&[], None)).ok()?;
-    let set_up = set_up::read(Some(admin), &discovery, group.topology());
-    group.id().is_some().then_some((group, set_up))
+    let topology = discovery.revisit(&[], None);
+    let quorums = Named::all_in(&with_running_shards(admin.file(), &topology));
+    let pictures = quorums.into_iter().filter_map(|named| Tracker::new(named).picture(topology.clone()).ok());
+    let running: Vec<Picture> = pictures.filter(|group| group.id().is_some()).collect();
+    if running.is_empty() {
+        return None;
+    }
+    Some((running, set_up::read(Some(admin), &discovery, &topology)))
 }
 
 /// The machines that get a certificate, each with its place if that is known. The admin folder does not record
 /// zones and sites, so only a running server can tell its own.
-pub(crate) fn plan(file: &GroupFile, running: Option<&Picture>, named: &[Machine]) -> Vec<(Machine, Option<Place>)> {
-    let mut machines =
-        running.map_or(file.machines.clone(), |group| updates::present_machines(&file.machines, group, &[]));
-    machines.extend(named.iter().filter(|machine| !machines.contains(machine)).cloned().collect::<Vec<_>>());
-    let place = |machine: &Machine| {
-        let (group, address) = (running?, address_of(machine));
-        let server = group.server(&address).filter(|_| group.is_running(&address))?;
-        let site = Site { name: server.site_or_default().to_owned(), is_standby: group.is_standby(&address) };
-        Some(Place { zone: server.zone.clone(), site: Some(site) })
+pub(crate) fn plan(file: &GroupFile, running: &[Picture], named: &[Machine]) -> Vec<(Machine, Option<Place>)> {
+    let mut machines = match running {
+        [group] if !file.has_shards() => updates::present_machines(&file.machines, group, &[]),
+        _ => file.machines.clone(),
     };
-    machines.iter().map(|machine| (machine.clone(), place(machine))).collect()
+    machines.extend(named.iter().filter(|machine| !machines.contains(machine)).cloned().collect::<Vec<_>>());
+    machines.iter().map(|machine| (machine.clone(), place_of(machine, running))).collect()
+}
+
+/// The place that the running servers of a machine report.
+pub(crate) fn place_of(machine: &Machine, running: &[Picture]) -> Option<Place> {
+    let mut found: Option<Place> = None;
+    for group in running {
+        let Some(own) = group.shard().map_or(Some(machine.clone()), |shard| shard.server_on(machine)) else { continue };
+        let address = address_of(&own);
+        let Some(server) = group.server(&address) else { continue };
+        if !group.is_running(&address) {
+            continue;
+        }
+
+        let site = Site { name: server.site_or_default().to_owned(), is_standby: group.is_standby(&address) };
+        let place =
+            found.get_or_insert(Place { zone: server.zone.clone(), site: Some(site), preferred_by: Vec::new() });
+
+        // A primary does not report its priority, and is the preferred server if no other is.
+        let is_preferred =
+            |server: &Server| server.replication.priority.is_some_and(|own| (1..USUAL_PRIORITY).contains(&own));
+        if is_preferred(server)
+            || group.is_primary(&address) && !group.members().any(|member| is_preferred(member.server))
+        {
+            place.preferred_by.extend(group.shard());
+        }
+    }
+    found
 }
 
 /// Keeps the present load balancer's name in the certificates, if the kit has another. Returns the file for that.
@@ -185,7 +223,8 @@ fn mention_leftovers(admin: &AdminFolder, kit: &Kit, placed: &[(Machine, Option<
         ));
     }
 
-    let lacks_file = |machine: &&Machine| !kit.root.join(folders::name_of(machine)).join(SERVER_FILE).exists();
+    let lacks_file =
+        |machine: &&Machine| !server_paths(&kit.root, &kit.group, machine).iter().all(|path| path.exists());
     let unknown = Vec::from_iter(placed.iter().map(|(machine, _)| machine).filter(lacks_file));
     if !unknown.is_empty() {
         say(format_args!(
@@ -215,26 +254,26 @@ pub(super) fn run(
     }
 
     let (running, set_up) = ask_group(&admin, named).unzip();
+    let running = running.unwrap_or_default();
     let lacks_password = |(machine, _): &(Machine, _)| {
         !folders::root_of(&admin).join(folders::name_of(machine)).join(SERVER_PASSWORD).exists()
     };
     let is_withdrawn = set_up.is_some_and(|set_up| set_up.locked_out.contains(&Role::Server));
-    if is_withdrawn && plan(admin.file(), running.as_ref(), named).iter().any(lacks_password) {
+    if is_withdrawn && plan(admin.file(), &running, named).iter().any(lacks_password) {
         return Err(Error::OldServerPassword);
     }
 
-    match &running {
-        Some(group) => {
-            for note in updates::record_machines(&admin, group, &[])? {
-                say(&note);
-            }
-        }
-        None if may_be_founded(&admin) && admin.file().has_tls => warn(format_args!(
+    let mut notes = Notes::default();
+    for group in &running {
+        notes.add(updates::record_machines(&admin, group, &[])?);
+    }
+    notes.print();
+    if running.is_empty() && may_be_founded(&admin) && admin.file().has_tls {
+        warn(format_args!(
             "no server of the group answers, so the list of machines in this directory is unchecked. \
              If the group has further ones: rekindle init {} HOST… --renew",
             admin.name()
-        )),
-        None => {}
+        ));
     }
 
     let _lock = files::lock(admin.path());
@@ -242,10 +281,10 @@ pub(super) fn run(
     let mut kit = Kit::read(&admin, issuer)?;
     kit.group.address = address.clone().or(kit.group.address);
 
-    let mut placed = plan(admin.file(), running.as_ref(), named);
+    let mut placed = plan(admin.file(), &running, named);
     if has_no_places(&admin) {
-        for (_, place) in &mut placed {
-            *place = Some(Place::default());
+        for (machine, place) in &mut placed {
+            *place = Some(Place { preferred_by: shards::preferring(admin.file(), machine), ..Place::default() });
         }
     }
     certify(&admin, &mut kit, &placed, is_issuer_new, days)?;

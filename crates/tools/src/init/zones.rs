@@ -3,6 +3,7 @@
 use super::Error;
 use crate::wording::list;
 use base::machine::Machine;
+use base::shard::ShardNumber;
 
 /// The zone of each machine that the operator has named. It is empty without `--zones`.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +23,16 @@ impl Zones {
 
     pub fn get(&self, machine: &Machine) -> Option<&str> {
         self.0.iter().find(|(own, _)| own == machine).map(|(_, zone)| zone.as_str())
+    }
+
+    /// The zones of some of the machines.
+    pub fn among(&self, machines: &[Machine]) -> Self {
+        Self(self.0.iter().filter(|(machine, _)| machines.contains(machine)).cloned().collect())
+    }
+
+    /// The same zones, for one shard's servers on these machines.
+    pub fn of_servers(&self, shard: ShardNumber) -> Self {
+        Self(self.0.iter().filter_map(|(machine, zone)| Some((shard.server_on(machine)?, zone.clone()))).collect())
     }
 
     /// A warning if these are all machines of a group, and the loss of one zone would stop it.

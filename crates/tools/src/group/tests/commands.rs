@@ -258,10 +258,10 @@ fn renew_takes_the_machines_and_their_places_from_the_group() {
     table(&rows, |shop| {
         let group = Some(shop.picture()).filter(|group| group.id().is_some());
         let shown = |(machine, place): (_, Option<Place>)| match place {
-            Some(Place { zone, site }) => format!("{machine}@{}{}", site.unwrap().name, zone.unwrap_or_default()),
+            Some(Place { zone, site, .. }) => format!("{machine}@{}{}", site.unwrap().name, zone.unwrap_or_default()),
             None => format!("{machine}"),
         };
-        Ok(renew::plan(&shop.file, group.as_ref(), &[]).into_iter().map(shown).collect::<Vec<_>>().join(" ") + ".")
+        Ok(renew::plan(&shop.file, group.as_slice(), &[]).into_iter().map(shown).collect::<Vec<_>>().join(" ") + ".")
     });
 }
 
