@@ -12,6 +12,7 @@ pub mod long_link;
 mod ports;
 pub mod sentinel;
 pub mod session;
+pub mod shards;
 pub mod shell;
 pub mod shop;
 mod skipping;

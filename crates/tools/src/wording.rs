@@ -1,7 +1,7 @@
 //! The sentences of `init` and `group`. Results go to the standard output; progress and warnings go to the standard error.
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io::{self, BufRead, Read, Write};
 
 /// Prints a result. A closed output must not stop a command halfway, so a failure to print is ignored.
 pub fn say(text: impl Display) {
@@ -16,6 +16,16 @@ pub fn progress(text: impl Display) {
 /// Prints a warning, which is given without a full stop.
 pub fn warn(text: impl Display) {
     progress(format_args!("Warning: {text}."));
+}
+
+/// Has the operator type yes in order to do something, and returns whether that was the answer.
+pub fn confirm(deed: impl Display) -> bool {
+    let _ = write!(io::stderr(), "Type yes to {deed}: ");
+    let mut answer = String::new();
+    if io::stdin().lock().take(100).read_line(&mut answer).unwrap_or(0) == 0 {
+        progress("");
+    }
+    answer.trim().eq_ignore_ascii_case("yes")
 }
 
 /// `a`, `a and b`, or `a, b and c`.

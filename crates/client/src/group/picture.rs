@@ -249,7 +249,7 @@ impl<'a> Picture<'a> {
     /// The machines that `QUORUM REMOVE` keeps out. The record of a shard has no such list, so there they are the
     /// servers of [`Tracker::expect_removal`](super::Tracker::expect_removal) that the cluster has forgotten.
     pub fn removed(&self) -> &[Address] {
-        if self.shard().is_some() {
+        if !self.known.forgotten.is_empty() {
             return &self.known.forgotten;
         }
         self.best_informed().map_or(&[], |member| &member.quorum.removed)

@@ -4,21 +4,25 @@ use super::choice::check_folder;
 use super::decision::{self, Decision, Next, Order, Replies, Request, wait};
 use super::error::Error;
 use super::found::warn_of_closed_ports;
+use super::newcomers::Newcomers;
+use super::parts::{self, Hosts, Scope};
 use super::pending::Pending;
 use super::remote::Remote;
 use super::voters::{self, Change};
-use super::words::{add_command, name, names};
+use super::words::{add_command, machine_of, name, names};
+use super::{bus, spread};
 use crate::init::kit::{Place, Site};
 use crate::init::zones::Zones;
 use crate::init::{self, folders, machines, updates};
 use crate::set_up::{self, Passwords};
-use crate::wording::{list, progress, say, warn};
+use crate::wording::{Notes, list, say, warn};
 use base::machine::Machine;
 use base::rights;
-use client::admin_folder::{GroupFile, address_of};
-use client::group::{Picture, Stage};
+use client::admin_folder::address_of;
+use client::group::{Picture, Stage, with_running_shards};
 use client::listing::Address;
 use client::server::{QuorumState, Role, Server};
+use client::shard_line::ShardLine;
 use client::topology::Node;
 use std::time::{Duration, Instant};
 
@@ -32,20 +36,80 @@ pub(super) struct Addition {
     pub has_admin_folder: bool,
 }
 
-pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option<&str>) -> Result<(), Error> {
-    let (new, admin) = (machines::parse(hosts)?, remote.admin.clone());
-    let addition =
-        Addition { zones: Zones::of(&new, zones)?, machines: new.clone(), has_admin_folder: admin.is_some() };
+/// The options of `rekindle group add`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub struct Options {
+    /// The new machines, each as HOST or HOST:PORT. In a group with shards, also a machine that has lost its disk.
+    #[arg(value_name = "HOST", required = true)]
+    hosts: Vec<String>,
+    /// The zone of each host, in the same order.
+    #[arg(long, value_name = "ZONE,…", value_delimiter = ',')]
+    zones: Vec<String>,
+    /// The site of these machines. Any site but the active one is a standby for disasters. A group begins in the site main.
+    #[arg(long, value_name = "NAME")]
+    site: Option<String>,
+    /// In a group with shards, give the new machines a server for each shard of this one.
+    #[arg(long, value_name = "HOST", conflicts_with = "shard")]
+    like: Option<String>,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+/// An addition to one commit quorum that has been checked.
+struct Checked {
+    addition: Addition,
+    before: Picture<'static>,
+    /// The servers that it has already.
+    others: Vec<Machine>,
+    site: Site,
+    /// It is a shard that needs one of the new servers as its preferred one.
+    takes_preference: bool,
+}
+
+pub fn run(options: &Options, patience: Duration) -> Result<(), Error> {
+    Zones::of(&machines::parse(&options.hosts)?, &options.zones)?;
+    let kind = Hosts::Joining { like: options.like.as_deref() };
+    let mut parts = parts::open(&options.scope, patience, &options.hosts, kind)?;
+
+    let mut all = Vec::new();
+    for part in &mut parts {
+        let new = machines::parse(&part.hosts())?;
+        let zones: Vec<String> = part.named.keys().filter_map(|at| options.zones.get(*at).cloned()).collect();
+        let addition =
+            Addition { zones: Zones::of(&new, &zones)?, machines: new, has_admin_folder: part.remote.admin.is_some() };
+        all.push(part.remote.within(|remote| check(remote, addition, options))?);
+    }
+    prepare(&parts[0].remote, &all)?;
+
+    let mut notes = Notes::default();
+    let mut outcome = Ok(());
+    for (part, checked) in parts.iter_mut().zip(&all) {
+        if outcome.is_ok() {
+            outcome = part.remote.within(|remote| add(remote, checked, &options.hosts, &mut notes));
+        }
+    }
+    notes.print();
+    outcome
+}
+
+fn check(remote: &mut Remote, addition: Addition, options: &Options) -> Result<Checked, Error> {
+    if remote.shard().is_some() && options.site.is_some() {
+        return Err(init::Error::SiteRefused { has_shards: true }.into());
+    }
+
     let group = remote.await_primary()?;
     let others = group.machines().into_iter().filter_map(|address| Machine::new(&address.host, address.port).ok());
-    let others: Vec<Machine> = others.filter(|machine| !new.contains(machine)).collect();
+    let others: Vec<Machine> = others.filter(|machine| !addition.machines.contains(machine)).collect();
+    let admin = remote.admin.clone();
     if let Some(admin) = &admin {
-        machines::check_together(&[&others[..], &new].concat())?;
+        machines::check_together(&[&others[..], &addition.machines].concat())?;
         folders::check_writable(admin)?;
     }
+
     remote.include(&addition.addresses());
-    let group = remote.await_primary()?;
-    let site = addition.check(&group, site)?;
+    let before = remote.await_primary()?;
+    let site = addition.check(&before, options.site.as_deref())?;
     if let Some(admin) = &admin {
         let hash = set_up::hash(&admin.login(rights::Role::Server)?.password);
         remote.expect("Nothing was changed.", |group, replies| accepts_server_password(group, replies, &hash))?;
@@ -54,23 +118,44 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
         remote.expect("A standby site needs every server to know sites. Nothing was changed.", all_know_sites)?;
         remote.expect("Repeat the command.", compress_between_sites)?;
     }
-    prepare(remote, &group, &addition, &others, &site)?;
-    let advice = format!(
-        "A server that starts later still joins. To finish then: rekindle group add {}{}\nIf a host was mistyped, only delete its directory.",
-        if site.is_standby { format!("--site {} ", site.name) } else { String::new() },
-        hosts.join(" ")
-    );
-    remote.wait(&advice, |group, _| addition.join(group, &site.name))?;
+
+    let mut takes_preference = false;
+    if let Some((shard, admin)) = remote.shard().zip(admin) {
+        let model = options.like.as_deref().map(|host| parts::find(admin.file(), host)).transpose()?;
+        let model = model.and_then(|(machine, _)| Some(address_of(&shard.server_on(&machine)?)));
+        takes_preference =
+            remote.require("", |group, replies| spread::preferred(group, replies, model.as_slice()))?.is_none();
+    }
+    Ok(Checked { addition, before, others, site, takes_preference })
+}
+
+fn add(remote: &mut Remote, checked: &Checked, hosts: &[String], notes: &mut Notes) -> Result<(), Error> {
+    let Checked { addition, site, .. } = checked;
+    let later = match remote.shard() {
+        Some(_) => "Repeat the command when the servers run.".to_owned(),
+        None => format!(
+            "A server that starts later still joins. To finish then: rekindle group add {}{}",
+            if site.is_standby { format!("--site {} ", site.name) } else { String::new() },
+            hosts.join(" ")
+        ),
+    };
+    let advice = format!("{later}\nIf a host was mistyped, only delete its directory.");
+    remote.wait(&advice, |group, replies| {
+        addition.enter_cluster(group, replies)?;
+        addition.join(group, &site.name)
+    })?;
+
     let began = Instant::now();
     remote.wait(&advice, |group, _| addition.is_callable(group, began.elapsed()))?;
     let group = voters::settle(remote, Change::Grow)?;
-    let notes = match &admin {
-        Some(admin) => {
-            warn_of_closed_ports(&new);
-            updates::record_machines(admin, &group, &new)?
-        }
-        None => rewrite_files(remote)?,
-    };
+    if let Some(admin) = &remote.admin {
+        warn_of_closed_ports(&addition.machines, admin.file());
+        notes.add(updates::record_machines(admin, &group, &addition.machines)?);
+    } else {
+        notes.add(rewrite_files(remote)?);
+    }
+    spread::return_role(remote)?;
+
     for address in addition.addresses() {
         let place = match (group.votes(&address), site.is_standby) {
             (true, _) => "votes".to_owned(),
@@ -96,52 +181,53 @@ pub fn run(remote: &mut Remote, hosts: &[String], zones: &[String], site: Option
             ));
         }
     }
-    notes.iter().for_each(say);
     addition.check_zones(&group)
 }
 
 /// Writes the folders of the new machines that are not running, and says how to start them.
-fn prepare(
-    remote: &Remote,
-    group: &Picture,
-    addition: &Addition,
-    others: &[Machine],
-    site: &Site,
-) -> Result<(), Error> {
-    let (running, silent): (Vec<Machine>, Vec<Machine>) =
-        addition.machines.iter().cloned().partition(|machine| group.is_running(&address_of(machine)));
-    let Some(first) = silent.first() else { return Ok(()) };
-    machines::warnings(&[others, &addition.machines].concat(), &silent).iter().for_each(warn);
-    if group.topology().servers().any(|seen| seen.server.zone.is_some()) && addition.zones.get(first).is_none() {
-        warn("the group has zones, and none is given here. Repeat this with --zones before you start the servers");
-    }
+fn prepare(remote: &Remote, all: &[Checked]) -> Result<(), Error> {
+    let newcomers = silent_machines(all);
+    let Checked { before, others, addition, site, .. } = &all[0];
     let Some(admin) = &remote.admin else {
-        let more = if site.is_standby {
-            format!(", `site {}` and `repl-compression sites`", site.name)
-        } else {
-            String::new()
-        };
-        say(format_args!(
-            "Start a server without data on {}, with the options of the other servers{more}.",
-            list(&silent)
-        ));
+        newcomers.warn(before.topology(), &[&others[..], &addition.machines].concat());
+        newcomers.explain_without_folder(site);
         return Ok(());
     };
-    let place = |machine: &Machine| Place {
-        zone: addition.zones.get(machine).map(String::from),
-        site: Some(site.clone()),
-        ..Place::default()
-    };
-    let places: Vec<(Machine, Place)> = silent.iter().map(|machine| (machine.clone(), place(machine))).collect();
-    let former: Vec<&Machine> = silent.iter().filter(|machine| group.is_removed(&address_of(machine))).collect();
-    let file = GroupFile { machines: [others, &running, &silent].concat(), ..admin.file().clone() };
-    updates::prepare(admin, &file, &places, &former)?;
-    let root = folders::root_of(admin);
-    let paths = silent.iter().map(|machine| root.join(folders::name_of(machine)).display().to_string());
-    let starts: Vec<init::Start> = silent.iter().map(|machine| (machine.clone(), Vec::new())).collect();
-    say(format_args!("Prepared {}.\n   {}", list(paths), init::how_to_start(&root, &starts)));
-    progress("This command waits for that. You may also stop it, and repeat it later.");
-    Ok(())
+
+    let mut file = with_running_shards(admin.file(), before.topology());
+    for Checked { before, others, addition, .. } in all {
+        let servers = others.iter().chain(&addition.machines);
+        let machines = servers.filter_map(|server| machine_of(before, &address_of(server))).collect();
+        match before.shard() {
+            Some(shard) => file.set_shard(ShardLine::new(shard, machines).map_err(init::Error::from)?),
+            None => file.machines = machines,
+        }
+    }
+    newcomers.prepare(admin, &file, before)
+}
+
+fn silent_machines(all: &[Checked]) -> Newcomers {
+    let mut newcomers = Newcomers::default();
+    for Checked { addition, before, site, takes_preference, .. } in all {
+        let mut silent = Vec::new();
+        for server in addition.machines.iter().filter(|server| !before.is_running(&address_of(server))) {
+            let machine = machine_of(before, &address_of(server)).expect("the server was found by its machine");
+            let place = Place {
+                zone: addition.zones.get(server).map(String::from),
+                site: Some(site.clone()),
+                ..Place::default()
+            };
+            newcomers.add(&machine, place, before);
+            silent.push(machine);
+        }
+
+        if let Some(shard) = before.shard()
+            && *takes_preference
+        {
+            newcomers.prefer_one_of(&silent, shard);
+        }
+    }
+    newcomers
 }
 
 impl Addition {
@@ -172,7 +258,20 @@ impl Addition {
                 check_folder(&address, server, self.has_admin_folder)?;
             }
         }
-        Ok(())
+        Ok(bus::check_converted(group, &self.addresses())?)
+    }
+
+    /// In a shard, introduces the running servers to the cluster, which then forgets their IDs from before a lost disk.
+    pub fn enter_cluster(&self, group: &Picture, replies: &Replies) -> Decision<()> {
+        if group.shard().is_none() {
+            return Ok(());
+        }
+
+        let primary = decision::primary(group)?.node;
+        self.check_servers(group)?;
+        bus::join(group, replies, &self.addresses(), primary)?;
+        decision::caught_up(group, &self.addresses())?;
+        bus::forget(group, replies, primary, |line| line.slots.is_empty() && bus::is_displaced(group, line))
     }
 
     /// Fails if a server runs in another zone than `--zones` says. This command cannot change the file on that machine.
@@ -277,8 +376,11 @@ pub(super) fn differing_options(
     address: &Address,
     new: &[Address],
 ) -> Decision<Vec<String>> {
-    let names: Vec<&str> =
-        options::OPTIONS.iter().filter(|option| option.is_usually_alike()).map(|option| option.name).collect();
+    // Each shard prefers one of its servers by that option.
+    let is_compared = |option: &&options::OptionSpec| {
+        option.is_usually_alike() && (group.shard().is_none() || option.name != "replica-priority")
+    };
+    let names: Vec<&str> = options::OPTIONS.iter().filter(is_compared).map(|option| option.name).collect();
     let values_of = |address: &Address| match group.node(address).filter(|_| group.is_running(address)) {
         Some(node) => match replies.to(Request::new(node, "config|get", &names)) {
             Ok(reply) => Ok(Some(reply)),

@@ -80,7 +80,12 @@ pub fn check_folder(address: &Address, server: &Server, has_admin_folder: bool) 
 /// the primary, if it is one of the machines that belong `directly` below it. In a group with sites each member finds its source by itself.
 pub fn unchain(group: &Picture, directly: &BTreeSet<Address>) -> Decision<()> {
     let is_left_behind = |address: &Address| {
-        directly.contains(address) && group.is_chained(address) && !group.votes(address) && !group.is_standby(address)
+        let takes_replicaof = group.server(address).is_some_and(|server| !server.is_clustered);
+        takes_replicaof
+            && directly.contains(address)
+            && group.is_chained(address)
+            && !group.votes(address)
+            && !group.is_standby(address)
     };
     let spare = group.machines().into_iter().find(is_left_behind).and_then(|address| group.node(&address));
     let Some((spare, primary)) = spare.zip(group.primary()).filter(|_| group.residents().is_empty()) else {

@@ -4,6 +4,7 @@
 
 use super::error::Error;
 use super::pending::Pending;
+use super::shard_error::ShardError;
 use super::words::{cause, name};
 use client::Failure;
 use client::group::Picture;
@@ -75,6 +76,12 @@ impl From<Order> for Next {
 impl From<Error> for Next {
     fn from(error: Error) -> Self {
         Self::Refuse(Box::new(error))
+    }
+}
+
+impl From<ShardError> for Next {
+    fn from(error: ShardError) -> Self {
+        Error::from(error).into()
     }
 }
 

@@ -1,11 +1,13 @@
 //! Why a command of `rekindle group` has not done its job.
 
 use super::pending::Pending;
+use super::shard_error::ShardError;
 use super::words::{describe, name, names};
 use crate::init;
 use crate::wording::{count, list};
 use base::machine::Machine;
 use base::rights::Role;
+use base::shard::ShardNumber;
 use base::text::as_line;
 use client::Refusal;
 use client::admin_folder::{FolderError, Problem, VARIABLE};
@@ -68,6 +70,9 @@ pub enum Error {
     Removed(Machine),
     Misplaced(Address, Misplacement),
     Output(io::Error),
+    /// The command has failed in this shard.
+    InShard(ShardNumber, Box<Self>),
+    Shards(ShardError),
 
     // `found`
     FoundedAlready {
@@ -143,6 +148,12 @@ impl From<init::Error> for Error {
     }
 }
 
+impl From<ShardError> for Error {
+    fn from(error: ShardError) -> Self {
+        Self::Shards(error)
+    }
+}
+
 impl From<FolderError> for Error {
     fn from(error: FolderError) -> Self {
         Self::Init(error.into())
@@ -180,7 +191,8 @@ impl fmt::Display for Error {
                 f.write_str("--cacert, --cert and --key need --tls: without it the password would be sent in the clear")
             }
             Self::Discovery(error) => error.fmt(f),
-            Self::Cluster => f.write_str("these servers are a cluster. Use rekindle cli --cluster for it"),
+            Self::Cluster => f.write_str("these servers are a cluster. Use rekindle cli --cluster for it. If it is from rekindle init, use its \
+                 present admin directory, without --member; rekindle group convert updates one from before a conversion"),
             Self::NotFounded(name) => write!(f, "{name} is not founded yet. Run rekindle group found"),
             Self::SeveralGroups(SeveralGroups(claims)) => write!(
                 f,
@@ -218,6 +230,8 @@ impl fmt::Display for Error {
                 name(machine),
                 as_line(owner)
             ),
+            Self::InShard(shard, error) => write!(f, "in shard {shard}, {error}"),
+            Self::Shards(error) => error.fmt(f),
             Self::Output(error) => write!(f, "cannot print: {error}"),
             Self::FoundedAlready { name, holders, has_primary } => {
                 let data = if holders.is_empty() { String::new() } else { format!(", and has data on {}", names(holders)) };

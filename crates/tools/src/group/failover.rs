@@ -2,46 +2,86 @@
 
 use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
+use super::parts::Part;
 use super::pending::Pending;
 use super::remote::Remote;
 use super::words::name;
-use super::{choice, voters};
+use super::{bus, choice, voters};
 use crate::wording::{say, warn};
 use client::group::Picture;
 use client::listing::Address;
 use client::server::Ailment;
+use client::topology::Member;
 
 /// How long the primary may hold writes while the target catches up, milliseconds.
 const PAUSE_MS_MAX: &str = "5000";
 /// Each attempt pauses the writers, so a target that cannot take over is not tried for long.
 const ATTEMPTS_MAX: usize = 3;
 
-pub fn run(remote: &mut Remote, host: Option<&str>) -> Result<(), Error> {
-    let before = remote.await_primary()?;
-    let target = host.map(|host| choose(&before, host)).transpose()?;
-    if let Some(target) = target.as_ref().filter(|target| before.is_primary(target)) {
-        say(format_args!("{} is the primary already.", name(target)));
-        return Ok(());
+pub fn run(parts: Vec<Part>) -> Result<(), Error> {
+    let mut checked = Vec::new();
+    for mut part in parts {
+        let host = part.hosts().pop();
+        let handover = part.remote.within(|remote| check(remote, host.as_deref()))?;
+        checked.push((part.remote, handover));
     }
-    let is_eligible =
-        |address: &Address| target.as_ref().map_or(!before.is_primary(address), |target| target == address);
+
+    for (mut remote, handover) in checked {
+        remote.within(|remote| carry_out(remote, &handover))?;
+    }
+    Ok(())
+}
+
+/// A change of the primary that the operator has asked for.
+struct Handover {
+    before: Picture<'static>,
+    target: Option<Address>,
+}
+
+impl Handover {
+    fn is_eligible(&self, address: &Address) -> bool {
+        self.target.as_ref().map_or(!self.before.is_primary(address), |target| target == address)
+    }
+}
+
+fn check(remote: &mut Remote, host: Option<&str>) -> Result<Handover, Error> {
+    let before = remote.await_primary()?;
+    bus::check_converted(&before, &before.machines())?;
+    let handover = Handover { target: host.map(|host| choose(&before, host)).transpose()?, before };
+
+    let is_eligible = |address: &Address| handover.is_eligible(address);
     remote.require("Nothing was changed.", |group, replies| {
         eligible_primary(group, is_eligible).map_or_else(|| lasting_successor(group, replies, is_eligible), Ok)
     })?;
+    Ok(handover)
+}
+
+fn carry_out(remote: &mut Remote, handover: &Handover) -> Result<(), Error> {
+    let before = &handover.before;
+    let role = remote.shard().map_or("the primary".into(), |shard| format!("the primary of shard {shard}"));
+    if let Some(target) = &handover.target
+        && before.is_primary(target)
+        && remote.look()?.is_primary(target)
+    {
+        say(format_args!("{} is {role} already.", name(target)));
+        return Ok(());
+    }
+
+    let is_eligible = |address: &Address| handover.is_eligible(address);
     let advice = "rekindle group shows which machine is the primary now.";
     let primary = remote.wait(advice, |group, replies| {
         eligible_primary(group, is_eligible).map_or_else(|| hand_over(group, replies, is_eligible), Ok)
     })?;
     // The group is as safe as before only when the others follow the new primary.
-    remote.wait(advice, |group, _| all_follow(&before, group))?;
-    remote.await_health(&before)?;
+    remote.wait(advice, |group, _| all_follow(before, group))?;
+    remote.await_health(before)?;
 
     let return_ms = remote.require(advice, |group, replies| return_delay_ms(group, replies, &primary))?;
     if return_ms.is_none() && !remote.await_primary()?.is_primary(&primary) {
         return Err(Error::RoleLost(primary));
     }
 
-    say(format_args!("{} is the primary now.", name(&primary)));
+    say(format_args!("{} is {role} now.", name(&primary)));
     if let Some(delay_ms) = return_ms {
         warn(format_args!(
             "it will hand over again after {delay_ms} ms or more, since it has quorum-return-after and another machine has a better replica-priority"
@@ -109,7 +149,7 @@ pub(super) fn lasting_successor(
 }
 
 /// A machine's value of a numeric option. An option that cannot be read counts as 0, which is off.
-fn number(group: &Picture, replies: &Replies, address: &Address, option: &str) -> Decision<u64> {
+pub fn number(group: &Picture, replies: &Replies, address: &Address, option: &str) -> Decision<u64> {
     let Some(node) = group.node(address).filter(|_| group.is_running(address)) else { return Ok(0) };
     Ok(replies.option_if_told(node, option)?.and_then(|value| value.parse().ok()).unwrap_or(0))
 }
@@ -123,12 +163,24 @@ pub fn hand_over<T>(group: &Picture, replies: &Replies, is_eligible: impl Fn(&Ad
         return wait(under_way);
     }
     let target = successor(group, is_eligible)?;
-    if replies.times_accepted("failover") >= ATTEMPTS_MAX {
+    let request = handover_request(group, primary, &target);
+    if replies.times_accepted(request.name) >= ATTEMPTS_MAX {
         return Err(Error::HandoverFails(from, ATTEMPTS_MAX).into());
     }
-    let request = Request::about(primary.node, "failover", &["TO"], &target, &["TIMEOUT", PAUSE_MS_MAX]);
     let notice = format!("Handing over from {} to {}.", name(&from), name(&target));
     Err(Order::new(request, under_way).with_notice(notice).into())
+}
+
+/// Cluster mode refuses `FAILOVER`, so there the target asks for the role. During a conversion the two may differ in mode.
+fn handover_request(group: &Picture, primary: Member, target: &Address) -> Request {
+    let node = group.node(target).expect("a successor has answered");
+    if !primary.server.is_clustered {
+        Request::about(primary.node, "failover", &["TO"], target, &["TIMEOUT", PAUSE_MS_MAX])
+    } else if node.server().is_some_and(|server| server.is_clustered) {
+        Request::new(node, "cluster|failover", &[])
+    } else {
+        Request::new(node, "replicaof", &["NO", "ONE"])
+    }
 }
 
 /// Waits for the machines that had caught up `before` a handover, are still running, and do not follow the new primary yet.

@@ -8,9 +8,9 @@ use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
 use super::interrupted::{self, Leaderless};
 use super::pending::Pending;
-use super::remote::{self, Remote};
-use super::voters;
+use super::remote::Remote;
 use super::words::{describe, expired, name, names};
+use super::{bus, voters};
 use crate::init::folders::{self, APP_URL};
 use crate::init::updates;
 use crate::set_up::{self, Passwords, SHARED_ROLES};
@@ -28,20 +28,15 @@ use std::time::{Duration, Instant};
 
 const REPEAT: &str = "When that is fixed, repeat rekindle group found.";
 
-pub fn run(patience: Duration) -> Result<(), Error> {
-    let admin = remote::admin_folder(false)?;
+pub fn run(admin: AdminFolder, patience: Duration) -> Result<(), Error> {
     let (file, users) = (admin.file(), hashes(&admin)?);
     folders::check_writable(&admin)?;
     let outdated: Vec<Address> =
         file.machines.iter().filter(|machine| folders::has_expired(&admin, machine)).map(address_of).collect();
     let mut remote = Remote::of_folder(admin.clone(), &Access::default(), patience)?;
     let first = remote.require(&format!("Nothing was changed. {REPEAT}"), |group, _| check(group, file, &outdated))?;
-    warn_of_closed_ports(&file.machines);
-    let mut leaderless = Leaderless::default();
-    let id = remote.wait(REPEAT, |group, replies| {
-        interrupted::resume(group, replies, leaderless.is_stuck(Instant::now(), group))?;
-        advance(group, &first)
-    })?;
+    warn_of_closed_ports(&file.machines, file);
+    let id = found_quorum(&mut remote, &first, REPEAT)?;
     remote.wait(REPEAT, |group, replies| create_users(group, replies, &users))?;
     if file.archive.is_some() {
         remote.wait(REPEAT, expect_archive)?;
@@ -54,6 +49,23 @@ pub fn run(patience: Duration) -> Result<(), Error> {
         admin.path().join(APP_URL).display()
     ));
     Ok(())
+}
+
+/// Makes a commit quorum of the listed servers, unless they are one. Returns its ID.
+pub(super) fn found_quorum(remote: &mut Remote, first: &Address, advice: &str) -> Result<String, Error> {
+    let mut leaderless = Leaderless::default();
+    remote.wait(advice, |group, replies| {
+        interrupted::resume(group, replies, leaderless.is_stuck(Instant::now(), group))?;
+
+        let founder = match group.id() {
+            Some(_) => interrupted::founder(group).map(|member| member.node),
+            None => group.node(first),
+        };
+        if let Some(founder) = founder {
+            bus::join(group, replies, group.listed(), founder)?;
+        }
+        advance(group, first)
+    })
 }
 
 /// Checks that all machines answer as themselves, and that the group is not founded. Returns the machine that is to be the first primary.
@@ -99,7 +111,7 @@ fn choose_first(group: &Picture) -> Result<Address, Error> {
 }
 
 /// Applications and Prometheus may be let in where this machine is not, so a closed port is no error.
-pub fn warn_of_closed_ports(machines: &[Machine]) {
+pub fn warn_of_closed_ports(machines: &[Machine], file: &GroupFile) {
     let probe = |machine: &Machine, port: u16, purpose: &str| {
         let error = Connection::tcp(machine.host(), port, Duration::from_secs(2)).err()?;
         Some(format!(
@@ -109,8 +121,9 @@ pub fn warn_of_closed_ports(machines: &[Machine]) {
         ))
     };
     std::thread::scope(|scope| {
-        let ports =
-            machines.iter().flat_map(|m| [(m, m.app_port(), "applications"), (m, m.admin_port(), "monitoring")]);
+        // A shard serves applications on the port that this command uses.
+        let app_port = |machine: &Machine| if file.has_shards() { machine.port() } else { machine.app_port() };
+        let ports = machines.iter().flat_map(|m| [(m, app_port(m), "applications"), (m, m.admin_port(), "monitoring")]);
         let probes: Vec<_> =
             ports.map(|(machine, port, purpose)| scope.spawn(move || probe(machine, port, purpose))).collect();
         probes.into_iter().filter_map(|probe| probe.join().ok().flatten()).for_each(warn);
@@ -137,8 +150,9 @@ pub(super) fn advance(group: &Picture, first: &Address) -> Decision<String> {
 /// The commands that make the other servers follow the first, and the first found the group.
 fn gather(group: &Picture, first: &Address) -> Order {
     let is_apart = |node: &&Node| {
-        node.server()
-            .is_some_and(|server| server.group_id().is_none() && server.replication.source.as_ref() != Some(first))
+        node.server().is_some_and(|server| {
+            !server.is_clustered && server.group_id().is_none() && server.replication.source.as_ref() != Some(first)
+        })
     };
     let others = group.listed().iter().filter(|address| *address != first).filter_map(|address| group.node(address));
     let mut requests: Vec<Request> =
@@ -176,7 +190,7 @@ fn lacks_majority(first: &Address) -> Pending {
 }
 
 /// The shared users, each with the hash of its password. The servers get only the hashes.
-fn hashes(admin: &AdminFolder) -> Result<Vec<(rights::Role, String)>, Error> {
+pub(super) fn hashes(admin: &AdminFolder) -> Result<Vec<(rights::Role, String)>, Error> {
     SHARED_ROLES.into_iter().map(|role| Ok((role, set_up::hash(&admin.login(role)?.password)))).collect()
 }
 

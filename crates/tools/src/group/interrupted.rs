@@ -29,7 +29,7 @@ impl Leaderless {
 }
 
 /// The member that leads the group, or is still founding it.
-fn founder<'a>(group: &'a Picture) -> Option<Member<'a>> {
+pub fn founder<'a>(group: &'a Picture) -> Option<Member<'a>> {
     let founding = || group.members().find(|member| member.quorum.state == QuorumState::Founding);
     group.leader().map(|(leader, _)| leader).or_else(founding)
 }
@@ -70,7 +70,7 @@ pub fn resume(group: &Picture, replies: &Replies, is_stuck: bool) -> Decision<()
     Err(Order::all(requests, Pending::new("the interrupted founding is being continued")).into())
 }
 
-fn has_shared_user(replies: &Replies, node: &Node) -> Decision<bool> {
+pub fn has_shared_user(replies: &Replies, node: &Node) -> Decision<bool> {
     let users = replies.to(Request::new(node, "acl|users", &[]))?.elements().iter().map(text);
     Ok(users.into_iter().any(|user| SHARED_ROLES.iter().any(|role| role.user() == user)))
 }

@@ -8,24 +8,34 @@
 //! | `status.rs` | the table and the health, also without a subcommand |
 //! | `decision.rs` | what a decision can be: a result, a wait, a question, an order or a refusal |
 //! | `remote.rs` | the loop that looks at the group and carries decisions out |
-//! | `pending.rs`, `words.rs`, `error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
+//! | `pending.rs`, `words.rs`, `error.rs`, `shard_error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
 //! | `choice.rs`, `voters.rs` | the decisions that several commands share |
+//! | `newcomers.rs` | the machines that need a folder |
+//! | `parts.rs` | which shards a command concerns. It makes the same decisions in each |
+//! | `bus.rs`, `primaries.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, and the primaries' places |
 //! | `tend.rs` | the command that runs beside a server, and reuses the decisions of `found.rs` and `voters.rs` |
 //! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
 //! | `tests/` | a table for each decision |
 
 mod add;
+mod bus;
 mod choice;
 mod decision;
 mod error;
 mod failover;
 mod found;
+mod found_shards;
 mod interrupted;
+mod newcomers;
+mod parts;
 mod pending;
+mod primaries;
 mod recover;
 mod remote;
 mod remove;
 mod restart;
+mod shard_error;
+mod spread;
 mod status;
 mod switch;
 mod tend;
@@ -34,9 +44,11 @@ mod tests;
 mod voters;
 mod words;
 
+use base::shard::ShardNumber;
 use clap::{CommandFactory, Subcommand};
 use client::{AdminFolder, tool};
 use error::Error;
+use parts::{Hosts, Scope};
 use remote::{Reach, Remote};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -73,24 +85,15 @@ enum Command {
     Status(status::Options),
     /// Founds the group, once all its servers are running, and creates its users.
     Found {
+        /// Build these shards again without data, because all their disks are lost.
+        #[arg(long, value_name = "N,…", value_delimiter = ',')]
+        empty_shard: Vec<ShardNumber>,
         /// Give up after this many seconds without progress. The default is 60.
         #[arg(long, value_name = "SECONDS", value_parser = remote::seconds())]
         timeout: Option<u64>,
     },
     /// Writes the directories of new machines, and waits until their servers have caught up.
-    Add {
-        /// The new machines, each as HOST or HOST:PORT.
-        #[arg(value_name = "HOST", required = true)]
-        hosts: Vec<String>,
-        /// The zone of each host, in the same order.
-        #[arg(long, value_name = "ZONE,…", value_delimiter = ',')]
-        zones: Vec<String>,
-        /// The site of these machines. Any site but the active one is a standby for disasters. A group begins in the site main.
-        #[arg(long, value_name = "NAME")]
-        site: Option<String>,
-        #[command(flatten)]
-        reach: Reach,
-    },
+    Add(add::Options),
     /// Takes machines out of the group, running or not. They stay out until they are added again.
     Remove {
         /// The machines, as rekindle group shows them.
@@ -100,14 +103,14 @@ enum Command {
         #[arg(long)]
         unknown: bool,
         #[command(flatten)]
-        reach: Reach,
+        scope: Scope,
     },
     /// Makes another machine the primary, without losing a write.
     Failover {
         /// The new primary. The default is a voter that has caught up.
         host: Option<String>,
         #[command(flatten)]
-        reach: Reach,
+        scope: Scope,
     },
     /// Moves the voters and the primary to a standby site, without losing a write. The other site becomes the standby.
     Switch {
@@ -122,7 +125,7 @@ enum Command {
         #[arg(value_name = "HOST")]
         hosts: Vec<String>,
         #[command(flatten)]
-        reach: Reach,
+        scope: Scope,
     },
     /// Continues on a surviving machine after a majority of the voters, or the active site, is lost. That may lose acknowledged writes.
     Recover {
@@ -133,7 +136,7 @@ enum Command {
         #[arg(long)]
         yes: bool,
         #[command(flatten)]
-        reach: Reach,
+        scope: Scope,
     },
     /// Runs beside each server, as in the Helm chart: founds the group, keeps the number of voters, and expects the archive.
     ///
@@ -178,20 +181,31 @@ fn run(command: &Command) -> Result<u8, Error> {
     let done = match command {
         Command::Status(options) => return status::run(options),
         Command::Tend(options) => tend::run(options),
-        Command::Found { timeout } => found::run(timeout.map_or(PATIENCE, Duration::from_secs)),
-        Command::Add { hosts, zones, site, reach } => {
-            add::run(&mut Remote::open(reach, PATIENCE_OF_ADD, hosts)?, hosts, zones, site.as_deref())
+        Command::Found { timeout, empty_shard } => {
+            let admin = remote::admin_folder(false)?;
+            let patience = timeout.map_or(PATIENCE, Duration::from_secs);
+            if admin.file().has_shards() || !empty_shard.is_empty() {
+                found_shards::run(admin, patience, empty_shard)
+            } else {
+                found::run(admin, patience)
+            }
         }
-        Command::Switch { site, reach } => switch::run(&mut Remote::open(reach, PATIENCE, &[])?, site),
-        Command::Remove { hosts, unknown, reach } => {
-            remove::run(&mut Remote::open(reach, PATIENCE, hosts)?, hosts, *unknown)
+        Command::Add(options) => add::run(options, PATIENCE_OF_ADD),
+        Command::Switch { site, reach } => {
+            if reach.member.is_none() && remote::admin_folder(true)?.file().has_shards() {
+                return Err(crate::init::Error::SiteRefused { has_shards: true }.into());
+            }
+            switch::run(&mut Remote::open(reach, PATIENCE, &[])?, site)
         }
-        Command::Failover { host, reach } => {
-            failover::run(&mut Remote::open(reach, PATIENCE, host.as_slice())?, host.as_deref())
+        Command::Remove { hosts, unknown, scope } => {
+            remove::run(parts::open(scope, PATIENCE, hosts, Hosts::Leaving { may_be_unknown: *unknown })?, *unknown)
         }
-        Command::Restart { hosts, reach } => restart::run(&mut Remote::open(reach, PATIENCE, hosts)?, hosts),
-        Command::Recover { host, yes, reach } => {
-            recover::run(&mut Remote::open(reach, PATIENCE, host.as_slice())?, host.as_deref(), *yes)
+        Command::Failover { host, scope } => {
+            failover::run(parts::open(scope, PATIENCE, host.as_slice(), Hosts::Members)?)
+        }
+        Command::Restart { hosts, scope } => restart::run(parts::open(scope, PATIENCE, hosts, Hosts::Members)?),
+        Command::Recover { host, yes, scope } => {
+            recover::run(parts::open(scope, PATIENCE, host.as_slice(), Hosts::Members)?, *yes)
         }
     };
     done.map(|()| 0)

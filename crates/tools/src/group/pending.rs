@@ -74,7 +74,8 @@ impl Pending {
         }
         let mut voters: Vec<Address> = group.voters().into_iter().map(|voter| voter.address).collect();
         voters.retain(|voter| matches!(group.stage(voter), Stage::Down(_) | Stage::Loading(_) | Stage::Stranger));
-        Self::with_machines("the group has no primary", group, &voters)
+        let whole = group.shard().map_or("the group".into(), |shard| format!("shard {shard}"));
+        Self::with_machines(&format!("{whole} has no primary"), group, &voters)
     }
 
     /// The sentence, without a full stop.

@@ -3,11 +3,12 @@
 use super::choice;
 use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
+use super::parts::Part;
 use super::pending::Pending;
 use super::remote::Remote;
-use super::words::{add_command, arguments, name, names};
+use super::words::{add_command, arguments_in, name, names};
 use crate::init::updates;
-use crate::wording::{count, progress, say, warn};
+use crate::wording::{confirm, count, say, warn};
 use base::text::as_line;
 use client::group::{Picture, Presence};
 use client::health::Release;
@@ -16,7 +17,6 @@ use client::server::{Doubt, Holding, Quorum, Sighting};
 use client::tool::size;
 use client::topology::Node;
 use std::collections::BTreeSet;
-use std::io::{self, BufRead, Read, Write};
 
 /// What the survivor knows, and how the group would continue.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,31 +44,70 @@ pub(super) enum Diagnosis {
     Lost(Plan, Vec<Sighting>),
 }
 
-pub fn run(remote: &mut Remote, host: Option<&str>, is_confirmed: bool) -> Result<(), Error> {
+const UNCHANGED: &str = "Nothing was changed.";
+
+/// A recovery that has been explained to the operator.
+struct Recovery {
+    survivor: Address,
+    plan: Plan,
+    complete_until: String,
+}
+
+pub fn run(parts: Vec<Part>, is_confirmed: bool) -> Result<(), Error> {
+    let mut due = Vec::new();
+    for mut part in parts {
+        let host = part.hosts().pop();
+        if let Some(recovery) = part.remote.within(|remote| explain(remote, host.as_deref()))? {
+            due.push((part.remote, recovery));
+        }
+    }
+
+    let survivors = names(due.iter().map(|(_, recovery)| &recovery.survivor));
+    if !due.is_empty() && !is_confirmed && !confirm(format_args!("continue on {survivors}")) {
+        return Err(Error::NotConfirmed);
+    }
+
+    // Each shard should serve as soon as it can, so none waits until another has copied its data.
+    for (at, (remote, Recovery { survivor, plan, .. })) in due.iter_mut().enumerate() {
+        let advice = if at == 0 { UNCHANGED } else { "Repeat the command to finish it." };
+        remote.within(|remote| remote.expect(advice, |group, replies| force(group, replies, survivor, plan)))?;
+    }
+    for (remote, recovery) in &mut due {
+        remote.within(|remote| finish(remote, recovery))?;
+    }
+    Ok(())
+}
+
+/// Says what a recovery would lose, or that none is needed.
+fn explain(remote: &mut Remote, host: Option<&str>) -> Result<Option<Recovery>, Error> {
     let survivor = choose_survivor(&remote.look()?, host)?;
-    let unchanged = "Nothing was changed.";
     let (diagnosis, group) =
-        remote.expect(unchanged, |group, replies| Ok((diagnose(group, replies, &survivor)?, group.clone())))?;
+        remote.expect(UNCHANGED, |group, replies| Ok((diagnose(group, replies, &survivor)?, group.clone())))?;
     let (plan, sightings) = match diagnosis {
         Diagnosis::Serves(primary) => {
-            say(format_args!("{} is the primary and has a majority, so there is nothing to recover.", name(&primary)));
+            let place = remote.shard().map_or(String::new(), |shard| format!(" in shard {shard}"));
+            say(format_args!(
+                "{} is the primary and has a majority, so there is nothing to recover{place}.",
+                name(&primary)
+            ));
             if !group.residents().is_empty() {
                 say(format_args!("The active site is {}.", as_line(group.active_site())));
             }
             advise(&group);
-            return Ok(());
+            return Ok(None);
         }
         Diagnosis::Lost(plan, sightings) => (plan, sightings),
     };
+
     let complete_until = completeness(&group);
     let findings: Vec<String> = sightings.iter().map(|sighting| finding(&group, sighting)).collect();
-    say(explanation(remote.title(), &survivor, &plan, &findings, &complete_until));
-    if !is_confirmed {
-        confirm(&survivor)?;
-    }
-    remote.expect(unchanged, |group, replies| force(group, replies, &survivor, &plan))?;
-    let advice = format!("The log of {} says what it waits for. The command can be repeated.", name(&survivor));
-    let primary = remote.wait(&advice, |group, _| has_recovered(group, &survivor))?;
+    say(explanation(&remote.title(), &survivor, &plan, &findings, &complete_until));
+    Ok(Some(Recovery { survivor, plan, complete_until }))
+}
+
+fn finish(remote: &mut Remote, Recovery { survivor, plan, complete_until }: &Recovery) -> Result<(), Error> {
+    let advice = format!("The log of {} says what it waits for. The command can be repeated.", name(survivor));
+    let primary = remote.wait(&advice, |group, _| has_recovered(group, survivor))?;
     let group = super::voters::await_reports(remote)?;
     say(format_args!("Recovered {}. {} is the primary, and accepts writes.", remote.title(), name(&primary)));
     if let Some(site) = &plan.promoted_site {
@@ -165,10 +204,16 @@ pub(super) fn diagnose(group: &Picture, replies: &Replies, survivor: &Address) -
         has_data: holder.is_some(),
         own_keys: node.server().filter(|_| holder.is_none()).map_or(0, |server| server.keys),
         unseen_sites: unseen_sites(group),
-        is_alone: group.machines_in(site).iter().filter(|address| group.is_running(address)).count() < wanted,
+        is_alone: group.machines_in(site).iter().filter(|address| will_follow(group, address)).count() < wanted,
         promoted_site: group.is_standby(survivor).then(|| site.to_owned()),
     };
     Ok(Diagnosis::Lost(plan, sightings))
+}
+
+/// Whether a server will follow the survivor by itself. In a shard, one that has lost its disk must be added first.
+fn will_follow(group: &Picture, address: &Address) -> bool {
+    group.is_running(address)
+        && (group.shard().is_none() || group.node(address).is_some_and(|node| group.contains(node)))
 }
 
 fn unseen_sites(group: &Picture) -> Vec<String> {
@@ -282,19 +327,6 @@ pub(super) fn explanation(
     text + "This cannot be undone."
 }
 
-fn confirm(survivor: &Address) -> Result<(), Error> {
-    let _ = write!(io::stderr(), "Type yes to continue on {}: ", name(survivor));
-    let mut answer = String::new();
-    let length = io::stdin().lock().take(100).read_line(&mut answer).unwrap_or(0);
-    if answer.trim().eq_ignore_ascii_case("yes") {
-        return Ok(());
-    }
-    if length == 0 {
-        progress("");
-    }
-    Err(Error::NotConfirmed)
-}
-
 /// Returns the primary once there is one, and all running members in the survivor's site have caught up with it.
 pub(super) fn has_recovered(group: &Picture, survivor: &Address) -> Decision<Address> {
     let mut members = group.machines_in(group.site(survivor));
@@ -316,9 +348,27 @@ fn advise(group: &Picture) {
         return;
     }
 
+    if let Some(shard) = group.shard() {
+        let mut absent = group.machines();
+        absent.retain(|address| !will_follow(group, address));
+        if !absent.is_empty() {
+            let hosts = arguments_in(group, &absent);
+            say(format_args!(
+                "Shard {shard} lacks {}. With those running, with or without data, run:\n  rekindle group add {hosts}\n\
+                 Or replace them:\n  {}\n  rekindle group remove {hosts}",
+                names(&absent),
+                add_command(group, group.active_site(), absent.len())
+            ));
+        }
+        return;
+    }
+
     let missing = 3usize.saturating_sub(running.len());
-    let remove =
-        if lost.is_empty() { String::new() } else { format!("\n  rekindle group remove {}", arguments(&lost)) };
+    let remove = if lost.is_empty() {
+        String::new()
+    } else {
+        format!("\n  rekindle group remove {}", arguments_in(group, &lost))
+    };
     if missing > 0 {
         let restart = if lost.is_empty() {
             String::new()

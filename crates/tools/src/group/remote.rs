@@ -5,12 +5,14 @@ use super::decision::{self, Decision, Next, Order, Replies, Request};
 use super::error::Error;
 use super::pending::Watch;
 use crate::wording::progress;
+use base::shard::ShardNumber;
 use client::access::Access;
 use client::admin_folder::address_of;
 use client::group::{Named, Picture, Tracker};
 use client::health::{Health, SetUp};
 use client::listing::Address;
-use client::topology::{Discovery, Question, Sessions, Standing};
+use client::shard_line::ShardLine;
+use client::topology::{Discovery, Question, Sessions, Standing, Topology};
 use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,15 +43,22 @@ pub fn seconds() -> clap::builder::RangedU64ValueParser {
 pub struct Reach {
     /// Any member of the group, in place of REKINDLE_GROUP. The admin directory is then not updated.
     #[arg(long, value_name = "HOST:PORT")]
-    member: Option<String>,
+    pub member: Option<String>,
     #[command(flatten)]
-    access: Access,
+    pub access: Access,
     /// Give up after this many seconds without progress. The default is 60, and 900 for add.
     #[arg(long, value_name = "SECONDS", value_parser = seconds())]
     timeout: Option<u64>,
 }
 
-/// A group whose servers can be asked.
+impl Reach {
+    /// The time of `--timeout`, or else the command's `default`.
+    pub fn patience(&self, default: Duration) -> Duration {
+        self.timeout.map_or(default, Duration::from_secs)
+    }
+}
+
+/// A group, or one of its shards, whose servers can be asked.
 pub struct Remote {
     /// The admin folder, unless the operator has named a member.
     pub admin: Option<AdminFolder>,
@@ -73,7 +82,7 @@ pub fn admin_folder(takes_member: bool) -> Result<AdminFolder, Error> {
 impl Remote {
     /// Finds a group that has been founded. If no listed machine has it, the folder may be an old copy, so the command's `hosts` are asked.
     pub fn open(reach: &Reach, patience: Duration, hosts: &[String]) -> Result<Self, Error> {
-        let patience = reach.timeout.map_or(patience, Duration::from_secs);
+        let patience = reach.patience(patience);
         let mut remote = match reach.member.as_deref() {
             Some("") => return Err(Error::EmptyMember),
             Some(member) => Self::at(member, &reach.access, patience)?,
@@ -82,15 +91,33 @@ impl Remote {
         if !hosts.is_empty() && remote.look()?.id().is_none() {
             remote.seeds.extend(hosts.iter().filter_map(|host| host.parse().ok()).map(|machine| address_of(&machine)));
         }
-        let named = remote.tracker.named().clone();
+        remote.require_group()?;
+        Ok(remote)
+    }
+
+    /// Checks that a running server has the group or the shard.
+    pub fn require_group(&mut self) -> Result<(), Error> {
+        let named = self.tracker.named().clone();
         let advice = match named {
             Named::Folder(_) => {
                 "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
             }
             Named::Member(_) | Named::Shard(..) => "",
         };
-        remote.require(advice, |group, _| choice::has_group(group, &named))?;
-        Ok(remote)
+        self.require(advice, |group, _| choice::has_group(group, &named))
+    }
+
+    /// One shard of this admin folder's group. Its looks show the servers of all shards.
+    pub fn of_shard(&self, line: &ShardLine) -> Self {
+        let admin = self.admin.clone().expect("only an admin folder names shards");
+        Self {
+            tracker: Tracker::new(Named::Shard(admin.name().to_owned(), line.clone())),
+            admin: Some(admin),
+            discovery: self.discovery.clone(),
+            seeds: self.seeds.iter().cloned().chain(line.addresses()).collect(),
+            direct: BTreeSet::new(),
+            patience: self.patience,
+        }
     }
 
     /// The machines of an admin folder, which need not have a group yet.
@@ -122,8 +149,27 @@ impl Remote {
     }
 
     /// The group's name for a sentence.
-    pub fn title(&self) -> &str {
-        self.admin.as_ref().map_or("the group", AdminFolder::name)
+    pub fn title(&self) -> String {
+        let name = self.admin.as_ref().map_or("the group", AdminFolder::name);
+        self.shard().map_or(name.to_owned(), |shard| format!("shard {shard} of {name}"))
+    }
+
+    /// The shard's number, if this is one shard of a group.
+    pub fn shard(&self) -> Option<ShardNumber> {
+        self.tracker.named().shard()
+    }
+
+    /// Does some work, and has its error name the shard.
+    pub fn within<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+        work(self).map_err(|error| match self.shard() {
+            Some(shard) => Error::InShard(shard, Box::new(error)),
+            None => error,
+        })
+    }
+
+    /// In a shard, has these servers count as removed once the cluster has forgotten them.
+    pub fn expect_removal(&mut self, servers: &[Address]) {
+        self.tracker.expect_removal(servers);
     }
 
     /// The login with which the servers are asked.
@@ -138,9 +184,14 @@ impl Remote {
     }
 
     /// Asks all servers for their state.
-    pub fn look(&mut self) -> Result<Picture<'static>, Error> {
+    pub fn topology(&self) -> Topology {
         let seed = |address: &Address| Question { address: address.clone(), standing: Standing::Member };
-        let topology = self.discovery.revisit(&self.seeds.iter().map(seed).collect::<Vec<_>>(), None);
+        self.discovery.revisit(&self.seeds.iter().map(seed).collect::<Vec<_>>(), None)
+    }
+
+    /// Asks all servers for their state, and finds the group or the shard among them.
+    pub fn look(&mut self) -> Result<Picture<'static>, Error> {
+        let topology = self.topology();
         let group = self.tracker.picture(topology).map_err(Error::SeveralGroups)?;
         self.seeds.extend(group.members().map(|member| member.node.asked_at.clone()));
         let is_direct =

@@ -2,31 +2,85 @@
 
 use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
+use super::parts::Part;
 use super::pending::Pending;
 use super::remote::Remote;
 use super::voters::{self, Change};
 use super::words::{add_command, name, names};
-use super::{add, choice, failover};
+use super::{add, bus, choice, failover, spread};
 use crate::init::{folders, updates};
-use crate::wording::say;
+use crate::wording::{Notes, say};
 use client::admin_folder::address_of;
 use client::group::Picture;
 use client::listing::Address;
 
-pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Result<(), Error> {
-    let before = remote.await_primary()?;
-    let leaving = choose(&before, hosts, allows_unknown)?;
+const REPEAT: &str = "Repeat the command to finish it.";
+/// The servers of a shard need the right to pass users on.
+pub const PASSWORD_NOTE: &str = "A machine that leaves still has the servers' password, which can create users in a group \
+    with shards, and a certificate for the cluster bus. Erase its disk, close the group's ports to it, and change that \
+    password: see docs/users.md.";
+
+pub fn run(parts: Vec<Part>, allows_unknown: bool) -> Result<(), Error> {
+    if parts.is_empty() {
+        say("The group has no such server any more.");
+    }
+
+    let mut checked = Vec::new();
+    for mut part in parts {
+        let hosts = part.hosts();
+        let before = part.remote.within(Remote::await_primary)?;
+        let leaving = part.remote.within(|remote| check(remote, &before, &hosts, allows_unknown))?;
+        checked.push((part.remote, before, leaving));
+    }
+
+    let mut notes = Notes::default();
+    for (mut remote, before, leaving) in checked {
+        notes.add(remote.within(|remote| remove(remote, &before, &leaving))?);
+    }
+    notes.print();
+    Ok(())
+}
+
+/// Returns the servers to remove, which the group can do without.
+fn check(remote: &mut Remote, before: &Picture, hosts: &[String], allows_unknown: bool) -> Result<Vec<Address>, Error> {
+    let leaving = choose(before, hosts, allows_unknown)?;
     remote.admin.as_ref().map(folders::check_writable).transpose()?;
+    if before.primary().is_some_and(|primary| primary.server.is_clustered) {
+        // The cluster cannot keep out a server that it has never met.
+        bus::check_converted(before, &leaving)?;
+        remote.expect_removal(&leaving);
+    }
+
     remote.require("Nothing was changed.", |group, _| plan(group, &leaving))?;
-    remote.wait("Repeat the command to finish it.", |group, replies| advance(&before, group, replies, &leaving))?;
+    Ok(leaving)
+}
+
+/// Returns notes for the operator.
+fn remove(remote: &mut Remote, before: &Picture, leaving: &[Address]) -> Result<Vec<String>, Error> {
+    spread::pass_preference_on(remote, leaving)?;
+    remote.wait(REPEAT, |group, replies| advance(before, group, replies, leaving))?;
     let group = voters::settle(remote, Change::Shrink)?;
-    let notes = match &remote.admin {
+    if remote.shard().is_some() {
+        remote.wait(REPEAT, |group, _| bus::reset(group, leaving))?;
+        spread::return_role(remote)?;
+    }
+
+    let mut notes = match &remote.admin {
         Some(admin) => updates::record_machines(admin, &group, &[])?,
         None => add::rewrite_files(remote)?,
     };
     let (verb, pronoun) = if leaving.len() == 1 { ("is", "it") } else { ("are", "them") };
-    say(format_args!("{} {verb} removed. You may switch {pronoun} off.", names(&leaving)));
-    for address in &leaving {
+    if let Some(shard) = remote.shard() {
+        say(format_args!(
+            "{} {verb} removed from shard {shard}. Stop and disable the unit {} there.",
+            names(leaving),
+            shard.unit()
+        ));
+        notes.push(PASSWORD_NOTE.into());
+    } else {
+        say(format_args!("{} {verb} removed. You may switch {pronoun} off.", names(leaving)));
+    }
+    for address in leaving {
         if let Some(copies) = before.server(address).and_then(|server| server.disk.kept_copies.as_ref()) {
             say(format_args!(
                 "Warning: {} has a kept copy of replaced data, {:.200}, which the verdict no longer reports. \
@@ -37,8 +91,7 @@ pub fn run(remote: &mut Remote, hosts: &[String], allows_unknown: bool) -> Resul
         }
     }
     voters::summarize(remote, &group);
-    notes.iter().for_each(say);
-    Ok(())
+    Ok(notes)
 }
 
 /// The machines that the operator means, each once.
@@ -64,12 +117,36 @@ pub(super) fn choose(group: &Picture, hosts: &[String], allows_unknown: bool) ->
 pub(super) fn advance(before: &Picture, group: &Picture, replies: &Replies, leaving: &[Address]) -> Decision<()> {
     let primary = decision::primary(group)?.node;
     failover::all_follow(before, group)?;
-    let Some(address) = plan(group, leaving)?.into_iter().next() else { return Ok(()) };
+    let Some(address) = plan(group, leaving)?.into_iter().next() else {
+        return forget(group, replies, leaving);
+    };
     if leaving.iter().any(|address| group.is_primary(address)) {
         return failover::hand_over(group, replies, |address| !leaving.contains(address));
     }
+    if primary.cluster().is_some() {
+        // The primary unseats a dead voter only when each node that is left in the shard is connected.
+        let mut due = leaving.to_vec();
+        due.retain(|other| *other == address || !group.is_running(other));
+        forget(group, replies, &due)?;
+        return wait(format!(
+            "the primary is removing {}. If that lasts, start or remove the other servers that are down",
+            name(&address)
+        ));
+    }
+
     let request = Request::about(primary, "quorum", &["REMOVE"], &address, &[]);
     Err(Order::new(request, format!("the primary is removing {}", name(&address))).into())
+}
+
+/// In a shard, has the cluster forget these servers, also under the IDs that they had before the loss of a disk.
+fn forget(group: &Picture, replies: &Replies, servers: &[Address]) -> Decision<()> {
+    let primary = decision::primary(group)?;
+    if !primary.server.is_clustered {
+        return Ok(());
+    }
+    bus::forget(group, replies, primary.node, |line| {
+        line.slots.is_empty() && (bus::is_at(group, line, servers) || bus::is_displaced(group, line))
+    })
 }
 
 /// The machines that are still to be removed, in an order that keeps a running majority after each step. The machines that are down come

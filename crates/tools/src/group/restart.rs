@@ -2,41 +2,89 @@
 
 use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
+use super::parts::Part;
 use super::pending::Pending;
 use super::remote::Remote;
-use super::words::{add_command, arguments, name, names};
-use super::{choice, failover, voters};
-use crate::wording::{progress, say};
+use super::words::{add_command, arguments_in, name, names};
+use super::{bus, choice, failover, spread, voters};
+use crate::wording::{progress, say, warn};
 use base::text::as_line;
 use client::group::{Picture, Stage};
 use client::listing::Address;
 use client::topology::Node;
+use std::collections::VecDeque;
 
-pub fn run(remote: &mut Remote, hosts: &[String]) -> Result<(), Error> {
-    let before = remote.await_primary()?;
+/// Takes one shard after the other, so that each restarts its replicas before its primary, as an upgrade needs.
+pub fn run(parts: Vec<Part>) -> Result<(), Error> {
+    let mut checked = VecDeque::new();
+    for mut part in parts {
+        let hosts = part.hosts();
+        let before = part.remote.within(Remote::await_primary)?;
+        let waiting = part.remote.within(|remote| check(remote, &before, &hosts))?;
+        checked.push_back((part.remote, before, waiting));
+    }
+
+    while let Some((mut remote, before, waiting)) = checked.pop_front() {
+        if let Err(error) = remote.within(|remote| restart_all(remote, &before, waiting)) {
+            for (remote, before, waiting) in &checked {
+                let arguments = arguments_in(before, waiting);
+                warn(format_args!(
+                    "{} was not restarted, and needs rekindle group restart {arguments}",
+                    remote.title()
+                ));
+            }
+            return Err(error);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the servers to restart, all of which run.
+fn check(remote: &mut Remote, before: &Picture, hosts: &[String]) -> Result<Vec<Address>, Error> {
     let mut waiting = before.machines();
-    let chosen = hosts.iter().map(|host| choice::machine(&before, host, &waiting)).collect::<Result<Vec<_>, _>>()?;
+    let chosen = hosts.iter().map(|host| choice::machine(before, host, &waiting)).collect::<Result<Vec<_>, _>>()?;
     waiting.retain(|address| hosts.is_empty() || chosen.contains(address));
     let advice = "Nothing was restarted. Start that server, or name the machines to restart.";
     remote.expect(advice, |group, _| all_run(group, &waiting))?;
+
+    // Each step checks the majority too, but by then another shard may have been restarted.
+    if remote.shard().is_some() {
+        remote.expect("Nothing was restarted.", |group, _| {
+            bus::check_converted(group, &group.machines())?;
+            for address in &waiting {
+                keeps_majority(group, address)?;
+            }
+            Ok(())
+        })?;
+    }
+    Ok(waiting)
+}
+
+fn restart_all(remote: &mut Remote, before: &Picture, mut waiting: Vec<Address>) -> Result<(), Error> {
     let mut done = Vec::new();
     while !waiting.is_empty() {
         // The primary may have changed, so the next machine is chosen each time.
         let group = remote.await_primary()?;
         let address = waiting.remove(waiting.iter().position(|address| !group.is_primary(address)).unwrap_or(0));
-        restart(remote, &address, &waiting)?;
+        restart(remote, &group, &address, &waiting)?;
         done.push(address);
     }
-    remote.await_health(&before)?;
-    say(format_args!("Restarted {}.", names(&done)));
+    spread::return_role(remote)?;
+    remote.await_health(before)?;
+    let place = remote.shard().map_or(String::new(), |shard| format!(" of shard {shard}"));
+    say(format_args!("Restarted {}{place}.", names(&done)));
     Ok(())
 }
 
 /// Restarts one server. `rest` are the machines that come after it.
-fn restart(remote: &mut Remote, address: &Address, rest: &[Address]) -> Result<(), Error> {
+fn restart(remote: &mut Remote, before: &Picture, address: &Address, rest: &[Address]) -> Result<(), Error> {
     let advice_for = |rest: &[Address]| match rest {
         [] => String::new(),
-        _ => format!("Not restarted yet: {}. To continue: rekindle group restart {}", names(rest), arguments(rest)),
+        _ => format!(
+            "Not restarted yet: {}. To continue: rekindle group restart {}",
+            names(rest),
+            arguments_in(before, rest)
+        ),
     };
     let run_id = remote.wait(&advice_for(&[std::slice::from_ref(address), rest].concat()), |group, replies| {
         let server = can_stop(group, replies, address)?.server();
@@ -96,7 +144,7 @@ pub(super) fn can_stop<'a>(group: &'a Picture, replies: &Replies, address: &Addr
 }
 
 /// Waits until the other voters are a majority while this machine is down.
-fn keeps_majority(group: &Picture, address: &Address) -> Decision<()> {
+pub(super) fn keeps_majority(group: &Picture, address: &Address) -> Decision<()> {
     decision::primary(group)?;
     voters::confirmed(group)?;
     let voters = group.voters();

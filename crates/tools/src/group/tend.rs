@@ -18,6 +18,7 @@ use super::error::Error;
 use super::found;
 use super::pending::Pending;
 use super::remote::{self, Remote};
+use super::shard_error::ShardError;
 use super::voters::{self, Change};
 use super::words::name;
 use crate::init::machines;
@@ -94,6 +95,9 @@ pub fn run(options: &Options) -> Result<(), Error> {
 fn open(options: &Options) -> Result<(Remote, GroupFile), Error> {
     let admin = remote::admin_folder(false)?;
     let file = admin.file().clone();
+    if file.has_shards() {
+        return Err(ShardError::NotTended.into());
+    }
 
     let mut access = options.access.clone();
     if let Some(path) = &options.pass_file {

@@ -4,7 +4,7 @@ use super::decision::{self, Decision, Order, Replies, Request};
 use super::error::Error;
 use super::pending::Pending;
 use super::remote::Remote;
-use super::words::{add_command, arguments, names};
+use super::words::{add_command, arguments_in, names};
 use crate::wording::{count, say, warn};
 use client::group::{BrokenPath, Picture, Voter, broken_paths};
 use client::listing::Address;
@@ -146,12 +146,13 @@ pub fn summarize(remote: &Remote, group: &Picture) {
         Some(losses @ 1..) => format!("survives the loss of {losses}"),
         Some(_) | None => "stops if one more fails".to_owned(),
     };
-    let title = if remote.admin.is_some() { remote.title() } else { "The group" };
+    let title = if remote.admin.is_some() { remote.title() } else { "The group".into() };
     let voters = count(group.voters().len(), "voter");
     say(format_args!("{title} has {} and {voters}, and {survives}.", count(machines.len(), "machine")));
     let down: Vec<Address> = machines.iter().filter(|address| !group.is_running(address)).cloned().collect();
     if !down.is_empty() {
-        let (names, arguments) = (names(&down), arguments(&down));
+        let names = names(&down);
+        let arguments = arguments_in(group, &down);
         warn(format_args!("no answer from {names}. If that is for good: rekindle group remove {arguments}"));
     }
     let active = group.machines_in(group.active_site()).len();

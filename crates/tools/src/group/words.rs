@@ -1,6 +1,8 @@
 //! The sentences about one machine: how far it is from serving its group, and why it does not answer.
 
+use base::machine::Machine;
 use base::text::as_line;
+use client::admin_folder::address_of;
 use client::group::{Picture, Stage};
 pub use client::health::name_of as name;
 use client::listing::Address;
@@ -17,8 +19,29 @@ pub fn arguments(machines: &[Address]) -> String {
     machines.iter().map(name).collect::<Vec<_>>().join(" ")
 }
 
+/// The machine on which a server runs. Without shards, the two have one name.
+pub fn machine_of(group: &Picture, server: &Address) -> Option<Machine> {
+    let server = Machine::new(&server.host, server.port).ok()?;
+    match group.shard() {
+        Some(shard) => shard.machine_of(&server),
+        None => Some(server),
+    }
+}
+
+/// The arguments by which a command names these servers, and no others on their machines.
+pub fn arguments_in(group: &Picture, servers: &[Address]) -> String {
+    let Some(shard) = group.shard() else { return arguments(servers) };
+    let machines: Vec<Address> =
+        servers.iter().filter_map(|server| Some(address_of(&machine_of(group, server)?))).collect();
+    format!("{} --shard {shard}", arguments(&machines))
+}
+
 /// The command that adds so many machines to a site.
 pub fn add_command(group: &Picture, site: &str, machines: usize) -> String {
+    if let Some(shard) = group.shard() {
+        return format!("rekindle group add --shard {shard}{}", " HOST".repeat(machines));
+    }
+
     let has_one_site = group.residents().is_empty();
     let option = if has_one_site { String::new() } else { format!(" --site {}", as_line(site)) };
     format!("rekindle group add{option}{}", " HOST".repeat(machines))

@@ -3,7 +3,6 @@
 use super::Error;
 use crate::wording::list;
 use base::machine::Machine;
-use base::shard::ShardNumber;
 
 /// The zone of each machine that the operator has named. It is empty without `--zones`.
 #[derive(Clone, Debug, Default)]
@@ -28,11 +27,6 @@ impl Zones {
     /// The zones of some of the machines.
     pub fn among(&self, machines: &[Machine]) -> Self {
         Self(self.0.iter().filter(|(machine, _)| machines.contains(machine)).cloned().collect())
-    }
-
-    /// The same zones, for one shard's servers on these machines.
-    pub fn of_servers(&self, shard: ShardNumber) -> Self {
-        Self(self.0.iter().filter_map(|(machine, zone)| Some((shard.server_on(machine)?, zone.clone()))).collect())
     }
 
     /// A warning if these are all machines of a group, and the loss of one zone would stop it.

@@ -1,0 +1,193 @@
+//! Splits a command into one part for each shard that it concerns. A group without shards is one part.
+
+use super::error::Error;
+use super::remote::{self, Reach, Remote};
+use super::shard_error::ShardError;
+use super::words::machine_of;
+use crate::init::{self, machines, updates};
+use base::machine::Machine;
+use base::shard::ShardNumber;
+use client::AdminFolder;
+use client::access::Access;
+use client::admin_folder::{GroupFile, address_of};
+use client::group::{Named, Tracker, with_running_shards};
+use client::shard_line::{BadShard, ShardLine};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The options of a command that works by machine.
+#[derive(clap::Args, Debug)]
+pub struct Scope {
+    /// In a group with shards, only these. The default is each shard of the named machines.
+    #[arg(long, value_name = "N,…", value_delimiter = ',')]
+    shard: Vec<ShardNumber>,
+    #[command(flatten)]
+    reach: Reach,
+}
+
+/// What a command's hosts are to the group.
+#[derive(Clone, Copy, Debug)]
+pub enum Hosts<'a> {
+    Members,
+    /// They may be new, and then get the shards of `--shard` or of the machine `like`.
+    Joining {
+        like: Option<&'a str>,
+    },
+    /// They may have left already.
+    Leaving {
+        may_be_unknown: bool,
+    },
+}
+
+/// The work of a command in one commit quorum.
+pub struct Part {
+    pub remote: Remote,
+    /// The servers that the command's hosts stand for here, each by its position among those hosts.
+    pub named: BTreeMap<usize, String>,
+}
+
+/// A group with shards, as it was when the command began.
+pub struct Shards {
+    pub admin: AdminFolder,
+    /// The folder's file, with the shards and machines that it lacks.
+    pub file: GroupFile,
+    whole: Remote,
+}
+
+impl Shards {
+    pub fn open(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, Error> {
+        if !admin.file().has_shards() {
+            return Err(ShardError::NoShards.into());
+        }
+
+        let whole = Remote::of_folder(admin.clone(), access, patience)?;
+        let topology = whole.topology();
+        let mut file = with_running_shards(admin.file(), &topology);
+
+        for line in file.shards.clone() {
+            let mut tracker = Tracker::new(Named::Shard(file.name.clone(), line.clone()));
+            let shard = tracker.picture(topology.clone()).map_err(Error::SeveralGroups)?;
+
+            let mut machines = line.machines().to_vec();
+            machines.extend(shard.unlisted().iter().filter_map(|server| machine_of(&shard, server)));
+            file.set_shard(line.with_machines(machines).map_err(init::Error::from)?);
+        }
+        Ok(Self { admin, file, whole })
+    }
+
+    /// The way to a shard, which need not be in the file yet.
+    pub fn remote(&self, line: &ShardLine) -> Remote {
+        self.whole.of_shard(line)
+    }
+}
+
+impl Part {
+    /// The servers that the command's hosts stand for here.
+    pub fn hosts(&self) -> Vec<String> {
+        self.named.values().cloned().collect()
+    }
+}
+
+/// Finds the commit quorums that a command concerns, each of which has been founded.
+pub fn open(scope: &Scope, patience: Duration, hosts: &[String], kind: Hosts) -> Result<Vec<Part>, Error> {
+    let reach = &scope.reach;
+    let admin = if reach.member.is_some() { None } else { Some(remote::admin_folder(true)?) };
+    let Some(admin) = admin.filter(|admin| admin.file().has_shards()) else {
+        if !scope.shard.is_empty() || matches!(kind, Hosts::Joining { like: Some(_) }) {
+            return Err(ShardError::NoShards.into());
+        }
+        let named = hosts.iter().cloned().enumerate().collect();
+        return Ok(vec![Part { remote: Remote::open(reach, patience, hosts)?, named }]);
+    };
+
+    let shards = Shards::open(admin, &reach.access, reach.patience(patience))?;
+    let has_left = |machine: &Machine| updates::has_left(&shards.admin, machine);
+
+    let mut parts = Vec::new();
+    for (number, named) in split(&shards.file, hosts, &scope.shard, kind, has_left)? {
+        let mut remote = shards.remote(line_of(&shards.file, number)?);
+        remote.within(Remote::require_group)?;
+        parts.push(Part { remote, named });
+    }
+    Ok(parts)
+}
+
+/// The numbers of a group's shards.
+pub fn numbers(file: &GroupFile) -> Vec<ShardNumber> {
+    file.shards.iter().map(ShardLine::number).collect()
+}
+
+/// The shard that the operator means.
+pub fn line_of(file: &GroupFile, number: ShardNumber) -> Result<&ShardLine, ShardError> {
+    file.shard(number).ok_or_else(|| ShardError::NoSuchShard(number, numbers(file)))
+}
+
+/// The machine that the operator means, with its shards. A server's own port names only its shard. The port may be left
+/// out if the host has one machine.
+pub fn find(file: &GroupFile, host: &str) -> Result<(Machine, Vec<ShardNumber>), Error> {
+    let typed = machines::parse_one(host)?;
+    for line in file.shards.iter().skip(1) {
+        if let Some(at) = line.servers().iter().position(|server| *server == typed) {
+            return Ok((line.machines()[at].clone(), vec![line.number()]));
+        }
+    }
+
+    let on_host: Vec<&Machine> = file.machines.iter().filter(|machine| machine.host() == typed.host()).collect();
+    let machine = match on_host[..] {
+        [only] if !host.ends_with(&format!(":{}", typed.port())) => only.clone(),
+        _ => typed,
+    };
+    let shards = file.shards_on(&machine);
+    Ok((machine, shards))
+}
+
+fn unknown(file: &GroupFile, machine: Machine) -> Error {
+    Error::Unknown { machine, known: file.machines.iter().map(address_of).collect() }
+}
+
+/// The shards that a command concerns, each with the servers that the hosts stand for. `chosen` is `--shard`.
+pub(super) fn split(
+    file: &GroupFile,
+    hosts: &[String],
+    chosen: &[ShardNumber],
+    kind: Hosts,
+    has_left: impl Fn(&Machine) -> bool,
+) -> Result<BTreeMap<ShardNumber, BTreeMap<usize, String>>, Error> {
+    for number in chosen {
+        line_of(file, *number)?;
+    }
+    let among_chosen = |mut shards: Vec<ShardNumber>| {
+        shards.retain(|number| chosen.is_empty() || chosen.contains(number));
+        shards
+    };
+    if hosts.is_empty() {
+        return Ok(among_chosen(numbers(file)).into_iter().map(|number| (number, BTreeMap::new())).collect());
+    }
+
+    let mut parts: BTreeMap<ShardNumber, BTreeMap<usize, String>> = BTreeMap::new();
+    for (at, host) in hosts.iter().enumerate() {
+        let (machine, own) = find(file, host)?;
+        let shards = match kind {
+            Hosts::Joining { like: Some(model) } => match find(file, model)? {
+                (model, shards) if shards.is_empty() => return Err(unknown(file, model)),
+                (_, shards) => shards,
+            },
+            Hosts::Joining { like: None } if !chosen.is_empty() || file.shards.len() == 1 => numbers(file),
+            Hosts::Joining { like: None } if own.is_empty() => return Err(ShardError::ShardsNeeded(machine).into()),
+            Hosts::Leaving { may_be_unknown: true } => numbers(file),
+            Hosts::Leaving { .. } if has_left(&machine) => own,
+            Hosts::Members | Hosts::Leaving { .. } if own.is_empty() => return Err(unknown(file, machine)),
+            Hosts::Members if !chosen.iter().all(|number| own.contains(number)) => {
+                return Err(ShardError::NotInShards(machine).into());
+            }
+            Hosts::Members | Hosts::Leaving { .. } | Hosts::Joining { like: None } => own,
+        };
+
+        for number in among_chosen(shards) {
+            let too_high = || init::Error::from(BadShard::PortTooHigh(number, machine.clone()));
+            let server = number.server_on(&machine).ok_or_else(too_high)?;
+            parts.entry(number).or_default().insert(at, address_of(&server).bracketed());
+        }
+    }
+    Ok(parts)
+}

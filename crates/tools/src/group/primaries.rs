@@ -1,0 +1,162 @@
+//! The primaries of several shards in one look: their slots, their moves, and whether they agree. No I/O.
+
+use super::bus;
+use super::decision::{Decision, Order, Replies, Request, wait};
+use super::pending::Pending;
+use super::words::name;
+use crate::jobs::Job;
+use base::rights::Role;
+use base::shard::ShardNumber;
+use base::slots::{SLOTS, Slot, SlotSet};
+use base::text::as_line;
+use client::group::{Picture, covers_slots_once};
+use client::listing::Line;
+use client::reply::{field, text};
+use client::server::Server;
+use client::topology::{Node, Topology};
+use std::collections::BTreeSet;
+
+/// A shard that has a primary in cluster mode.
+pub struct Primary<'a> {
+    pub number: ShardNumber,
+    pub shard: Picture<'a>,
+    pub node: &'a Node,
+    pub server: &'a Server,
+    /// What the primary says of itself on the bus.
+    pub line: &'a Line,
+}
+
+/// The primaries of some shards, in the order of their numbers.
+pub struct Primaries<'a>(Vec<Primary<'a>>);
+
+impl<'a> Primaries<'a> {
+    /// Waits until each of these shards has a primary.
+    pub fn of(topology: &'a Topology, numbers: &[ShardNumber]) -> Decision<Self> {
+        let all = Picture::all_in(topology);
+        let mut primaries = Vec::new();
+        for &number in numbers {
+            let own = || all.iter().filter(|shard| shard.shard() == Some(number));
+            let led: Vec<(&Picture, usize)> = own().filter_map(|shard| Some((shard, shard.primary()?.at))).collect();
+            let (shard, at) = match (&led[..], own().next()) {
+                ([only], _) => *only,
+                ([], Some(shard)) => return Err(Pending::primary(shard).into()),
+                ([], None) => return wait(format!("no running server has shard {number}")),
+                ([..], _) => {
+                    return wait(format!(
+                        "two commit quorums run as shard {number}. Stop the one that does not belong here"
+                    ));
+                }
+            };
+
+            let seen = topology.server(at).expect("a primary has answered");
+            let line = bus::own_line(seen.node)?;
+            primaries.push(Primary { number, shard: shard.clone(), node: seen.node, server: seen.server, line });
+        }
+        Ok(Self(primaries))
+    }
+
+    pub fn all(&self) -> &[Primary<'a>] {
+        &self.0
+    }
+
+    /// The primary of one of the shards that were asked for.
+    pub fn get(&self, number: ShardNumber) -> &Primary<'a> {
+        self.0.iter().find(|primary| primary.number == number).expect("each shard has a primary")
+    }
+
+    /// The slots that none of these shards owns.
+    pub fn unowned(&self) -> SlotSet {
+        (0..SLOTS as Slot).filter(|slot| !self.0.iter().any(|primary| primary.line.slots.contains(*slot))).collect()
+    }
+
+    /// Waits until no slots are moving.
+    pub fn are_still(&self, replies: &Replies) -> Decision<()> {
+        for primary in &self.0 {
+            if let Some(job) = primary.jobs(replies)?.into_iter().find(Job::is_running) {
+                let obstacle =
+                    if job.message.is_empty() { String::new() } else { format!(": {}", as_line(&job.message)) };
+                return wait(format!(
+                    "shard {} is in a move of slots{obstacle}. If that lasts, see docs/reference/slot-migration.md",
+                    primary.number
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until each slot has one of these owners, and each of them knows that and serves.
+    pub fn serve_all_slots(&self) -> Decision<()> {
+        if !covers_slots_once(self.0.iter().map(|primary| &primary.line.slots)) {
+            return wait("some slots have no owner, or two. If that lasts, rekindle group shows why");
+        }
+
+        let owners =
+            |primary: &Primary| primary.node.cluster().filter(|view| !view.is_down).map(|view| view.owners_hash);
+        match self.0.iter().find(|primary| owners(primary).is_none() || owners(primary) != owners(&self.0[0])) {
+            Some(primary) => wait(format!("{} does not know the owners of all slots yet", name(&primary.node.address))),
+            None => Ok(()),
+        }
+    }
+
+    /// Has the running servers of one shard and those of the others meet.
+    pub fn introduce(&self, replies: &Replies, number: ShardNumber) -> Decision<()> {
+        let new = &self.get(number).shard;
+        let mut others = Vec::new();
+        for other in self.0.iter().filter(|primary| primary.number != number) {
+            others.extend(bus::known_to(new, replies, other.node)?);
+        }
+        others.sort_by_key(|node| &node.address);
+        others.dedup_by_key(|node| &node.address);
+        bus::introduce(new, replies, &bus::running(new, &new.machines()), &others)
+    }
+}
+
+impl Primary<'_> {
+    /// The moves of slots in which this server takes or took part, the newest first.
+    pub fn jobs(&self, replies: &Replies) -> Decision<Vec<Job>> {
+        Ok(Job::parse_all(replies.to(Request::new(self.node, "cluster|getslotmigrations", &[]))?))
+    }
+
+    /// Waits until this shard has the users, the functions and the shared options of another.
+    pub fn is_like(&self, replies: &Replies, model: &Self) -> Decision<()> {
+        let lack = match model.entries(replies)?.difference(&self.entries(replies)?).next() {
+            Some((title, _)) => as_line(title).into_owned(),
+            None if self.server.sharing.cluster_digest != model.server.sharing.cluster_digest => {
+                "the shared settings".into()
+            }
+            None => return Ok(()),
+        };
+        wait(format!(
+            "shard {} does not have {lack} as shard {} has. If that lasts, compare their local.conf, and run rekindle group",
+            self.number, model.number
+        ))
+    }
+
+    /// The users and libraries that applications rely on, each with its title and its definition.
+    fn entries(&self, replies: &Replies) -> Decision<BTreeSet<(String, String)>> {
+        let mut entries = BTreeSet::new();
+        for line in replies.to(Request::new(self.node, "acl|list", &[]))?.elements().iter().map(text) {
+            let user = line.split(' ').nth(1).unwrap_or_default();
+            if ![Role::Server.user(), Role::Admin.user()].contains(&user) {
+                entries.insert((format!("the user {user}"), line));
+            }
+        }
+
+        for library in replies.to(Request::new(self.node, "function|list", &["WITHCODE"]))?.elements() {
+            entries.insert((format!("the library {}", field(library, "library_name")), field(library, "library_code")));
+        }
+        Ok(entries)
+    }
+}
+
+/// The first and the last slot of each range, as the commands take them.
+pub fn range_words(slots: &SlotSet) -> Vec<String> {
+    slots.ranges().flat_map(|range| [range.start().to_string(), range.end().to_string()]).collect()
+}
+
+/// The order that gives a primary slots which nobody owns.
+pub fn claim(primary: &Node, slots: &SlotSet) -> Order {
+    let words = range_words(slots);
+    let request = Request::new(primary, "cluster|addslotsrange", &words.iter().map(String::as_str).collect::<Vec<_>>());
+    Order::new(request, format!("{} has not taken its slots", name(&primary.address)))
+}

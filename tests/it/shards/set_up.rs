@@ -1,0 +1,1 @@
+//! `init --shards` and `group found`.

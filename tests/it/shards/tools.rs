@@ -1,0 +1,1 @@
+//! The verdict and the tools on a group with shards.
