@@ -13,19 +13,24 @@
 //! | `newcomers.rs` | the machines that need a folder |
 //! | `parts.rs` | which shards a command concerns. It makes the same decisions in each |
 //! | `bus.rs`, `primaries.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, and the primaries' places |
+//! | `balance.rs`, `room.rs`, `moving.rs` | which slots move, whether they fit, and the jobs that move them |
 //! | `tend.rs` | the command that runs beside a server, and reuses the decisions of `found.rs` and `voters.rs` |
 //! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
 //! | `tests/` | a table for each decision |
 
 mod add;
+mod add_shard;
+mod balance;
 mod bus;
 mod choice;
+mod convert;
 mod decision;
 mod error;
 mod failover;
 mod found;
 mod found_shards;
 mod interrupted;
+mod moving;
 mod newcomers;
 mod parts;
 mod pending;
@@ -33,7 +38,9 @@ mod primaries;
 mod recover;
 mod remote;
 mod remove;
+mod remove_shard;
 mod restart;
+mod room;
 mod shard_error;
 mod spread;
 mod status;
@@ -49,16 +56,12 @@ use clap::{CommandFactory, Subcommand};
 use client::{AdminFolder, tool};
 use error::Error;
 use parts::{Hosts, Scope};
-use remote::{Reach, Remote};
+use remote::{PATIENCE, PATIENCE_OF_ADD, Reach, Remote, Timeout};
 use std::process::ExitCode;
 use std::time::Duration;
 
 /// The exit status if the group could not be examined, as in `doctor`.
 const UNKNOWN: u8 = 3;
-/// How long a command waits without progress by default.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// `add` also waits for the operator, who has to copy a folder and start a server.
-const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 
 /// Shows the health of a group, and founds, grows, shrinks, restarts, moves and recovers it.
 #[derive(clap::Parser, Debug)]
@@ -138,6 +141,17 @@ enum Command {
         #[command(flatten)]
         scope: Scope,
     },
+    /// Makes the group shard 1 of a cluster, without copying its data. It first says what changes for applications.
+    Convert(convert::Options),
+    /// Adds a shard on three machines, and moves an equal share of the keys to it.
+    AddShard(add_shard::Options),
+    /// Moves a shard's keys to the other shards, and takes its servers out.
+    RemoveShard {
+        /// The shard's number, as rekindle group shows it.
+        shard: ShardNumber,
+        #[command(flatten)]
+        timeout: Timeout,
+    },
     /// Runs beside each server, as in the Helm chart: founds the group, keeps the number of voters, and expects the archive.
     ///
     /// It follows the admin directory until it is killed. It creates no users: if the servers' files lack them, run found too.
@@ -190,6 +204,9 @@ fn run(command: &Command) -> Result<u8, Error> {
                 found::run(admin, patience)
             }
         }
+        Command::Convert(options) => convert::run(options),
+        Command::AddShard(options) => add_shard::run(options),
+        Command::RemoveShard { shard, timeout } => remove_shard::run(*shard, timeout),
         Command::Add(options) => add::run(options, PATIENCE_OF_ADD),
         Command::Switch { site, reach } => {
             if reach.member.is_none() && remote::admin_folder(true)?.file().has_shards() {

@@ -14,10 +14,15 @@ use client::listing::Address;
 use client::shard_line::ShardLine;
 use client::topology::{Discovery, Question, Sessions, Standing, Topology};
 use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
+use indicatif::ProgressBar;
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+/// How long a command waits without progress by default.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+/// `add` also waits for the operator, who has to copy a folder and start a server.
+pub const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 /// How long one server may take to answer. Each look takes this long while a machine is off.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The pause between two looks.
@@ -51,6 +56,26 @@ pub struct Reach {
     timeout: Option<u64>,
 }
 
+/// How long a subcommand waits that works only with the admin folder.
+#[derive(clap::Args, Debug)]
+pub struct Timeout {
+    /// Give up after this many seconds without progress. The default is 60, and 900 while you copy files.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds())]
+    timeout: Option<u64>,
+}
+
+impl Timeout {
+    /// How long the servers may take.
+    pub fn for_servers(&self) -> Duration {
+        self.timeout.map_or(PATIENCE, Duration::from_secs)
+    }
+
+    /// How long the operator may take.
+    pub fn for_operator(&self) -> Duration {
+        self.timeout.map_or(PATIENCE_OF_ADD, Duration::from_secs)
+    }
+}
+
 impl Reach {
     /// The time of `--timeout`, or else the command's `default`.
     pub fn patience(&self, default: Duration) -> Duration {
@@ -69,6 +94,8 @@ pub struct Remote {
     /// The machines that belong directly under the primary: those of the admin folder, and those that this command has seen there.
     direct: BTreeSet<Address>,
     patience: Duration,
+    /// The bar that the lines about a wait must not overwrite.
+    bar: ProgressBar,
 }
 
 /// When each command of a wait was last sent, and why it has failed, if it has.
@@ -117,6 +144,7 @@ impl Remote {
             seeds: self.seeds.iter().cloned().chain(line.addresses()).collect(),
             direct: BTreeSet::new(),
             patience: self.patience,
+            bar: ProgressBar::hidden(),
         }
     }
 
@@ -145,7 +173,7 @@ impl Remote {
             sessions: Sessions::default(),
         };
         let (seeds, direct) = Default::default();
-        Ok(Self { admin: None, discovery, tracker, seeds, direct, patience })
+        Ok(Self { admin: None, discovery, tracker, seeds, direct, patience, bar: ProgressBar::hidden() })
     }
 
     /// The group's name for a sentence.
@@ -157,6 +185,16 @@ impl Remote {
     /// The shard's number, if this is one shard of a group.
     pub fn shard(&self) -> Option<ShardNumber> {
         self.tracker.named().shard()
+    }
+
+    /// Gives later waits so much time without progress.
+    pub fn set_patience(&mut self, patience: Duration) {
+        self.patience = patience;
+    }
+
+    /// Prints the lines about a wait above this bar.
+    pub fn print_above(&mut self, bar: &ProgressBar) {
+        self.bar = bar.clone();
     }
 
     /// Does some work, and has its error name the shard.
@@ -310,7 +348,7 @@ impl Remote {
             }
             let pending = if standstill < HINT_AFTER { pending.without_hints() } else { pending };
             if (manner != Manner::Check || pending.is_measured()) && watch.take_report(now, &pending) {
-                progress(format_args!("Waiting: {}.", pending.text()));
+                self.bar.suspend(|| progress(format_args!("Waiting: {}.", pending.text())));
             }
             std::thread::sleep(PAUSE);
         }

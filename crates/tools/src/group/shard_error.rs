@@ -3,8 +3,10 @@
 use super::words::name;
 use crate::wording::list;
 use base::machine::Machine;
-use base::shard::ShardNumber;
+use base::shard::{SHARDS_MAX, ShardNumber};
+use base::text::as_line;
 use client::listing::Address;
+use client::shard_line::ShardLine;
 use std::fmt;
 
 /// Why a command has not done its job.
@@ -31,6 +33,23 @@ pub enum ShardError {
     // `add`
     /// The operator has not said which shards this new machine gets.
     ShardsNeeded(Machine),
+
+    // `add-shard` and `remove-shard`
+    /// The operator has named so many machines for a new shard.
+    NotThree(usize),
+    TooMany,
+    /// An earlier command has begun to add this other shard.
+    Unfinished(ShardLine),
+    /// The shard has refused a job, in these words.
+    NoRoom(ShardNumber, String),
+    FirstStays,
+
+    // `convert`
+    HasSite,
+    InKubernetes,
+    /// This member has no folder of `rekindle init`.
+    NotFromInit(Address),
+    NoWayBack,
 }
 
 /// The value of an option that takes several shards.
@@ -76,6 +95,35 @@ impl fmt::Display for ShardError {
                 "{} has keys already, and a shard begins empty. Stop that server, move its files away, and start it \
                  again. Later, rekindle restore FILE --into-group spreads a file over the shards",
                 name(server)
+            ),
+            Self::NotThree(count) => write!(f, "a new shard needs three machines, and not {count}"),
+            Self::TooMany => write!(f, "a group can have at most {SHARDS_MAX} shards"),
+            Self::Unfinished(line) => write!(
+                f,
+                "shard {0} is not finished. First run rekindle group add-shard {1}\nOr give it up: rekindle group remove-shard {0}",
+                line.number(),
+                line.machines().iter().map(Machine::to_string).collect::<Vec<_>>().join(" ")
+            ),
+            Self::NoRoom(shard, why) => write!(
+                f,
+                "the data would not fit in shard {shard}: {}\nNo key is lost. Raise maxmemory, and repeat the command.",
+                as_line(why)
+            ),
+            Self::FirstStays => f.write_str(
+                "shard 1 cannot be removed. To move it to other machines, use rekindle group add and remove with --shard 1",
+            ),
+            Self::HasSite => f.write_str(
+                "a group with shards has no standby site. First remove that site's machines, and the option site from \
+                 all others. Nothing was changed",
+            ),
+            Self::InKubernetes => f.write_str("the Helm chart writes the files of these servers, and cannot convert a group"),
+            Self::NotFromInit(server) => write!(
+                f,
+                "{0} does not run from a directory of rekindle init, so it cannot be converted. First: rekindle group remove {0}",
+                name(server)
+            ),
+            Self::NoWayBack => f.write_str(
+                "the group has further shards. First remove each with rekindle group remove-shard N. Nothing was changed",
             ),
             Self::ShardsNeeded(machine) => write!(
                 f,

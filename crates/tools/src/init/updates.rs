@@ -311,3 +311,35 @@ pub fn record_preference(admin: &AdminFolder, shard: ShardNumber, machine: &Mach
     }
     set_line(&folder, &shard.file(), "replica-priority", &PREFERRED_PRIORITY.to_string())
 }
+
+/// Gives the copies of these machines' `rekindle.conf` that are here the option `group-shard`, or takes it away. Each
+/// file changes in one step, since its server may be reading it.
+pub fn record_mode(
+    admin: &AdminFolder,
+    machines: &[Machine],
+    shard: Option<ShardNumber>,
+    preferred: Option<&Machine>,
+) -> Result<(), Error> {
+    let preference = format!("replica-priority {PREFERRED_PRIORITY}").into_bytes();
+    for machine in machines {
+        let folder = root_of(admin).join(name_of(machine));
+        let Some(bytes) = files::read(&folder.join(SERVER_FILE))? else { continue };
+        let text = Text::new(&bytes);
+        let is_option = |line: &Line| line.keyword(0) == b"group-shard";
+        if text.lines().any(|line| is_option(&line)) == shard.is_some() {
+            continue;
+        }
+
+        let mut lines: Vec<Vec<u8>> =
+            text.lines().filter(|line| !is_option(line)).map(|line| line.bytes.to_vec()).collect();
+        match shard {
+            Some(shard) => lines.push(format!("group-shard {shard}").into_bytes()),
+            None => lines.retain(|line| *line != preference),
+        }
+        if preferred == Some(machine) {
+            lines.push(preference.clone());
+        }
+        Entry::public(SERVER_FILE, text.with_lines(lines)).write_into(&folder)?;
+    }
+    Ok(())
+}

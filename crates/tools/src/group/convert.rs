@@ -1,0 +1,366 @@
+//! `rekindle group convert`: makes a group shard 1 of a cluster by a rolling restart, or with `--undo` a group again.
+//!
+//! The servers keep their data and their votes. Once the files are copied, a crash converts a server too, so each step
+//! first looks after whichever servers run in cluster mode by then.
+
+use super::decision::{self, Decision, Replies, wait};
+use super::error::Error;
+use super::primaries;
+use super::remote::{self, Remote, Timeout};
+use super::shard_error::ShardError;
+use super::words::{machine_of, name, names};
+use super::{bus, failover, restart, spread, voters};
+use crate::init::folders::{self, SERVER_FILE};
+use crate::init::shards::{self, OPEN_BUS, USUAL_PRIORITY};
+use crate::init::{self, updates};
+use crate::wording::{confirm, list, progress, say, warn};
+use base::shard::{BUS_OFFSET, ShardNumber};
+use base::slots::{SLOTS, Slot};
+use base::text::as_line;
+use client::AdminFolder;
+use client::access::Access;
+use client::admin_folder::GroupFile;
+use client::group::{Picture, with_running_shards};
+use client::health::Release;
+use client::listing::Address;
+use client::server::Server;
+use client::shard_line::ShardLine;
+
+const OPTION: &str = "group-shard";
+const UNCHANGED: &str = "Nothing was changed.";
+const REPEAT: &str =
+    "When that is fixed, repeat the command soon: a half-converted group may not serve after a failover.";
+
+/// The option `group-shard` that all servers are to have.
+type Wanted = Option<ShardNumber>;
+
+/// The options of `rekindle group convert`.
+#[derive(clap::Args, Debug)]
+#[group(skip)]
+pub struct Options {
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Make the only shard a group without shards again.
+    #[arg(long)]
+    undo: bool,
+    #[command(flatten)]
+    timeout: Timeout,
+}
+
+pub fn run(options: &Options) -> Result<(), Error> {
+    let admin = remote::admin_folder(false)?;
+    let mut line = first_shard(admin.file())?;
+    let mut remote =
+        Remote::of_folder(admin.clone(), &Access::default(), options.timeout.for_servers())?.of_shard(&line);
+    if Release::of(&remote.topology()).is_some() {
+        return Err(ShardError::InKubernetes.into());
+    }
+    remote.require_group()?;
+    folders::check_writable(&admin)?;
+
+    // An interrupted command may have left a primary that serves nobody.
+    let may_claim = admin.file().shards.len() == 1;
+    let before = remote.expect(UNCHANGED, |group, replies| {
+        claim_slots(group, may_claim)?;
+        check(group, replies)?;
+        Ok(group.clone())
+    })?;
+
+    let machines = before.machines().iter().filter_map(|server| machine_of(&before, server)).collect();
+    line = line.with_machines(machines).map_err(init::Error::from)?;
+    line.id = before.id().map(String::from);
+    let mut file = admin.file().clone();
+    file.set_shard(line);
+    let file = with_running_shards(&file, before.topology());
+
+    if options.undo {
+        undo(&mut remote, &admin, &file, &before, options)
+    } else {
+        convert(&mut remote, &admin, &file, &before, options)
+    }
+}
+
+fn first_shard(file: &GroupFile) -> Result<ShardLine, Error> {
+    if let Some(line) = file.shards.first() {
+        return Ok(line.clone());
+    }
+
+    let mut line = ShardLine::new(ShardNumber::FIRST, file.machines.clone()).map_err(init::Error::from)?;
+    line.id.clone_from(&file.founded);
+    Ok(line)
+}
+
+fn convert(
+    remote: &mut Remote,
+    admin: &AdminFolder,
+    file: &GroupFile,
+    before: &Picture,
+    options: &Options,
+) -> Result<(), Error> {
+    shards::check_together(file)?;
+    if !admin.file().has_shards() && !before.topology().is_cluster() {
+        say(explanation(file, before));
+        if !file.has_tls {
+            warn(OPEN_BUS);
+        }
+        if !options.yes && !confirm(format_args!("convert {}", file.name)) {
+            return Err(Error::NotConfirmed);
+        }
+    }
+
+    let notes = updates::record_shards(admin, |own| {
+        for line in &file.shards {
+            own.set_shard(line.clone());
+        }
+    })?;
+    for note in notes {
+        say(note);
+    }
+    if admin.file().address.is_some() && !before.topology().is_cluster() {
+        say(
+            "Change the load balancer first. Any other than HAProxy must forward to the servers' own port, and check /primary.",
+        );
+    }
+
+    let preferred = remote.require(REPEAT, successor)?.and_then(|server| machine_of(before, &server));
+    updates::record_mode(admin, file.shards[0].machines(), Some(ShardNumber::FIRST), preferred.as_ref())?;
+    restart_all(remote, admin, Some(ShardNumber::FIRST), file.shards.len() == 1, &options.timeout)?;
+    remote.await_health(before)?;
+
+    say(format_args!("{} is converted, and its servers are shard 1.", file.name));
+    if file.shards.len() == 1 {
+        say("Once each application uses a cluster client: rekindle group add-shard HOST HOST HOST\n\
+             Until then there is a way back: rekindle group convert --undo");
+    }
+    Ok(())
+}
+
+fn undo(
+    remote: &mut Remote,
+    admin: &AdminFolder,
+    file: &GroupFile,
+    before: &Picture,
+    options: &Options,
+) -> Result<(), Error> {
+    if file.shards.len() > 1 || has_other_shards(before) {
+        return Err(ShardError::NoWayBack.into());
+    }
+    if before.topology().is_cluster() && !options.yes {
+        say("The servers leave cluster mode, so cluster clients stop working. Plain clients keep working.");
+        if !confirm("undo the conversion") {
+            return Err(Error::NotConfirmed);
+        }
+    }
+
+    updates::record_mode(admin, &file.machines, None, None)?;
+    restart_all(remote, admin, None, true, &options.timeout)?;
+    remote.await_health(before)?;
+
+    // The load balancer's file for shards suits both modes, and the other one does not.
+    let notes = updates::record_shards(admin, |file| file.shards.clear())?;
+    say(format_args!("{} is a group without shards.", file.name));
+    for note in notes {
+        say(note);
+    }
+    Ok(())
+}
+
+/// Waits for the operator to copy the files, and restarts each server that runs in the other mode, the primary last.
+fn restart_all(
+    remote: &mut Remote,
+    admin: &AdminFolder,
+    wanted: Wanted,
+    may_claim: bool,
+    timeout: &Timeout,
+) -> Result<(), Error> {
+    let attend = |group: &Picture, replies: &Replies| {
+        claim_slots(group, may_claim)?;
+        if wanted.is_some() { introduce(group, replies) } else { Ok(()) }
+    };
+
+    if have_files(&remote.look()?, wanted).is_err() {
+        let path = folders::root_of(admin).join("HOST").join(SERVER_FILE);
+        let edit = if wanted.is_some() { "add" } else { "delete" };
+        say(format_args!(
+            "Copy {} to each machine, or {edit} the line `{OPTION} 1` there. Restart nothing.",
+            path.display()
+        ));
+        progress("This command waits for that, and then restarts the servers.");
+    }
+    remote.set_patience(timeout.for_operator());
+    remote.wait(REPEAT, |group, replies| {
+        attend(group, replies)?;
+        have_files(group, wanted)
+    })?;
+    remote.set_patience(timeout.for_servers());
+
+    loop {
+        let due = remote.wait(REPEAT, |group, replies| {
+            attend(group, replies)?;
+            next_to_restart(group, wanted)
+        })?;
+        let Some((address, run_id)) = due else { break };
+
+        progress(format_args!("Restarting {}.", name(&address)));
+        remote.wait(REPEAT, |group, replies| {
+            attend(group, replies)?;
+            restart::stop(group, replies, &address, &run_id)
+        })?;
+    }
+    voters::await_reports(remote).map(drop)
+}
+
+/// Checks that each machine runs, could run in either mode, and can be restarted without stopping the group.
+pub(super) fn check(group: &Picture, replies: &Replies) -> Decision<()> {
+    let has_site = group.members().any(|member| member.server.site_or_default() != base::site::DEFAULT);
+    if has_site || !group.residents().is_empty() {
+        return Err(ShardError::HasSite.into());
+    }
+
+    decision::primary(group)?;
+    restart::all_run(group, &group.machines())?;
+    for address in group.machines() {
+        let node = group.node(&address).expect("each machine runs");
+        if replies.option(node, OPTION)?.is_empty() {
+            return Err(Error::TooOld(address, "knows no shards").into());
+        }
+        if node.server().is_some_and(|server| server.machine.is_none()) {
+            return Err(ShardError::NotFromInit(address).into());
+        }
+        if !group.topology().is_cluster() {
+            restart::keeps_majority(group, &address)?;
+        }
+    }
+    Ok(())
+}
+
+/// The replica that should take over and stay the primary, unless the group prefers a machine or has begun to convert.
+fn successor(group: &Picture, replies: &Replies) -> Decision<Option<Address>> {
+    let has_begun = group.members().any(|member| next_shard(member.server).is_some());
+    if has_begun || spread::preferred(group, replies, &[])?.is_some() {
+        return Ok(None);
+    }
+
+    for address in group.machines().into_iter().filter(|address| group.votes(address) && !group.is_primary(address)) {
+        if failover::number(group, replies, &address, "replica-priority")? == USUAL_PRIORITY {
+            return Ok(Some(address));
+        }
+    }
+    Ok(None)
+}
+
+/// The option `group-shard` of a server's next start.
+fn next_shard(server: &Server) -> Wanted {
+    match server.settings.as_ref().and_then(|settings| settings.listed.get(OPTION)?.next.as_ref()) {
+        Some(next) => next.parse().ok(),
+        None => server.shard,
+    }
+}
+
+/// Waits until the next start of each running server would succeed, with the wanted option.
+pub(super) fn have_files(group: &Picture, wanted: Wanted) -> Decision<()> {
+    let mut lacking = Vec::new();
+    for address in group.machines() {
+        let Some(server) = group.server(&address) else { continue };
+        if let Some(error) = server.settings.as_ref().and_then(|settings| settings.files_error.as_ref()) {
+            return wait(format!("{} would not start with its files: {}", name(&address), as_line(error)));
+        }
+        if next_shard(server) != wanted {
+            lacking.push(address);
+        }
+    }
+
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let fault = if wanted.is_some() { "lacks" } else { "still has" };
+    wait(format!("{SERVER_FILE} on {} {fault} the line `{OPTION} 1`", names(&lacking)))
+}
+
+/// Whether anything shows that the slots are split.
+fn has_other_shards(group: &Picture) -> bool {
+    let topology = group.topology();
+    topology.shards.iter().any(|shard| shard.slots.len() < SLOTS)
+        || topology.servers().any(|seen| seen.server.shard > Some(ShardNumber::FIRST))
+}
+
+/// Gives a primary in cluster mode all slots, if it has none. It serves nobody until then.
+pub(super) fn claim_slots(group: &Picture, is_only_shard: bool) -> Decision<()> {
+    if let Some(primary) = group.primary()
+        && primary.node.cluster().is_some_and(|view| view.myself.slots.is_empty())
+        && is_only_shard
+        && !has_other_shards(group)
+    {
+        return Err(primaries::claim(primary.node, &(0..SLOTS as Slot).collect()).into());
+    }
+    Ok(())
+}
+
+/// Has the servers that run in cluster mode meet each other.
+fn introduce(group: &Picture, replies: &Replies) -> Decision<()> {
+    let machines = group.machines();
+    match group.primary() {
+        Some(primary) if primary.server.is_clustered => bus::join(group, replies, &machines, primary.node),
+        Some(_) | None => bus::introduce(group, replies, &bus::running(group, &machines), &[]),
+    }
+}
+
+/// The next server that runs in the other mode, with the ID of its process, once all have caught up.
+pub(super) fn next_to_restart(group: &Picture, wanted: Wanted) -> Decision<Option<(Address, String)>> {
+    let primary = decision::primary(group)?;
+    decision::caught_up(group, &group.machines())?;
+    voters::confirmed(group)?;
+    restart::all_run(group, &group.machines())?;
+    have_files(group, wanted)?;
+
+    let due = group.members().filter(|member| member.server.shard != wanted && !group.is_removed(&member.node.address));
+    if let Some(member) = due.min_by_key(|member| member.at == primary.at) {
+        return Ok(Some((group.announced(&member.node.address), member.server.run_id.clone())));
+    }
+
+    if primary.node.cluster().is_some_and(|view| view.is_down || view.myself.slots.is_empty()) {
+        return wait(format!("{} does not serve its slots yet", name(&primary.node.address)));
+    }
+    Ok(None)
+}
+
+/// What the conversion changes for applications.
+fn explanation(file: &GroupFile, group: &Picture) -> String {
+    let first = &file.machines[0];
+    let mut text = format!(
+        "{} becomes shard 1 of a cluster. No data is copied: each server restarts once, and writers pause for about a second.\n\
+         This changes for applications:\n\
+         - A command, transaction or script whose keys are in several slots fails with CROSSSLOT, already with one shard.\n  \
+         Keys share a slot if they have the same text in braces, as in {{cart:7}}:items. BullMQ needs that in its queue names.\n\
+         - Port {} of the machines closes. ",
+        file.name,
+        first.app_port()
+    );
+    text += &match &file.address {
+        Some(address) => format!(
+            "Plain clients keep working through a load balancer at {address}, until the first add-shard.\n  \
+             If that is only a DNS name, applications must change to a cluster client and port {} at once.\n",
+            first.port()
+        ),
+        None => format!(
+            "There is no load balancer, so applications must change to a cluster client and port {} at once.\n",
+            first.port()
+        ),
+    };
+
+    let fields = group.primary().into_iter().flat_map(|primary| primary.node.info().numbered("db"));
+    let databases: Vec<u32> = fields.map(|(number, _)| number).filter(|number| *number != 0).collect();
+    if !databases.is_empty() {
+        text += &format!(
+            "- Most cluster clients use only database 0, and there are keys in database {}.\n",
+            list(databases)
+        );
+    }
+
+    text + &format!(
+        "Before you continue, open port {} to applications and the load balancer, and port {} between the machines.",
+        first.port(),
+        first.port() + BUS_OFFSET
+    )
+}

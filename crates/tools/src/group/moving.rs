@@ -1,0 +1,178 @@
+//! Moves slots between shards, in one atomic job at a time.
+//!
+//! Each job is planned from a fresh look, and the servers end it by themselves. So the command only orders a job again
+//! after a failover, and a command that was killed continues when it is repeated.
+
+use super::balance::{self, Goal, Transfer};
+use super::decision::{Decision, Order, Replies, Request, wait};
+use super::error::Error;
+use super::pending::Pending;
+use super::primaries::{Primaries, Primary, range_words};
+use super::remote::Remote;
+use super::room::{self, Weights};
+use super::shard_error::ShardError;
+use super::{bus, voters};
+use crate::init::shards::SET;
+use crate::wording::progress;
+use base::shard::ShardNumber;
+use base::text::as_line;
+use client::group::Picture;
+use client::tool::progress_bar;
+
+const REPEAT: &str = "The slots that have moved stay where they are. Repeat the command to continue.";
+
+/// The move of slots that a command wants.
+pub struct Move {
+    /// All shards of the group.
+    pub shards: Vec<ShardNumber>,
+    pub goal: Goal,
+    /// The admin folder says that the group has an archive.
+    pub has_archive: bool,
+}
+
+/// The next job, and how many slots are left with it.
+pub struct Step {
+    pub job: Transfer,
+    pub slots_left: u64,
+}
+
+impl Move {
+    /// Moves the slots. `way_out` says what the operator can do if the move cannot begin.
+    pub fn run(&self, remote: &mut Remote, way_out: &str) -> Result<(), Error> {
+        let advice = format!("This command has moved no slot. {way_out}");
+        remote.wait(&advice, |group, replies| self.can_begin(group, replies))?;
+        remote.require(&advice, |group, replies| self.fits(group, replies))?;
+
+        let bar = progress_bar("{msg} {wide_bar} {pos} of {len} slots, {eta} left", 0);
+        remote.print_above(&bar);
+        while let Some(Step { job, slots_left }) = remote.wait(REPEAT, |group, replies| self.next(group, replies))? {
+            let all = bar.position() + slots_left;
+            bar.set_length(all);
+            bar.set_message(format!("From shard {} to shard {}", job.from, job.to));
+
+            remote.wait(REPEAT, |group, replies| self.carry_out(group, replies, &job))?;
+            bar.inc(job.slots.len() as u64);
+            if bar.is_hidden() {
+                progress(format_args!(
+                    "Moved {} of {all} slots, the last from shard {} to shard {}.",
+                    bar.position(),
+                    job.from,
+                    job.to
+                ));
+            }
+        }
+        bar.finish_and_clear();
+        Ok(())
+    }
+
+    /// The primaries, once no slot moves and each has one owner.
+    fn at_rest<'a>(&self, group: &'a Picture, replies: &Replies) -> Decision<Primaries<'a>> {
+        let primaries = Primaries::of(group.topology(), &self.shards)?;
+        primaries.are_still(replies)?;
+        primaries.serve_all_slots()?;
+        Ok(primaries)
+    }
+
+    fn transfers(&self, primaries: &Primaries) -> Vec<Transfer> {
+        let owners = primaries.all().iter().map(|primary| (primary.number, primary.line.slots.clone())).collect();
+        balance::transfers(&owners, self.goal)
+    }
+
+    /// Waits until each target is as safe as the source, and would serve the same applications.
+    pub(super) fn can_begin(&self, group: &Picture, replies: &Replies) -> Decision<()> {
+        let primaries = self.at_rest(group, replies)?;
+        for primary in primaries.all() {
+            bus::check_converted(&primary.shard, &primary.shard.machines())?;
+        }
+
+        for Transfer { from, to, .. } in self.transfers(&primaries) {
+            let target = primaries.get(to);
+            has_voters(target)?;
+            target.is_like(replies, primaries.get(from))?;
+            self.is_archived(&primaries)?;
+        }
+        Ok(())
+    }
+
+    /// A failover must not pass for a lack of room, so this leaves any other obstacle to the steps.
+    fn fits(&self, group: &Picture, replies: &Replies) -> Decision<()> {
+        match Primaries::of(group.topology(), &self.shards) {
+            Ok(primaries) if primaries.serve_all_slots().is_ok() => {
+                room::check(group.topology(), &primaries, replies, &self.transfers(&primaries))
+            }
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// All shards count, because an archiver of an earlier release leaves one shard for another.
+    fn is_archived(&self, primaries: &Primaries) -> Decision<()> {
+        let wants_one = |primary: &Primary| primary.server.expects_archive || primary.server.has_archiver;
+        if !self.has_archive && !primaries.all().iter().any(wants_one) {
+            return Ok(());
+        }
+
+        for Primary { number, server, .. } in primaries.all() {
+            if !server.has_archiver {
+                return wait(format!(
+                    "shard {number} has no archiver. If that lasts, check that the archiver runs this release, and reaches the shard's ports"
+                ));
+            }
+            if server.archive.is_none_or(|lag| lag.bytes.is_none() || lag.is_stalled()) {
+                return wait(format!("the archiver has not stored shard {number} yet. If that lasts, read its log"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The next job, if any is left. A voter that has failed since the beginning does not stop the move.
+    pub(super) fn next(&self, group: &Picture, replies: &Replies) -> Decision<Option<Step>> {
+        let primaries = self.at_rest(group, replies)?;
+        let transfers = self.transfers(&primaries);
+        let Some(first) = transfers.first() else { return Ok(None) };
+        self.is_archived(&primaries)?;
+
+        let weights = Weights::of(primaries.get(first.from), replies)?;
+        let job = first.first_job(|slot| weights.bytes_of(slot));
+        room::check(group.topology(), &primaries, replies, std::slice::from_ref(&job))?;
+        Ok(Some(Step { job, slots_left: transfers.iter().map(|transfer| transfer.slots.len() as u64).sum() }))
+    }
+
+    /// Orders the job, until the source no longer has its slots.
+    pub(super) fn carry_out(&self, group: &Picture, replies: &Replies, job: &Transfer) -> Decision<()> {
+        let primaries = self.at_rest(group, replies)?;
+        let source = primaries.get(job.from);
+        let target = primaries.get(job.to);
+        if !job.slots.iter().all(|slot| source.line.slots.contains(slot)) {
+            return Ok(());
+        }
+
+        let ranges = range_words(&job.slots);
+        let mut words = vec!["SLOTSRANGE"];
+        words.extend(ranges.iter().map(String::as_str));
+        words.extend(["NODE", &target.line.id]);
+        let request = Request::new(source.node, "cluster|migrateslots", &words);
+
+        let mut pending = format!("shard {} is in a move of slots", job.from);
+        if replies.times_accepted(request.name) > 0
+            && let Some(last) = source.jobs(replies)?.first().filter(|last| !last.message.is_empty())
+        {
+            // The source may only have seen its connection close.
+            let import = target.jobs(replies)?.into_iter().find(|import| import.name == last.name);
+            if let Some(import) = import.filter(|import| import.message.starts_with(spec::error::IMPORT_OUT_OF_MEMORY))
+            {
+                return Err(ShardError::NoRoom(job.to, import.message).into());
+            }
+            pending = format!("a move from shard {} has failed, and is repeated: {}", job.from, as_line(&last.message));
+        }
+        Err(Order::new(request, pending).into())
+    }
+}
+
+fn has_voters(target: &Primary) -> Decision<()> {
+    let shard = &target.shard;
+    if shard.voters().iter().filter(|voter| voter.is_ready).count() < SET {
+        let text = format!("shard {} needs three voters that have caught up before it gets slots", target.number);
+        return Err(Pending::with_machines(&text, shard, &shard.machines()).into());
+    }
+    voters::confirmed(shard)
+}

@@ -1,0 +1,95 @@
+//! `rekindle group remove-shard`: moves a shard's slots to the others, and takes its servers out of the cluster.
+
+use super::balance::Goal;
+use super::decision::{Decision, Replies, wait};
+use super::error::Error;
+use super::moving::Move;
+use super::parts::{self, Shards};
+use super::primaries::Primaries;
+use super::remote::{self, Timeout};
+use super::shard_error::ShardError;
+use super::{bus, remove};
+use crate::init::{folders, updates};
+use crate::wording::{count, list, progress, say};
+use base::shard::ShardNumber;
+use client::access::Access;
+use client::group::Picture;
+use client::listing::Address;
+
+const REPEAT: &str = "When that is fixed, repeat the command.";
+
+pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
+    let shards = Shards::open(remote::admin_folder(false)?, &Access::default(), timeout.for_servers())?;
+    if number == ShardNumber::FIRST {
+        return Err(ShardError::FirstStays.into());
+    }
+    if shards.file.founded.is_none() {
+        return Err(Error::NotFounded(shards.file.name));
+    }
+    folders::check_writable(&shards.admin)?;
+
+    let mut rest = shards.file.clone();
+    rest.remove_shard(number);
+    let others = parts::numbers(&rest);
+    let Some(line) = shards.file.shard(number) else {
+        // An old copy of the folder may lack a shard that is down.
+        let mut whole = shards.remote(&rest.shards[0]);
+        whole.expect("", |group, _| Primaries::of(group.topology(), &others)?.serve_all_slots())?;
+        say(format_args!("{} has no shard {number}, only {}.", rest.name, list(others)));
+        return Ok(());
+    };
+
+    // A shard without slots can be removed while it is down.
+    let mut remote = shards.remote(line);
+    if remote.wait(REPEAT, |group, replies| has_slots(group, replies, &others))? {
+        let all = parts::numbers(&shards.file);
+        Move { shards: all, goal: Goal::Empty(number), has_archive: rest.archive.is_some() }
+            .run(&mut remote, REPEAT)?;
+    }
+
+    progress(format_args!("Taking the servers of shard {number} out of the cluster."));
+    remote.wait(REPEAT, |group, replies| leave(group, replies, &others, &line.addresses()))?;
+    let notes = updates::record_shards(&shards.admin, |file| file.remove_shard(number))?;
+
+    say(format_args!("Removed shard {number}. {} has {}.", rest.name, count(others.len(), "shard")));
+    say(format_args!(
+        "On {}, stop and disable the unit {}, and delete {} and the data directory shard-{number}.",
+        list(line.machines()),
+        number.unit(),
+        number.file()
+    ));
+    for note in notes {
+        say(note);
+    }
+    if rest.machines != shards.file.machines {
+        say(remove::PASSWORD_NOTE);
+    }
+    Ok(())
+}
+
+fn has_slots(shard: &Picture, replies: &Replies, others: &[ShardNumber]) -> Decision<bool> {
+    let primaries = Primaries::of(shard.topology(), others)?;
+    primaries.are_still(replies)?;
+    Ok(!primaries.unowned().is_empty())
+}
+
+/// Takes the next step towards a cluster that does not know these servers, once the `others` have all slots.
+pub(super) fn leave(shard: &Picture, replies: &Replies, others: &[ShardNumber], servers: &[Address]) -> Decision<()> {
+    let primaries = Primaries::of(shard.topology(), others)?;
+    primaries.are_still(replies)?;
+    primaries.serve_all_slots()?;
+
+    if let Some(primary) = shard.primary() {
+        if primary.server.keys > 0 {
+            return wait("the shard is deleting the keys that have moved. If that lasts, run rekindle group");
+        }
+        if primary.server.has_archiver && primary.server.archive.is_some_and(|lag| lag.bytes > Some(0)) {
+            return wait("the archiver is storing the shard's last writes. If that lasts, read its log");
+        }
+    }
+
+    bus::forget(shard, replies, primaries.all()[0].node, |line| {
+        line.slots.is_empty() && (bus::is_at(shard, line, servers) || bus::is_displaced(shard, line))
+    })?;
+    bus::reset(shard, servers)
+}
