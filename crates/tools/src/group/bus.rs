@@ -58,7 +58,13 @@ pub fn check_converted(group: &Picture, servers: &[Address]) -> Result<(), Shard
 
 /// Has each of the `new` nodes know all of these nodes, and be known to them. Gossip alone would take many seconds.
 pub fn introduce(group: &Picture, replies: &Replies, new: &[&Node], others: &[&Node]) -> Decision<()> {
-    let all = [new, others].concat();
+    let mut all = new.to_vec();
+    for other in others {
+        if !all.iter().any(|node| node.address == other.address) {
+            all.push(other);
+        }
+    }
+
     let mut requests = Vec::new();
     let mut lack = None;
     for (at, node) in all.iter().enumerate() {
@@ -76,7 +82,16 @@ pub fn introduce(group: &Picture, replies: &Replies, new: &[&Node], others: &[&N
             ));
         }
     }
-    lack.map_or(Ok(()), |text| Err(Order::all(requests, Pending::new(text)).into()))
+    lack.map_or(Ok(()), |text| Err(Order::all(by_node(requests), Pending::new(text)).into()))
+}
+
+/// Joins neighbouring requests for one node, since each request costs a connection.
+fn by_node(requests: Vec<Request>) -> Vec<Request> {
+    let join = |own: &[Request]| Request {
+        commands: own.iter().flat_map(|request| request.commands.clone()).collect(),
+        ..own[0].clone()
+    };
+    requests.chunk_by(|one, other| one.to == other.to).map(join).collect()
 }
 
 /// `CLUSTER MEET` takes no host name. The nodes use the announced names once they have met.
@@ -101,13 +116,13 @@ pub fn join(group: &Picture, replies: &Replies, servers: &[Address], primary: &N
 
     // A member of the commit quorum follows by itself, and the command would make it leave.
     let id = &own_line(primary)?.id;
-    for node in new.into_iter().filter(|node| !group.contains(node)) {
-        if own_line(node)?.primary.as_ref() != Some(id) {
-            let pending = format!("{} does not follow {} yet", name(&node.address), name(&primary.address));
-            return Err(Order::new(Request::new(node, "cluster|replicate", &[id]), pending).into());
-        }
-    }
-    Ok(())
+    let follows = |node: &Node| node.cluster().is_some_and(|view| view.myself.primary.as_ref() == Some(id));
+    new.retain(|node| !group.contains(node) && !follows(node));
+    let Some(first) = new.first() else { return Ok(()) };
+
+    let pending = format!("{} does not follow {} yet", name(&first.address), name(&primary.address));
+    let requests = new.iter().map(|node| Request::new(node, "cluster|replicate", &[id])).collect();
+    Err(Order::all(requests, Pending::new(pending)).into())
 }
 
 /// Whether a line is of one of these servers.
@@ -143,7 +158,7 @@ pub fn forget(group: &Picture, replies: &Replies, teller: &Node, is_gone: impl F
     if requests.is_empty() {
         return Ok(());
     }
-    Err(Order::all(requests, Pending::new("the cluster still lists a server that has left")).into())
+    Err(Order::all(by_node(requests), Pending::new("the cluster still lists a server that has left")).into())
 }
 
 /// Empties the running ones among these servers, which the cluster has forgotten, so that they can be added again.

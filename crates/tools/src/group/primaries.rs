@@ -105,8 +105,6 @@ impl<'a> Primaries<'a> {
         for other in self.0.iter().filter(|primary| primary.number != number) {
             others.extend(bus::known_to(new, replies, other.node)?);
         }
-        others.sort_by_key(|node| &node.address);
-        others.dedup_by_key(|node| &node.address);
         bus::introduce(new, replies, &bus::running(new, &new.machines()), &others)
     }
 }

@@ -251,12 +251,19 @@ impl Remote {
         Ok(Refusal::check(request.name, last)?)
     }
 
+    /// Asks a question on the connection of the look. That may repeat it, which an order could not bear.
+    fn ask(&self, group: &Picture, request: &Request) -> Result<Value, Failure> {
+        let node = group.node(&request.to).expect("a request is for a node of its picture");
+        let mut replies = self.discovery.call_all(&[node], request.commands.clone()).remove(0)?;
+        Ok(Refusal::check(request.name, replies.pop().expect("a request has a command"))?)
+    }
+
     /// Looks at the group once, and carries one decision out. What is left is a result, a wait or a refusal.
     pub fn step<T>(&mut self, mut decide: impl Decide<T>) -> Decision<T> {
         let group = self.look()?;
         let mut replies = Replies::default();
 
-        match replies.supply(|request| self.send(&group, request), |replies| decide(&group, replies)) {
+        match replies.supply(|request| self.ask(&group, request), |replies| decide(&group, replies)) {
             Err(Next::Send(order)) => Err(self.carry_out(&group, *order, &mut replies, &mut Sent::new())),
             decision => decision,
         }
@@ -322,7 +329,7 @@ impl Remote {
                 if manner == Manner::Work {
                     choice::unchain(&group, &self.direct)?;
                 }
-                replies.supply(|request| self.send(&group, request), |replies| decide(&group, replies))
+                replies.supply(|request| self.ask(&group, request), |replies| decide(&group, replies))
             };
             let mut next = match decide(&mut replies) {
                 Ok(result) => return Ok(result),

@@ -146,7 +146,11 @@ pub fn summarize(remote: &Remote, group: &Picture) {
         Some(losses @ 1..) => format!("survives the loss of {losses}"),
         Some(_) | None => "stops if one more fails".to_owned(),
     };
-    let title = if remote.admin.is_some() { remote.title() } else { "The group".into() };
+    let title = match remote.shard() {
+        Some(shard) => format!("Shard {shard}"),
+        None if remote.admin.is_some() => remote.title(),
+        None => "The group".into(),
+    };
     let voters = count(group.voters().len(), "voter");
     say(format_args!("{title} has {} and {voters}, and {survives}.", count(machines.len(), "machine")));
     let down: Vec<Address> = machines.iter().filter(|address| !group.is_running(address)).cloned().collect();
