@@ -4,19 +4,23 @@
 
 use super::ports::free_node_range;
 use super::shop::{Outcome, Running, has_timed_out_before_founding};
-use super::waiting::SILENCE_LIMIT;
 use super::{Folder, Killed, PATIENCE, holds_within, program};
 use ::client::uri::Target;
 use ::client::{AdminFolder, Endpoint, Failure, Session};
 use base::rights::Role;
 use base::shard::ShardNumber;
+use resp::Value;
+use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 const MACHINES_MAX: u16 = 12;
 const SHARDS_MAX: u16 = 5;
+/// A command takes its steps once for each shard, or for each job of a move.
+const COMMAND_LIMIT: Duration = Duration::from_secs(240);
 
 pub struct Shards {
     /// The processes by machine and shard. They come first, so that they are killed before their folder is removed.
@@ -65,10 +69,15 @@ impl Shards {
     #[track_caller]
     pub fn steady(machines: u16, flags: &str) -> Self {
         let mut shop = Self::new();
-        shop.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
+        shop.be_steady();
         shop.init(machines, flags).expect(0, &[]);
         shop.found();
         shop
+    }
+
+    /// Makes the servers that start from now on slow to suspect a primary.
+    pub fn be_steady(&mut self) {
+        self.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
     }
 
     /// Starts the servers, and founds the group.
@@ -137,11 +146,22 @@ impl Shards {
     /// Supervises the servers until a tool has ended.
     #[track_caller]
     pub fn finish(&mut self, mut running: Running) -> Outcome {
-        holds_within(SILENCE_LIMIT, || {
+        holds_within(COMMAND_LIMIT, || {
             self.supervise();
             running.has_ended()
         });
         running.finish()
+    }
+
+    /// Supervises the servers until a tool has printed a text. Returns `false` if the tool has ended without it.
+    #[track_caller]
+    pub fn await_output(&mut self, running: &mut Running, text: &str) -> bool {
+        let has_come = holds_within(COMMAND_LIMIT, || {
+            self.supervise();
+            running.has_ended() || running.printed().contains(text)
+        });
+        assert!(has_come, "no '{text}' in:\n{}", running.printed());
+        running.printed().contains(text)
     }
 
     /// Repeats a tool until it ends with this status and prints each of these texts. Returns what it has printed.
@@ -195,6 +215,21 @@ impl Shards {
         }
     }
 
+    /// Stops all servers of a machine without closing their connections, as the loss of its power does.
+    pub fn freeze_machine(&self, machine: u16) {
+        for (_, server) in self.servers.range((machine, 1)..=(machine, SHARDS_MAX)) {
+            kill_process(Pid::from_child(&server.0), Signal::STOP).unwrap();
+        }
+    }
+
+    /// Kills the servers of a further shard on these machines, and deletes their data.
+    pub fn lose_shard(&mut self, shard: u16, machines: [u16; 3]) {
+        for machine in machines {
+            self.kill(machine, shard);
+            fs::remove_dir_all(self.file(machine, &format!("data/shard-{shard}"))).unwrap();
+        }
+    }
+
     /// Kills all servers of a machine, and deletes their data.
     pub fn lose_disk(&mut self, machine: u16) {
         self.kill_machine(machine);
@@ -231,7 +266,7 @@ impl Shards {
     #[track_caller]
     pub fn call(&self, machine: u16, shard: u16, line: &str) -> String {
         let words: Vec<&str> = line.split(' ').collect();
-        super::client::text(&self.admin(machine, shard).unwrap().call(&words).unwrap())
+        as_text(&self.admin(machine, shard).unwrap().call(&words).unwrap())
     }
 
     /// A field of a server's `INFO`. Empty if the field is missing or the server does not answer.
@@ -250,6 +285,14 @@ impl Shards {
             found.is_some()
         });
         found.expect("no server leads")
+    }
+}
+
+fn as_text(reply: &Value) -> String {
+    match reply {
+        Value::Int(number) => number.to_string(),
+        Value::Array(elements) => elements.iter().map(as_text).collect::<Vec<_>>().join(" "),
+        other => super::client::text(other),
     }
 }
 

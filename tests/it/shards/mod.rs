@@ -1,6 +1,10 @@
 //! Groups with shards, from `rekindle init --shards` and `rekindle group convert`.
 
 mod archives;
+mod growth;
+mod load;
+mod page;
 mod servers;
 mod set_up;
+mod tasks;
 mod tools;

@@ -3,5 +3,6 @@
 mod advice;
 mod commands;
 mod progress;
+mod shards;
 mod shop;
 mod tend;
