@@ -8,6 +8,11 @@ use core::str::FromStr;
 /// The longest name. The fields of the cluster bus have room for the longest IPv6 address.
 pub const NAME_BYTES_MAX: usize = 45;
 
+/// Whether a name is too long to stand in the place of an IP address on the bus.
+pub fn is_long(name: &str) -> bool {
+    name.len() > NAME_BYTES_MAX
+}
+
 /// An IP address, or a name that stands in its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Host {

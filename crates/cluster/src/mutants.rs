@@ -93,6 +93,10 @@ pub enum Mutant {
     KeepsForgottenPrimary,
     /// A node that was reset rejoins the group that its files name.
     RejoinsAfterReset,
+    /// A commit quorum serves only while it reaches a majority of the shards.
+    NeedsOtherShards,
+    /// The primary of a commit quorum serves only two seconds after its start.
+    WinnerAwaitsSuccessor,
 }
 
 base::mutant_switch!(Mutant);

@@ -5,6 +5,7 @@ use crate::quorum::Quorum;
 use crate::restart::Restart;
 use crate::stop::Stop;
 use aof::Aof;
+use repl::mutants::{Mutant, breaks};
 use repl::{Link, OldData, Stage};
 
 /// The state that the engine must follow before it runs another command.
@@ -108,6 +109,8 @@ pub enum Reason {
     Loading,
     /// The server is or was the primary of a commit quorum, and cannot commit. Reads are refused too, and nothing expires.
     NoQuorum,
+    /// With `NoQuorum`: the server runs without cluster mode, and its group is one of several shards.
+    Unconverted,
     /// The server is a read-only replica.
     ReadOnly,
     /// The link is down, and `replica-serve-stale-data` is off. Reads are refused too.
@@ -166,9 +169,11 @@ impl Status {
         let loading = Loading::of(cx, restart);
         let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
         let lacks_quorum = quorum.role_state.lacks_quorum(cx) && !loading.hides_data();
+        let is_unconverted = quorum.role_state.local.is_unconverted(cx) && !breaks(Mutant::QuorumReadsUnconverted);
 
         let reasons = Reason::Loading.bit_if(loading.hides_data())
-            | Reason::NoQuorum.bit_if(lacks_quorum || quorum.role_state.is_congested())
+            | Reason::NoQuorum.bit_if(lacks_quorum || is_unconverted || quorum.role_state.is_congested())
+            | Reason::Unconverted.bit_if(is_unconverted)
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
             | Reason::StaleData.bit_if(is_replica && !node.is_linked() && !settings.replica_serves_stale_data)
             | Reason::AofFailed.bit_if(aof.failure().is_some())

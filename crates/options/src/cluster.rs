@@ -1,6 +1,7 @@
 //! What cluster mode means for other settings, and the settings that a node of a cluster cannot have.
 
 use super::Config;
+use super::values::EndpointType;
 use base::host::Host;
 use keyspace::Order;
 use std::fmt;
@@ -97,6 +98,13 @@ impl Config {
         .into_iter()
         .filter(move |(is_fine, ..)| is_cluster && !is_fine)
         .map(|(_, option, reason)| ClusterConflict { option, reason })
+    }
+
+    /// How clients are told of a node with this host name. With `group-shard`, a long name stands for the address.
+    pub fn endpoint_type_for(&self, hostname: &str) -> EndpointType {
+        let preferred = self.cluster_preferred_endpoint_type;
+        let is_named = self.shard().is_some() && base::host::is_long(hostname);
+        if is_named && preferred == EndpointType::Ip { EndpointType::Hostname } else { preferred }
     }
 
     /// Whether each command is counted for its slot.

@@ -122,7 +122,9 @@ impl OptionSpec {
     pub fn is_usually_alike(&self) -> bool {
         let is_place = ["availability-zone", "bind", "dir", "replicaof", "repl-compression", "site"]
             .contains(&self.name)
-            || ["-port", "file", "-ip", "-bind", "-addr", "socket"].iter().any(|end| self.name.ends_with(end))
+            || ["-port", "file", "-ip", "-bind", "-addr", "-hostname", "socket"]
+                .iter()
+                .any(|end| self.name.ends_with(end))
             || ["group", "port", "quorum-group"].iter().any(|beginning| self.name.starts_with(beginning));
         !is_place && !self.mutability.is_secret()
     }
@@ -138,13 +140,17 @@ impl Config {
     pub fn group_conflict(&self) -> Option<(&'static str, String)> {
         let has_secrets = !self.group_secrets.get().is_empty();
         let (option, why) = if !self.group.is_set() {
-            let option = if has_secrets { "group-secrets" } else { "group-machine" };
-            let is_given = has_secrets || self.group_machine.0.is_some();
-            return is_given.then(|| (option, format!("{option} needs the option `group NAME HOST...`")));
+            let companions = [
+                ("group-shard", self.shard().is_some()),
+                ("group-secrets", has_secrets),
+                ("group-machine", self.group_machine.0.is_some()),
+            ];
+            let (option, _) = companions.into_iter().find(|(_, is_given)| *is_given)?;
+            return Some((option, format!("{option} needs the option `group NAME HOST...`")));
         } else if self.sentinel {
             ("group", "group is for data servers: such a group needs no sentinels")
         } else if self.is_cluster() && self.shard().is_none() {
-            ("group", "group cannot be combined with cluster mode: give a cluster's shards quorum-voters instead")
+            ("group", "group cannot be combined with cluster mode without group-shard: see `rekindle group convert`")
         } else if self.replicaof.0.is_some() {
             ("replicaof", "group replaces replicaof, since the server finds its primary by itself: remove this line")
         } else if self.group_name.is_set() && self.group_name != self.group.name {
@@ -155,9 +161,41 @@ impl Config {
                 "aclfile cannot be combined with group-secrets: create users with ACL SETUSER, and the group keeps them",
             )
         } else {
-            return None;
+            self.shard().and(self.shard_conflict())?
         };
         Some((option, why.into()))
+    }
+
+    fn shard_conflict(&self) -> Option<(&'static str, &'static str)> {
+        const NO_PRIMARY: &str = "group-shard allows no primary-port, since each shard has its own primary";
+
+        let host = self.group_machine.0.as_ref().map_or("", Machine::host);
+        if !self.cluster_enabled && self.given.contains_key("cluster-enabled") {
+            Some(("cluster-enabled", "group-shard needs cluster mode: remove this line"))
+        } else if self.site.0 != base::site::DEFAULT {
+            Some(("site", "group-shard allows no site, since a cluster has no standby site"))
+        } else if self.primary_port.get() > 0 {
+            Some(("primary-port", NO_PRIMARY))
+        } else if self.tls_primary_port.get() > 0 {
+            Some(("tls-primary-port", NO_PRIMARY))
+        } else if base::host::is_long(host) && host.contains('_') {
+            Some(("group-machine", "with group-shard, a host name of more than 45 characters must have no underscore"))
+        } else {
+            None
+        }
+    }
+
+    /// Whether a given option must not come from `local.conf`, which the servers of all shards on a machine read.
+    pub fn is_for_one_server(&self, option: &str) -> bool {
+        let is_on = || find(option.as_bytes()).is_some_and(|spec| !["", "0"].contains(&&*spec.show(self)));
+        match option {
+            "group-shard" => true,
+            _ if self.shard().is_none() => false,
+            "dir" | "group" | "group-machine" | "quorum-group" => true,
+            "cluster-config-file" => self.cluster_config_file.get().contains('/'),
+            "port" | "unixsocket" | "pidfile" => is_on(),
+            _ => option.ends_with("-port") && is_on(),
+        }
     }
 
     /// Sets the options and users that `group` implies, once all sources are read. Without `group` it does nothing.
@@ -219,9 +257,9 @@ impl Config {
         if self.tls_replication {
             self.imply("tls-cluster", "yes");
         }
-        if let Some(machine) = self.group_machine.0.clone() {
-            self.imply("cluster-announce-ip", machine.host());
-        }
+        let Some(machine) = self.group_machine.0.clone() else { return };
+        let is_long = base::host::is_long(machine.host());
+        self.imply(if is_long { "cluster-announce-hostname" } else { "cluster-announce-ip" }, machine.host());
     }
 
     fn imply_logins(&mut self, secrets: &Secrets) {
@@ -416,6 +454,35 @@ mod tests {
     }
 
     #[test]
+    fn a_shard_announces_any_host_that_a_group_accepts() {
+        let long = format!("{}.example.", "n".repeat(63));
+        for (machine, ip, name) in [("db_2", "db_2", ""), ("[::1]:7000", "::1", ""), (&*long, "", &*long)] {
+            let config = load(&format!("{FROM_INIT}group-shard 2\ngroup-machine {machine}\n")).unwrap();
+
+            assert_eq!(value(&config, "cluster-announce-ip"), ip);
+            assert_eq!(value(&config, "cluster-announce-hostname"), name);
+            assert_eq!((config.cluster_conflicts().count(), config.primary_port_conflict()), (0, None));
+        }
+    }
+
+    #[test]
+    fn the_servers_of_a_machine_share_no_port_and_no_file() {
+        for (shard, option, value, is_refused) in [
+            (0, "dir", "/data", false),
+            (0, "group-shard", "0", true),
+            (1, "dir", "/data", true),
+            (1, "admin-port", "9000", true),
+            (1, "admin-port", "0", false),
+            (2, "pidfile", "/run/x", true),
+            (2, "cluster-config-file", "/data/nodes.conf", true),
+            (2, "maxmemory", "1gb", false),
+        ] {
+            let config = load(&format!("{FROM_INIT}group-shard {shard}\n{option} {value}\n")).unwrap();
+            assert_eq!(config.is_for_one_server(option), is_refused, "{shard}: {option} {value}");
+        }
+    }
+
+    #[test]
     fn a_failed_snapshot_stops_writes_only_without_an_append_only_file() {
         assert!(!load(FROM_INIT).unwrap().stop_writes_on_bgsave_error);
         assert!(load(&format!("{FROM_INIT}appendonly no\n")).unwrap().stop_writes_on_bgsave_error);
@@ -485,6 +552,12 @@ mod tests {
             ("group shop db1 db2 DB1:6379\n", "the machine db1 is named twice"),
             ("group db1:6379 db2 db3\n", "a group name has at most"),
             ("group-machine db1\n", "group-machine needs the option `group"),
+            (&format!("{FROM_INIT}group-shard 1\ngroup-machine {}\n", "a_".repeat(23)), "must have no underscore"),
+            ("group-shard 1\n", "group-shard needs the option `group"),
+            ("group shop a b c\ngroup-shard 1\ncluster-enabled no\n", "group-shard needs cluster mode"),
+            ("group shop a b c\ngroup-shard 1\nsite west\n", "group-shard allows no site"),
+            ("group shop a b c\ngroup-shard 1\nprimary-port 7000\n", "group-shard allows no primary-port"),
+            ("group shop a b c\ngroup-shard 1\ntls-primary-port 7000\n", "group-shard allows no primary-port"),
             ("group-secrets .\n", "group-secrets needs the option `group"),
             ("group shop a b c\nreplicaof a 6379\n", "group replaces replicaof"),
             ("group shop a b c\ncluster-enabled yes\n", "cannot be combined with cluster mode"),

@@ -374,6 +374,12 @@ pub enum Mutant {
     QuorumReturnsOverFullLink,
     /// Voters that have the awaited offset make no progress, although the commit waits for a record behind it.
     QuorumIgnoresWayToRecord,
+    /// A member without cluster mode leads a shard that has only some slots, as an earlier release does.
+    QuorumLeadsUnconverted,
+    /// Such a member wins if it learns of the other shards only while it catches up.
+    QuorumWinsUnconverted,
+    /// Such a member answers reads.
+    QuorumReadsUnconverted,
 }
 
 base::mutant_switch!(Mutant);

@@ -143,6 +143,8 @@ pub enum NotReady {
     CutOff,
     /// The operator has removed the server from its commit quorum.
     Removed,
+    /// The server runs without cluster mode, and its group is one of several shards.
+    Unconverted,
     /// The server has no `primary-port`.
     NoPrimaryPort,
     /// The server is not yet in its quorum's committed list of voters, so restarting another voter could destroy the majority.
@@ -169,6 +171,7 @@ impl NotReady {
             Self::Election => "not ready: the voters are electing a primary\n",
             Self::CutOff => "not ready: cut off from the commit quorum\n",
             Self::Removed => "not ready: removed from the commit quorum\n",
+            Self::Unconverted => "not ready: this server has missed the conversion of its group to shards\n",
             Self::NoPrimaryPort => "not ready: primary-port is off\n",
             Self::NotListed => "not ready: not in the committed list of voters\n",
             Self::Unfit(Ailment::AppendFails) => "not ready: the append-only file cannot be written\n",
@@ -226,7 +229,7 @@ impl Services {
         let keeps_clients_out = |obstacle: &NotReady| match obstacle {
             NotReady::Stopping | NotReady::AskingSentinels | NotReady::Loading => true,
             NotReady::CutOff | NotReady::Removed | NotReady::NoPrimaryPort => true,
-            NotReady::ClusterDown | NotReady::NoSlots => true,
+            NotReady::ClusterDown | NotReady::NoSlots | NotReady::Unconverted => true,
             // Every election has these for a moment.
             NotReady::NoQuorum | NotReady::StaleLink => reach == Reach::Unknown,
             // A relay needs no data and no vote, and each machine leads to the same busy primary.
@@ -254,6 +257,7 @@ impl Services {
             (member.link().is_some_and(|link| link.breakage().reason().is_some()), NotReady::BrokenStream),
             (matches!(status.loading, Loading::FullSync(_)), NotReady::FullSync),
             (status.has(Reason::Loading), NotReady::Loading),
+            (status.has(Reason::Unconverted), NotReady::Unconverted),
             (status.has(Reason::NoQuorum), NotReady::NoQuorum),
             (member.is_replica() && !member.is_linked(), NotReady::StaleLink),
             (quorum.reach == Reach::Election, NotReady::Election),

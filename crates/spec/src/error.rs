@@ -187,6 +187,8 @@ texts! {
     NO_QUORUM = "MASTERDOWN This server has no commit quorum: the command did not run";
     /// The same, for a sentinel's PING. Sentinels take MASTERDOWN for a sign of life.
     CANNOT_COMMIT = "NOQUORUM This server cannot commit";
+    /// A member of a shard runs without cluster mode.
+    UNCONVERTED = "MASTERDOWN This server has missed the conversion of its group to shards: the command did not run";
     /// The data set is being loaded.
     LOADING = "LOADING Redis is loading the dataset in memory";
     /// The server does not know yet whether it is a primary. The code is one that clients wait out.

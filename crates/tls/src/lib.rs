@@ -19,6 +19,7 @@
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+mod circle;
 mod client;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
@@ -30,6 +31,7 @@ mod session;
 mod settings;
 pub mod trial;
 
+pub use circle::Circle;
 pub use client::{ClientSettings, Distrust, HandshakeError, Stream};
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_session;

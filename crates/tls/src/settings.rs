@@ -263,6 +263,10 @@ pub struct Connector {
 }
 
 impl Connector {
+    pub(crate) fn new(context: SslContext) -> Self {
+        Self { context, host: String::new(), checks_names: false, priority: Priority::Group }
+    }
+
     /// The same for connections to `host`. A proxy or a server with several certificates chooses by this name.
     #[must_use]
     pub fn for_host(self, host: &str) -> Self {
@@ -366,7 +370,7 @@ impl Settings {
         }
         context.set_verify(SslVerifyMode::PEER);
         send_hints(&mut context).map_err(|error| rejected("tls-replication", "yes", &error))?;
-        Ok(Connector { context: context.build(), host: String::new(), checks_names: false, priority: Priority::Group })
+        Ok(Connector::new(context.build()))
     }
 
     /// Whether they trust only authorities that `rekindle init` has made.

@@ -126,6 +126,8 @@ pub struct Settings {
     pub blacklist_ttl_s: u64,
     /// `cluster-preferred-endpoint-type`.
     pub preferred_endpoint: EndpointType,
+    /// A host name that is too long for `cluster-announce-ip` stands for its node's address, except on the bus.
+    pub has_long_names: bool,
     /// The options of atomic slot migration.
     pub moves: MoveSettings,
 }
@@ -148,6 +150,7 @@ impl Default for Settings {
             manual_failover_timeout_ms: 5000,
             blacklist_ttl_s: 60,
             preferred_endpoint: EndpointType::Ip,
+            has_long_names: false,
             moves: MoveSettings::default(),
         }
     }

@@ -78,6 +78,8 @@ pub enum MoveAction {
         job: JobId,
         /// The target's address.
         ip: IpAddr,
+        /// The host that the target's certificate has to name.
+        host: String,
         /// The target's client port.
         port: u16,
     },

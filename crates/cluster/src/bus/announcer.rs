@@ -17,7 +17,8 @@ enum Replication {
     Primary,
     /// A replica that has not been given an address yet.
     Unaddressed,
-    Follows(NodeId, Host, u16),
+    /// The long name of a primary can arrive after its address.
+    Follows { id: NodeId, host: Host, port: u16, has_long_name: bool },
 }
 
 /// The part of a header that other nodes should learn of at once.
@@ -85,9 +86,10 @@ impl Announcer {
                 if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port },
             ))
         });
+        let has_long_name = cx.view.my_primary().is_some_and(|primary| cx.long_name(primary).is_some());
         match target {
-            Some((id, host, port)) if self.replication != Replication::Follows(id, host, port) => {
-                self.replication = Replication::Follows(id, host, port);
+            Some((id, host, port)) if self.replication != (Replication::Follows { id, host, port, has_long_name }) => {
+                self.replication = Replication::Follows { id, host, port, has_long_name };
                 let keeps_history = !core::mem::take(&mut cx.has_foreign_data);
                 cx.actions.push_back(Action::Follow { id, host, port, keeps_history });
             }

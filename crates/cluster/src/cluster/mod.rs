@@ -346,6 +346,11 @@ impl Cluster {
         self.cx.view.members()
     }
 
+    /// The host at which servers reach a node's client port.
+    pub fn host_of(&self, id: NodeId) -> Option<String> {
+        self.cx.host_of(id)
+    }
+
     /// The other nodes of this node's shard.
     pub fn siblings(&self) -> impl Iterator<Item = &Node> {
         self.cx.view.peers().filter(|node| node.shard == self.myself().shard)

@@ -27,7 +27,15 @@ fn host_for(node: &Node, caller: Caller) -> Option<Host> {
     announced.map(Host::Ip).or(endpoint.host)
 }
 
-fn ip_text(node: &Node, caller: Caller) -> Reply {
+/// A node that has lost its address to another shows no long name either.
+fn shown_name<'a>(cx: &Context, node: &'a Node) -> Option<&'a str> {
+    node.endpoint.host.and(cx.long_name(node))
+}
+
+fn ip_text(cx: &Context, node: &Node, caller: Caller) -> Reply {
+    if let Some(name) = shown_name(cx, node) {
+        return bulk(name);
+    }
     Reply::Bulk(host_for(node, caller).map(|host| host.to_string()).unwrap_or_default())
 }
 
@@ -41,7 +49,7 @@ fn client_port(node: &Node, is_tls: bool) -> u16 {
 /// The host that clients should connect to; `None` tells them to use the one that they have asked.
 fn preferred_host(cx: &Context, node: &Node, caller: Caller) -> Option<Reply> {
     match cx.settings.preferred_endpoint {
-        EndpointType::Ip => Some(ip_text(node, caller)),
+        EndpointType::Ip => Some(ip_text(cx, node, caller)),
         EndpointType::Hostname if node.endpoint.hostname.is_empty() => Some(bulk("?")),
         EndpointType::Hostname => Some(bulk(&node.endpoint.hostname)),
         EndpointType::Unknown => None,
@@ -62,7 +70,8 @@ pub fn node_line(cx: &Context, node: &Node, caller: Caller) -> String {
     line.pong_received_ms = wall(node.contact.pong_received);
     line.is_connected |= cx.link_to(node).is_some();
     let mut text = String::new();
-    line.write(&mut text, Form::Reply, caller.is_tls);
+    let form = if shown_name(cx, node).is_some() { Form::ReplyByName } else { Form::Reply };
+    line.write(&mut text, form, caller.is_tls);
     text
 }
 
@@ -77,7 +86,7 @@ pub fn listing(cx: &Context, caller: Caller) -> String {
 pub fn slots(cx: &Context, caller: Caller) -> Reply {
     let preferred = cx.settings.preferred_endpoint;
     let server = |node: &Node| {
-        let mut other = Vec::from_iter((preferred != EndpointType::Ip).then(|| ("ip", ip_text(node, caller))));
+        let mut other = Vec::from_iter((preferred != EndpointType::Ip).then(|| ("ip", ip_text(cx, node, caller))));
         other.extend(unless_empty("hostname", &node.endpoint.hostname).filter(|_| preferred != EndpointType::Hostname));
         other.extend(unless_empty("availability-zone", &node.endpoint.zone));
         let host = preferred_host(cx, node, caller).unwrap_or(Reply::Null);
@@ -102,7 +111,7 @@ pub fn shards(cx: &Context, caller: Caller) -> Reply {
         let mut map = vec![("id", bulk(node.id))];
         let ports = [("port", client_port(node, false)), ("tls-port", client_port(node, true))];
         map.extend(ports.into_iter().filter(|(_, port)| *port != 0).map(|(name, port)| (name, int(port))));
-        map.push(("ip", ip_text(node, caller)));
+        map.push(("ip", ip_text(cx, node, caller)));
         map.push(("endpoint", preferred_host(cx, node, caller).unwrap_or_else(|| bulk(""))));
         map.extend(unless_empty("hostname", &node.endpoint.hostname));
         map.push(("role", bulk(if node.is_replica() { "replica" } else { "master" })));

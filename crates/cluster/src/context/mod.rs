@@ -165,6 +165,19 @@ impl Context {
         self.view.myself().is_primary() && !self.group.is_passive()
     }
 
+    /// See [`Settings::has_long_names`].
+    pub fn long_name<'a>(&self, node: &'a Node) -> Option<&'a str> {
+        let name = &node.endpoint.hostname;
+        (self.settings.has_long_names && base::host::is_long(name)).then_some(name)
+    }
+
+    /// The host of a node's client port, which its certificate has to name.
+    pub fn host_of(&self, id: NodeId) -> Option<String> {
+        let node = self.view.get(id)?;
+        let host = node.endpoint.host?;
+        Some(self.long_name(node).map_or_else(|| format!("{host}"), String::from))
+    }
+
     /// A node's name in the log.
     pub fn name(&self, id: NodeId) -> String {
         self.view.node(id).name()

@@ -1,6 +1,7 @@
 //! The cluster state: whether this node serves keys.
 
 use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
 use crate::view::node::Node;
 use crate::view::roster::Census;
 use alloc::format;
@@ -54,7 +55,8 @@ impl State {
         if core::mem::replace(&mut self.is_in_minority, outage == Some(Outage::Minority)) {
             self.writable_at = self.writable_at.max(cx.now() + cx.node_timeout().clamp(500, 5000));
         }
-        if cx.view.myself().is_replica() {
+        // The primary of a commit quorum cannot answer once it has a successor, so it need not wait to hear of one.
+        if cx.view.myself().is_replica() || cx.group.is_serving() && !breaks(Mutant::WinnerAwaitsSuccessor) {
             self.writable_at = 0;
         }
         match outage {
@@ -71,6 +73,12 @@ impl State {
     }
 }
 
+/// A commit quorum has its slots in its own record, so no majority of other shards can take them. It needs that
+/// majority only to learn whether all slots are served.
+fn needs_other_shards(cx: &Context) -> bool {
+    !cx.group.is_member() || cx.settings.require_full_coverage || breaks(Mutant::NeedsOtherShards)
+}
+
 fn outage(cx: &mut Context, is_passive: bool) -> Option<Outage> {
     let Census { voters: size, reachable, failed, heard, slots: assigned } = cx.view.census();
     // No packet of this node itself ever comes.
@@ -78,9 +86,9 @@ fn outage(cx: &mut Context, is_passive: bool) -> Option<Outage> {
     let failed_slot = |node: &Node| node.is_failed().then(|| node.slots().iter().next()).flatten();
     if size == 0 {
         Some(Outage::Unassigned(SLOTS))
-    } else if reachable <= size / 2 {
+    } else if reachable <= size / 2 && needs_other_shards(cx) {
         Some(Outage::Minority)
-    } else if heard <= size / 2 {
+    } else if heard <= size / 2 && needs_other_shards(cx) {
         Some(Outage::Unheard)
     } else if is_passive {
         Some(if cx.group.is_member() { Outage::Deposed } else { Outage::Restarted })

@@ -79,6 +79,8 @@ pub enum Form {
     File,
     /// A client. The caller puts the address and ports for that client into the endpoint first.
     Reply,
+    /// The same, with the host name in the place of the address.
+    ReplyByName,
 }
 
 /// All that is kept about one node.
@@ -121,12 +123,14 @@ impl NodeLine {
         let (port, other_name, other_port) =
             if tls { (tls_port, "tcp", tcp_port) } else { (tcp_port, "tls", tls_port) };
         write!(out, "{} ", self.id)?;
-        if let Some(host) = host {
+        if form == Form::ReplyByName && is_hostname(hostname) {
+            out.push_str(hostname);
+        } else if let Some(host) = host {
             write!(out, "{host}")?;
         }
         write!(out, ":{port}@{bus_port}")?;
         let hostname = if is_hostname(hostname) { hostname.as_str() } else { "" };
-        if form == Form::File || !hostname.is_empty() {
+        if form == Form::File || form == Form::Reply && !hostname.is_empty() {
             write!(out, ",{hostname}")?;
         }
         if form == Form::File {

@@ -84,8 +84,9 @@ impl Export {
         let port = if cx.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
         let offer = cx.group.is_member().then(|| Offer { shard: cx.view.node(target).shard, proposal: None });
         let mut export = Self { target, offer, stage: Stage::Connecting, barrier: None };
+        let host = cx.host_of(target).unwrap_or_default();
         match cx.ip_of(cx.view.node(target)) {
-            Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port }),
+            Some(ip) => cx.move_actions.push(MoveAction::Connect { job: job.id, ip, host, port }),
             None => export.abort(cx, job, Outcome::failed("Unable to connect to target node: it has no address")),
         }
         export

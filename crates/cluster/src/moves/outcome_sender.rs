@@ -165,7 +165,8 @@ impl OutcomeSender {
         });
         let Some((to, ip, port)) = address else { return self.disconnect(cx, job, "this node knows no primary of it") };
         job.reopen(spare);
-        cx.move_actions.push(MoveAction::Connect { job: job.id, ip, port });
+        let host = cx.host_of(to).unwrap_or_default();
+        cx.move_actions.push(MoveAction::Connect { job: job.id, ip, host, port });
         self.stage = Stage::Calling { to, until: cx.now() + cx.node_timeout().max(1000) };
     }
 

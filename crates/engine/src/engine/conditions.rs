@@ -43,6 +43,8 @@ conditions! {
     NO_STORAGE = 15;
     /// With `NO_QUORUM`: we have yet to found our commit quorum, and take changes of shared users.
     FOUNDING = 16;
+    /// With `NO_QUORUM`: our group is one of several shards, and we run without cluster mode.
+    UNCONVERTED = 17;
     /// We are a node of a cluster: requests for the slots of others are redirected.
     CLUSTER = 13;
     /// The writers of some slots wait for a slot migration.
@@ -70,6 +72,7 @@ impl Conditions {
             | Self::RECEIVING.0
             | Self::NO_STORAGE.0
             | Self::FOUNDING.0
+            | Self::UNCONVERTED.0
             | Self::NO_QUORUM.0,
     );
 

@@ -221,7 +221,7 @@ impl Router<'_> {
     fn error_of(self, routes: &Routes, detour: Detour, client: ClientKey) -> Error {
         let redirection = |word: &str, slot: Slot, node: NodeIndex| {
             let (node, client) = (routes.node(node), &self.clients[client]);
-            let host = node.host(self.config.cluster_preferred_endpoint_type, client.is_ipv6());
+            let host = node.host(self.config.endpoint_type_for(&node.hostname), client.is_ipv6());
             let port = if client.flags.any(ClientFlags::TLS) { node.tls_port } else { node.port };
             Error::new(format!("{word} {slot} {host}:{port}"))
         };

@@ -37,6 +37,8 @@ pub struct Settings {
     pub may_keep_copy: bool,
     /// No option lets this server's data differ from the stream. If an option does, the server only follows, and cannot be a member.
     pub is_exact: bool,
+    /// The server has `group-shard`, which every member needs once the group shares the slots with other shards.
+    pub is_converted: bool,
 }
 
 impl Default for Settings {
@@ -52,6 +54,7 @@ impl Default for Settings {
             bootstraps: true,
             may_keep_copy: true,
             is_exact: true,
+            is_converted: false,
         }
     }
 }
@@ -293,6 +296,8 @@ pub enum CommandError {
     Abandoned,
     /// The operator has removed this server from its group.
     Removed,
+    /// The server runs without cluster mode, and its group is one of several shards.
+    Unconverted,
     /// `QUORUM FOUND` is given to a server that belongs to a group.
     HasGroup,
     /// `QUORUM FOUND` is given to a replica, or without `quorum-voters`.
@@ -315,6 +320,10 @@ impl fmt::Display for CommandError {
                 "FORCE has founded this commit quorum again without this server's data, and an election would undo that. Point this server at the new primary"
             }
             Self::Removed => "this server has been removed from its commit quorum: `rekindle group add` lets it in again",
+            Self::Unconverted => {
+                "this server has missed the conversion of its group to shards, so it neither leads nor serves data. \
+                 Restart it with the files that `rekindle group convert` writes"
+            }
             Self::HasGroup => "this server belongs to a commit quorum already: see quorum_group in INFO replication",
             Self::CannotFound => "only a primary with quorum-voters 3 or 5 can found a commit quorum",
         })

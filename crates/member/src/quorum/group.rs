@@ -81,6 +81,7 @@ pub(crate) struct Quorum {
     standby: Standby,
     absence: Absence,
     counts: Counts,
+    conversion: shard::ConversionNotice,
     /// The commit note of the last run, until the data is loaded.
     commit_note: Vec<u8>,
     /// The time of the last round. `awake_ms` is the end of the last stall.
@@ -108,6 +109,7 @@ impl Quorum {
             standby: Standby::default(),
             absence: Absence::default(),
             counts: Counts::default(),
+            conversion: shard::ConversionNotice::default(),
             commit_note: Vec::new(),
             round_ms: FreshTime::default(),
             awake_ms: FreshTime::default(),
@@ -804,6 +806,7 @@ impl Quorum {
             self.tick_follower(now, &state, is_awake, cx);
         }
 
+        self.conversion.tick(&self.role_state.local, cx);
         self.absence.tick(now, &self.role_state, cx);
         self.returns.tick(now, &self.role_state, &self.voters, cx);
         self.mark_standbys(cx);

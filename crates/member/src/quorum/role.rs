@@ -643,6 +643,10 @@ impl RoleState {
             return Err(CommandError::NoGroup);
         }
 
+        if self.local.must_convert_to_lead(cx) {
+            return Err(CommandError::Unconverted);
+        }
+
         let is_forced = force.is_some();
         if let Some(force) = force {
             if self.is_led(now.fresh()) {

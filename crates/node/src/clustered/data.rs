@@ -43,10 +43,10 @@ pub fn roster(core: &Cluster, settings: &Settings) -> Roster {
 }
 
 /// The event that the member must get for an action of the cluster's core, if any.
-pub fn event_for(action: &Action) -> Option<Event> {
+pub fn event_for(action: &Action, core: &Cluster) -> Option<Event> {
     Some(match action {
         Action::Follow { id, host, port, keeps_history } => order_event(ClusterOrder::Follow {
-            primary: (host.to_string(), *port),
+            primary: (core.host_of(*id).unwrap_or_else(|| host.to_string()), *port),
             id: id.to_string(),
             keeps_history: *keeps_history,
         }),

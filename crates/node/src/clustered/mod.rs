@@ -265,7 +265,7 @@ fn carry_out(host: &mut impl ClusterHost, action: Action) {
     } else if let Action::PauseWrites | Action::ResumeWrites = action {
         state(host).owes_offset = action == Action::PauseWrites;
     }
-    let event = data::event_for(&action);
+    let event = data::event_for(&action, state(host).core());
     host.carry_out_for_cluster(action);
     if let Some(event) = event {
         host.handle(event);

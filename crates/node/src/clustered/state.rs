@@ -81,7 +81,7 @@ impl ClusterState {
         let id = self.core.myself().primary()?;
         let endpoint = self.core.nodes().find(|node| node.id() == id)?.endpoint();
         let port = if self.settings.tls_replication { endpoint.tls_port } else { endpoint.tcp_port };
-        Some((endpoint.host?.to_string(), port))
+        Some((self.core.host_of(id)?, port))
     }
 
     /// The node's role in a commit quorum, as last reported to the core.

@@ -81,6 +81,7 @@ pub fn settings(config: &Config, bus_port: u16) -> Settings {
                 .max(config.cluster_slot_migration_handoff_max_lag_bytes.get() as u64),
             silence_timeout_ms: config.repl_timeout.get() as u64 * 1000,
         },
+        has_long_names: config.shard().is_some(),
         preferred_endpoint: match config.cluster_preferred_endpoint_type {
             values::EndpointType::Ip => EndpointType::Ip,
             values::EndpointType::Hostname => EndpointType::Hostname,

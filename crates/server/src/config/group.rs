@@ -3,7 +3,7 @@
 use crate::os::{dialer, worker};
 use base::machine::{Machine, files};
 use datafiles::disk;
-use options::{Config, Secrets};
+use options::{Config, Place, Secrets, Source};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -21,6 +21,8 @@ pub enum GroupError {
     Secret(PathBuf, io::Error),
     /// The folder was written for the machine in the first field, but the server runs on the machine in the second.
     WrongMachine(Machine, Machine),
+    /// `local.conf` has this option, in which the servers of a machine must differ.
+    ForOneServer(&'static str),
 }
 
 impl fmt::Display for GroupError {
@@ -35,6 +37,11 @@ impl fmt::Display for GroupError {
                 f,
                 "Can't use {}: {error}. Copy the whole folder that `rekindle init` has written for this machine.",
                 path.display()
+            ),
+            Self::ForOneServer(option) => write!(
+                f,
+                "{LOCAL_FILE} must not set `{option}`, because the servers of all shards on a machine read that file. \
+                 Give the option to one server, in its own file or on its command line."
             ),
             Self::WrongMachine(owner, here) => write!(
                 f,
@@ -57,6 +64,25 @@ fn secrets_folder(config: &Config) -> PathBuf {
 pub fn local_file(config: &Config) -> Option<PathBuf> {
     let file = secrets_folder(config).join(LOCAL_FILE);
     (!config.group_secrets.get().is_empty() && file.symlink_metadata().is_ok()).then_some(file)
+}
+
+/// Checks the options from `local.conf`. `is_later` tells those that were read after the main file, which may also have
+/// included `local.conf` itself.
+///
+/// # Errors
+/// An option would hit each server of the machine.
+pub fn check_local_options(config: &Config, is_later: impl Fn(&str, &Place) -> bool) -> Result<(), GroupError> {
+    if local_file(config).is_none() {
+        return Ok(());
+    }
+
+    for (option, place) in &config.given {
+        let is_included = matches!(&place.source, Source::File(name) if Path::new(name).ends_with(LOCAL_FILE));
+        if (is_included || is_later(option, place)) && config.is_for_one_server(option) {
+            return Err(GroupError::ForOneServer(option));
+        }
+    }
+    Ok(())
 }
 
 /// Reads the folder of `group-secrets`, if the option is given.

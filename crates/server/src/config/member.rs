@@ -59,6 +59,7 @@ fn quorum(config: &Config) -> quorum::Settings {
         return_after_ms: config.quorum_return_after.get(),
         may_keep_copy: config.repl_keep_replaced != KeepReplaced::No,
         is_exact: config.applies_stream_exactly(),
+        is_converted: config.shard().is_some(),
     }
 }
 

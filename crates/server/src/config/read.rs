@@ -57,11 +57,16 @@ fn read_sources(args: &[String], base: &Path, mut config: Config) -> Result<Conf
         return Err("replicaof needs a host and a port, such as: replicaof 192.0.2.1 6379".into());
     }
     if let Some((option, conflict)) = config.group_conflict() {
-        return Err(format!("{}\n{conflict}", config.given[option]));
+        return Err(at_line_of(option, &conflict, &config));
     }
     let secrets = super::group::read_secrets(&config).map_err(|error| error.to_string())?;
     config.imply_group_settings(secrets.as_ref());
     Ok(config)
+}
+
+/// A conflict, after the line that has given its option. An implied option has no line.
+fn at_line_of(option: &str, conflict: &str, config: &Config) -> String {
+    config.given.get(option).map_or_else(|| conflict.into(), |place| format!("{place}\n{conflict}"))
 }
 
 /// Refuses options that are unsupported, or that conflict with each other.
@@ -73,8 +78,7 @@ fn check(mut config: Config) -> Result<Config, String> {
     let of_passwords = config.password_conflicts().into_iter().map(|([_, file], why)| (file, why));
     let others = config.primary_port_conflict().into_iter().chain(of_passwords);
     if let Some((option, conflict)) = of_cluster.chain(of_quorum).chain(others).next() {
-        let place = config.given.get(option).map_or(String::new(), |place| format!("{place}\n"));
-        return Err(format!("{place}{conflict}"));
+        return Err(at_line_of(option, &conflict, &config));
     }
     config.users().map_err(|e| e.to_string())?;
     Ok(config)
@@ -135,6 +139,7 @@ fn read_file(path: &str, config: &mut Config, include: Include) -> Result<(), St
     let loaded = config.load(&text, &mut include_and_note);
     loaded.map_err(|e| format!("{e}{}", files::hint_at_copy(Path::new(&absolute))))?;
     config.file = Some(absolute);
+    let before = config.given.clone();
     let is_unread = |file: &PathBuf| !datafiles::disk::canonicalize(file).is_ok_and(|file| included.contains(&file));
     if let Some(file) = super::group::local_file(config).filter(is_unread) {
         let name = file.display().to_string();
@@ -142,7 +147,8 @@ fn read_file(path: &str, config: &mut Config, include: Include) -> Result<(), St
         config.source = Source::File(name);
         config.load(&text, include).map_err(|e| e.to_string())?;
     }
-    Ok(())
+    super::group::check_local_options(config, |option, place| before.get(option) != Some(place))
+        .map_err(|error| error.to_string())
 }
 
 /// Converts command-line options to configuration lines, and returns whether to read standard input before them. The

@@ -221,6 +221,7 @@ impl Membership {
         for (condition, holds) in [
             (Conditions::READ_ONLY, status.has(Reason::ReadOnly)),
             (Conditions::NO_QUORUM, status.has(Reason::NoQuorum)),
+            (Conditions::UNCONVERTED, status.has(Reason::Unconverted)),
             (Conditions::STALE, status.has(Reason::StaleData)),
             (Conditions::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),
             (

@@ -22,8 +22,8 @@ use std::io;
 use std::sync::mpsc::{Sender, channel};
 use std::time::SystemTime;
 use tls::{
-    Acceptor, Authority, Certificate, Connector, Ends, Identity, Protocols, Resumption, Settings, SettingsError,
-    Validity, Verify,
+    Acceptor, Authority, Certificate, Circle, Connector, Ends, Identity, Protocols, Resumption, Settings,
+    SettingsError, Validity, Verify,
 };
 
 /// The log warns of a certificate that expires within this many seconds.
@@ -51,6 +51,8 @@ pub struct Encryption {
     acceptor: Option<Acceptor>,
     /// The acceptor for the cluster bus. The bus has no other authentication, so it always requires a certificate.
     bus_acceptor: Option<Acceptor>,
+    /// What the bus uses instead of certificates in a shard of `rekindle init`, and the password behind it.
+    bus_circle: Option<(Circle, String)>,
     /// The settings in use.
     settings: Option<Settings>,
     /// The certificates in use, each with its purpose.
@@ -165,6 +167,7 @@ impl Encryption {
             connector: None,
             acceptor: None,
             bus_acceptor: None,
+            bus_circle: None,
             settings: None,
             certificates,
             validities: Vec::new(),
@@ -202,6 +205,7 @@ impl Encryption {
             log!(Warning, "TLS: judging by this server's own files, {lockout}");
         }
 
+        self.follow_password(config)?;
         self.validities = validities;
         self.bus_acceptor = bus_acceptor;
         self.acceptor = acceptor;
@@ -213,12 +217,26 @@ impl Encryption {
         Ok(())
     }
 
+    /// Lets only those on a shard's bus that know the servers' password. Returns whether that password is new.
+    fn follow_password(&mut self, config: &Config) -> Result<bool, SettingsError> {
+        if config.shard().is_none() || config.group_secrets.get().is_empty() || !config.tls_cluster {
+            return Ok(false);
+        }
+
+        let password = crate::config::login(config).ok_or(SettingsError::Missing("masterauth-file"))?.password;
+        if self.bus_circle.as_ref().is_some_and(|(_, old)| *old == password) {
+            return Ok(false);
+        }
+        self.bus_circle = Some((Circle::new(config.group_name.get(), &password)?, password));
+        Ok(true)
+    }
+
     /// Under a company's CA, a server of `rekindle init` checks that each member's certificate is for its host.
     fn new_connector(&self, config: &Config, settings: &Settings) -> Result<Connector, SettingsError> {
         let connector = settings.connector()?;
         let Some(machine) = &config.group_machine.0 else { return Ok(connector) };
-        // The nodes of a cluster dial each other by IP address.
-        let is_from_init = !config.group_secrets.get().is_empty() && !config.is_cluster();
+        // Without `group-shard`, the nodes of a cluster dial each other by IP address.
+        let is_from_init = !config.group_secrets.get().is_empty() && (!config.is_cluster() || config.shard().is_some());
         if !is_from_init || settings.has_own_authority() {
             return Ok(connector);
         }
@@ -292,10 +310,18 @@ impl Encryption {
 
     /// The acceptor for the cluster bus, if that uses TLS.
     pub fn bus_acceptor(&self) -> Option<&Acceptor> {
-        self.bus_acceptor.as_ref()
+        self.bus_circle.as_ref().map(|(circle, _)| &circle.acceptor).or(self.bus_acceptor.as_ref())
     }
 
-    /// The connector for the cluster bus, and for `MIGRATE`: the nodes of a cluster migrate keys among themselves.
+    /// The connector for the cluster bus, if that uses TLS.
+    pub fn bus_connector(&self, config: &Config) -> Option<Connector> {
+        match &self.bus_circle {
+            Some((circle, _)) if config.tls_cluster => Some(circle.connector.clone()),
+            Some(_) | None => self.cluster_connector(config),
+        }
+    }
+
+    /// The connector for `MIGRATE`: the nodes of a cluster migrate keys among themselves.
     pub fn cluster_connector(&self, config: &Config) -> Option<Connector> {
         self.connector.clone().filter(|_| config.tls_cluster)
     }
@@ -376,7 +402,10 @@ impl Encryption {
         if seconds.is_multiple_of(WARN_EVERY_S) {
             self.warn_of_expiry(now_s);
         }
-        matches!(reloaded, Some(Ok(())))
+
+        // Without a usable password, the bus keeps the last one.
+        let has_new_password = self.follow_password(config).unwrap_or(false);
+        has_new_password || matches!(reloaded, Some(Ok(())))
     }
 
     /// Warns of certificates that are about to expire.

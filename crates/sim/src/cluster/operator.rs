@@ -149,6 +149,13 @@ impl Operator {
         Some((machine, id))
     }
 
+    /// Has [`Operator::finish`] remove an ID that no machine has any more.
+    pub fn forget_later(&mut self, id: NodeId) {
+        if !self.removed.contains(&id) {
+            self.removed.push(id);
+        }
+    }
+
     pub fn remove(&mut self, world: &mut impl Site, target: usize) -> Option<()> {
         let (machine, id) = self.choose_removed(world, target)?;
         world.remove(machine);

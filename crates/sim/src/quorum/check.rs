@@ -129,6 +129,10 @@ pub struct Counts {
     pub shard_changes: u64,
     /// Nodes that were forgotten, and whose machines stayed.
     pub expulsions: u64,
+    /// Conversions in which the group has got all slots.
+    pub conversions: u64,
+    /// Members that ran without cluster mode when their group had given slots away.
+    pub missed_splits: u64,
     /// Keys that `MIGRATE` has moved.
     pub migrated_keys: u64,
     /// Writes that were refused because a `MIGRATE` of their slot was interrupted.
@@ -190,6 +194,8 @@ impl std::ops::AddAssign for Counts {
         self.equal_tables += other.equal_tables;
         self.promotions += other.promotions;
         self.shard_changes += other.shard_changes;
+        self.conversions += other.conversions;
+        self.missed_splits += other.missed_splits;
         self.expulsions += other.expulsions;
         self.migrated_keys += other.migrated_keys;
         self.frozen_writes += other.frozen_writes;

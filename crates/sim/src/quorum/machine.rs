@@ -38,6 +38,10 @@ pub struct Machine {
     pub sentinels_file: Option<String>,
     /// It is a node of a cluster. No loss takes this away, so that a node can come back with its id and without its data.
     pub node: Option<NodeDisk>,
+    /// It runs without cluster mode in a world of shards.
+    pub is_unconverted: bool,
+    /// It has `group-shard` whenever it runs in cluster mode.
+    pub has_shard_option: bool,
     disk_fault: disk::Fault,
     /// The process has tried to change its voter file and could not, or has had no time for it.
     pub is_claim_stuck: bool,
@@ -120,6 +124,8 @@ impl Machine {
             commit_note: String::new(),
             sentinels_file: None,
             node: None,
+            is_unconverted: false,
+            has_shard_option: false,
             disk_fault: disk::Fault::None,
             is_claim_stuck: false,
             slow_job_ms: None,

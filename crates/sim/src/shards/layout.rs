@@ -43,15 +43,18 @@ pub fn machine(plan: &Plan, s: usize, text: Option<String>) -> Machine {
     };
     let mut machine = Machine::new(plan.stage.servers[s % plan.stage.servers.len()], None, plan.stage.voters);
     machine.node = Some(NodeDisk::new(settings, slots(plan), text));
+    machine.has_shard_option = plan.conversion.is_some_and(|conversion| conversion.has_shard_option);
     machine
 }
 
-/// The machines, shard by shard, each primary before its replicas.
+/// The machines, shard by shard, each primary before its replicas. Before a conversion, no shard has slots or knows
+/// another.
 pub fn machines(plan: &Plan) -> Vec<Machine> {
     let rng = &mut Rng::new(!plan.stage.seed);
     let mut new_id = || format!("{:016x}{:016x}{:08x}", rng.next_u64(), rng.next_u64(), rng.next_u64() as u32);
     // Each line is cut where `myself` goes.
     let mut lines = Vec::new();
+    let mut shard_of = Vec::new();
     for (shard, size) in plan.shards.iter().enumerate() {
         let (shard_id, primary, epoch) = (new_id(), new_id(), shard + 1);
         for place in 0..*size {
@@ -59,7 +62,9 @@ pub fn machines(plan: &Plan) -> Vec<Machine> {
             let name = if plan.has_names { format!("{NAME_PREFIX}{s}") } else { String::new() };
             let head = format!("{id} {}:{PORT}@{BUS_PORT},{name},shard-id={shard_id} ", address(s));
             let (first, last) = (first_slot(plan, shard), first_slot(plan, shard + 1) - 1);
+            shard_of.push(shard);
             lines.push(match place {
+                0 if plan.conversion.is_some() => (head, format!("master - 0 0 {epoch} connected")),
                 0 => (head, format!("master - 0 0 {epoch} connected {first}-{last}")),
                 _ => (head, format!("slave {primary} 0 0 {epoch} connected")),
             });
@@ -68,9 +73,21 @@ pub fn machines(plan: &Plan) -> Vec<Machine> {
     let file = |own: usize| {
         let mut text = String::new();
         for (s, (head, rest)) in lines.iter().enumerate() {
+            if plan.conversion.is_some() && shard_of[s] != shard_of[own] {
+                continue;
+            }
             writeln!(text, "{head}{}{rest}", if s == own { "myself," } else { "" }).expect("a string takes any text");
         }
         text + &format!("vars currentEpoch {} lastVoteEpoch 0\n", plan.shards.len())
     };
-    (0..lines.len()).map(|s| machine(plan, s, Some(file(s)))).collect()
+
+    let mut machines = Vec::from_iter((0..lines.len()).map(|s| machine(plan, s, Some(file(s)))));
+    if plan.conversion.is_some() {
+        for (s, machine) in machines[..plan.shards[0]].iter_mut().enumerate() {
+            machine.node = None;
+            machine.is_unconverted = true;
+            machine.follows = (s > 0).then_some(0);
+        }
+    }
+    machines
 }

@@ -14,6 +14,7 @@
 //! | `plan.rs` | what a seed means |
 //! | `layout.rs` | the machines of the start, and their `nodes.conf` |
 //! | `world.rs`, `clients.rs`, `resharding.rs` | who is told what happens; the clients; moves of slots with keys |
+//! | `conversion.rs` | a group that becomes the first shard, and a member that misses that |
 //! | `outsiders.rs` | removed nodes that keep running or return |
 //! | `phases.rs`, `check.rs` | what is awaited after the faults; what must never happen |
 //!
@@ -21,6 +22,7 @@
 
 pub(crate) mod check;
 mod clients;
+mod conversion;
 mod layout;
 mod outsiders;
 mod phases;
@@ -28,6 +30,7 @@ mod plan;
 mod resharding;
 mod world;
 
+pub use conversion::{Conversion, Laggard};
 pub use outsiders::Exit;
 pub use phases::run;
 pub use plan::{Fault, Kind, Plan, Promise, Target};

@@ -15,6 +15,8 @@ use member::quorum::State;
 
 /// How often the world is looked at after the faults, milliseconds.
 const LOOK_MS: Time = 50;
+/// How long the rest of a conversion may take after the faults, milliseconds.
+const CONVERSION_MS: Time = 60_000;
 /// How often the operator repeats a `fix` that has failed.
 const FIX_RETRIES: usize = 3;
 
@@ -146,6 +148,7 @@ fn recover(world: &mut World) -> Result<(), Violation> {
     let (aftermath_ms, agreement_ms) = (aftermath_ms(&world.plan), agreement_ms(&world.plan));
     world.stage.heal_network();
     world.stage.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.disarm_faults());
+    wait(world, CONVERSION_MS, |world| Some(world.converter.as_ref()?.complaint()))?;
     wait(world, aftermath_ms, unsettled)?;
     if is_stranded(world) {
         return world.run_for(world.plan.node_timeout);

@@ -1,5 +1,6 @@
 //! What a seed means: the shards, their options, the keys, and a few faults and operations that come close together.
 
+use super::conversion::Conversion;
 use super::outsiders::Exit;
 use super::phases::run;
 use super::world::SERVES_AT;
@@ -111,6 +112,8 @@ pub struct Plan {
     pub patience_ms: u64,
     /// Which writes must survive.
     pub promise: Promise,
+    /// The first shard begins as a group without cluster mode.
+    pub conversion: Option<Conversion>,
     /// The faults and operations.
     pub faults: Vec<Fault>,
 }
@@ -130,6 +133,7 @@ impl Plan {
             has_names: false,
             patience_ms: 300,
             promise: Promise::Acknowledged,
+            conversion: None,
             faults: Vec::new(),
         }
     }
@@ -155,6 +159,7 @@ impl Plan {
             has_names: rng.below(3) == 0,
             patience_ms: pick(rng, &[300, 1000]),
             promise,
+            conversion: None,
             faults: Vec::new(),
         }
     }
@@ -279,7 +284,33 @@ impl Plan {
         if plan.stage.voters > 0 && rng.below(3) == 0 {
             plan.draw_expulsion(rng);
         }
+        if plan.stage.voters > 0 && rng.below(3) == 0 {
+            plan.draw_conversion(rng);
+        }
         plan
+    }
+
+    /// Begins with a group that has the options of `rekindle init`.
+    pub fn convert(&mut self, conversion: Conversion) {
+        self.conversion = Some(conversion);
+        self.allows_migration = false;
+        self.requires_coverage = false;
+        self.has_names = false;
+        for server in &mut self.stage.servers {
+            server.persistence = Persistence::Aof(aof::Fsync::Always);
+        }
+    }
+
+    /// Moves the faults to any step of a conversion.
+    fn draw_conversion(&mut self, rng: &mut Rng) {
+        let conversion = Conversion::draw(rng);
+        self.convert(conversion);
+
+        let later_ms = rng.below(conversion.usual_ms());
+        self.stage.heal_at += later_ms;
+        for fault in &mut self.faults {
+            fault.at += later_ms;
+        }
     }
 
     /// Removes a replica shortly before one of the faults.

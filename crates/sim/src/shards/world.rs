@@ -2,6 +2,7 @@
 
 use super::check::Owed;
 use super::clients::Client;
+use super::conversion::{self, Converter};
 use super::outsiders::{self, Outsider};
 use super::plan::{Fault, Kind, Plan, Promise, Target};
 use super::{layout, resharding};
@@ -50,6 +51,8 @@ pub struct World {
     pub load: Load,
     pub operator: Operator,
     pub outsider: Option<Outsider>,
+    /// The conversion, until it has ended.
+    pub converter: Option<Converter>,
     /// The clients, each with the time of its next call.
     clients: Vec<(Client, Time)>,
     rushes_until: Time,
@@ -72,6 +75,7 @@ impl World {
             load: Load::Random,
             operator: Operator::default(),
             outsider: None,
+            converter: plan.conversion.map(Converter::new),
             clients: (0..WRITE_PERCENT.len()).map(|index| (Client::new(index), Time::MAX)).collect(),
             rushes_until: 0,
             owners: [0; KEYS],
@@ -116,6 +120,7 @@ impl World {
             if let Some(what) = self.stage.check.nodes.complaint.take() {
                 self.stage.check.fail(what);
             }
+            conversion::advance(self);
             if self.operator.is_busy() {
                 self.operate(|operator, world| operator.go_on(world));
             }
@@ -269,6 +274,8 @@ impl World {
     fn inflict(&mut self, s: usize, key: usize, kind: Kind, ms: u64) {
         match kind {
             Kind::Strike(kind) => self.stage.strike(s, kind, ms),
+            // Only a cluster can be operated.
+            _ if self.converter.as_ref().is_some_and(|converter| !converter.allows(kind)) => {}
             Kind::Handover if self.operator.is_busy() || !self.is_whole() => {}
             Kind::Handover => {
                 let mode = member::StopMode { failover: true, ..member::StopMode::default() };

@@ -2,7 +2,7 @@
 
 use super::scenarios::{self, Verdict};
 use super::{addresses, group_moves, moves};
-use crate::shards::{outsiders, scenarios as whole};
+use crate::shards::{conversions, outsiders, scenarios as whole};
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
 use sim::explore::Explored;
@@ -97,6 +97,8 @@ const WITH_CLIENTS: &[Directed] = &[
     (Mutant::FollowsAbandonedPrimary, whole::a_forced_shard_serves_and_the_old_side_joins_it, "does not serve"),
     (Mutant::KeepsForgottenPrimary, outsiders::a_forgotten_node_that_wins_is_deposed, NO_AGREEMENT),
     (Mutant::RejoinsAfterReset, outsiders::a_reset_lasts_through_a_restart, "was reset"),
+    (Mutant::NeedsOtherShards, whole::a_shard_serves_while_the_other_is_down, "does not serve"),
+    (Mutant::WinnerAwaitsSuccessor, conversions::a_group_converts_and_returns, "does not serve"),
     (Mutant::HandsOverWithoutPause, whole::a_shard_that_cannot_save_holds_few_elections, "too many elections"),
     (Mutant::HandsOverByPriorityOnly, whole::the_role_reaches_the_only_voter_that_can_save, "too many elections"),
     (Mutant::FailsOverBehind, whole::a_manual_failover_waits_for_a_lagging_replica, "has lost write"),

@@ -317,6 +317,9 @@ const BY_SCENARIO: &[Directed] = &[
         crate::shards::outsiders::a_removed_node_stays_out_through_a_rolling_restart,
         "is forgotten",
     ),
+    (Mutant::QuorumLeadsUnconverted, crate::shards::conversions::a_laggard_stands_back, "leads a shard"),
+    (Mutant::QuorumWinsUnconverted, crate::shards::conversions::a_laggard_stands_back, "leads a shard"),
+    (Mutant::QuorumReadsUnconverted, crate::shards::conversions::a_laggard_stands_back, "answers reads"),
     (Mutant::QuorumObeysVerdictOnBusyPrimary, crate::shards::scenarios::a_busy_primary_keeps_its_shard, "is deposed"),
 ];
 

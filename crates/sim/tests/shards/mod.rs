@@ -1,5 +1,6 @@
 //! Many random worlds of whole clusters. `SHARDS_SEEDS=n` runs n of them, from seed `SHARDS_FIRST` on; `SHARDS_SEED=s` shows one.
 
+pub mod conversions;
 pub mod outsiders;
 pub mod scenarios;
 
@@ -30,6 +31,7 @@ fn the_worlds_fail_over_move_keys_and_redirect_their_clients() {
     }
     eprintln!("{all:?}");
     assert!(all.writes >= 1500 && all.reads >= 1000 && all.promotions >= 40, "{all:?}");
+    assert!(all.conversions >= 5 && all.missed_splits >= 1, "{all:?}");
     assert!(all.finished_scripts >= 5, "{all:?}");
     assert!(all.moved_replies >= 500 && all.ask_replies >= 5 && all.migrated_keys >= 5, "{all:?}");
     assert!(all.foundings >= 25 && all.elections >= 10 && all.recoveries >= 15 && all.handoffs >= 5, "{all:?}");

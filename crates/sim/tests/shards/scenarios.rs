@@ -280,3 +280,26 @@ fn force_shard(seed: u64, order: Order, is_spare_late: bool) -> Verdict {
 fn force_is_final_in_a_cluster() {
     a_forced_shard_serves_and_the_old_side_joins_it().unwrap();
 }
+
+/// The second shard is down for half a minute. Early on, the first loses no server, its primary, or all three.
+pub fn a_shard_serves_while_the_other_is_down() -> Verdict {
+    /// Far more than fit into the time before and after the outage.
+    const WRITES_MIN: u64 = 150;
+    let crash = |at, s, ms| Fault { ms, ..fault(at, Target::Any(s), Kind::Strike(FaultKind::Crash(Loss::Process))) };
+
+    for (crashes, down_ms) in [(0, 0), (1, 28_000), (3, 100)] {
+        let mut faults = Vec::from_iter((3..6).map(|s| crash(0, s, 30_000)));
+        faults.extend((0..crashes).map(|s| crash(1500, s, down_ms)));
+
+        let writes = count(Plan::quiet(&[3, 3], 3), &faults)?.writes;
+        if writes < WRITES_MIN {
+            return Err(Violation { at: 0, what: format!("the shard does not serve: {writes} writes") });
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_shard_without_a_majority_stops_only_its_own_keys() {
+    a_shard_serves_while_the_other_is_down().unwrap();
+}

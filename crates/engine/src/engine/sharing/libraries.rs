@@ -51,7 +51,9 @@ impl Engine {
         change: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
         if !self.shares_libraries() {
-            return change(self);
+            let outcome = change(self)?;
+            self.withdraw_libraries();
+            return Ok(outcome);
         }
         let mut changes: BTreeMap<Key, Value> = BTreeMap::new();
         match deleted {

@@ -8,6 +8,7 @@
 //! follows its own records as a replica does, so both end the same.
 
 mod conflicts;
+mod conversion;
 mod files;
 mod libraries;
 mod lockout;
@@ -59,6 +60,8 @@ pub struct Sharing {
     follows_other_product: bool,
     /// This primary has changed users since the commit gate last asked.
     has_changed_users: bool,
+    /// The table's digest when this primary last looked for entries that later shards would lack.
+    converted_digest: Option<u64>,
     shards: shards::Shards,
     files: files::Files,
     saved: saved::Saved,
@@ -347,6 +350,7 @@ impl Engine {
             self.sharing.adopted.clear();
             self.sharing.overruled.clear();
             self.sharing.may_have_leftovers = true;
+            self.sharing.converted_digest = None;
             self.forget_unused_users();
         } else if self.sharing.is_on(&Kind::Sharing) && self.may_write_by_itself() {
             let marker = Key::marker(&Kind::User);
@@ -356,6 +360,7 @@ impl Engine {
                 self.report_unapplied(marker, error.logged());
             }
             self.follow_libraries();
+            self.share_with_later_shards();
         }
         self.compare_files();
     }

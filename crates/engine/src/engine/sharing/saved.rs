@@ -24,6 +24,8 @@ struct Stamp {
     digest: u64,
     /// That table was behind an earlier one, so the copy follows each change until the table has caught up.
     is_behind: bool,
+    /// The copy was made in a cluster, so a start in cluster mode would merge its users into the table.
+    is_of_cluster: bool,
 }
 
 impl Stamp {
@@ -33,6 +35,7 @@ impl Stamp {
             shares_users: table.shares(&Kind::User),
             digest: table.digest(),
             is_behind: false,
+            is_of_cluster: false,
         }
     }
 }
@@ -51,8 +54,17 @@ pub(super) struct Saved {
     is_due: bool,
 }
 
+fn is_cluster_user(entry: &Entry) -> bool {
+    entry.key.is_user() && entry.version > 0
+}
+
 fn has_users(table: &Table) -> bool {
     table.iter().any(|entry| entry.key.is_user())
+}
+
+/// Whether a primary outside a cluster has changed users after this version. Its deletions leave no entry.
+fn has_left_cluster_since(table: &Table, version: u64) -> bool {
+    table.get(&Key::clock()).is_some_and(|clock| clock.version > version)
 }
 
 /// The changes from a cluster's table to a newer copy that a merge does not make. They concern the users that have no version in the copy:
@@ -108,7 +120,7 @@ impl Saved {
         if is_void {
             return users.map(removal).chain([Entry::removal(marker)]).collect();
         }
-        if !copy.shares(&Kind::User) || !(is_cluster || is_newer) {
+        if !copy.shares(&Kind::User) || !(is_cluster || is_newer) || has_left_cluster_since(table, copy.newest()) {
             return Vec::new();
         }
         if is_cluster {
@@ -168,7 +180,9 @@ impl Engine {
         let mut copy = Table::default();
         copy.apply(record);
         let saved = &mut self.sharing.saved;
-        (saved.on_disk, saved.newest) = (Some(Stamp::of(&copy)), Some(copy.newest()));
+        let is_of_cluster = copy.iter().any(is_cluster_user);
+        saved.on_disk = Some(Stamp { is_of_cluster, ..Stamp::of(&copy) });
+        saved.newest = Some(copy.newest());
         saved.ahead = Some(copy);
     }
 
@@ -185,7 +199,8 @@ impl Engine {
         let misleads = |old: Stamp| {
             let hides_change =
                 now.shares_users && (old.is_behind || old.version > now.version) && old.digest != now.digest;
-            old.shares_users != now.shares_users || hides_change
+            let revives_users = old.is_of_cluster && has_left_cluster_since(&self.sharing.table, old.version);
+            old.shares_users != now.shares_users || hides_change || revives_users
         };
         (saved.ahead.is_none() && (saved.is_due || saved.on_disk.is_some_and(misleads))).then(|| self.copy_of_users())
     }
@@ -203,7 +218,9 @@ impl Engine {
             entries.push(Entry { key: Key::clock(), version, value: None });
         }
         let version = entries.iter().map(|entry| entry.version).max().unwrap_or(0);
-        (saved.on_disk, saved.is_due) = (Some(Stamp { version, is_behind, ..Stamp::of(table) }), false);
+        let is_of_cluster = entries.iter().any(is_cluster_user);
+        saved.on_disk = Some(Stamp { version, is_behind, is_of_cluster, ..Stamp::of(table) });
+        saved.is_due = false;
         saved.newest = saved.newest.max(Some(version));
         entries.extend(files.password_note().cloned());
         Record { is_whole: true, entries }

@@ -17,8 +17,10 @@ pub const FORGETS: &str = "forgets";
 /// What a node is to its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// It knows no other node and has no slots: it is new, or has been reset.
+    /// It has no slots, and knows no other node, or with `group-shard` no other shard: it is new, or has been reset.
     Alone,
+    /// A primary with `group-shard` that has all slots. Other shards can only join it.
+    Whole,
     /// Any other primary.
     Primary,
     /// A replica.
@@ -61,6 +63,10 @@ pub(super) struct Shards {
 }
 
 impl Shards {
+    pub fn place(&self) -> Option<Place> {
+        self.node.as_ref().map(|(_, place)| *place)
+    }
+
     /// The table has been replaced by that of a file or a primary.
     pub fn note_new_table(&mut self) {
         self.was_level = false;
@@ -74,7 +80,7 @@ impl Engine {
         shards.node = Some((id, place));
         match place {
             Place::Alone => shards.has_foreign_versions = true,
-            Place::Primary => {}
+            Place::Whole | Place::Primary => {}
             Place::Replica => shards.has_foreign_versions = false,
         }
     }
@@ -82,7 +88,7 @@ impl Engine {
     /// What a node does before it joins must not override the cluster's entries.
     pub(super) fn reach(&self) -> Reach {
         match self.sharing.shards.node {
-            Some((_, Place::Primary | Place::Replica)) => Reach::Cluster,
+            Some((_, Place::Whole | Place::Primary | Place::Replica)) => Reach::Cluster,
             Some((_, Place::Alone)) | None => Reach::Group,
         }
     }
@@ -233,7 +239,9 @@ impl Engine {
     /// Every shard has confirmed this table, so its deleted users can go.
     pub fn forget_deleted_users(&mut self, has_other_shards: bool) {
         if self.may_write_by_itself() && !self.sharing.saved.is_ahead() {
-            self.publish_in_shard(self.sharing.table.forgetting(has_other_shards));
+            // Without a horizon, an older copy of the users would bring the deleted ones back.
+            let sets_horizon = has_other_shards || self.sharing.shards.place() == Some(Place::Whole);
+            self.publish_in_shard(self.sharing.table.forgetting(sets_horizon));
         }
     }
 }

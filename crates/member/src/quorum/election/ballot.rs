@@ -172,6 +172,10 @@ impl Ballot {
             return Some(Outcome::Lost(why));
         }
 
+        if local.must_convert_to_lead(cx) && !breaks(Mutant::QuorumWinsUnconverted) {
+            return Some(Outcome::Lost("this server has missed the conversion to shards"));
+        }
+
         // Rule 8: the candidate's own promise must be on its disk before it asks other voters.
         if !local.identity.is_promise_safe() {
             // No other voter campaigns beside a candidate, so one whose disk hangs has to give up.
@@ -269,7 +273,7 @@ impl Ballot {
 
     /// Rule 7: asks each voter once. The source of a fetch is asked repeatedly, to check that it is still running.
     fn request_promises(&mut self, now_ms: FreshTime, group: Id, local: &mut LocalVoter, cx: &mut Context) {
-        let request = Request::Elect { group, epoch: self.epoch, candidate: local.id() };
+        let request = local.candidacy(group, self.epoch, cx);
         for address in local.voter_addresses() {
             let is_due = match self.asked.get(&address) {
                 Some(&asked_ms) => self.fetches_from(&address) && now_ms - asked_ms >= Timer::SourceCheck.ms(),

@@ -13,9 +13,9 @@ use super::source::{Choice, Findings, News, Reason, Situation, whom_to_follow};
 use crate::api::HostPort;
 use crate::clocks::{FreshTime, RoundTime};
 use crate::context::Context;
-use crate::quorum::api::Counts;
+use crate::quorum::api::{CommandError, Counts};
 use crate::quorum::formats::record::{Position, Record};
-use crate::quorum::formats::wire::{PeerRole, PeerState, Reply, Request};
+use crate::quorum::formats::wire::{PeerRole, PeerState, Reply};
 use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::{Contact, Exchange};
 use crate::quorum::state::twins::Suspicion;
@@ -432,7 +432,8 @@ impl Election {
         // Rule 7: a candidacy needs a majority that answers, and does not disturb another one.
         let promised = local.identity.highest_epoch();
         let has_rival = poll.states().any(|state| state.role == PeerRole::Candidate && state.promised == promised);
-        let is_barred = local.is_abandoned() || local.is_removed() || local.identity.is_storing();
+        let is_barred =
+            local.is_abandoned() || local.is_removed() || local.must_convert_to_lead(cx) || local.identity.is_storing();
         if !local.has_data(cx) || is_barred || !poll.has_majority(local, |_| true) || has_rival {
             return None;
         }
@@ -524,7 +525,7 @@ impl Election {
         };
 
         // Once the source has promised the epoch to this server, it serves the fetch even though it has no primary.
-        let request = Request::Elect { group: local.affiliation.group()?, epoch: promised + 1, candidate: local.id() };
+        let request = local.candidacy(local.affiliation.group()?, promised + 1, cx);
         local.peers.ask(at.now_ms, cx, source, request);
 
         let former_primary = cx.node.primary().cloned();
@@ -556,6 +557,12 @@ impl Election {
 
     /// Rule 14: whether `FORCE` may continue. It ends if the group has found a primary since the command.
     fn recheck_force(&mut self, at: ElectionInputs, local: &LocalVoter, cx: &mut Context) -> bool {
+        if local.must_convert_to_lead(cx) {
+            cx.warn(format!("Commit quorum: FORCE is called off, since {}", CommandError::Unconverted));
+            self.order = None;
+            return false;
+        }
+
         let health = force::health(at.now_ms, local);
         if health == Health::Led {
             cx.warn("Commit quorum: FORCE is called off, since a primary with a majority answers");

@@ -188,7 +188,10 @@ pub fn first_record(now: Now, force: Force, size: u8, local: &mut LocalVoter, cx
     }
     let mut forced = Record::new(group, epoch, size, voters);
     if let Some(record) = local.affiliation.record() {
-        forced.ownership = record.ownership.clone();
+        // Rule 63: outside a cluster, the server has only a copy of a shard's data, which becomes a group of its own.
+        if cx.node.is_clustered() || !record.is_split() {
+            forced.ownership = record.ownership.clone();
+        }
         forced.removed = record.removed.without_server(local.id(), local.address().as_ref());
         // Rule 47: the site of the forced server becomes the active one.
         forced.sites =

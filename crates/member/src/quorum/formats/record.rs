@@ -175,6 +175,13 @@ impl Record {
         Self::new(self.group, self.epoch, self.size, self.voters.clone())
     }
 
+    /// Rule 63: whether the group shares the slots with other shards, or has begun to. The slots are the last field of
+    /// an ownership unless it lists moves or former slots, and those fields end in `=<slots>`.
+    #[inline]
+    pub fn is_split(&self) -> bool {
+        self.ownership.as_ref().is_some_and(|text| !text.ends_with("/0-16383") && !text.ends_with('/'))
+    }
+
     pub fn is_closing(&self) -> bool {
         self.size == 0
     }
@@ -231,5 +238,25 @@ impl fmt::Display for Record {
             write!(f, " deed={}", self.removed)?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_group_is_split_unless_it_has_all_slots_or_never_had_any() {
+        for (end, is_split) in [
+            ("", false),
+            (" deed=2/a/b/", false),
+            (" deed=2/a/b/0-16383", false),
+            (" deed=2/a/b/10-16383", true),
+            (" deed=2/a/b/0-16383/offered:c:d=0-16383", true),
+            (" deed=2/a/b//>0=0-16383", true),
+        ] {
+            let record = Record::parse(&format!("quorum 0123456789abcdef 2 3{end}")).unwrap();
+            assert_eq!(record.is_split(), is_split, "{end}");
+        }
     }
 }

@@ -4,7 +4,7 @@
 //!   REPLCONF quorum <state>                                        +<state> [<history>]
 //!   QUORUM HISTORY <group>                                         +HISTORY <state> <history> | +REFUSED <state>
 //!   QUORUM STATUS                                                  +<state>
-//!   QUORUM ELECT <group> <epoch> <id>                              +PROMISE <ms since last probe> <state> | +REFUSED <state>
+//!   QUORUM ELECT <group> <epoch> <id> [SHARD]                      +PROMISE <ms since last probe> <state> | +REFUSED <state>
 //!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
 //!   QUORUM STAND <group> <epoch>                                   +OK
 //!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
@@ -130,7 +130,7 @@ impl fmt::Display for PeerState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Status,
-    Elect { group: Id, epoch: u64, candidate: Id },
+    Elect { group: Id, epoch: u64, candidate: Id, is_converted: bool },
     Probe { group: Id, epoch: u64, number: u64, primary: HostPort, commit: u64 },
     Stand { group: Id, epoch: u64 },
     Peers { group: Id, sender: Voter, asks_clock: bool },
@@ -192,7 +192,11 @@ impl Request {
         let (id, number) = (|at| Id::parse(text(at)?), |at| parse_number(text(at)?));
         let is = |name: &str| text(0).is_some_and(|word| word.eq_ignore_ascii_case(name));
         let has = |lengths: &[usize]| lengths.contains(&words.len()).then_some(());
-        let elect = || has(&[4]).and(Some(Self::Elect { group: id(1)?, epoch: number(2)?, candidate: id(3)? }));
+        let elect = || {
+            let is_converted = text(4).is_some_and(|word| word.eq_ignore_ascii_case("shard"));
+            has(&[4 + usize::from(is_converted)])?;
+            Some(Self::Elect { group: id(1)?, epoch: number(2)?, candidate: id(3)?, is_converted })
+        };
         let campaign = || has(&[3]).and(Some(Self::Stand { group: id(1)?, epoch: number(2)? }));
         let probe = || {
             let (group, epoch, primary) = (id(1)?, number(2)?, parse_host_port(text(4)?, text(5)?)?);
@@ -249,7 +253,9 @@ impl Request {
     pub fn words(&self) -> Vec<String> {
         let text = match self {
             Self::Status => "QUORUM STATUS".into(),
-            Self::Elect { group, epoch, candidate } => format!("QUORUM ELECT {group} {epoch} {candidate}"),
+            Self::Elect { group, epoch, candidate, is_converted } => {
+                format!("QUORUM ELECT {group} {epoch} {candidate}{}", if *is_converted { " SHARD" } else { "" })
+            }
             Self::Probe { group, epoch, number, primary: (host, port), commit } => {
                 format!("QUORUM PROBE {group} {epoch} {number} {host} {port} {commit}")
             }

@@ -4,7 +4,7 @@ use crate::api::Now;
 use crate::context::Context;
 use crate::quorum::api::PeerAnswer;
 use crate::quorum::election::campaign::Order;
-use crate::quorum::formats::record::{Id, Voter, is_address};
+use crate::quorum::formats::record::{Id, Record, Voter, is_address};
 use crate::quorum::formats::wire::{PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
 use crate::quorum::membership::voters::Voters;
 use crate::quorum::role::{Intent, ProbeOutcome, Role, RoleState};
@@ -35,9 +35,12 @@ pub fn serve(
         Request::Peers { group, sender, asks_clock } => {
             Ok(line(answer_peers(now, group, sender, asks_clock, seen_ip, role_state, cx)))
         }
-        Request::Elect { group, epoch, candidate } => {
+        Request::Elect { group, epoch, candidate, is_converted } => {
             check_epoch(epoch, role_state)?;
             check_group(group, role_state)?;
+            if !is_converted && elects_only_converted(role_state, cx) {
+                return Ok(refusal(now, role_state, cx));
+            }
             Ok(role_state.promise(now, epoch, candidate, cx).unwrap_or_else(|| refusal(now, role_state, cx)))
         }
         Request::Probe { group, epoch, number, primary: (host, port), commit } => {
@@ -168,6 +171,11 @@ fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleStat
     }
 }
 
+/// Rule 63: a candidate of an earlier release would not stand back by itself.
+fn elects_only_converted(role_state: &RoleState, cx: &Context) -> bool {
+    cx.settings.quorum.is_converted && role_state.local.affiliation.record().is_some_and(Record::is_split)
+}
+
 /// Refuses an epoch that is too far ahead, so that no message can exhaust the epoch numbers.
 fn check_epoch(epoch: u64, role_state: &RoleState) -> Result<(), PeerError> {
     if epoch > role_state.local.identity.epoch_max() { Err(PeerError::Epoch) } else { Ok(()) }
@@ -195,7 +203,7 @@ fn join_if_claimed(now: Now, group: Id, epoch: u64, role_state: &mut RoleState, 
 /// Rule 11: the primary of this epoch has stepped down for this server.
 fn accept_handover(now: Now, epoch: u64, role_state: &mut RoleState, cx: &mut Context) -> Result<(), PeerError> {
     let RoleState { role: Role::Follower(_, election), local, .. } = role_state else { return Err(PeerError::Epoch) };
-    if epoch != local.identity.highest_epoch() || !local.has_data(cx) {
+    if epoch != local.identity.highest_epoch() || !local.has_data(cx) || local.must_convert_to_lead(cx) {
         return Err(PeerError::Epoch);
     }
     local.identity.observe_primary(epoch);

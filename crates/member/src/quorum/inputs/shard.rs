@@ -2,7 +2,7 @@
 
 use crate::api::{HostPort, Now};
 use crate::context::Context;
-use crate::quorum::api::ShardOrder;
+use crate::quorum::api::{CommandError, ShardOrder};
 use crate::quorum::election::campaign::Order;
 use crate::quorum::formats::record::Record;
 use crate::quorum::role::{Intent, Role, RoleState};
@@ -24,6 +24,22 @@ pub enum ShardRole {
         /// The number of its last slot ownership that is committed, or 0.
         committed: u64,
     },
+}
+
+/// Rule 63: logs once that the server has missed the conversion.
+#[derive(Debug, Default)]
+pub(crate) struct ConversionNotice {
+    is_logged: bool,
+}
+
+impl ConversionNotice {
+    pub fn tick(&mut self, local: &LocalVoter, cx: &mut Context) {
+        let is_unconverted = local.is_unconverted(cx);
+        if is_unconverted && !self.is_logged {
+            cx.warn(format!("Commit quorum: {}", CommandError::Unconverted));
+        }
+        self.is_logged = is_unconverted;
+    }
 }
 
 pub(crate) fn seat_of(role_state: &RoleState) -> Option<ShardRole> {

@@ -132,7 +132,7 @@ impl Switch {
             self.called_off = Some(why);
             self.review(local);
         } else if sites.as_ref() != record.sites.as_deref() {
-            let record = Record { sites: sites.map(Arc::new), ..record.clone() };
+            let record = Record { sites: sites.map(Arc::new), ownership: None, ..record.clone() };
             cx.notice(format!("Commit quorum: the members of the sites have changed: {}", describe(&record)));
             leader.append(now_ms, record, local, cx);
         } else if is_due(self.handover_ms, Timer::SwitchRetry)
@@ -154,7 +154,7 @@ impl Switch {
 /// Whether the primary may append a record about the sites.
 fn is_free(leader: &Leader, record: &Record, cx: &Context) -> bool {
     let is_calm = leader.serves() && leader.is_settled() && cx.node.failover_stage() == Stage::None;
-    is_calm && !record.is_closing() && record.ownership.is_none() && !cx.node.is_clustered()
+    is_calm && !record.is_closing() && !record.is_split() && !cx.node.is_clustered()
 }
 
 fn describe(record: &Record) -> String {
@@ -256,7 +256,8 @@ pub fn begin(
         "Commit quorum: switching from the site {} to {site}, as the operator has ordered",
         sites.active
     ));
-    let record = Record { sites: Some(Arc::new(Sites { active: site.to_owned(), ..sites })), ..record.clone() };
+    let record =
+        Record { sites: Some(Arc::new(Sites { active: site.to_owned(), ..sites })), ownership: None, ..record.clone() };
     leader.append(now.fresh(), record, local, cx);
     *has_news = true;
     Ok(())

@@ -21,9 +21,9 @@ use crate::clocks::FreshTime;
 use crate::context::Context;
 use crate::quorum::api::Action;
 use crate::quorum::formats::ancestry::AncestryEntry;
-use crate::quorum::formats::record::{Id, Position, Voter};
+use crate::quorum::formats::record::{Id, Position, Record, Voter};
 use crate::quorum::formats::voter_file::{Durability, VoterFile};
-use crate::quorum::formats::wire::{Holding, PeerRole, PeerState, SEEN_HOST};
+use crate::quorum::formats::wire::{Holding, PeerRole, PeerState, Request, SEEN_HOST};
 use crate::quorum::timers::Timer;
 use aof::Aof;
 use base::rng::Rng;
@@ -132,6 +132,25 @@ impl LocalVoter {
         }
         self.refused_ms.is_some()
             || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), self.addresses.announced()))
+    }
+
+    /// Rule 63: whether this member runs without cluster mode, and so would take other shards' keys for its own.
+    /// A server without seeds or a seat is a plain replica, or a copy of the data, that an operator has asked for.
+    #[inline]
+    pub fn is_unconverted(&self, cx: &Context) -> bool {
+        !cx.node.is_clustered()
+            && self.affiliation.record().is_some_and(Record::is_split)
+            && (self.addresses.has_seeds() || self.is_listed())
+    }
+
+    /// Rule 63: whether that keeps the server from becoming the primary.
+    pub fn must_convert_to_lead(&self, cx: &Context) -> bool {
+        self.is_unconverted(cx) && !breaks(Mutant::QuorumLeadsUnconverted)
+    }
+
+    /// This server's request for a promise.
+    pub fn candidacy(&self, group: Id, epoch: u64, cx: &Context) -> Request {
+        Request::Elect { group, epoch, candidate: self.id(), is_converted: cx.settings.quorum.is_converted }
     }
 
     /// A source has answered this server's handshake, and may have refused the server as removed.
@@ -267,8 +286,12 @@ impl LocalVoter {
             position,
             role: if closed.is_some() { PeerRole::Closed } else { role },
             votes: settings.votes && settings.is_exact,
-            // Rule 58. Earlier releases also let every other voter go first for this priority.
-            priority: if self.fitness.ailment().is_some() { 0 } else { settings.priority },
+            // Rules 58 and 63. Earlier releases also let every other voter go first for this priority.
+            priority: if self.fitness.ailment().is_some() || self.must_convert_to_lead(cx) {
+                0
+            } else {
+                settings.priority
+            },
             silent_ms: self.silence.ms(now_ms),
             doubt: self.identity.doubt(),
         }

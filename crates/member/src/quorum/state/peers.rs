@@ -293,6 +293,13 @@ impl Peers {
                 peer.dialect = Dialect::WithoutClock;
                 push(cx, Action::Send { link, words: request.words() });
                 peer.open.push_back((request, peer.used_ms));
+            } else if let Request::Elect { group, epoch, candidate, is_converted: true } = request
+                && line.starts_with(b"-ERR expected")
+            {
+                // An earlier release does not know the last word, and may still vote.
+                let request = Request::Elect { group, epoch, candidate, is_converted: false };
+                push(cx, Action::Send { link, words: request.words() });
+                peer.open.push_back((request, peer.used_ms));
             } else if matches!(request, Request::Peers { .. } | Request::History { .. })
                 && line.starts_with(b"-ERR expected")
             {

@@ -28,7 +28,7 @@ impl Host<'_> {
     pub fn update_routes(&mut self) {
         let core = super::core(self.membership);
         self.engine.set_routes(routes::routes(core));
-        self.engine.set_place(core.myself().id().to_string(), sharing::place(core));
+        self.engine.set_place(core.myself().id().to_string(), sharing::place(core, self.engine.config()));
     }
 }
 

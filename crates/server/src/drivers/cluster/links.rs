@@ -222,10 +222,5 @@ impl Link {
 
 fn connect(cx: &mut Context, address: SocketAddr) -> io::Result<ConnId> {
     let config = cx.engine.config();
-    cx.connections.connect(
-        Peer::Node,
-        address,
-        config.bind_source_addr.0,
-        cx.encryption.cluster_connector(config).as_ref(),
-    )
+    cx.connections.connect(Peer::Node, address, config.bind_source_addr.0, cx.encryption.bus_connector(config).as_ref())
 }

@@ -283,6 +283,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
             bootstraps: plan.bootstraps,
             may_keep_copy: true,
             is_exact: true,
+            is_converted: machine.has_shard_option && !machine.is_unconverted,
         },
         replica_read_only: true,
         replica_serves_stale_data: true,
@@ -316,10 +317,11 @@ impl Process {
     ) -> Self {
         let now_ms = machine.steady_ms(wire.now);
         let read = |text: &String| member::KnownSentinels::read(text, &address(s), now_ms);
+        let has_seeds = plan.has_seeds || machine.is_unconverted;
         // With seeds, only `rekindle group found` points the first servers at the founder, and no file keeps that.
-        let keeps_primary = !plan.has_seeds || machine.runs == 1 && s < usize::from(plan.voters);
+        let keeps_primary = !has_seeds || machine.runs == 1 && s < usize::from(plan.voters);
         let follows = machine.follows.filter(|_| keeps_primary).map(|primary| (address(primary), PORT));
-        let seeds = if plan.has_seeds { 0..usize::from(plan.voters) } else { 0..0 };
+        let seeds = if has_seeds { 0..usize::from(plan.voters) } else { 0..0 };
         let was_replica = cluster.as_ref().map_or(follows.is_some(), |(state, _)| state.primary().is_some());
         let start = member::Start {
             follows,

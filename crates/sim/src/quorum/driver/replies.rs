@@ -155,7 +155,9 @@ impl Driver<'_> {
             self.may_expire(key);
         }
         let is_covered = self.session(slot).is_covered;
-        if let Some(key) = command.key().filter(|_| self.p.cluster.is_some()) {
+        if let Some(key) = command.key()
+            && (self.p.cluster.is_some() || self.machine.is_unconverted)
+        {
             let (before, has_effect) = (self.check.trail_of(&self.p.store, key), self.p.store.is_changed_by(command));
             self.check.nodes.trails.extend(before, number, has_effect);
         }

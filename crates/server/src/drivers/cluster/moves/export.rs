@@ -26,6 +26,8 @@ enum Awaited {
 /// The connection of one export, and what it has yet to send.
 pub struct Export {
     address: SocketAddr,
+    /// The host that the target's certificate has to name.
+    host: String,
     conn: Option<ConnId>,
     awaited: Awaited,
     input: Vec<u8>,
@@ -43,9 +45,9 @@ fn unreachable(error: &io::Error) -> JobEvent {
 
 impl Export {
     /// An export that is not connected yet. [`Export::flush`] connects it.
-    pub fn new(address: SocketAddr) -> Self {
+    pub fn new(address: SocketAddr, host: String) -> Self {
         let (awaited, outflow) = (Awaited::Connection, Outflow::default());
-        Self { address, conn: None, awaited, input: Vec::new(), told_bytes: None, owes_paused: false, outflow }
+        Self { address, host, conn: None, awaited, input: Vec::new(), told_bytes: None, owes_paused: false, outflow }
     }
 
     /// The connection, once there is one.
@@ -133,7 +135,7 @@ impl Export {
     pub fn flush(&mut self, cx: &mut Context, mut report: impl FnMut(JobEvent)) -> bool {
         let Some(conn) = self.conn else {
             let config = cx.engine.config();
-            let connector = cx.encryption.connector(config);
+            let connector = cx.encryption.connector(config).map(|all| all.for_host(&self.host));
             match cx.connections.connect(Peer::Node, self.address, config.bind_source_addr.0, connector.as_ref()) {
                 Ok(conn) => self.conn = Some(conn),
                 Err(error) => report(unreachable(&error)),

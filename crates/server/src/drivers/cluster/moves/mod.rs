@@ -139,7 +139,9 @@ impl Streams {
     pub fn carry_out(&mut self, engine: &mut Engine, action: MoveAction) {
         self.has_orders = true;
         match action {
-            MoveAction::Connect { job, ip, port } => _ = self.exports.insert(job, Export::new((ip, port).into())),
+            MoveAction::Connect { job, ip, host, port } => {
+                _ = self.exports.insert(job, Export::new((ip, port).into(), host))
+            }
             MoveAction::Snapshot(job, slots) => {
                 self.sort_writes(engine);
                 if let Some(export) = self.exports.get_mut(&job) {

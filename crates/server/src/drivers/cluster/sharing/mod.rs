@@ -38,24 +38,30 @@ pub struct Sharing {
 }
 
 /// This node's place in its cluster: a replica, a primary, or a lone node without slots.
-pub fn place(core: &Cluster) -> Place {
+pub fn place(core: &Cluster, config: &Config) -> Place {
+    let slots = core.myself().slots();
+    // A shard with `group-shard` founds its commit quorum before it meets the cluster.
+    let own_nodes = if config.shard().is_some() { 1 + core.siblings().count() } else { 1 };
+
     if core.myself().is_replica() {
         Place::Replica
-    } else if core.nodes().nth(1).is_none() && core.myself().slots().is_empty() {
+    } else if core.nodes().count() == own_nodes && core.summary().size == 0 {
         Place::Alone
+    } else if config.shard().is_some() && slots.len() == base::slots::SLOTS {
+        Place::Whole
     } else {
         Place::Primary
     }
 }
 
 /// The address of `node` that a replica would connect to.
-fn address(node: &Node, config: &Config) -> Option<(String, u16)> {
+fn address(core: &Cluster, node: &Node, config: &Config) -> Option<(String, u16)> {
     let endpoint = node.endpoint();
-    Some((endpoint.host?.to_string(), if config.tls_replication { endpoint.tls_port } else { endpoint.tcp_port }))
+    Some((core.host_of(node.id())?, if config.tls_replication { endpoint.tls_port } else { endpoint.tcp_port }))
 }
 
 fn address_of(core: &Cluster, config: &Config, id: NodeId) -> Option<(String, u16)> {
-    address(core.nodes().find(|node| node.id() == id)?, config)
+    address(core, core.nodes().find(|node| node.id() == id)?, config)
 }
 
 /// A primary's name for the operator.

@@ -47,6 +47,7 @@ impl Driver<'_> {
         let socket = self.session(slot).socket;
         match note {
             Note::Asking => self.session(slot).is_asking = true,
+            _ if self.machine.is_unconverted => self.reply(socket, Reply::Error("ERR no cluster mode".into())),
             Note::Command(_) | Note::TakeTurn | Note::Restore(_) | Note::Move(_) if self.p.member().is_starting() => {
                 self.reply(socket, Reply::Error("LOADING".into()))
             }
@@ -103,6 +104,9 @@ impl Driver<'_> {
 
     /// Runs `CLUSTER` of the primary's stream.
     pub(in crate::quorum::driver) fn obey_stream(&mut self, args: &resp::Args) {
+        if self.machine.is_unconverted {
+            return;
+        }
         if &args[1] == IMPORTS.as_bytes() {
             let words: Vec<_> = args.iter_from(2).map(String::from_utf8_lossy).collect();
             return self.io().streams.report(MoveEvent::ImportsListed(words.join(" ")));

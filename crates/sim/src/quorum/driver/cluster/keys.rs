@@ -61,6 +61,11 @@ impl Driver<'_> {
         is_write: bool,
         is_asking: bool,
     ) -> Option<Detour> {
+        // The clients of a group use only its primary.
+        if self.machine.is_unconverted && !self.p.is_primary() {
+            return Some(Detour::Down);
+        }
+
         let is_frozen = is_write && self.p.cluster.as_ref()?.routes.is_frozen(key);
         self.check.counts.frozen_writes += u64::from(is_frozen);
         if is_frozen { Some(Detour::Down) } else { self.detour(key, is_asking) }

@@ -207,6 +207,11 @@ impl Driver<'_> {
 
     /// Handles a parcel of the bus or of a connection that the node has opened, and returns any other.
     pub(super) fn read_for_node(&mut self, socket: Socket, parcel: Parcel) -> Option<Parcel> {
+        if self.machine.is_unconverted && self.wire.is_bus(socket) {
+            self.wire.close(socket);
+            return None;
+        }
+
         let Some(io) = &self.p.cluster else { return Some(parcel) };
         if self.wire.is_bus(socket) {
             self.read_bus(socket, parcel);
