@@ -5,17 +5,24 @@ use super::decision::{self, Decision, Next, Order, Replies, Request};
 use super::error::Error;
 use super::pending::Watch;
 use crate::wording::progress;
+use base::shard::ShardNumber;
 use client::access::Access;
 use client::admin_folder::address_of;
 use client::group::{Named, Picture, Tracker};
 use client::health::{Health, SetUp};
 use client::listing::Address;
-use client::topology::{Discovery, Question, Sessions, Standing};
+use client::shard_line::ShardLine;
+use client::topology::{Discovery, Question, Sessions, Standing, Topology};
 use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
+use indicatif::ProgressBar;
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+/// How long a command waits without progress by default.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+/// `add` also waits for the operator, who has to copy a folder and start a server.
+pub const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 /// How long one server may take to answer. Each look takes this long while a machine is off.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The pause between two looks.
@@ -41,15 +48,42 @@ pub fn seconds() -> clap::builder::RangedU64ValueParser {
 pub struct Reach {
     /// Any member of the group, in place of REKINDLE_GROUP. The admin directory is then not updated.
     #[arg(long, value_name = "HOST:PORT")]
-    member: Option<String>,
+    pub member: Option<String>,
     #[command(flatten)]
-    access: Access,
+    pub access: Access,
     /// Give up after this many seconds without progress. The default is 60, and 900 for add.
     #[arg(long, value_name = "SECONDS", value_parser = seconds())]
     timeout: Option<u64>,
 }
 
-/// A group whose servers can be asked.
+/// How long a subcommand waits that works only with the admin folder.
+#[derive(clap::Args, Debug)]
+pub struct Timeout {
+    /// Give up after this many seconds without progress. The default is 60, and 900 while you copy files.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds())]
+    timeout: Option<u64>,
+}
+
+impl Timeout {
+    /// How long the servers may take.
+    pub fn for_servers(&self) -> Duration {
+        self.timeout.map_or(PATIENCE, Duration::from_secs)
+    }
+
+    /// How long the operator may take.
+    pub fn for_operator(&self) -> Duration {
+        self.timeout.map_or(PATIENCE_OF_ADD, Duration::from_secs)
+    }
+}
+
+impl Reach {
+    /// The time of `--timeout`, or else the command's `default`.
+    pub fn patience(&self, default: Duration) -> Duration {
+        self.timeout.map_or(default, Duration::from_secs)
+    }
+}
+
+/// A group, or one of its shards, whose servers can be asked.
 pub struct Remote {
     /// The admin folder, unless the operator has named a member.
     pub admin: Option<AdminFolder>,
@@ -60,6 +94,8 @@ pub struct Remote {
     /// The machines that belong directly under the primary: those of the admin folder, and those that this command has seen there.
     direct: BTreeSet<Address>,
     patience: Duration,
+    /// The bar that the lines about a wait must not overwrite.
+    bar: ProgressBar,
 }
 
 /// When each command of a wait was last sent, and why it has failed, if it has.
@@ -73,7 +109,7 @@ pub fn admin_folder(takes_member: bool) -> Result<AdminFolder, Error> {
 impl Remote {
     /// Finds a group that has been founded. If no listed machine has it, the folder may be an old copy, so the command's `hosts` are asked.
     pub fn open(reach: &Reach, patience: Duration, hosts: &[String]) -> Result<Self, Error> {
-        let patience = reach.timeout.map_or(patience, Duration::from_secs);
+        let patience = reach.patience(patience);
         let mut remote = match reach.member.as_deref() {
             Some("") => return Err(Error::EmptyMember),
             Some(member) => Self::at(member, &reach.access, patience)?,
@@ -82,15 +118,34 @@ impl Remote {
         if !hosts.is_empty() && remote.look()?.id().is_none() {
             remote.seeds.extend(hosts.iter().filter_map(|host| host.parse().ok()).map(|machine| address_of(&machine)));
         }
-        let named = remote.tracker.named().clone();
+        remote.require_group()?;
+        Ok(remote)
+    }
+
+    /// Checks that a running server has the group or the shard.
+    pub fn require_group(&mut self) -> Result<(), Error> {
+        let named = self.tracker.named().clone();
         let advice = match named {
             Named::Folder(_) => {
                 "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
             }
             Named::Member(_) | Named::Shard(..) => "",
         };
-        remote.require(advice, |group, _| choice::has_group(group, &named))?;
-        Ok(remote)
+        self.require(advice, |group, _| choice::has_group(group, &named))
+    }
+
+    /// One shard of this admin folder's group. Its looks show the servers of all shards.
+    pub fn of_shard(&self, line: &ShardLine) -> Self {
+        let admin = self.admin.clone().expect("only an admin folder names shards");
+        Self {
+            tracker: Tracker::new(Named::Shard(admin.name().to_owned(), line.clone())),
+            admin: Some(admin),
+            discovery: self.discovery.clone(),
+            seeds: self.seeds.iter().cloned().chain(line.addresses()).collect(),
+            direct: BTreeSet::new(),
+            patience: self.patience,
+            bar: ProgressBar::hidden(),
+        }
     }
 
     /// The machines of an admin folder, which need not have a group yet.
@@ -118,12 +173,41 @@ impl Remote {
             sessions: Sessions::default(),
         };
         let (seeds, direct) = Default::default();
-        Ok(Self { admin: None, discovery, tracker, seeds, direct, patience })
+        Ok(Self { admin: None, discovery, tracker, seeds, direct, patience, bar: ProgressBar::hidden() })
     }
 
     /// The group's name for a sentence.
-    pub fn title(&self) -> &str {
-        self.admin.as_ref().map_or("the group", AdminFolder::name)
+    pub fn title(&self) -> String {
+        let name = self.admin.as_ref().map_or("the group", AdminFolder::name);
+        self.shard().map_or(name.to_owned(), |shard| format!("shard {shard} of {name}"))
+    }
+
+    /// The shard's number, if this is one shard of a group.
+    pub fn shard(&self) -> Option<ShardNumber> {
+        self.tracker.named().shard()
+    }
+
+    /// Gives later waits so much time without progress.
+    pub fn set_patience(&mut self, patience: Duration) {
+        self.patience = patience;
+    }
+
+    /// Prints the lines about a wait above this bar.
+    pub fn print_above(&mut self, bar: &ProgressBar) {
+        self.bar = bar.clone();
+    }
+
+    /// Does some work, and has its error name the shard.
+    pub fn within<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+        work(self).map_err(|error| match self.shard() {
+            Some(shard) => Error::InShard(shard, Box::new(error)),
+            None => error,
+        })
+    }
+
+    /// In a shard, has these servers count as removed once the cluster has forgotten them.
+    pub fn expect_removal(&mut self, servers: &[Address]) {
+        self.tracker.expect_removal(servers);
     }
 
     /// The login with which the servers are asked.
@@ -138,9 +222,14 @@ impl Remote {
     }
 
     /// Asks all servers for their state.
-    pub fn look(&mut self) -> Result<Picture<'static>, Error> {
+    pub fn topology(&self) -> Topology {
         let seed = |address: &Address| Question { address: address.clone(), standing: Standing::Member };
-        let topology = self.discovery.revisit(&self.seeds.iter().map(seed).collect::<Vec<_>>(), None);
+        self.discovery.revisit(&self.seeds.iter().map(seed).collect::<Vec<_>>(), None)
+    }
+
+    /// Asks all servers for their state, and finds the group or the shard among them.
+    pub fn look(&mut self) -> Result<Picture<'static>, Error> {
+        let topology = self.topology();
         let group = self.tracker.picture(topology).map_err(Error::SeveralGroups)?;
         self.seeds.extend(group.members().map(|member| member.node.asked_at.clone()));
         let is_direct =
@@ -162,12 +251,19 @@ impl Remote {
         Ok(Refusal::check(request.name, last)?)
     }
 
+    /// Asks a question on the connection of the look. That may repeat it, which an order could not bear.
+    fn ask(&self, group: &Picture, request: &Request) -> Result<Value, Failure> {
+        let node = group.node(&request.to).expect("a request is for a node of its picture");
+        let mut replies = self.discovery.call_all(&[node], request.commands.clone()).remove(0)?;
+        Ok(Refusal::check(request.name, replies.pop().expect("a request has a command"))?)
+    }
+
     /// Looks at the group once, and carries one decision out. What is left is a result, a wait or a refusal.
     pub fn step<T>(&mut self, mut decide: impl Decide<T>) -> Decision<T> {
         let group = self.look()?;
         let mut replies = Replies::default();
 
-        match replies.supply(|request| self.send(&group, request), |replies| decide(&group, replies)) {
+        match replies.supply(|request| self.ask(&group, request), |replies| decide(&group, replies)) {
             Err(Next::Send(order)) => Err(self.carry_out(&group, *order, &mut replies, &mut Sent::new())),
             decision => decision,
         }
@@ -233,7 +329,7 @@ impl Remote {
                 if manner == Manner::Work {
                     choice::unchain(&group, &self.direct)?;
                 }
-                replies.supply(|request| self.send(&group, request), |replies| decide(&group, replies))
+                replies.supply(|request| self.ask(&group, request), |replies| decide(&group, replies))
             };
             let mut next = match decide(&mut replies) {
                 Ok(result) => return Ok(result),
@@ -259,7 +355,7 @@ impl Remote {
             }
             let pending = if standstill < HINT_AFTER { pending.without_hints() } else { pending };
             if (manner != Manner::Check || pending.is_measured()) && watch.take_report(now, &pending) {
-                progress(format_args!("Waiting: {}.", pending.text()));
+                self.bar.suspend(|| progress(format_args!("Waiting: {}.", pending.text())));
             }
             std::thread::sleep(PAUSE);
         }
