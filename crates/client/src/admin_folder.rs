@@ -419,6 +419,26 @@ fn is_absent(error: &io::Error) -> bool {
     [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind())
 }
 
+/// The group in one server's configuration file and the `local.conf` beside it. `None` if there is no such file.
+fn read_server_file(folder: &Path, own_name: &str) -> Result<Option<GroupFile>, FolderError> {
+    let mut file = GroupFile::new(String::new(), Vec::new());
+    for name in [own_name, LOCAL_FILE] {
+        let path = folder.join(name);
+        let taken = match read(&path) {
+            Ok(bytes) => file.take_server_options(&bytes),
+            Err(error) if is_absent(&error) && name == own_name => return Ok(None),
+            Err(error) if is_absent(&error) => Ok(()),
+            Err(error) => Err(Problem::Unreadable(reason(&error))),
+        };
+        taken.map_err(|problem| FolderError { path, problem })?;
+    }
+
+    if file.machines.is_empty() {
+        return Err(FolderError { path: folder.join(own_name), problem: Problem::NoGroup });
+    }
+    Ok(Some(file))
+}
+
 /// An admin folder whose `group.conf` has been read. Passwords are read when they are needed.
 #[derive(Clone, Debug)]
 pub struct AdminFolder {
@@ -449,22 +469,21 @@ impl AdminFolder {
     }
 
     /// Opens the folder that `rekindle init` has written for a server. `None` if `path` has no server's file.
+    /// With shards, the servers of all its files stand in for the machines.
     pub(crate) fn of_server(path: &Path) -> Result<Option<Self>, FolderError> {
-        let mut file = GroupFile::new(String::new(), Vec::new());
-        for name in [SERVER_FILE, LOCAL_FILE] {
-            let path = path.join(name);
-            let taken = match read(&path) {
-                Ok(bytes) => file.take_server_options(&bytes),
-                Err(error) if is_absent(&error) && name == SERVER_FILE => return Ok(None),
-                Err(error) if is_absent(&error) => Ok(()),
-                Err(error) => Err(Problem::Unreadable(reason(&error))),
-            };
-            taken.map_err(|problem| FolderError { path, problem })?;
+        let mut files = Vec::new();
+        for shard in ShardNumber::all() {
+            files.extend(read_server_file(path, &shard.file())?);
+        }
+        let Some(first) = files.first() else { return Ok(None) };
+
+        let mut file = GroupFile { machines: Vec::new(), ..first.clone() };
+        for server in files.into_iter().flat_map(|own| own.machines) {
+            if !file.machines.contains(&server) {
+                file.machines.push(server);
+            }
         }
 
-        if file.machines.is_empty() {
-            return Err(FolderError { path: path.join(SERVER_FILE), problem: Problem::NoGroup });
-        }
         let folder = Self::with_file(path.to_owned(), file)?;
         folder.login(Role::Server)?;
         Ok(Some(folder))

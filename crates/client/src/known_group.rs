@@ -5,19 +5,24 @@
 //! Options take precedence.
 
 use crate::admin_folder::{FolderError, VARIABLE};
-use crate::listing::Address;
+use crate::listing::{Address, Line};
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
-use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, group};
+use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, Session, group};
 use base::machine::MACHINES_MAX;
 use base::rights::Role;
-use std::collections::BTreeMap;
+use base::shard::{SHARDS_MAX, ShardNumber};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 /// How long a tool waits for the group to elect a primary.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
+/// How long a tool waits for the primary of shard 1, before it takes that of another shard.
+const FIRST_SHARD_WAIT: Duration = Duration::from_secs(1);
+/// The most servers that are asked. Each takes a thread.
+const ASKED_MAX: usize = 2 * MACHINES_MAX + 3 * SHARDS_MAX as usize;
 /// How long one machine may take to answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 /// How long the group may take to say whether it has a machine, and that machine to show its certificate.
@@ -74,7 +79,8 @@ impl KnownGroup {
             return true;
         }
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
-        self.folder.file().founded.is_some()
+        let file = self.folder.file();
+        (file.founded.is_some() || file.has_shards())
             && *known.entry(target.address()).or_insert_with(|| self.has_unlisted(target))
     }
 
@@ -82,9 +88,9 @@ impl KnownGroup {
     fn has_unlisted(&self, target: &Target) -> bool {
         let Ok(endpoint) = self.first(&Target::default()).map(|first| self.endpoint(first)) else { return false };
         let names_it = |server: &Server| named_by(server).any(|machine| is_port_of(target, machine));
-        let answer = self.ask_machines(&endpoint, MEMBERSHIP_WAIT, |answers| {
+        let answer = self.ask_machines(&endpoint, MEMBERSHIP_WAIT, |answers, nodes| {
             let mut members = answers.iter().flatten().filter(|server| self.is_member(server));
-            match members.clone().any(names_it) {
+            match members.clone().any(names_it) || nodes.contains(&target.address()) {
                 true => Some(Some(true)),
                 // Only the primary knows all spares.
                 false if members.any(|server| server.led_epoch().is_some()) => Some(Some(false)),
@@ -146,16 +152,24 @@ impl KnownGroup {
     }
 
     /// The primary, completed as by [`KnownGroup::complete`]. It waits for an election, but not for a machine that is silent.
+    /// In a cluster it is the primary of the lowest shard that has one.
     pub fn primary(&self, options: &Target) -> Result<Target, AccessError> {
+        Ok(self.entrance(options)?.target)
+    }
+
+    /// The [primary](KnownGroup::primary), and whether it is only one of a cluster's.
+    pub fn entrance(&self, options: &Target) -> Result<Entrance, AccessError> {
         let endpoint = self.endpoint(self.first(options)?);
+        let began = Instant::now();
         let Survey { machines, answers, decision } =
-            self.ask_machines(&endpoint, ELECTION_WAIT, |answers| match group::elected(answers) {
+            self.ask_machines(&endpoint, ELECTION_WAIT, |answers, _| match election(answers, began.elapsed()) {
                 group::Election::Won(at) => Some(Some(at)),
                 group::Election::Open => None,
                 group::Election::Hopeless => Some(None),
             });
         if let Some(at) = decision.flatten() {
-            return Ok(endpoint.target.at(&machines[at]));
+            let is_clustered = answers[at].as_ref().is_ok_and(|server| server.is_clustered);
+            return Ok(Entrance { target: endpoint.target.at(&machines[at]), is_clustered });
         }
         let state = |answer: &Result<Server, Failure>| match answer.as_ref().map(Server::quorum_state) {
             Ok(Some(QuorumState::Founding)) => "it waits for rekindle group found".to_owned(),
@@ -167,39 +181,80 @@ impl KnownGroup {
     }
 
     /// Keeps asking the folder's machines, and those that members name, until `decide` has a decision or the time is over.
+    /// `decide` also gets the nodes that members list in their cluster.
     fn ask_machines<T>(
         &self,
         endpoint: &Endpoint,
         limit: Duration,
-        decide: impl Fn(&[Result<Server, Failure>]) -> Option<T>,
+        decide: impl Fn(&[Result<Server, Failure>], &BTreeSet<Address>) -> Option<T>,
     ) -> Survey<T> {
         let mut survey = Survey { machines: self.folder.machines().to_vec(), answers: Vec::new(), decision: None };
         crate::names::prepare(survey.machines.iter().map(|machine| machine.host.as_str()));
         let (deadline, (sender, news)) = (Instant::now() + limit, mpsc::channel());
+        let mut nodes = BTreeSet::new();
         loop {
             while let Some(machine) = survey.machines.get(survey.answers.len()) {
                 let (at, mut link, sender) = (survey.answers.len(), Link::new(endpoint.at(machine)), sender.clone());
                 let ask = move || {
-                    while sender
-                        .send((at, link.retry(ANSWER_WAIT, |session| session.info(&["server", "replication"]))))
-                        .is_ok()
-                    {
+                    while sender.send((at, link.retry(ANSWER_WAIT, ask_server))).is_ok() {
                         std::thread::sleep(POLL);
                     }
                 };
                 let thread = std::thread::Builder::new().name("rk-discovery".into()).spawn(ask);
                 survey.answers.push(Err(thread.map_or_else(Failure::from, |_| Failure::NotAsked)));
             }
-            survey.decision = decide(&survey.answers);
+            survey.decision = decide(&survey.answers, &nodes);
             let left = deadline.checked_duration_since(Instant::now()).filter(|_| survey.decision.is_none());
             let Some((at, answer)) = left.and_then(|left| news.recv_timeout(left).ok()) else { return survey };
-            survey.answers[at] = answer.map(|info| Server::of(&info));
-            for machine in survey.answers[at].iter().filter(|server| self.is_member(server)).flat_map(may_lead) {
-                if !survey.machines.contains(machine) && survey.machines.len() < 2 * MACHINES_MAX {
-                    survey.machines.push(machine.clone());
+            if let Ok((server, lines)) = &answer
+                && self.is_member(server)
+            {
+                nodes.extend(lines.iter().map(|line| line.address.clone()));
+                let owners = lines.iter().filter(|line| !line.slots.is_empty()).map(|line| &line.address);
+                for machine in may_lead(server).chain(owners) {
+                    if !survey.machines.contains(machine) && survey.machines.len() < ASKED_MAX {
+                        survey.machines.push(machine.clone());
+                    }
                 }
             }
+            survey.answers[at] = answer.map(|(server, _)| server);
         }
+    }
+}
+
+/// The server at which a tool enters its group.
+#[derive(Clone, Debug)]
+pub struct Entrance {
+    /// A primary, with the group's TLS and login.
+    pub target: Target,
+    /// The server runs in cluster mode, so it may have only some of the keys.
+    pub is_clustered: bool,
+}
+
+/// What a server says of itself, and the other nodes of its cluster if it is in one.
+fn ask_server(session: &mut Session) -> Result<(Server, Vec<Line>), Failure> {
+    let mut server = Server::of(&session.info(&["server", "replication", "cluster"])?);
+    if !server.is_clustered {
+        return Ok((server, Vec::new()));
+    }
+
+    server.shard = Server::of(&session.info(&["group"])?).shard;
+    let mut lines = Line::parse_all(&crate::reply::text(&session.call(&["CLUSTER", "NODES"])?)).unwrap_or_default();
+    lines.retain(|line| !["myself", "handshake", "noaddr"].iter().any(|flag| line.has_flag(flag)));
+    Ok((server, lines))
+}
+
+/// Prefers shard 1 for a moment, so that one call after another reaches the same server.
+fn election(answers: &[Result<Server, Failure>], waited: Duration) -> group::Election {
+    let of_group = group::elected(answers);
+    let has_shards = answers.iter().flatten().any(|server| server.is_clustered && server.quorum.is_some());
+    if !has_shards || of_group == group::Election::Hopeless {
+        return of_group;
+    }
+
+    match group::elected_in_cluster(answers) {
+        Some((shard, at)) if shard == ShardNumber::FIRST || waited >= FIRST_SHARD_WAIT => group::Election::Won(at),
+        Some(_) | None => group::Election::Open,
     }
 }
 

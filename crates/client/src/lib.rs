@@ -33,7 +33,7 @@ pub use access_error::AccessError;
 pub use admin_folder::AdminFolder;
 pub use connection::{Connection, Pipeline, Prefer};
 pub use info::Info;
-pub use known_group::{KnownGroup, has_group};
+pub use known_group::{Entrance, KnownGroup, has_group};
 pub use link::{Endpoint, Link};
 pub use session::{Admission, Failure, Login, Patience, Refusal, Session};
 pub use unreached::{Cause, Unreached, reason};

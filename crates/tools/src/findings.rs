@@ -12,7 +12,7 @@ use std::io::{self, Write};
 const NAMED_MAX: usize = 6;
 
 /// The first line of a finding: its severity, its check, and its nodes under the names that `name` gives them.
-pub fn heading(topology: &Topology, finding: &Finding, name: fn(&Node) -> String) -> String {
+pub fn heading(topology: &Topology, finding: &Finding, name: impl Fn(&Node) -> String) -> String {
     let mut nodes: Vec<String> = finding.nodes.iter().take(NAMED_MAX).map(|at| name(&topology.nodes[*at])).collect();
     if finding.nodes.len() > NAMED_MAX {
         nodes.push(format!("and {} more", finding.nodes.len() - NAMED_MAX));
@@ -21,7 +21,7 @@ pub fn heading(topology: &Topology, finding: &Finding, name: fn(&Node) -> String
 }
 
 /// A finding as three lines.
-pub fn paragraph(topology: &Topology, finding: &Finding, name: fn(&Node) -> String) -> String {
+pub fn paragraph(topology: &Topology, finding: &Finding, name: impl Fn(&Node) -> String) -> String {
     let (reason, cure) = (as_line(&finding.reason), as_line(&finding.cure));
     format!("{}\n  Reason: {reason}\n  Fix:    {cure}\n", heading(topology, finding, name))
 }
@@ -42,8 +42,8 @@ pub fn object(fields: Vec<(&str, Value)>) -> Value {
     Value::Map(fields.into_iter().map(|(name, value)| (string(name), value)).collect())
 }
 
-/// One JSON object with the verdict, the findings, and the tool's own field.
-pub fn json(topology: &Topology, health: &Health, findings: &[Finding], own: (&str, Value)) -> Vec<u8> {
+/// One JSON object with the verdict, the findings, and the tool's own fields.
+pub fn json(topology: &Topology, health: &Health, findings: &[Finding], own: Vec<(&str, Value)>) -> Vec<u8> {
     let finding = |finding: &Finding| {
         let nodes = finding.nodes.iter().map(|at| string(&address(&topology.nodes[*at])));
         object(vec![
@@ -65,8 +65,10 @@ pub fn json(topology: &Topology, health: &Health, findings: &[Finding], own: (&s
         ("disaster_cost_ms", number(disaster_cost_ms)),
         ("archive_lag_ms", number(health.archive.map(|lag| lag.ms))),
     ]);
-    let all =
-        object(vec![("health", verdict), own, ("findings", Value::Array(findings.iter().map(finding).collect()))]);
+    let mut fields = vec![("health", verdict)];
+    fields.extend(own);
+    fields.push(("findings", Value::Array(findings.iter().map(finding).collect())));
+    let all = object(fields);
     let mut out = Vec::new();
     format::reply(&all, Style::Json, false, &Delimiters { element: Vec::new(), reply: Vec::new() }, &mut out);
     out

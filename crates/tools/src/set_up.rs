@@ -53,7 +53,8 @@ pub fn compare(users: &Value, role: Role, hash: &str) -> Passwords {
 /// The users of each shard, if there are several to compare.
 fn shard_users(discovery: &Discovery, topology: &Topology) -> Vec<ShardUsers> {
     let primaries: Vec<&Node> = topology.slot_owners().map(|seen| seen.node).collect();
-    if primaries.len() < 2 {
+    // The servers' user may not list the users.
+    if primaries.len() < 2 || discovery.is_by(Role::Server) {
         return Vec::new();
     }
 

@@ -2,6 +2,7 @@
 
 use crate::Failure;
 use crate::server::{QuorumState, Role, Server};
+use base::shard::ShardNumber;
 
 /// What the answers so far show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +36,21 @@ pub fn elected(answers: &[Result<Server, Failure>]) -> Election {
     }
 }
 
+/// In a cluster, the lowest shard that is known to have a primary, and the index of that primary.
+pub fn elected_in_cluster(answers: &[Result<Server, Failure>]) -> Option<(ShardNumber, usize)> {
+    let mut leaders = Vec::new();
+    for (at, answer) in answers.iter().enumerate() {
+        let Ok(server @ Server { quorum: Some(own), .. }) = answer else { continue };
+        let quorums = answers.iter().flatten().filter_map(|other| other.quorum.as_ref());
+        let epochs: Vec<u64> = quorums.filter(|other| other.group == own.group).map(|other| other.epoch).collect();
+
+        // Epochs of different shards say nothing about each other.
+        if epochs.len() as u64 >= own.majority() && server.led_epoch() == epochs.iter().copied().max() {
+            leaders.push((server.shard.unwrap_or(ShardNumber::FIRST), at));
+        }
+    }
+    leaders.into_iter().min()
+}
 #[cfg(test)]
 mod tests {
     use super::*;

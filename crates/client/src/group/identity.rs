@@ -257,7 +257,7 @@ impl Identity {
             self.remove_strangers(topology, &mut verdict);
         }
         let nodes = &topology.nodes;
-        let (is_cluster, succession) = (topology.is_cluster(), self.succession(topology));
+        let (is_cluster, succession) = (topology.serves_as_cluster(), self.succession(topology));
         if is_cluster {
             let is_shard = |node: &Node| is_primary(node) && node.info().is_clustered();
             verdict.primaries.extend((0..nodes.len()).filter(|at| is_shard(&nodes[*at])));
@@ -309,7 +309,9 @@ impl Identity {
         let known =
             || nodes.iter().zip(&judged).filter(|(_, judged)| **judged == Ok(Evidence::History)).map(|(node, _)| node);
         let has_known_primary = known().any(is_primary);
-        let owners: Vec<u64> = known().filter_map(cluster_view).map(|view| view.owners_hash).collect();
+        // The nodes of a removed shard know no owners, and must not outvote the cluster.
+        let views = known().filter_map(cluster_view).filter(|view| !view.is_alone || !view.myself.slots.is_empty());
+        let owners: Vec<u64> = views.map(|view| view.owners_hash).collect();
         // A new cluster node proves its membership by reporting the same slot owners. The name is not enough: a copy of the cluster can
         // have it too.
         if let Some(owners) = most_common(&owners) {
@@ -399,7 +401,12 @@ impl Identity {
             let is_listed = succession.lists(leader.node);
             (is_listed, is_listed || self.remembers(leader.node), leader.quorum.epoch)
         };
-        let leaders = leaders.filter(|leader| self.is_own(leader) && self.objection_to(*leader, succession).is_none());
+        // A group that was met as a cluster has no known ID when its conversion is undone.
+        let was_cluster = self.id.is_none() && !self.node_ids.is_empty();
+        let is_heir = |leader: &Member| was_cluster && self.judge(leader.node) == Ok(Evidence::History);
+        let leaders = leaders.filter(|leader| {
+            (self.is_own(leader) || is_heir(leader)) && self.objection_to(*leader, succession).is_none()
+        });
         leaders.max_by_key(rank).map(|leader| leader.at)
     }
 

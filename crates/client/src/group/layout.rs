@@ -80,7 +80,7 @@ impl Primary {
     }
 }
 
-/// The primaries of a group. Each slot belongs to exactly one; outside a cluster there is only one.
+/// The primaries of a group. Each needed slot belongs to exactly one; outside a cluster there is only one.
 #[derive(Clone, Debug)]
 pub struct Layout {
     primaries: Vec<Primary>,
@@ -96,6 +96,11 @@ fn primary_report(node: &Node) -> Option<&Report> {
 impl Layout {
     /// Finds the primaries, if all servers and most sentinels agree on them.
     pub fn of(topology: &Topology) -> Result<Self, Unsettled> {
+        Self::of_slots(topology, &(0..SLOTS as Slot).collect())
+    }
+
+    /// The same for a tool that needs only some slots. The shards of the others may be down, and are then left out.
+    pub fn of_slots(topology: &Topology, needed: &SlotSet) -> Result<Self, Unsettled> {
         let mut primaries = Vec::new();
         for node in &topology.nodes {
             let Some(report) = primary_report(node) else { continue };
@@ -103,16 +108,23 @@ impl Layout {
                 Some(view) if view.myself.slots.is_empty() && view.myself.importing.is_empty() => continue,
                 Some(view) => view.myself.slots.clone(),
                 None if report.info.is_clustered() => continue,
+                // This member has missed the conversion of its group.
+                None if report.server.waits_for_quorum() && topology.is_cluster() => continue,
                 None => (0..SLOTS as Slot).collect(),
             };
+            let is_bystander = !slots.is_empty() && !slots.iter().any(|slot| needed.contains(slot));
+            if is_bystander && (report.server.waits_for_quorum() || report.server.is_starting()) {
+                continue;
+            }
             let names = [&node.address].into_iter().chain(&node.aliases).cloned().collect();
             primaries.push(Primary { address: node.asked_at.clone(), names, report: report.clone(), slots });
         }
         let covered: SlotSet = primaries.iter().flat_map(|primary| primary.slots.iter()).collect();
-        if covered.len() < SLOTS {
-            return Err(why_uncovered(topology, SLOTS - covered.len()));
+        let lacking = needed.iter().filter(|slot| !covered.contains(*slot)).count();
+        if lacking > 0 {
+            return Err(why_uncovered(topology, lacking));
         }
-        if !covers_slots_once(primaries.iter().map(|primary| &primary.slots)) {
+        if primaries.iter().map(|primary| primary.slots.len()).sum::<usize>() > covered.len() {
             return Err(Unsettled::SeveralPrimaries);
         }
         let layout = Self { primaries };

@@ -9,6 +9,7 @@
 //! | Which servers belong to the group that was met before, and which is the primary to follow? | [`Identity`] |
 //! | Which servers may take writes now? | [`Layout`] |
 //! | Which machine of an admin folder is the primary, if some are silent? | [`elected`] |
+//! | To which shard and machine does a server belong, also one that is down? | [`ShardMap`] |
 //! | Does a server have the writes that another had? | [`History`] |
 
 mod election;
@@ -18,15 +19,17 @@ mod layout;
 mod paths;
 mod picture;
 mod progress;
+mod shard_map;
 mod stage;
 mod tracker;
 
-pub use election::{Election, elected};
+pub use election::{Election, elected, elected_in_cluster};
 pub use history::History;
 pub use identity::{Identity, Objection, Verdict};
 pub use layout::{Layout, Primary, Unsettled, covers_slots_once, most_common, slot_owners};
 pub use paths::{BrokenPath, broken_paths};
 pub use picture::{Picture, Presence, Voter};
 pub use progress::{Progress, Step};
+pub use shard_map::{Place, ShardMap, neighbours};
 pub use stage::Stage;
 pub use tracker::{Named, SeveralGroups, Tracker, with_running_shards};

@@ -6,7 +6,7 @@ use crate::{Admission, Failure};
 use resp::Value;
 
 /// A server that answers: its address, the fields of its `INFO`, and its `CLUSTER NODES`.
-type Running = (String, String, String);
+pub(super) type Running = (String, String, String);
 
 fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
@@ -14,9 +14,14 @@ fn address(text: &str) -> Address {
 
 /// Asks all servers, as with an admin folder. The name `dbN` leads to `10.0.0.N`.
 fn discover(servers: &[Running]) -> Topology {
+    discover_with(servers, &[])
+}
+
+/// The same with further addresses, at which no server need run.
+pub(super) fn discover_with(servers: &[Running], listed: &[Address]) -> Topology {
     let mut crawl = Crawl::new(address(&servers[0].0), None);
-    for (own, ..) in servers {
-        crawl.add_seed(Question { address: address(own), standing: Standing::Member });
+    for address in servers.iter().map(|(own, ..)| address(own)).chain(listed.iter().cloned()) {
+        crawl.add_seed(Question { address, standing: Standing::Member });
     }
 
     let answer = |(_, info, nodes): &Running| {
@@ -59,7 +64,7 @@ fn quorum(voters: &str, lines: &str) -> Vec<Running> {
 }
 
 /// `CLUSTER NODES`, from lines of the form `ADDRESS FLAGS PRIMARY [SLOTS]` with semicolons between them.
-fn view(lines: &str, own: usize) -> String {
+pub(super) fn view(lines: &str, own: usize) -> String {
     let mut text = String::new();
     for (at, line) in lines.split_terminator("; ").enumerate() {
         let words: Vec<&str> = line.split(' ').collect();
@@ -70,7 +75,7 @@ fn view(lines: &str, own: usize) -> String {
     text
 }
 
-fn checks(health: &Health) -> Vec<&str> {
+pub(super) fn checks(health: &Health) -> Vec<&str> {
     health.findings.iter().map(|finding| finding.check).collect()
 }
 

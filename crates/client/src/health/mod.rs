@@ -5,6 +5,7 @@
 //!
 //! Texts quote other machines: escape them for the place where they are shown.
 
+mod capacity;
 mod cluster;
 mod findings;
 mod machines;
@@ -18,7 +19,9 @@ mod sentinels;
 mod server;
 mod set_up;
 mod settings;
+mod shard_advice;
 mod shard_users;
+mod shards;
 mod sharing;
 mod sites;
 
@@ -32,6 +35,7 @@ pub use sentinels::needed_sentinels;
 pub use server::archive_lag_in_words;
 pub use set_up::SetUp;
 pub use settings::{how_to_keep, how_to_set};
+pub use shard_advice::advise_for_shards;
 pub use shard_users::ShardUsers;
 pub use sites::DisasterCost;
 
@@ -120,6 +124,9 @@ impl Health {
         nodes::misplaced_folders(topology, &mut found);
         scripts::examine(topology, &mut found);
         quorum::missing_rights(topology, &mut found);
+        if let Some(shards) = shards::Shards::of(topology, set_up.folder.as_ref()) {
+            shards.examine(&mut found);
+        }
         quorum::missing_primaries(topology, &groups, &mut found);
         cluster::examine(topology, &mut found);
         nodes::failures(topology, &groups, &mut found);
@@ -138,6 +145,7 @@ impl Health {
 
         let mut findings = found.into_sorted();
         advise_for_pods(topology, &mut findings);
+        advise_for_shards(topology, set_up.folder.as_ref(), &mut findings);
         let fault = findings.iter().find_map(|finding| Some((finding.severity, finding.summary.clone()?)));
         let (level, summary) = match fault {
             Some((Severity::Critical, summary)) => (Level::Critical, summary),
@@ -211,6 +219,12 @@ pub fn name_of(address: &Address) -> String {
     }
 }
 
+/// The machine of a commit quorum's server, as the commands of `rekindle group` accept it.
+fn machine_in(group: &Picture, server: &Address) -> String {
+    let machine = || group.shard()?.machine_of(&Machine::new(&server.host, server.port).ok()?);
+    machine().map_or_else(|| name_of(server), |machine| machine.to_string())
+}
+
 /// Whether a server has the option `group`, so that the group is managed with `rekindle init` and `rekindle group`.
 fn is_managed(topology: &Topology) -> bool {
     topology.servers().any(|seen| seen.server.machine.is_some())
@@ -245,5 +259,7 @@ pub fn disagreement(topology: &Topology, values: Vec<(usize, String)>) -> Option
 
 #[cfg(test)]
 mod cluster_tests;
+#[cfg(test)]
+mod shard_tests;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Commit quorums: whether each is founded and has a primary, and how many failures it survives.
 
 use super::Severity::{Critical, Warning};
-use super::{Findings, add_command, counted, machine_name, name_of};
+use super::{Findings, add_command, counted, machine_in, machine_name};
 use crate::group::{Picture, Presence, Voter, broken_paths};
 use crate::server::{Doubt, Miss, QuorumState, Server, Writes, ZoneLoss};
 use crate::topology::{LinkState, Member, Role, Topology};
@@ -10,9 +10,10 @@ use crate::topology::{LinkState, Member, Role, Topology};
 const NAMED_MAX: usize = 7;
 
 /// The names of the voters that meet a condition.
-fn names(voters: &[Voter], condition: impl Fn(&Voter) -> bool) -> String {
+fn names(group: &Picture, condition: impl Fn(&Voter) -> bool) -> String {
+    let voters = group.voters();
     let named = voters.iter().filter(|voter| condition(voter)).take(NAMED_MAX);
-    named.map(|voter| name_of(&voter.address)).collect::<Vec<_>>().join(", ")
+    named.map(|voter| machine_in(group, &voter.address)).collect::<Vec<_>>().join(", ")
 }
 
 /// Servers that refuse each other's login or commands. Such voters run, but cannot found a group or elect a primary.
@@ -118,12 +119,13 @@ fn lost(group: &Picture, found: &mut Findings) {
     let position = |member: &&Member| (member.quorum.has_data, member.quorum.epoch, member.server.replication.offset);
     let furthest = members.iter().max_by_key(position).unwrap_or(&informed);
     let nodes: Vec<usize> = members.iter().map(|member| member.at).collect();
-    let (listed, voters, name) = (informed.quorum.voter_count, group.voters(), machine_name(furthest.node));
+    let (listed, voters, name) =
+        (informed.quorum.voter_count, group.voters(), machine_in(group, &furthest.node.address));
     let has_data =
         |voter: &&Voter| matches!(voter.presence, Presence::Running(Doubt::None | Doubt::End) | Presence::Unseen);
     let running = voters.iter().filter(has_data).count();
     let mut reason = "No server of the commit quorum leads it, so it serves no data.".to_owned();
-    let loading = names(&voters, |voter| group.server(&voter.address).is_some_and(Server::is_starting));
+    let loading = names(group, |voter| group.server(&voter.address).is_some_and(Server::is_starting));
     let cure = if !loading.is_empty() {
         format!("Wait until the data is loaded on {loading}.")
     } else if group.can_elect() {
@@ -149,13 +151,13 @@ fn lost(group: &Picture, found: &mut Findings) {
             }
             false => format!(" Only {running} of {listed} voters are running with their data."),
         };
-        let torn = names(&voters, |voter| voter.presence == Presence::Running(Doubt::End));
+        let torn = names(group, |voter| voter.presence == Presence::Running(Doubt::End));
         if !torn.is_empty() {
             reason += &format!(
                 " The files of {torn} may have lost their end, so an election needs one voter more than a majority."
             );
         }
-        let last_resort = if group.topology().is_cluster() {
+        let last_resort = if group.topology().is_cluster() && furthest.server.machine.is_none() {
             format!("REPLICAOF NO ONE FORCE on {name}")
         } else {
             format!("rekindle group recover {name}")
@@ -163,13 +165,17 @@ fn lost(group: &Picture, found: &mut Findings) {
         let down = if informed.quorum.is_abandoned() {
             "the machines on which it was recovered".to_owned()
         } else {
-            names(&voters, |voter| voter.presence == Presence::Down)
+            names(group, |voter| voter.presence == Presence::Down)
         };
         let start = if down.is_empty() { String::new() } else { format!("Start {down}. ") };
         format!("{start}Only if a majority is lost for good, run {last_resort}")
     };
     let disaster = super::sites::disaster(&members);
-    let summary = if disaster.is_some() { "The active site does not answer" } else { "No commit quorum" };
+    let summary = match group.shard() {
+        Some(shard) => format!("Shard {shard} has no primary"),
+        None if disaster.is_some() => "The active site does not answer".into(),
+        None => "No commit quorum".into(),
+    };
     reason += &disaster.unwrap_or_default();
     found.add(Critical, "quorum-lost", &nodes, &reason, &cure).summarize(summary);
 }
@@ -189,7 +195,9 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
     }
     abandoned_primaries(group, leader, found);
     calls(group, found);
-    let add = if topology.is_cluster() {
+    let add = if let Some(shard) = group.shard() {
+        format!("run {} --shard {shard}", add_command(topology))
+    } else if topology.is_cluster() {
         "add a replica to the shard".into()
     } else {
         format!("run {}", add_command(topology))
@@ -199,7 +207,7 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
             group.members().filter(|member| member.quorum.is_voter && member.server.disk.append_fails).collect();
         let are_full = !failing.is_empty() && failing.iter().all(|member| member.server.disk.is_full);
         let machines =
-            names(&group.voters(), |voter| group.server(&voter.address).is_some_and(|server| server.disk.append_fails));
+            names(group, |voter| group.server(&voter.address).is_some_and(|server| server.disk.append_fails));
         let machines = if machines.is_empty() { "the voters" } else { &machines };
         let (repair, summary) = match are_full {
             true => ("Free space on", "Writes fail: the disks are full"),
@@ -214,15 +222,19 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         let reason = format!(
             "Only {up} of {wanted} voters are up, so the commit quorum survives fewer failures than it should."
         );
-        let down = names(&group.voters(), |voter| voter.presence == Presence::Down);
+        let down = names(group, |voter| voter.presence == Presence::Down);
         let is_syncing = |member: Member| member.server.replication.link == LinkState::Syncing;
-        let cure = if !down.is_empty() && group.primary().is_none() {
+        let replaced = names(group, |voter| voter.presence == Presence::Replaced);
+        // With shards, the finding `unreachable` says how to replace the whole machine.
+        let cure = if !down.is_empty() && (group.primary().is_none() || group.shard().is_some()) {
             format!("Start {down}.")
         } else if !down.is_empty() {
             format!("Start {down}, or {add}")
         } else if topology.is_cluster() && group.members().any(is_syncing) {
             "Wait: a replica is still getting the data.".to_owned()
-        } else if topology.is_cluster() && group.voters().iter().any(|voter| voter.presence == Presence::Replaced) {
+        } else if group.shard().is_some() && !replaced.is_empty() {
+            format!("A voter has lost its files. Run rekindle group add {}", replaced.replace(',', ""))
+        } else if topology.is_cluster() && !replaced.is_empty() {
             format!("A voter has lost its files or has left the shard. See the other findings, or {add}")
         } else if up < listed {
             "All voters are running, but some are catching up, cannot store, or cannot be reached by the primary. \
@@ -290,7 +302,7 @@ fn critical_zone(group: &Picture, leader: Member, zone: Option<&str>, found: &mu
     let is_inside = |voter: &Voter| group.server(&voter.address).and_then(|server| server.zone.as_deref()) == zone;
     let (inside, zone) = (voters.iter().filter(|voter| is_inside(voter)).count(), zone.unwrap_or_default());
     let (reason, cure) = if zone.is_empty() {
-        let unnamed = names(&voters, is_inside);
+        let unnamed = names(group, is_inside);
         let reason = format!("The zone of {unnamed} is unknown, so the loss of one zone may stop the group.");
         (reason, "Put availability-zone in the configuration file there, and set it with CONFIG SET too.".to_owned())
     } else if 2 * inside < voters.len() {
@@ -303,7 +315,9 @@ fn critical_zone(group: &Picture, leader: Member, zone: Option<&str>, found: &mu
         let reason = format!(
             "The loss of the zone {zone:.100} would stop the group: {inside} of its {listed} voters are there."
         );
-        let how = if topology.is_cluster() {
+        let how = if let Some(shard) = group.shard() {
+            format!("run {} --shard {shard}", add_command(topology))
+        } else if topology.is_cluster() {
             "add replicas to the shard, or move some from other shards with CLUSTER REPLICATE".to_owned()
         } else {
             format!("run {}", add_command(topology))

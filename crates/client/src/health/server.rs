@@ -3,7 +3,7 @@
 use super::Severity::{Critical, Warning};
 use super::nodes::RENEWAL;
 use super::{Findings, counted};
-use crate::server::{Ailment, ArchiveLag, Doubt, Eviction, Memory, QuorumState, Room, Writes};
+use crate::server::{Ailment, ArchiveLag, Doubt, Eviction, Memory, QuorumState, Writes};
 use crate::tool::size;
 use crate::topology::{Role, Seen, Topology};
 
@@ -12,14 +12,6 @@ const BASE_OVERDUE_MS_MAX: u64 = 7_200_000;
 /// A certificate is reported this many seconds before it expires. The servers' logs begin to warn at the same time.
 const EXPIRY_WARNING_S: u64 = 14 * 86_400;
 
-/// A disk must have room for this many copies of the data: the file doubles before its rewrite, and a rewrite and a save each write one.
-/// The alert `RekindleDiskNearlyFull` has the same limits.
-const COPIES_MIN: u64 = 3;
-/// A disk must also have a tenth of its size free, or else this much.
-const FREE_BYTES_MIN: u64 = 10 << 30;
-/// The share of the machine's or the container's memory from which the server is reported. A rewrite under writes needs the rest. The
-/// alert `RekindleMemoryNearCeiling` has the same limit.
-const CEILING_PERCENT: u64 = 75;
 /// The share of `maxmemory` from which a server that cannot evict is about to refuse writes.
 const FULL_PERCENT: u64 = 90;
 
@@ -42,8 +34,8 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         fitness(seen, found);
         disputed_clock(topology, seen, found);
         kept_copies(seen, found);
-        room(seen, found);
-        memory(seen, found);
+        super::capacity::examine(topology, seen, found);
+        maxmemory(seen, found);
         archive(seen, found);
     }
     for at in 0..topology.nodes.len() {
@@ -195,32 +187,9 @@ fn kept_copies(seen: Seen, found: &mut Findings) {
         .summarize("Replaced writes may be only in a kept copy");
 }
 
-/// The servers of a group have the same data, so their disks fill at the same time, and no failover helps then.
-fn room(seen: Seen, found: &mut Findings) {
-    let disk = &seen.server.disk;
-    let Some(Room { free_bytes, size_bytes }) = disk.room.filter(|_| disk.has_append_only_file) else { return };
-    let needed = disk.base_bytes.saturating_mul(COPIES_MIN).max(FREE_BYTES_MIN.min(size_bytes / 10));
-    if free_bytes < needed {
-        let (free, all, needed) = (size(free_bytes), size(size_bytes), size(needed));
-        let reason = format!(
-            "The disk has only {free} of {all} left, and should have {needed}. A full disk can stop all writes."
-        );
-        let cure = "Enlarge the disk, or delete files or keys.";
-        found.add(Warning, "disk-low", &[seen.at], &reason, cure).summarize("A disk is nearly full");
-    }
-}
-
-fn memory(seen: Seen, found: &mut Findings) {
-    let Memory { used_bytes, counted_bytes, limit, eviction, resident_bytes, ceiling_bytes, .. } = seen.server.memory;
-    let (at, taken) = (&[seen.at], used_bytes.max(resident_bytes));
-    if ceiling_bytes > 0 && taken >= ceiling_bytes / 100 * CEILING_PERCENT {
-        let (taken, ceiling) = (size(taken), size(ceiling_bytes));
-        let reason = format!(
-            "The server uses {taken} of the {ceiling} that its machine or container has. The kernel kills it at that limit."
-        );
-        let cure = "Add memory, or delete keys. With maxmemory, the server refuses writes or evicts keys instead.";
-        found.add(Warning, "memory-low", at, &reason, cure).summarize("Memory is nearly used up");
-    }
+fn maxmemory(seen: Seen, found: &mut Findings) {
+    let Memory { counted_bytes, limit, eviction, .. } = seen.server.memory;
+    let at = &[seen.at];
     let Some(limit @ 1..) = limit.filter(|_| eviction == Eviction::Nothing) else { return };
     if counted_bytes >= limit / 100 * FULL_PERCENT && !found.has(&["memory-full"], seen.at) {
         let (used, limit) = (size(counted_bytes), size(limit));
@@ -292,7 +261,7 @@ pub fn archive_lag_in_words(lag: ArchiveLag) -> String {
 }
 
 /// The lag up to which a new primary's archiver may still be on its way. The lag begins at up to five seconds.
-const ARCHIVER_RETURNS_MS: u64 = 12_000;
+pub(super) const ARCHIVER_RETURNS_MS: u64 = 12_000;
 
 fn archive(seen: Seen, found: &mut Findings) {
     // The archiver follows the primary that has replaced an abandoned one.

@@ -1,11 +1,12 @@
 //! Compares what a group should be with what it is: its archiver, and the operator's admin folder, which may be an old copy.
 
 use super::Severity::{Note, Warning};
-use super::{Findings, name_of};
+use super::server::ARCHIVER_RETURNS_MS;
+use super::{Findings, machine_in, name_of};
 use crate::admin_folder::GroupFile;
-use crate::group::{Named, Picture, Tracker};
+use crate::group::{Named, Picture, Tracker, with_running_shards};
 use crate::listing::Address;
-use crate::topology::Topology;
+use crate::topology::{Product, Seen, Topology};
 use base::rights::Role;
 use std::time::Duration;
 
@@ -26,13 +27,12 @@ pub struct SetUp {
 
 pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, found: &mut Findings) {
     let has_archive = set_up.folder.as_ref().is_some_and(|file| file.archive.is_some());
+    partial_archive(topology, found);
     for group in groups {
         archiver(group, has_archive, found);
     }
-    if let Some(file) = &set_up.folder
-        && let Ok(group) = Tracker::new(Named::Folder(file.clone())).picture(topology.clone())
-    {
-        machines(&group, found);
+    if let Some(file) = &set_up.folder {
+        folder(topology, file, found);
     }
     for role in &set_up.locked_out {
         let user = role.user();
@@ -74,7 +74,8 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, f
 fn archiver(group: &Picture, folder_has_archive: bool, found: &mut Findings) {
     let Some((leader, _)) = group.leader() else { return };
     let is_known = group.members().any(|member| member.server.has_archiver) || leader.server.archive.is_some();
-    if (folder_has_archive || leader.server.expects_archive) && !is_known {
+    if (folder_has_archive || leader.server.expects_archive) && !is_known && !found.has(&["archive-partial"], leader.at)
+    {
         let reason = "The group should have an archive, but no archiver is connected, so no write is backed up.";
         let cure = "Start rekindle archive run from the archiver's directory. If it is running, read its log: after the loss of all disks it \
             needs --accept-new-history. To do without a backup, delete the line archive from group.conf, and run \
@@ -83,14 +84,55 @@ fn archiver(group: &Picture, folder_has_archive: bool, found: &mut Findings) {
     }
 }
 
+/// A cluster's moment can be restored only if all shards are archived.
+fn partial_archive(topology: &Topology, found: &mut Findings) {
+    let is_archived = |seen: &Seen| seen.server.archive.is_some_and(|lag| lag.has_archiver && lag.bytes.is_some());
+    let is_awaited =
+        |seen: &Seen| seen.server.archive.is_some_and(|lag| lag.bytes.is_none() && lag.ms < ARCHIVER_RETURNS_MS);
+    // Only Rekindle reports its archiver.
+    let owners = topology.slot_owners().filter(|seen| seen.server.product == Product::Rekindle);
+    let lacking: Vec<usize> =
+        owners.filter(|seen| !is_archived(seen) && !is_awaited(seen)).map(|seen| seen.at).collect();
+    if lacking.is_empty() || !topology.servers().any(|seen| is_archived(&seen)) {
+        return;
+    }
+
+    let reason = "The archiver stores other shards but not this one, so the present data cannot be restored.";
+    let cure = "Read the archiver's log: it must reach every server, and store a base of each shard. An archiver of an \
+                earlier release does not notice a conversion to shards: upgrade it, and restart it.";
+    found.add(Warning, "archive-partial", &lacking, reason, cure).summarize("The archive lacks a shard");
+}
+
+/// Compares the shards and the machines of the admin folder with those that run.
+fn folder(topology: &Topology, file: &GroupFile, found: &mut Findings) {
+    let cure = "Replace its group.conf by that of the admin directory with which the group was changed.";
+    if !file.has_shards() && topology.servers().any(|seen| seen.server.shard.is_some()) {
+        found.add(Note, "folder-outdated", &[], "The group has shards, but this admin directory lists none.", cure);
+        return;
+    }
+
+    for named in Named::all_in(&with_running_shards(file, topology)) {
+        if let Some(shard) = named.shard()
+            && file.shard(shard).is_none()
+        {
+            let reason = format!("The group has a shard {shard}, but this admin directory does not list it.");
+            found.add(Note, "folder-outdated", &[], &reason, cure);
+        } else if let Ok(group) = Tracker::new(named).picture(topology.clone()) {
+            machines(&group, found);
+        }
+    }
+}
+
 fn machines(group: &Picture, found: &mut Findings) {
     if group.primary().is_none() {
         return;
     }
     let nodes = |address: &Address| Vec::from_iter(group.topology().find(address));
-    for address in group.unlisted().iter().filter(|address| group.is_running(address)) {
+    let is_inside = |address: &Address| !nodes(address).iter().any(|at| group.topology().is_outside(*at));
+    let shard = group.shard().map_or(String::new(), |shard| format!(" --shard {shard}"));
+    for address in group.unlisted().iter().filter(|address| group.is_running(address) && is_inside(address)) {
         let reason = "The machine is in the group, but this admin directory does not list it.";
-        let cure = format!("To update the directory, run rekindle group add {}", name_of(address));
+        let cure = format!("To update the directory, run rekindle group add {}{shard}", machine_in(group, address));
         found.add(Note, "folder-outdated", &nodes(address), reason, &cure);
     }
     for address in group.listed().iter().filter(|address| group.is_removed(address) && !group.is_running(address)) {

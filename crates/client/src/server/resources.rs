@@ -66,6 +66,8 @@ pub struct Memory {
     pub resident_bytes: u64,
     /// The machine's memory, or the container's limit if the server reports a lower one. 0 if unknown.
     pub ceiling_bytes: u64,
+    /// The machine's memory, which all its containers share. 0 if unknown.
+    pub machine_bytes: u64,
 }
 
 /// Which keys a server can evict at its `maxmemory`.
@@ -154,6 +156,7 @@ impl Memory {
             eviction,
             dataset_bytes: info.count("used_memory_dataset"),
             resident_bytes: info.count("used_memory_rss"),
+            machine_bytes: info.count("total_system_memory").max(info.count("memory_ceiling")),
             ceiling_bytes: info.get("memory_ceiling").parse().unwrap_or(info.count("total_system_memory")),
         }
     }

@@ -4,6 +4,7 @@ use super::{Answer, Crawl, HELLO_CHANNEL, Hello, Node, Peer, Product, Question, 
 use crate::listing::Address;
 use crate::uri::Target;
 use crate::{Endpoint, Failure, Info, Login, Pipeline, Refusal, Session};
+use base::rights::Role;
 use base::text::as_line;
 use resp::Value;
 use std::collections::{BTreeMap, VecDeque};
@@ -192,7 +193,7 @@ impl Discovery {
         let mut first = Err(Failure::NotAsked);
         let questions = crawl.poll_questions();
         deadline += self.look_up_names(&questions);
-        self.in_parallel(&questions, asking(crawl.name(), false), deadline, &mut |_, answer| first = answer);
+        self.in_parallel(&questions, asking(crawl.name(), self.asker()), deadline, &mut |_, answer| first = answer);
         let failed = |failure| DiscoveryError::First(self.first.clone(), failure);
         let (answer, names) = first.map_err(failed)?;
         if answer.report.is_sentinel() && answer.report.watch.is_none() {
@@ -251,6 +252,15 @@ impl Discovery {
         Endpoint { target: target.at(address), login, timeout: self.timeout }
     }
 
+    /// Whether the discovery logs in as the user of this role.
+    pub fn is_by(&self, role: Role) -> bool {
+        self.login.as_ref().is_some_and(|login| login.user.as_deref() == Some(role.user()))
+    }
+
+    fn asker(&self) -> Asker {
+        if self.is_by(Role::Archiver) { Asker::Archiver } else { Asker::Tool }
+    }
+
     /// Returns the time that the lookups have taken, which is not the servers' fault.
     fn look_up_names(&self, questions: &[Question]) -> Duration {
         let new: Vec<&Question> =
@@ -267,7 +277,7 @@ impl Discovery {
                 return;
             }
             *deadline += self.look_up_names(&questions);
-            self.in_parallel(&questions, asking(crawl.name(), false), *deadline, &mut |at, answer| {
+            self.in_parallel(&questions, asking(crawl.name(), self.asker()), *deadline, &mut |at, answer| {
                 crawl.handle_answer(&questions[at], answer.map(|(answer, _)| answer));
             });
         }
@@ -345,9 +355,19 @@ fn spawn(body: Box<dyn FnOnce() + Send>) -> io::Result<()> {
     std::thread::Builder::new().name("rk-discovery".into()).spawn(body).map(drop)
 }
 
+/// Who asks, which decides the questions.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Asker {
+    Tool,
+    /// Its user may not run `CLUSTER INFO`, and each attempt would look like an attack in the ACL log.
+    Archiver,
+    Survey,
+}
+
 /// Asks a node for its role and the nodes that it knows. A sentinel's answer comes with the names of all groups that it watches. A survey
 /// skips `CLUSTER NODES`: it already has that list, and should not make every node generate the list each second.
-pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<String>)> {
+pub(super) fn asking(name: Option<&str>, asker: Asker) -> Visit<(Answer, Vec<String>)> {
+    let is_survey = asker == Asker::Survey;
     let name = name.map(str::to_owned);
     Arc::new(move |session| {
         let sections = if is_survey { &SURVEYED_SECTIONS[..] } else { &[] };
@@ -385,7 +405,7 @@ pub(super) fn asking(name: Option<&str>, is_survey: bool) -> Visit<(Answer, Vec<
             }
         } else if !is_survey && answer.report.server.is_clustered {
             let nodes = call("cluster|nodes", &["CLUSTER", "NODES"])?;
-            let info = call("cluster|info", &["CLUSTER", "INFO"])?;
+            let info = if asker == Asker::Archiver { None } else { call("cluster|info", &["CLUSTER", "INFO"])? };
             if let Some(nodes) = nodes {
                 answer.add_cluster(&nodes, &info.unwrap_or(Value::Null));
             }

@@ -291,6 +291,17 @@ impl Topology {
         self.nodes.iter().filter_map(Node::server).any(|server| server.is_clustered)
     }
 
+    /// Whether clients meet a cluster. A half-converted group is none while a server without cluster mode leads it.
+    pub fn serves_as_cluster(&self) -> bool {
+        let leads_as_group = |leader: Member| {
+            let mut mates = self.members().filter(|other| other.quorum.group == leader.quorum.group);
+            !leader.server.is_clustered
+                && leader.quorum.lead.is_some()
+                && mates.all(|other| other.quorum.epoch <= leader.quorum.epoch)
+        };
+        self.is_cluster() && (self.shards.len() > 1 || !self.members().any(leads_as_group))
+    }
+
     /// Whether this node is the primary of a shard that has slots.
     pub fn owns_slots(&self, at: usize) -> bool {
         self.shards.iter().any(|shard| shard.primary == Some(at))

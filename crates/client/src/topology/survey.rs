@@ -10,7 +10,7 @@
 //!
 //! Every other node appears with [`Failure::Stranger`], and with what other nodes report about it.
 
-use super::discovery::asking;
+use super::discovery::{Asker, asking};
 use super::report::member_address;
 use super::{Answer, Crawl, Discovery, Question, Sessions, Standing, Topology};
 use crate::listing::Address;
@@ -88,7 +88,7 @@ impl Survey {
         };
         let began = Instant::now();
         let topology = self.crawl(began, own, &mut |questions, take| {
-            let visit = asking(own.name.as_deref(), true);
+            let visit = asking(own.name.as_deref(), Asker::Survey);
             discovery.in_parallel(questions, visit, began + TIME_MAX, &mut |at, answer| {
                 take(at, answer.map(|(answer, _)| answer));
             });

@@ -19,6 +19,7 @@ mod preferences;
 mod repl;
 mod scan;
 mod session;
+mod shards;
 
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_cli;
@@ -56,6 +57,8 @@ The server
   With REKINDLE_GROUP and no address, the server is the primary of that group. The group's machines get
   its TLS and its operator's login, or that of --user app, --user monitor or --user archiver.
   Started as redis-cli or valkey-cli, the program ignores the variable unless it is given an address.
+  With shards, each command goes to the shard of its keys. DBSIZE, KEYS,
+  FLUSHALL, FLUSHDB, --scan and --bigkeys cover all shards.
 
 Encryption
   --tls                   connect with TLS; so does a URI with rediss://
@@ -143,6 +146,7 @@ fn run(mut options: Options, save: SaveData) -> Result<bool, String> {
         unlock(&mut options.target.tls).map_err(|error| format!("Error: {error}"))?;
     }
     if options.manager.subcommand.is_some() {
+        cluster::enter_group(&mut options)?;
         return cluster::run(&options, save).map(|()| true);
     }
     let mode = options.mode.clone();
@@ -182,6 +186,7 @@ fn run(mut options: Options, save: SaveData) -> Result<bool, String> {
     }
     let mut session = Session::new(options);
     session.connect()?;
+    shards::check_mode(&mut session, &mode)?;
     match mode {
         Mode::Stat => modes::stat(&mut session),
         Mode::Latency => modes::latency(&mut session, false),

@@ -2,17 +2,29 @@
 
 use super::options::{Mode, Options};
 use super::session::Session;
+use super::shards::{self, Owners};
 use base::text::quoted;
 use client::Pipeline;
 use resp::Value;
 use std::collections::BTreeMap;
 use std::io::Write;
 
-/// Runs `visit` on each page of keys.
-fn pages(
-    session: &mut Session,
-    mut visit: impl FnMut(&mut Session, Vec<Vec<u8>>) -> Result<(), String>,
-) -> Result<(), String> {
+type Outcome = Result<(), String>;
+
+/// Runs `visit` on each page of keys, with the session of the shard that has them.
+fn pages(session: &mut Session, mut visit: impl FnMut(&mut Session, Vec<Vec<u8>>) -> Outcome) -> Outcome {
+    if !session.spans_shards {
+        return pages_of_server(session, visit);
+    }
+
+    let owners = Owners::ask(session)?;
+    for mut shard in owners.connect(session)? {
+        pages_of_server(&mut shard, &mut visit)?;
+    }
+    Ok(owners.confirm(session)?)
+}
+
+fn pages_of_server(session: &mut Session, mut visit: impl FnMut(&mut Session, Vec<Vec<u8>>) -> Outcome) -> Outcome {
     let Options { pattern, count, interval, .. } = session.options.clone();
     let mut cursor = b"0".to_vec();
     for page in 1.. {
@@ -83,7 +95,8 @@ struct Tally {
 
 /// `--bigkeys` and `--memkeys`: the biggest key of each type, by elements or by memory.
 pub fn big_keys(session: &mut Session, memory: bool, samples: Option<u64>) -> Result<(), String> {
-    let reply = session.call(&[b"DBSIZE"])?;
+    let reply =
+        if session.spans_shards { shards::call_all(session, &[b"DBSIZE"])? } else { session.call(&[b"DBSIZE"])? };
     if let Value::Error(text) = reply {
         return Err(format!("Couldn't determine DBSIZE: {}", String::from_utf8_lossy(&text)));
     }

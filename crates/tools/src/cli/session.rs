@@ -4,6 +4,7 @@
 use super::debugger::Debugger;
 use super::format::{self, Style};
 use super::options::Options;
+use super::shards;
 use client::reply::Redirection;
 use client::uri::Target;
 use client::{Connection, reason};
@@ -21,6 +22,10 @@ pub struct Session {
     pub connection: Option<Connection>,
     /// The name of the group of `REKINDLE_GROUP`, if the server is one of its machines.
     pub group_name: Option<String>,
+    /// The session stands for a whole group in cluster mode, and not for one of its servers.
+    pub spans_shards: bool,
+    /// The server has watched keys or queued commands, which a change of the shard would drop.
+    is_pinned: bool,
     /// Whether a MULTI is open.
     pub in_multi: bool,
     /// How many channels and patterns are subscribed.
@@ -50,6 +55,8 @@ impl Session {
             options,
             connection: None,
             group_name: None,
+            spans_shards: false,
+            is_pinned: false,
             in_multi: false,
             subscribed: 0,
             debugger: Debugger::Off,
@@ -70,7 +77,13 @@ impl Session {
         };
         let password = options.target.password.clone().filter(|_| options.password_seen || options.ask_password);
         let given = Target { password, ..options.target.clone() };
-        let target = if options.has_address { group.complete(given) } else { group.primary(&given) }.map_err(failed)?;
+        let target = if options.has_address {
+            group.complete(given).map_err(failed)?
+        } else {
+            let entrance = group.entrance(&given).map_err(failed)?;
+            self.spans_shards = entrance.is_clustered;
+            entrance.target
+        };
 
         // The prompt shows the name and the address.
         self.group_name = Some(group.folder().name().to_owned());
@@ -85,6 +98,8 @@ impl Session {
     pub fn connect(&mut self) -> Result<(), String> {
         self.connection = None;
         (self.in_multi, self.subscribed, self.debugger) = (false, 0, Debugger::Off);
+        self.spans_shards = false;
+        self.is_pinned = false;
         let target = self.choose_target()?;
         let (timeout, prefer) = (self.options.connect_timeout, self.options.prefer.unwrap_or_default());
         let mut connection = Connection::target_with(&target, timeout, prefer)?;
@@ -178,6 +193,12 @@ impl Session {
         }
         let lower: Vec<String> = words.iter().take(2).map(|w| String::from_utf8_lossy(w).to_lowercase()).collect();
         let name = lower[0].as_str();
+        if matches!(self.debugger, Debugger::Off)
+            && let Some(reply) = shards::run(self, &lower, words)?
+        {
+            return Ok(Ended::Reply(self.show(&reply, &lower)));
+        }
+
         self.with(|connection| connection.send(words))?;
         let subscribing = ["subscribe", "psubscribe", "ssubscribe"].contains(&name);
         let unsubscribing = ["unsubscribe", "punsubscribe", "sunsubscribe"].contains(&name);
@@ -185,7 +206,13 @@ impl Session {
             let expected = if words.len() > 1 { words.len() - 1 } else { self.subscribed.max(1) as usize };
             let mut got = 0;
             while got < expected {
-                let value = self.print_next(false)?;
+                let value = self.read_next()?;
+                if self.spans_shards
+                    && let Some(redirection) = self.redirection(&value)
+                {
+                    return self.run_at(&redirection, words);
+                }
+                self.print(&value, false);
                 if matches!(value, Value::Error(_)) {
                     return Ok(Ended::Reply(true));
                 }
@@ -209,17 +236,11 @@ impl Session {
                 continue;
             }
             if let Some(redirection) = self.redirection(&value) {
-                self.redirections += 1;
-                let result = self.redirect(&redirection).and_then(|()| self.run(words));
-                self.redirections = 0;
-                return result;
+                return self.run_at(&redirection, words);
             }
-            let failed = matches!(value, Value::Error(_));
-            if let (Value::Error(text), true) = (&value, self.options.error_status) {
-                // With -e an error goes to standard error, whatever the style.
-                eprintln!("{}", String::from_utf8_lossy(text));
-            } else {
-                self.print(&value, is_verbatim(&lower));
+            let failed = self.show(&value, &lower);
+            if self.spans_shards {
+                self.follow_for_shards(name, words, failed);
             }
             self.follow(name, words, failed);
             if (name == "monitor" || name == "sync" || name == "psync") && !failed {
@@ -229,10 +250,52 @@ impl Session {
         }
     }
 
+    /// Prints the reply to a command, and returns whether it is an error.
+    fn show(&self, value: &Value, lower: &[String]) -> bool {
+        if let (Value::Error(text), true) = (value, self.options.error_status) {
+            // With -e an error goes to standard error, whatever the style.
+            eprintln!("{}", String::from_utf8_lossy(text));
+        } else {
+            self.print(value, is_verbatim(lower));
+        }
+        matches!(value, Value::Error(_))
+    }
+
+    /// Runs a command again where a redirection points.
+    fn run_at(&mut self, redirection: &Redirection, words: &[Vec<u8>]) -> Result<Ended, String> {
+        self.redirections += 1;
+        let result = self.redirect(redirection).and_then(|()| self.run(words));
+        self.redirections = 0;
+        result
+    }
+
+    /// Tracks what a change of the shard must not lose.
+    fn follow_for_shards(&mut self, name: &str, words: &[Vec<u8>], failed: bool) {
+        match name {
+            "exec" | "discard" if self.in_multi => self.is_pinned = false,
+            "reset" => self.is_pinned = false,
+            _ if self.in_multi => self.is_pinned = true,
+            "watch" | "unwatch" if !failed => self.is_pinned = name == "watch",
+            _ => {}
+        }
+
+        // Otherwise the next shard would get the operator's login.
+        let Some(at) = words.iter().position(|word| word.eq_ignore_ascii_case(b"auth")) else { return };
+        if ["auth", "hello"].contains(&name) && !failed && !self.in_multi {
+            let mut login = words[at + 1..].iter().take(2).rev().map(|word| String::from_utf8_lossy(word).into_owned());
+            if let Some(password) = login.next() {
+                self.options.target.password = Some(password);
+                self.options.target.user = login.next();
+                self.options.password_seen = true;
+            }
+        }
+    }
+
     /// The redirection in a reply, if redirections are followed.
     fn redirection(&self, value: &Value) -> Option<Redirection> {
         let Value::Error(text) = value else { return None };
-        if !self.options.cluster || self.redirections >= REDIRECTIONS_MAX {
+        let follows = if self.spans_shards { !self.is_pinned && self.subscribed == 0 } else { self.options.cluster };
+        if !follows || self.redirections >= REDIRECTIONS_MAX {
             return None;
         }
         Redirection::parse(text, &self.options.target.host)
@@ -243,10 +306,24 @@ impl Session {
         if self.options.style == Style::People {
             println!("-> Redirected to slot [{slot}] located at {to}");
         }
-        (self.options.target, self.options.has_address) = (self.options.target.at(to), true);
-        self.connect()?;
+        let spans_shards = self.spans_shards;
+        let reopens_multi = spans_shards && self.in_multi;
+        self.options.target = self.options.target.at(to);
+        self.options.has_address = true;
+        let connected = self.connect();
+        // After a lost connection, the session asks the group again.
+        self.options.has_address = !spans_shards;
+        self.spans_shards = spans_shards;
+        connected?;
+
         if *is_asking && let Value::Error(text) = self.call(&[b"ASKING"])? {
             return Err(format!("ASKING failed: {}", String::from_utf8_lossy(&text)));
+        }
+        if reopens_multi {
+            if let Value::Error(text) = self.call(&[b"MULTI"])? {
+                return Err(format!("MULTI failed: {}", String::from_utf8_lossy(&text)));
+            }
+            self.in_multi = true;
         }
         Ok(())
     }

@@ -3,8 +3,8 @@
 //! For each database it lists the keys of A and reads them on both sides, then lists those of B and asks whether A has them. A key
 //! that differs is read once more a moment later, so that a write on its way to a replica is seldom taken for a difference.
 
+use super::keyspace::Keyspace;
 use super::reading::{Depth, Fingerprint};
-use super::side::Side;
 use client::Failure;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
@@ -49,7 +49,7 @@ pub enum Difference {
 pub enum ComparisonError {
     /// This server has failed or refused.
     Failed(Which, Failure),
-    /// This server is a sentinel, a node of a cluster, or loading.
+    /// This server is a sentinel, loading, or in a cluster whose slots are unsettled.
     Unsuitable(Which, &'static str),
     /// Both addresses lead to one process.
     SameServer,
@@ -94,8 +94,8 @@ pub struct Mismatch {
 
 /// A comparison of two servers.
 pub struct Comparison {
-    a: Side,
-    b: Side,
+    a: Keyspace,
+    b: Keyspace,
     key: RandomState,
     expiry_tolerance_ms: u64,
     keys: u64,
@@ -103,21 +103,37 @@ pub struct Comparison {
 
 impl Comparison {
     /// Keys whose expiry times are at most `expiry_tolerance_ms` apart count as equal.
-    pub fn new(a: Side, b: Side, expiry_tolerance_ms: u64) -> Result<Self, ComparisonError> {
-        for (which, report) in [(Which::A, &a.report), (Which::B, &b.report)] {
+    pub fn new(a: Keyspace, b: Keyspace, expiry_tolerance_ms: u64) -> Result<Self, ComparisonError> {
+        let of_a = a.shards.iter().map(|(side, _)| (Which::A, &side.report));
+        for (which, report) in of_a.chain(b.shards.iter().map(|(side, _)| (Which::B, &side.report))) {
             let obstacles = [
                 (report.is_sentinel(), "a sentinel: give the address of its primary"),
-                (report.info.is_clustered(), "a node of a cluster, which cannot be compared"),
                 (report.info.get("loading") == "1", "loading its data: try again later"),
             ];
             if let Some((_, what)) = obstacles.into_iter().find(|(holds, _)| *holds) {
                 return Err(ComparisonError::Unsuitable(which, what));
             }
         }
-        if !a.report.info.get("run_id").is_empty() && a.report.info.get("run_id") == b.report.info.get("run_id") {
+        if a.run_ids().any(|id| b.run_ids().any(|other| other == id)) {
             return Err(ComparisonError::SameServer);
         }
-        Ok(Self { a, b, key: RandomState::new(), expiry_tolerance_ms, keys: 0 })
+
+        let mut comparison = Self { a, b, key: RandomState::new(), expiry_tolerance_ms, keys: 0 };
+        comparison.require_settled()?;
+        Ok(comparison)
+    }
+
+    /// A key whose slot moves may be listed on no shard.
+    fn require_settled(&mut self) -> Result<(), ComparisonError> {
+        for (which, keyspace) in [(Which::A, &mut self.a), (Which::B, &mut self.b)] {
+            if !keyspace.is_settled().map_err(failed(which))? {
+                return Err(ComparisonError::Unsuitable(
+                    which,
+                    "a node of a cluster whose slots move or lack an owner",
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Compares all databases that had keys when the sides were opened.
@@ -146,20 +162,23 @@ impl Comparison {
         for db in databases {
             self.a.select(db).map_err(failed(Which::A))?;
             self.b.select(db).map_err(failed(Which::B))?;
-            for which in [Which::A, Which::B] {
-                if self.walk(db, which, judge, progress)?.is_break() {
+            let of_a = (0..self.a.shards.len()).map(|shard| (Which::A, shard));
+            for (which, shard) in of_a.chain((0..self.b.shards.len()).map(|shard| (Which::B, shard))) {
+                if self.walk(db, which, shard, judge, progress)?.is_break() {
                     return Ok(self.keys);
                 }
             }
         }
+        self.require_settled()?;
         Ok(self.keys)
     }
 
-    /// Goes through the keys of one side.
+    /// Goes through the keys of one shard of one side.
     fn walk(
         &mut self,
         db: u32,
         which: Which,
+        shard: usize,
         judge: Judge,
         progress: &dyn Fn(u64),
     ) -> Result<ControlFlow<()>, ComparisonError> {
@@ -167,7 +186,7 @@ impl Comparison {
         while let Some(current) = cursor {
             let keys;
             let side = if which == Which::A { &mut self.a } else { &mut self.b };
-            (keys, cursor) = side.scan(&current).map_err(failed(which))?;
+            (keys, cursor) = side.shards[shard].0.scan(&current).map_err(failed(which))?;
             let are_suspect: Vec<bool> = match which {
                 Which::A => self.compare(&keys)?.iter().map(Option::is_some).collect(),
                 Which::B => {

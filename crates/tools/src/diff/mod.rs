@@ -1,12 +1,14 @@
 //! `rekindle diff`: lists the keys that differ between two servers. [`Comparison`] is the part that other tools can use.
 
 mod comparison;
+mod keyspace;
 mod reading;
 mod side;
 mod wire;
 
 pub(crate) use comparison::difference;
 pub use comparison::{Comparison, ComparisonError, Difference, Judge, Mismatch, Receiver, Totals, Which};
+pub use keyspace::Keyspace;
 #[cfg(any(test, feature = "fuzz"))]
 pub use reading::fuzz_diff;
 pub(crate) use reading::{Depth, Fingerprint};
@@ -56,7 +58,7 @@ fn run(options: &Options) -> Result<u8, String> {
         return Err("all databases are compared: take the database number out of the URI".to_owned());
     }
     let open =
-        |which, server| Side::open(server).map_err(|failure| ComparisonError::Failed(which, failure).to_string());
+        |which, server| Keyspace::open(server).map_err(|failure| ComparisonError::Failed(which, failure).to_string());
     let comparison = Comparison::new(open(Which::A, &a)?, open(Which::B, &b)?, options.expiry_tolerance);
     let mut printed = Ok(());
     let mut print = |db, key: &[u8], difference| {

@@ -73,6 +73,7 @@ impl Side {
     pub(crate) fn select(&mut self, db: u32) -> Result<(), Failure> {
         self.has_database = match self.session.select(db as usize) {
             Err(Failure::Refused(refusal)) if refusal.text.ends_with("out of range") => false,
+            Err(Failure::Refused(refusal)) if refusal.text.ends_with("not allowed in cluster mode") => false,
             outcome => outcome.map(|()| true)?,
         };
         Ok(())

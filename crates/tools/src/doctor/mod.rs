@@ -15,7 +15,7 @@ pub(crate) mod users;
 pub use fuzz::fuzz_doctor;
 
 use client::access::GroupAccess;
-use client::health::Severity;
+use client::health::{Severity, advise_for_shards};
 use client::topology::{Discovery, Node, Topology};
 use facts::{Details, Facts};
 use std::process::ExitCode;
@@ -54,7 +54,8 @@ fn run(options: &Options) -> Result<u8, String> {
     let set_up = crate::set_up::read(options.group.folder().as_ref(), &discovery, &topology);
     let facts = collect(&discovery, topology, began);
     let health = rules::health(&facts, &set_up);
-    let findings = rules::examine(&facts, &health);
+    let mut findings = rules::examine(&facts, &health);
+    advise_for_shards(&facts.topology, set_up.folder.as_ref(), &mut findings);
     crate::findings::print(&if options.json {
         output::json(&facts, &health, &findings)
     } else {

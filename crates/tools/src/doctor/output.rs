@@ -51,5 +51,5 @@ pub fn json(facts: &Facts, health: &Health, findings: &[Finding]) -> Vec<u8> {
         ])
     };
     let nodes = Value::Array(facts.topology.nodes.iter().map(node).collect());
-    findings::json(&facts.topology, health, findings, ("nodes", nodes))
+    findings::json(&facts.topology, health, findings, vec![("nodes", nodes)])
 }

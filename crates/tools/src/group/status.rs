@@ -2,14 +2,16 @@
 
 use super::error::Error;
 use crate::findings::{self, number, object, string};
+use base::shard::ShardNumber;
 use base::text::as_line;
 use client::access::GroupAccess;
 use client::admin_folder::{GROUP_FILE, VARIABLE};
-use client::group::{Picture, Progress};
+use client::group::{Picture, Place, Progress, ShardMap};
 use client::health::{Finding, Findings, Health, Severity, counted, machine_name};
 use client::listing::Address;
 use client::reply::text;
 use client::server::QuorumState;
+use client::tool::size;
 use client::topology::{Discovery, LinkState, Node, Role, Topology};
 use client::{Connection, Failure, KnownGroup, reason};
 use resp::Value;
@@ -22,8 +24,6 @@ const SERVER_FOLDER: &str = "/etc/rekindle";
 const PORTS: [(&str, &str); 2] = [("primary-port", "Applications"), ("admin-port", "The page, probes and Prometheus")];
 /// The most machines whose further ports are tried. Each port takes a thread.
 const TRIED_MACHINES_MAX: usize = base::machine::MACHINES_MAX;
-/// The columns of the table, with those that are shown only if a machine fills them.
-const COLUMNS: usize = 9;
 
 /// The options of `rekindle group` without a subcommand.
 #[derive(clap::Args, Debug)]
@@ -42,6 +42,8 @@ struct Machine<'a> {
     /// The server's index in the topology.
     at: usize,
     node: &'a Node,
+    /// The server's shard and machine, in a group with shards.
+    place: Option<&'a Place>,
     /// The server's site, in a group that has several.
     site: Option<&'a str>,
     /// The server is known to be down, and not only out of reach from here.
@@ -77,28 +79,35 @@ pub fn run(options: &Options) -> Result<u8, Error> {
 
     let topology = discovery.discover().map_err(Error::Discovery)?;
     let set_up = crate::set_up::read(options.group.folder().as_ref(), &discovery, &topology);
-    let (health, machines) = (Health::against(&topology, &set_up), machines(&discovery, &topology));
+    let health = Health::against(&topology, &set_up);
+    let shards = ShardMap::of(&topology, set_up.folder.as_ref());
+    let mut machines = machines(&discovery, &topology, shards.as_ref());
+    machines.sort_by_key(|machine| (machine.place.is_none(), machine.shard()));
+
     let mut found = Findings::from(health.findings.clone());
     try_ports(&machines, discovery.timeout, &mut found);
     let found = found.into_sorted();
     findings::print(&if options.json {
-        let machines = Value::Array(machines.iter().map(Machine::json).collect());
-        findings::json(&topology, &health, &found, ("machines", machines))
+        let mut own = vec![("machines", Value::Array(machines.iter().map(Machine::json).collect()))];
+        if let Some(map) = &shards {
+            let all = map.shards().into_iter().map(|shard| shard_json(&topology, map, shard, &machines));
+            own.push(("shards", Value::Array(all.collect())));
+        }
+        findings::json(&topology, &health, &found, own)
     } else {
-        report(&topology, &health, &machines, &found).into_bytes()
+        report(&topology, shards.as_ref(), &health, &machines, &found).into_bytes()
     })
     .map_err(Error::Output)?;
     Ok(health.level.exit_status())
 }
 
-fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a>> {
+fn machines<'a>(discovery: &Discovery, topology: &'a Topology, shards: Option<&'a ShardMap>) -> Vec<Machine<'a>> {
     let servers = || topology.nodes.iter().enumerate().filter(|(_, node)| node.is_server());
     let answering: Vec<&Node> = servers().map(|(_, node)| node).filter(|node| node.report.is_ok()).collect();
     let commands = ["replica-votes", PORTS[0].0, PORTS[1].0].map(|option| vec!["CONFIG", "GET", option]);
 
     // The servers' user may not read options, and each attempt would look like an attack in the ACL log.
-    let user = discovery.login.as_ref().and_then(|login| login.user.as_deref());
-    let may_ask = user != Some(base::rights::Role::Server.user());
+    let may_ask = !discovery.is_by(base::rights::Role::Server);
     let replies = if may_ask { discovery.call_all(&answering, commands.into()) } else { Vec::new() };
     let mut replies = replies.into_iter();
 
@@ -110,6 +119,7 @@ fn machines<'a>(discovery: &Discovery, topology: &'a Topology) -> Vec<Machine<'a
         Machine {
             at,
             node,
+            place: shards.and_then(|map| map.place(at)),
             site: site_in(topology, at),
             is_down: topology.is_down(at),
             offers_to_vote: value(0).as_deref() != Some("no"),
@@ -152,7 +162,7 @@ fn try_ports(machines: &[Machine], timeout: Duration, found: &mut Findings) {
         }
         for (machine, port, (option, users), trial) in trials {
             if let Ok(Err(error)) = trial.join() {
-                let name = machine_name(machine.node);
+                let name = machine.name();
                 let reason = format!("Port {port} of {name}, its {option}, is closed from here: {}.", reason(&error));
                 let cure = format!(
                     "{users} need this port. Unless it is closed only to this machine, open it in the firewall."
@@ -164,6 +174,19 @@ fn try_ports(machines: &[Machine], timeout: Duration, found: &mut Findings) {
 }
 
 impl Machine<'_> {
+    /// The machine as the commands take it.
+    fn name(&self) -> String {
+        self.place.map_or_else(|| machine_name(self.node), |place| place.machine.to_string())
+    }
+
+    fn shard(&self) -> Option<ShardNumber> {
+        Some(self.place?.shard)
+    }
+
+    fn memory_bytes(&self) -> Option<u64> {
+        Some(self.node.server()?.memory.used_bytes)
+    }
+
     /// The role, or what keeps the server from filling it.
     fn role(&self) -> &'static str {
         let node = self.node;
@@ -209,7 +232,7 @@ impl Machine<'_> {
         self.node.server()?.zone.as_deref()
     }
 
-    fn row(&self) -> [String; COLUMNS] {
+    fn row(&self) -> Vec<String> {
         let lag = match self.lag_ms() {
             None => String::new(),
             Some(ms @ ..1000) => format!("{ms} ms"),
@@ -224,23 +247,14 @@ impl Machine<'_> {
         let zone = format!("{:.40}", self.zone().unwrap_or_default());
         let site = format!("{:.64}", self.site.unwrap_or_default());
         let progress = self.progress.map(|progress| progress.to_string()).unwrap_or_default();
-        [
-            machine_name(self.node),
-            self.role().into(),
-            self.votes().into(),
-            lag,
-            version,
-            certificate,
-            zone,
-            site,
-            progress,
-        ]
-        .map(|cell| as_line(&cell).replace('\t', " "))
+        [self.name(), self.role().into(), self.votes().into(), lag, version, certificate, zone, site, progress]
+            .map(|cell| as_line(&cell).replace('\t', " "))
+            .into()
     }
 
     fn json(&self) -> Value {
-        object(vec![
-            ("machine", string(&machine_name(self.node))),
+        let mut fields = vec![
+            ("machine", string(&self.name())),
             ("address", string(&findings::address(self.node))),
             ("role", string(self.role())),
             ("votes", string(self.votes())),
@@ -250,7 +264,49 @@ impl Machine<'_> {
             ("zone", self.zone().map_or(Value::Null, string)),
             ("site", self.site.map_or(Value::Null, string)),
             ("progress", self.progress.map_or(Value::Null, progress_json)),
-        ])
+        ];
+        if let Some(shard) = self.shard() {
+            fields.push(("shard", Value::Int(shard.get().into())));
+            fields.push(("memory_bytes", number(self.memory_bytes())));
+        }
+        object(fields)
+    }
+}
+
+/// A shard with its slots, and with the keys and the memory of its primary.
+fn shard_json(topology: &Topology, map: &ShardMap, shard: ShardNumber, machines: &[Machine]) -> Value {
+    let own = machines.iter().filter(|machine| machine.shard() == Some(shard));
+    let leaders = own.filter_map(|machine| Some((machine.node.server()?.led_epoch()?, machine)));
+    let primary = leaders.max_by_key(|(epoch, _)| *epoch).map(|(_, machine)| machine);
+
+    let slots = map.slots(topology, shard);
+    let ranges = slots.ranges().map(|range| [*range.start(), *range.end()].map(|slot| Value::Int(slot.into())));
+    object(vec![
+        ("shard", Value::Int(shard.get().into())),
+        ("primary", primary.map_or(Value::Null, |primary| string(&primary.name()))),
+        ("slots", number(Some(slots.len() as u64))),
+        ("slot_ranges", Value::Array(ranges.map(|ends| Value::Array(ends.into())).collect())),
+        ("keys", number(primary.and_then(|primary| Some(primary.node.server()?.keys)))),
+        ("memory_bytes", number(primary.and_then(Machine::memory_bytes))),
+    ])
+}
+
+/// Adds the shard, its slots and the server's memory to the titles and to each row.
+fn add_shard_columns(topology: &Topology, map: &ShardMap, machines: &[Machine], rows: &mut [Vec<String>]) {
+    let cells = |machine: &Machine| {
+        [
+            machine.shard().map(|shard| shard.to_string()),
+            machine.shard().map(|shard| map.slots(topology, shard).len().to_string()),
+            machine.memory_bytes().map(size),
+        ]
+        .map(Option::unwrap_or_default)
+    };
+    let all = [["SHARD", "SLOTS", "MEMORY"].map(String::from)].into_iter().chain(machines.iter().map(cells));
+
+    for (row, [shard, slots, memory]) in rows.iter_mut().zip(all) {
+        // The slots and the memory follow the lag.
+        row.splice(4..4, [slots, memory]);
+        row.insert(0, shard);
     }
 }
 
@@ -264,26 +320,42 @@ fn progress_json(progress: Progress) -> Value {
     ])
 }
 
-fn report(topology: &Topology, health: &Health, machines: &[Machine], found: &[Finding]) -> String {
+fn report(
+    topology: &Topology,
+    shards: Option<&ShardMap>,
+    health: &Health,
+    machines: &[Machine],
+    found: &[Finding],
+) -> String {
     let zone = if machines.iter().any(|machine| machine.zone().is_some()) { "ZONE" } else { "" };
     let site = if machines.iter().any(|machine| machine.site.is_some()) { "SITE" } else { "" };
     let progress = if machines.iter().any(|machine| machine.progress.is_some()) { "PROGRESS" } else { "" };
     let titles = ["MACHINE", "ROLE", "VOTES", "LAG", "VERSION", "CERTIFICATE", zone, site, progress].map(String::from);
-    let rows: Vec<[String; COLUMNS]> = [titles].into_iter().chain(machines.iter().map(Machine::row)).collect();
+    let mut rows: Vec<Vec<String>> = [titles.into()].into_iter().chain(machines.iter().map(Machine::row)).collect();
+    if let Some(map) = shards {
+        add_shard_columns(topology, map, machines, &mut rows);
+    }
+
     let width = |column: usize| match rows.iter().map(|row| row[column].chars().count()).max() {
         Some(chars @ 1..) => chars + 2,
         Some(_) | None => 0,
     };
-    let widths: [usize; COLUMNS] = std::array::from_fn(width);
+    let widths: Vec<usize> = (0..rows[0].len()).map(width).collect();
     let mut out = format!("{}\n", as_line(&health.headline()));
     for row in &rows {
-        let cells: Vec<String> = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+        let cells: Vec<String> =
+            row.iter().zip(widths.iter().copied()).map(|(cell, width)| format!("{cell:width$}")).collect();
         out += cells.concat().trim_end();
         out.push('\n');
     }
+
+    let name = |node: &Node| match topology.find(&node.address).and_then(|at| shards?.place(at)) {
+        Some(Place { shard, machine }) => format!("{machine} (shard {shard})"),
+        None => machine_name(node),
+    };
     for finding in found {
         out.push('\n');
-        out += &findings::paragraph(topology, finding, machine_name);
+        out += &findings::paragraph(topology, finding, name);
     }
     out
 }

@@ -110,7 +110,7 @@ pub fn verify(from: &mut Node, to: &mut Node, patience: Duration) -> Result<(), 
     verifier.catch_up()?;
     let bar = progress_bar("Verifying {wide_bar} {pos}/{len} keys {eta}", verifier.from.report()?.keys());
     let mut comparison =
-        Comparison::new(verifier.from.side(patience)?, verifier.to.side(patience)?, 0).map_err(words)?;
+        Comparison::new(verifier.from.side(patience)?.into(), verifier.to.side(patience)?.into(), 0).map_err(words)?;
     let mut outcome = Ok(());
     let mut judge = |comparison: &mut Comparison, db, keys: &[Vec<u8>]| {
         outcome = verifier.judge(comparison, db, keys);

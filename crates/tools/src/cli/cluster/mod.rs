@@ -23,7 +23,9 @@ pub use options::ClusterOptions;
 
 use super::SaveData;
 use super::options::Options;
+use client::AccessError;
 use client::listing::Address;
+use client::uri::Target;
 use group::Group;
 use indicatif::ProgressBar;
 use std::io::{IsTerminal, Write};
@@ -78,7 +80,9 @@ Cluster Manager Commands:
   backup         host:port backup_directory
   help
 
-host:port is any working node of the cluster. Slots move atomically where both nodes can, and else key by key.
+host:port is any working node of the cluster. With REKINDLE_GROUP it may be
+left out, except for create, add-node and import, and the TLS and the login are
+those of that group. Slots move atomically where both nodes can, and else key by key.
 
 Cluster Manager Options:
   --cluster-yes  Answer yes, except where fix asks for the owners of slots
@@ -101,6 +105,41 @@ type Result<T = ()> = std::result::Result<T, Failure>;
 
 fn complaint(text: impl Into<String>) -> Failure {
     Failure::Complaint(text.into())
+}
+
+/// Takes the TLS and the login from `REKINDLE_GROUP` if the nodes are in that group, and a node too if none is named.
+pub fn enter_group(options: &mut Options) -> std::result::Result<(), AccessError> {
+    let words: Vec<String> = options.command.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
+    let nodes: Vec<&[String]> = match (options.manager.subcommand.as_deref().unwrap_or_default(), &words[..]) {
+        ("check" | "info" | "fix" | "reshard" | "rebalance", []) => Vec::new(),
+        ("check" | "info" | "fix" | "reshard" | "rebalance", all) => vec![all],
+        ("del-node" | "set-timeout" | "backup", [first]) | ("call", [first, ..])
+            if !client::access::is_like_address(first) =>
+        {
+            Vec::new()
+        }
+        ("del-node" | "set-timeout" | "backup" | "call", [_, ..]) => vec![&words[..1]],
+        ("add-node" | "create", [_, ..]) => words.chunks(1).collect(),
+        // `import` would hand the group's password to its source.
+        _ => return Ok(()),
+    };
+    // Whoever names a server with -h does not mean the group.
+    if nodes.is_empty() && options.has_address {
+        return Ok(());
+    }
+    let Ok(nodes) = nodes.into_iter().map(address).collect::<Result<Vec<Address>>>() else { return Ok(()) };
+    let Some(group) = options.started_as.group(!nodes.is_empty())? else { return Ok(()) };
+
+    let has_password = options.password_seen || options.ask_password;
+    let password = if has_password { options.target.password.clone() } else { None };
+    let given = Target { password, ..options.target.clone() };
+    if nodes.is_empty() {
+        options.target = group.primary(&given)?;
+        options.command.insert(0, options.target.address().bracketed().into_bytes());
+    } else if nodes.iter().all(|node| group.contains(&given.at(node))) {
+        options.target = group.complete(given.at(&nodes[0]))?;
+    }
+    Ok(())
 }
 
 /// Runs the subcommand.

@@ -4,17 +4,23 @@ use super::Findings;
 use super::Severity::{Critical, Note, Warning};
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
+use client::group::neighbours;
 use client::health::how_to_set;
 use client::server::{Eviction, Memory};
 use client::tool::size;
 use client::topology::Role;
 use std::net::IpAddr;
 
+/// What changes during a save or a full sync is in memory twice. If that takes long, all the data can change, whether
+/// the server forks or not. The allocator and the buffers need the rest.
+const SAFE_PERCENT: u64 = 45;
+
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
         save_points(facts, server, found);
         kept_copies(server, found);
+        machine_memory(facts, server, found);
         memory(server, found);
         backlog(server, found);
         access(facts, server, found);
@@ -89,6 +95,32 @@ fn kept_copies(server: Server, found: &mut Findings) {
     found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
 }
 
+/// `maxmemory` applies to each server, and a machine with shards has several.
+fn machine_memory(facts: &Facts, server: Server, found: &mut Findings) {
+    let Some(seen) = facts.topology.server(server.at) else { return };
+    let servers = neighbours(&facts.topology, seen);
+    let plans = servers.iter().map(|other| other.server.memory.limit.unwrap_or(0).max(other.server.memory.used_bytes));
+    let planned = plans.fold(0, u64::saturating_add);
+    let machine = server.own.memory.machine_bytes;
+    let safe = machine / 100 * SAFE_PERCENT;
+    if servers.len() < 2 || machine == 0 || planned <= safe {
+        return;
+    }
+
+    let reason = format!(
+        "The data of the machine's {} servers may take {} of its {}. Under many writes, each slow save or full sync \
+         can keep another copy of it.",
+        servers.len(),
+        size(planned),
+        size(machine)
+    );
+    let cure = format!(
+        "Keep the maxmemory and the data of each server below {}, or add memory.",
+        size(safe / servers.len() as u64)
+    );
+    found.add(Warning, "memory-headroom", &[server.at], &reason, &cure);
+}
+
 fn memory(server: Server, found: &mut Findings) {
     let Memory { used_bytes, limit, ceiling_bytes: machine, .. } = server.own.memory;
     let at = &[server.at];
@@ -96,11 +128,9 @@ fn memory(server: Server, found: &mut Findings) {
         let reason = "The server has no maxmemory, so it grows until the kernel kills it.";
         found.add(Note, "no-memory-limit", at, reason, "Set maxmemory, and a maxmemory-policy that suits the data.");
     }
-    // What changes during a save or a full sync is in memory twice. If that takes long, all the data can change, whether the server
-    // forks or not. The allocator and the buffers need the rest.
-    const SAFE_PERCENT: u64 = 45;
+
     let (planned, safe) = (limit.unwrap_or(0).max(used_bytes), machine / 100 * SAFE_PERCENT);
-    if machine > 0 && planned > safe {
+    if machine > 0 && planned > safe && !found.has(&["memory-headroom"], server.at) {
         let reason = format!(
             "The data may take {} of the machine's {}. Under many writes, each slow save or full sync can keep another copy of it.",
             size(planned),

@@ -19,6 +19,8 @@ use crate::migrate::node::Node;
 use crate::migrate::survey::with_other_way;
 use crate::migrate::{Halt, Options, say, sentinels};
 use client::AdminFolder;
+use client::tool::counted;
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// The options with which the source refuses every write and stays as it is otherwise. No server has so many replicas.
@@ -35,12 +37,26 @@ struct Move<'a> {
     marker: Marker,
     events: Events,
     stream: Stream,
-    /// The target's process and its count of evicted keys, when the copy began.
-    target_state: (String, u64),
+    /// The count of evicted keys of each of the target's primaries when the copy began, by run ID.
+    target_state: BTreeMap<String, u64>,
 }
 
-fn state_of(store: &Store) -> (String, u64) {
-    (store.shards[0].run_id().to_owned(), store.report().count("evicted_keys"))
+fn state_of(store: &Store) -> BTreeMap<String, u64> {
+    store.shards.iter().map(|shard| (shard.run_id().to_owned(), shard.report().count("evicted_keys"))).collect()
+}
+
+/// Names both sides, and says what shards change for applications.
+fn introduce(pair: &Pair, from: &Node, to: &Node, group: &str) {
+    let old = release(pair.from.report());
+    if !pair.to.report().info.is_clustered() {
+        return say(&format!("From {from} ({old}) to the group {group}, whose primary is {to}."));
+    }
+
+    say(&format!("From {from} ({old}) to the group {group}, which has {}.", counted(pair.to.shards.len(), "shard")));
+    say("Note: Applications need a cluster client, and a command with keys of several slots gets CROSSSLOT.");
+    if pair.from.databases().len() > 1 {
+        say("Note: All databases are moved, but most cluster clients can select only database 0.");
+    }
 }
 
 /// Copies changed keys during a pass, but only if too many wait. Busy writers would otherwise keep the pass from ever ending.
@@ -70,11 +86,7 @@ fn check_source(from: &mut Node) -> Result<(), Halt> {
 pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) -> Result<(), Halt> {
     let patience = Duration::from_secs(options.timeout);
     let mut pair = Pair::open(from, to, patience)?;
-    say(&format!(
-        "From {from} ({}) to the group {}, whose primary is {to}.",
-        release(pair.from.report()),
-        folder.name()
-    ));
+    introduce(&pair, from, to, folder.name());
     check_source(from)?;
     let marker = check_all(&mut pair, from, options)?;
     if options.check {
@@ -89,6 +101,7 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     work.pair.copy_functions()?;
     copy_all(&mut work.pair, &work.marker, &|pair| make_room(pair, &work.stream, &work.events))?;
     if options.no_switch {
+        work.announce_pause()?;
         say(&format!("To do: Run the tool again with --yes to switch. Keep clients off {} until then.", folder.name()));
         return Ok(());
     }
@@ -96,12 +109,14 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     if work.marker.is_resumed || !options.no_verify {
         work.compare_all()?;
     }
+    work.announce_pause()?;
     if !options.yes {
         say(&format!(
             "After the switch {} refuses all writes, and clients must use the group. Type yes to switch.",
             work.from
         ));
         await_yes(&mut work.pair, &work.events)?;
+        work.approach()?;
     }
     work.switch()?;
     let from = work.from;
@@ -141,19 +156,35 @@ impl Move<'_> {
     }
 
     /// Catches up a few times, until little is left. This only shortens the time behind the fence.
-    fn approach(&mut self) -> Result<(), Halt> {
+    /// Returns how long the last round has taken.
+    fn approach(&mut self) -> Result<Duration, Halt> {
+        let mut round = Duration::ZERO;
         for _ in 0..PASSES_MAX {
             let began = Instant::now();
-            if self.catch_up()? && began.elapsed() < SHORT_ROUND {
+            let is_complete = self.catch_up()?;
+            round = began.elapsed();
+            if is_complete && round < SHORT_ROUND {
                 break;
             }
         }
+        Ok(round)
+    }
+
+    /// Takes the steps of the switch without the fence, and says how long they took under the present writers.
+    fn announce_pause(&mut self) -> Result<(), Halt> {
+        let began = Instant::now();
+        self.check_target()?;
+        let pause = began.elapsed() + self.approach()?;
+
+        say(&format!(
+            "Measured: writers must stop for about {} ms, and for as long as you need to point them at the group.",
+            pause.as_millis().max(1).next_multiple_of(10)
+        ));
         Ok(())
     }
 
     /// Fences the source and copies the rest. After a failure the source takes writes again, unless the move may be complete.
     fn switch(&mut self) -> Result<(), Halt> {
-        self.approach()?;
         check_source(self.from)?;
         let before = [self.from.setting(FENCE[0].0)?, self.from.setting(FENCE[1].0)?];
         let set = |from: &mut Node, values: [&str; 2]| {
@@ -188,17 +219,27 @@ impl Move<'_> {
         if !self.catch_up()? && !self.catch_up()? {
             return Err(Halt::Refused(format!("{} keeps changing keys that its stream does not name", self.from)));
         }
+        self.check_target()
+    }
+
+    /// Copies the functions, and makes sure that no primary of the target has dropped a key.
+    fn check_target(&mut self) -> Result<(), Halt> {
         // New sessions have the present counts of functions and evictions.
         let mut now = Pair::open(self.from, self.to, self.patience)?;
         now.copy_functions()?;
-        match state_of(&now.to) {
-            state if state == self.target_state => self.stream.offset().map(drop).map_err(Halt::from),
-            (run_id, _) if run_id != self.target_state.0 => {
-                Err(format!("{} has restarted. Run the tool again", self.to).into())
-            }
-            _ => {
-                Err(Halt::Refused(format!("{} has evicted keys. Raise its maxmemory, and run the tool again", self.to)))
+
+        for shard in &now.to.shards {
+            let node = &shard.node;
+            let Some(evicted) = self.target_state.get(shard.run_id()) else {
+                return Err(format!("{node} has restarted, or is a new primary. Run the tool again").into());
+            };
+            if shard.report().count("evicted_keys") != *evicted {
+                return Err(Halt::Refused(format!(
+                    "{node} has evicted keys. Raise its maxmemory, and run the tool again"
+                )));
             }
         }
+        self.stream.offset()?;
+        Ok(())
     }
 }

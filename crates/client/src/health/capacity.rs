@@ -1,0 +1,100 @@
+//! Whether a machine has enough disk and memory left. With shards, its servers count together.
+
+use super::Severity::Warning;
+use super::{Findings, Release};
+use crate::group::neighbours;
+use crate::server::{Room, Server};
+use crate::tool::size;
+use crate::topology::{Seen, Topology};
+
+/// A disk must have room for this many copies of the data: the file doubles before its rewrite, and a rewrite and a save each write one.
+/// The alert `RekindleDiskNearlyFull` has the same limits.
+const COPIES_MIN: u64 = 3;
+/// A disk must also have a tenth of its size free, or else this much.
+const FREE_BYTES_MIN: u64 = 10 << 30;
+/// The share of the machine's or the container's memory from which the server is reported. A rewrite under writes needs the rest. The
+/// alert `RekindleMemoryNearCeiling` has the same limit.
+const CEILING_PERCENT: u64 = 75;
+
+pub(super) fn examine(topology: &Topology, seen: Seen, found: &mut Findings) {
+    let servers = neighbours(topology, seen);
+    if !found.has(&["disk-low"], seen.at) {
+        disk(seen, &servers, found);
+    }
+    if !found.has(&["memory-low"], seen.at) {
+        memory(topology, seen, &servers, found);
+    }
+}
+
+fn room_of(server: &Server) -> Option<Room> {
+    if server.disk.has_append_only_file { server.disk.room } else { None }
+}
+
+/// The servers of a group have the same data, so their disks fill at the same time, and no failover helps then.
+fn disk(seen: Seen, servers: &[Seen], found: &mut Findings) {
+    let Some(Room { free_bytes, size_bytes }) = room_of(seen.server) else { return };
+
+    // Only the size tells one file system from another, and some file systems vary it a little.
+    let is_on_disk = |other: &&Seen| {
+        room_of(other.server).is_some_and(|room| room.size_bytes.abs_diff(size_bytes) <= size_bytes / 100)
+    };
+    let nodes: Vec<usize> = servers.iter().filter(is_on_disk).map(|other| other.at).collect();
+    let bases = servers.iter().filter(is_on_disk).map(|other| other.server.disk.base_bytes);
+    let needed = bases.fold(0, u64::saturating_add).saturating_mul(COPIES_MIN).max(FREE_BYTES_MIN.min(size_bytes / 10));
+    if free_bytes >= needed {
+        return;
+    }
+
+    let reason = format!(
+        "The disk has only {} of {} left, and should have {}. A full disk can stop all writes.",
+        size(free_bytes),
+        size(size_bytes),
+        size(needed)
+    );
+    let cure = "Enlarge the disk, or delete files or keys.";
+    found.add(Warning, "disk-low", &nodes, &reason, cure).summarize("A disk is nearly full");
+}
+
+fn memory(topology: &Topology, seen: Seen, servers: &[Seen], found: &mut Findings) {
+    let taken = |seen: &Seen| seen.server.memory.used_bytes.max(seen.server.memory.resident_bytes);
+    let is_near = |bytes: u64, limit: u64| limit > 0 && bytes >= limit / 100 * CEILING_PERCENT;
+    let together = servers.iter().map(taken).fold(0, u64::saturating_add);
+    let own = &seen.server.memory;
+
+    let (nodes, reason) = if servers.len() > 1 && is_near(together, own.machine_bytes) {
+        let reason = format!(
+            "The machine's {} servers use {} of its {}. The kernel kills one at that limit.",
+            servers.len(),
+            size(together),
+            size(own.machine_bytes)
+        );
+        (servers.iter().map(|other| other.at).collect(), reason)
+    } else if is_near(taken(&seen), own.ceiling_bytes) {
+        let reason = format!(
+            "The server uses {} of the {} that its machine or container has. The kernel kills it at that limit.",
+            size(taken(&seen)),
+            size(own.ceiling_bytes)
+        );
+        (vec![seen.at], reason)
+    } else {
+        return;
+    };
+
+    let mut cure =
+        "Add memory, or delete keys. With maxmemory, the server refuses writes or evicts keys instead.".to_owned();
+    if let Some(commands) = way_to_grow(topology, seen.server) {
+        cure += &format!(" To spread the keys over more machines, run {commands}");
+    }
+    found.add(Warning, "memory-low", &nodes, &reason, &cure).summarize("Memory is nearly used up");
+}
+
+/// Only a group from `rekindle init` can get shards, and neither in the chart nor with a standby site.
+fn way_to_grow(topology: &Topology, server: &Server) -> Option<&'static str> {
+    if server.machine.is_none() || server.site.is_some() || Release::of(topology).is_some() {
+        None
+    } else if server.shard.is_some() {
+        Some("rekindle group add-shard HOST HOST HOST")
+    } else {
+        Some("rekindle group convert, then rekindle group add-shard HOST HOST HOST")
+    }
+}
