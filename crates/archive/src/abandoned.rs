@@ -67,6 +67,7 @@ impl Histories {
             let new = || Outline { id, scope, first_ms, last_ms, base: None, parents: Vec::new() };
             let outline = outlines.entry(id.to_string()).or_insert_with(new);
             outline.last_ms = outline.last_ms.max(last_ms);
+            outline.scope = scope;
             match name {
                 Name::Base(base) => outline.base = outline.base.or(Some(base)),
                 Name::Segment(segment) => {

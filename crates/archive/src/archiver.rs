@@ -284,6 +284,35 @@ impl Archiver {
         assert!(self.shards.insert(shard, state).is_none(), "a shard is added once");
     }
 
+    /// Whether the source is being archived as a cluster.
+    pub fn scope(&self) -> Scope {
+        self.settings.scope
+    }
+
+    /// A group has become a cluster, or a group again. Its chain continues without a new base.
+    ///
+    /// Returns false, and changes nothing, while there are several shards or a long command is arriving.
+    pub fn change_scope(&mut self, now: Now, scope: Scope) -> bool {
+        let mut recorders = self.shards.values().filter_map(|state| state.recorder.as_ref());
+        if self.shards.len() > 1 || recorders.any(Recorder::has_long_half) {
+            return false;
+        }
+
+        let now_ms = self.set_time(now);
+        for state in self.shards.values_mut() {
+            state.samples.clear();
+            if let Some(recorder) = &mut state.recorder {
+                recorder.change_scope(now_ms, scope, &mut self.spool);
+            }
+        }
+
+        self.cutter.seal(now_ms, true, &mut self.spool);
+        self.cutter = Cutter::new(now_ms);
+        self.is_sealing_cuts = false;
+        self.settings.scope = scope;
+        true
+    }
+
     /// The shard has left the cluster, and its link is closed.
     pub fn remove_shard(&mut self, now: Now, shard: ShardId) {
         self.end_chain(now, shard);

@@ -27,6 +27,8 @@ pub enum Gap {
     Broken,
     /// Some shard of a cluster was not being archived.
     Incomplete,
+    /// A group has become a cluster, or a group again.
+    Converted,
 }
 
 impl Catalog {
@@ -95,7 +97,8 @@ impl Catalog {
         match (earlier.end, later.end) {
             (Some(old), Some(new)) if self.leads(old, new) => Gap::Untimed,
             (None, None) => Gap::Incomplete,
-            _ => Gap::Broken,
+            (Some(_), None) | (None, Some(_)) => Gap::Converted,
+            (Some(_), Some(_)) => Gap::Broken,
         }
     }
 

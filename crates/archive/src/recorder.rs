@@ -241,6 +241,13 @@ impl Recorder {
         }
     }
 
+    /// Ends the segment, and gives the later ones another scope.
+    pub(crate) fn change_scope(&mut self, now_ms: i64, scope: Scope, spool: &mut Spool) {
+        assert!(!self.has_long_half(), "the segment can end now");
+        self.seal(now_ms, spool);
+        self.scope = scope;
+    }
+
     /// Ends the segment, or does so at the next boundary if the draft has half a command.
     pub(crate) fn seal(&mut self, now_ms: i64, spool: &mut Spool) {
         self.is_overdue = self.before_half.is_some();

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 pub struct Tip {
     /// The position at the end of the chain.
     pub position: Position,
-    /// Whether the chain is of a whole server or of a shard.
+    /// Whether the chain ends as that of a whole server or of a shard.
     pub scope: Scope,
     /// The latest time of the chain's objects, Unix milliseconds.
     pub last_ms: i64,
@@ -25,6 +25,7 @@ impl Catalog {
             let (position, last_ms) = (self.run_end(position), entry.name.period().last_ms);
             let tip = ends.entry(key(position)).or_insert(Tip { position, scope, last_ms });
             tip.last_ms = tip.last_ms.max(last_ms);
+            tip.scope = scope;
         }
         let mut tips = ends.clone();
         for segment in self.segments() {
@@ -60,6 +61,12 @@ impl Catalog {
             overlaps.extend((overlap_ms > 0).then_some((tip, overlap_ms)));
         }
         overlaps
+    }
+
+    /// The scope of a history's newest object. A conversion changes the scope within a chain.
+    pub fn last_scope(&self, id: repl::ReplicationId) -> Option<Scope> {
+        let mut ends = self.entries().iter().rev().filter_map(|entry| entry.name.end());
+        ends.find(|(end, _)| end.id == id).map(|(_, scope)| scope)
     }
 
     /// The replication IDs whose first object is from this time or later.

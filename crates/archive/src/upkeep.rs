@@ -103,8 +103,10 @@ fn joined(first: &Name, second: &Name) -> Option<Name> {
     let touches = early.last_ms == late.first_ms || (breaks(Mutant::MergeAcrossTime) && early.last_ms < late.first_ms);
     let period = (touches && early.is_timely == late.is_timely).then_some(Period { last_ms: late.last_ms, ..early })?;
     match (first, second) {
-        (Name::Segment(first), Name::Segment(second)) => (first.last() == second.first() && second.parent.is_none())
-            .then_some(Name::Segment(Segment { period, end: second.end, ..*first })),
+        (Name::Segment(first), Name::Segment(second)) => {
+            (first.last() == second.first() && second.parent.is_none() && first.scope == second.scope)
+                .then_some(Name::Segment(Segment { period, end: second.end, ..*first }))
+        }
         (Name::Cuts(_), Name::Cuts(_)) => Some(Name::Cuts(period)),
         (Name::Base(_) | Name::Segment(_) | Name::Cuts(_), _) => None,
     }

@@ -3,7 +3,7 @@
 //! The file gets its name only after it has been read back and its checksum verified, so a failed backup never replaces a good one.
 //! Data for the standard output is verified as it passes, and only the exit status says whether it is whole.
 
-use crate::coverage::{CLUSTER_ADVICE, Coverage};
+use crate::coverage::Coverage;
 use crate::tool::{ToolError, file_error, progress_bar, progress_of, write_whole};
 use client::feed::Snapshot;
 use client::listing::Address;
@@ -220,8 +220,9 @@ fn connect(options: &Options) -> Result<Connection, ToolError> {
 
     let coverage = Coverage::ask(&mut connection).map_err(|error| ToolError::Server(reason(&error)))?;
     if matches!(coverage, Coverage::Shard(_)) && names_whole_group(options) {
+        let advice = "To save all shards, run rekindle cli --cluster backup DIR";
         return Err(ToolError::Server(format!(
-            "the group is a cluster, and one file would have only one shard. {CLUSTER_ADVICE}"
+            "the group is a cluster, and one file would have only one shard. {advice}"
         )));
     }
     coverage.warn();

@@ -8,7 +8,7 @@ use client::reply::{field, text};
 use std::io;
 
 /// How to save all shards.
-pub const CLUSTER_ADVICE: &str = "To save all shards, run rekindle cli --cluster backup HOST:PORT DIR";
+const CLUSTER_ADVICE: &str = "To save all shards, run rekindle cli --cluster backup HOST:PORT DIR";
 
 #[derive(Debug)]
 pub enum Coverage {

@@ -1,1 +1,150 @@
-//! The archive of a group with shards.
+//! The archive of a group that gets, loses and rebuilds shards.
+
+use crate::support::shards::Shards;
+use crate::support::shop::{Outcome, Running};
+use crate::support::waiting::SILENCE_LIMIT;
+use crate::support::{Folder, PATIENCE, holds_within};
+use std::collections::BTreeSet;
+use std::fs;
+
+/// Starts the archiver from a copy of its folder that no command updates.
+fn archiver(shop: &Shards) -> Running {
+    let copy = shop.folder.path().join("old-copy");
+    if fs::create_dir(&copy).is_ok() {
+        for entry in fs::read_dir(shop.folder.file("shop/archiver")).unwrap().map(Result::unwrap) {
+            fs::copy(entry.path(), copy.join(entry.file_name())).unwrap();
+        }
+    }
+    Running::start(shop.command("archive run --spool spool").env("REKINDLE_GROUP", copy), &shop.folder)
+}
+
+/// Adds two keys. Of two shards, each gets one.
+fn write(shop: &mut Shards, name: &str) {
+    for tag in ["a", "b"] {
+        shop.run_until(&format!("cli -e set {{{tag}}}{name} 1"), 0, &["OK"]);
+    }
+}
+
+fn latest_moment(shop: &mut Shards) -> Option<String> {
+    let list = shop.run("archive list").printed;
+    list.lines().find_map(|line| line.strip_prefix("The latest data is from ")).map(String::from)
+}
+
+fn restore(shop: &mut Shards, moment: &str) -> Outcome {
+    let folder = Folder::new();
+    shop.run(&format!("restore --to {moment} --without-shared --into {}", folder.file("restored")))
+}
+
+/// Waits until the latest moment has so many keys, and returns it.
+#[track_caller]
+fn await_keys(shop: &mut Shards, archiver: &Running, keys: usize) -> String {
+    let mut moment = String::new();
+    let mut printed = String::new();
+    let is_there = holds_within(PATIENCE, || {
+        moment = latest_moment(shop).unwrap_or_default();
+        printed = restore(shop, &moment).printed;
+        printed.contains(&format!(" {keys} keys"))
+    });
+    assert!(is_there, "{printed}\n{}", archiver.printed());
+    moment
+}
+
+/// Runs a command, and checks that each moment that was the latest meanwhile has all keys.
+#[track_caller]
+fn run_archived(shop: &mut Shards, line: &str, keys: usize) {
+    let mut running = shop.spawn(line);
+    let mut moments = BTreeSet::new();
+    holds_within(SILENCE_LIMIT, || {
+        moments.extend(latest_moment(shop));
+        running.has_ended()
+    });
+    running.finish().expect(0, &[]);
+
+    let mut outcomes: Vec<Outcome> = moments.iter().map(|moment| restore(shop, moment)).collect();
+    // On a busy machine the archiver may fall behind for a moment.
+    outcomes.retain(|outcome| !outcome.printed.contains("does not have the moment"));
+    assert!(!outcomes.is_empty());
+    for outcome in outcomes {
+        outcome.expect(0, &[&format!(" {keys} keys")]);
+    }
+}
+
+#[test]
+fn a_running_archiver_follows_the_conversion_and_a_new_shard() {
+    let store = Folder::new();
+    let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));
+    let running = archiver(&shop);
+    write(&mut shop, "group");
+    let before = await_keys(&mut shop, &running, 2);
+
+    shop.run("group convert --yes").expect(0, &[]);
+    write(&mut shop, "converted");
+    await_keys(&mut shop, &running, 4);
+
+    run_archived(&mut shop, "group add-shard db1 db2 db3", 4);
+    write(&mut shop, "split");
+    await_keys(&mut shop, &running, 6);
+
+    restore(&mut shop, &before).expect(0, &[" 2 keys"]);
+    shop.run("archive verify").expect(0, &["no damage"]);
+    shop.run_until("group", 0, &["shop is healthy", "The archive is"]);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_archive_outlasts_the_way_back_and_restarts_of_the_archiver() {
+    let store = Folder::new();
+    let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));
+    let mut running = archiver(&shop);
+    write(&mut shop, "group");
+    let mut moments = vec![await_keys(&mut shop, &running, 2)];
+
+    for (line, is_stopped) in [
+        ("group convert --yes", true),
+        ("group convert --undo --yes", false),
+        ("group convert --yes", false),
+        ("group convert --undo --yes", true),
+        ("group convert --yes", false),
+        ("group add-shard db4 db5 db6", false),
+        ("group failover --shard 2", true),
+        ("group remove-shard 2", false),
+    ] {
+        if is_stopped {
+            running.signal("KILL");
+        }
+        run_archived(&mut shop, line, 2 * moments.len());
+        write(&mut shop, &moments.len().to_string());
+        if is_stopped {
+            running = archiver(&shop);
+        }
+        moments.push(await_keys(&mut shop, &running, 2 * moments.len() + 2));
+    }
+
+    running.wait_for("has left the cluster");
+    for (at, moment) in moments.iter().enumerate() {
+        restore(&mut shop, moment).expect(0, &[&format!(" {} keys", 2 * at + 2)]);
+    }
+    shop.run("archive verify").expect(0, &["no damage"]);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
+    let store = Folder::new();
+    let mut shop = Shards::steady(9, &format!("--shards 3 --archive {}", store.file("archive")));
+    let running = archiver(&shop);
+    write(&mut shop, "first");
+    let before = await_keys(&mut shop, &running, 2);
+
+    for machine in 1..=3 {
+        shop.lose_disk(machine);
+    }
+    shop.start();
+    shop.run_until("group", 2, &["shard 1 is down", "rekindle group found --empty-shard 1"]);
+    shop.run("group found --empty-shard 1").expect(0, &[]);
+    shop.run(&format!("restore --into-group --slots 0-5000 --to {before}")).expect(0, &["Restored 1 key"]);
+
+    write(&mut shop, "second");
+    await_keys(&mut shop, &running, 4);
+    shop.run_until("doctor", 0, &["shop is healthy"]);
+}

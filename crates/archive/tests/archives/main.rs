@@ -2,6 +2,7 @@
 #![allow(clippy::result_large_err, reason = "an error ends the test")]
 
 mod checker;
+mod conversion;
 mod format;
 mod network;
 mod process;

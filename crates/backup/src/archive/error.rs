@@ -41,6 +41,8 @@ pub enum ArchiveError {
     Empty(String),
     /// The archive has the shards of a cluster, and no cut.
     NoCuts,
+    /// The data has only so many slots of a cluster, although its objects are named as those of a whole server.
+    OneShard(usize),
     /// The archive does not offer the moment.
     NotOffered {
         /// The moment, Unix milliseconds.
@@ -109,6 +111,11 @@ impl fmt::Display for ArchiveError {
             Self::Empty(place) => write!(f, "{} has no moment that can be restored", as_line(place)),
             Self::NoCuts => f.write_str(
                 "the cuts are missing, and a cluster cannot be restored without them. Either the objects in cuts/ were deleted, or the archiver has not reached all shards yet",
+            ),
+            Self::OneShard(slots) => write!(f,
+                "this data is only one shard, with {slots} of 16384 slots: an archiver of an earlier release has missed the \
+                 conversion. Upgrade and restart the archiver. Restore an earlier moment with --to, or this part with --slots \
+                 or --allow-missing-slots"
             ),
             Self::NotOffered { at_ms, before_ms, after_ms } => {
                 write!(f, "the archive does not have the moment {}", time(*at_ms))?;

@@ -19,6 +19,7 @@ fn gap_line(catalog: &Catalog, earlier: &Span, later: &Span) -> String {
     let why = match catalog.gap(earlier, later) {
         Gap::Untimed => "the archiver was away or behind. It has the writes, but not their times: use --before",
         Gap::Broken => "a new base follows. Writes in between may be lost",
+        Gap::Converted => "the source has changed between a group and a cluster",
         Gap::Incomplete => "the archiver was away or behind, or did not reach every shard",
     };
     format!("  gap of {}: {why}", duration(later.first_ms - earlier.last_ms))

@@ -4,6 +4,7 @@ mod error;
 mod flush;
 mod list;
 mod log;
+pub(crate) mod ownership;
 mod rebuild;
 pub mod recover;
 mod run;

@@ -9,7 +9,7 @@ use archive::name::short;
 use archive::note::Notes;
 use archive::restore::{Goal, Refusal, View};
 use archive::store::Fault;
-use archive::{Name, Position, ReplicationId, SLACK_MS, Scope};
+use archive::{Position, ReplicationId, SLACK_MS, Scope};
 use base::slots::SlotSet;
 use client::tool::size;
 use engine::engine::replay::Replayer;
@@ -154,7 +154,7 @@ fn plan_goal(
     let chain = choice.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
     let goal = goal(&catalog)?;
     let notes = Notes::load(&*store)?;
-    let is_shard = |id: &ReplicationId| catalog.tip(*id).is_some_and(|route| route.base.scope == Scope::Shard);
+    let is_shard = |id: &ReplicationId| catalog.last_scope(*id) == Some(Scope::Shard);
     let has_rivals = notes.rivals().next().is_some();
     let cluster = match goal {
         Goal::Before(write) => Some(write.id).filter(|_| has_rivals),
@@ -261,7 +261,7 @@ pub(super) fn overlap(catalog: &Catalog, notes: &Notes, plan: &archive::restore:
 fn new_history(catalog: &Catalog, plan: &archive::restore::Plan) -> Option<String> {
     let ends = plan.ends();
     let (old, last_ms) = catalog.abandoned_chain(&ends)?;
-    let is_shard = catalog.tip(old.id).is_some_and(|route| route.base.scope == Scope::Shard);
+    let is_shard = catalog.last_scope(old.id) == Some(Scope::Shard);
     let cure = match catalog.neighbours(last_ms).0 {
         _ if !is_shard => {
             format!("--chain {} restores that one, and `rekindle archive list` shows earlier ones", short(&old.id))
@@ -300,10 +300,6 @@ fn shortfalls(catalog: &Catalog, plan: &archive::restore::Plan, goal: Goal) -> V
     if let Some(last_ms) = shards.map(|segment| segment.period.last_ms).max()
         && goal == Goal::Latest
         && last_ms - plan.at_ms > SLACK_MS
-        && catalog
-            .entries()
-            .iter()
-            .any(|entry| matches!(entry.name, Name::Cuts(period) if period.last_ms == plan.at_ms))
     {
         warnings.push(format!(
             "some shards were archived until {}, but all slots only until {}. `rekindle archive log` shows any writes in between",

@@ -2,6 +2,7 @@
 
 use super::Place;
 use super::error::{ArchiveError, Loss};
+use super::ownership::partial_slots;
 use super::rebuild::{Failure, rebuild};
 use super::recover::warnings_of;
 use super::words::{count, hole, time};
@@ -12,7 +13,7 @@ use archive::note::Notes;
 use archive::object::Record;
 use archive::restore::{Goal, Refusal, View};
 use archive::store::{self, Entry, Fault};
-use archive::{Name, Position, Store};
+use archive::{Name, Position, Scope, Store};
 use client::tool::size;
 use indicatif::ProgressBar;
 use options::Config;
@@ -78,6 +79,16 @@ impl Check<'_> {
             }
             match rebuild(self.store, &route, &self.config, route.base.at_ms, &|bytes| self.bar.inc(bytes)) {
                 Ok(replayer) => {
+                    let scope = route.steps.last().map_or(route.base.scope, |step| step.segment.scope);
+                    if scope == Scope::Server
+                        && let Some(slots) = partial_slots(&replayer)
+                    {
+                        self.problems.insert(format!(
+                            "at offset {}, {}",
+                            route.end(),
+                            ArchiveError::OneShard(slots.len())
+                        ));
+                    }
                     self.read.extend(route.steps.iter().map(|step| Name::Segment(step.segment)).chain([key.0]));
                     self.warnings.extend(replayer.warnings.iter().map(|text| format!("a command failed: {text}")));
                 }

@@ -68,7 +68,7 @@ pub struct Options {
     /// Leave those users and options out. For a running target this is the default.
     #[arg(long, conflicts_with = "with_shared")]
     without_shared: bool,
-    /// Restore a cluster's backup although it lacks some slots.
+    /// Restore a cluster's backup or archive although it lacks some slots.
     #[arg(long, conflicts_with = "slots")]
     allow_missing_slots: bool,
     #[command(flatten)]

@@ -4,7 +4,8 @@ use super::cluster_backup::{self, Shard};
 use super::error::RestoreError;
 use super::part::Part;
 use super::{Options, counted, files};
-use crate::archive::recover::{self, Pin, Plan};
+use crate::archive::ownership::partial_slots;
+use crate::archive::recover::{self, ArchiveError, Pin, Plan};
 use crate::time::{BadTime, Time, shown};
 use crate::tool::{file_error, progress_bar};
 use base::slots::{SLOTS, Slot, SlotSet};
@@ -175,11 +176,25 @@ impl Source {
                 let bar = progress_bar(Some(plan.bytes()));
                 let mut outcome = Ok(());
                 plan.replay(&options.server.config(), &|bytes| bar.inc(bytes), &mut |part| {
-                    outcome = bar.suspend(|| give(part.replayer, part.slots.as_ref(), plan.expiry_ms()));
+                    outcome = bar.suspend(|| {
+                        require_slots(&part, options)?;
+                        give(part.replayer, part.slots.as_ref(), plan.expiry_ms())
+                    });
                     if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 })?;
                 outcome
             }
         }
     }
+}
+
+/// Refuses one shard that an archive offers as a whole server, unless it has all the slots that are wanted.
+fn require_slots(part: &recover::Part, options: &Options) -> Result<(), RestoreError> {
+    if part.slots.is_some() || options.allow_missing_slots {
+        return Ok(());
+    }
+    let Some(own) = partial_slots(&part.replayer) else { return Ok(()) };
+
+    let suffices = options.slots.as_ref().is_some_and(|chosen| chosen.among(&own) == *chosen.set());
+    if suffices { Ok(()) } else { Err(ArchiveError::OneShard(own.len()).into()) }
 }

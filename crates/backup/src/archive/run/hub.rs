@@ -78,7 +78,7 @@ pub struct Hub {
     pub has_last_note: AtomicBool,
     pub store: Box<dyn Destination>,
     pub store_complaint: Mutex<Complaint>,
-    pub scope: Scope,
+
     pub spool_path: PathBuf,
 }
 
@@ -92,7 +92,7 @@ impl Drop for Running<'_> {
 }
 
 impl Hub {
-    pub fn new(core: Archiver, scope: Scope, spool: Spool, store: Box<dyn Destination>, note: Note) -> Self {
+    pub fn new(core: Archiver, spool: Spool, store: Box<dyn Destination>, note: Note) -> Self {
         let spool_path = spool.path().to_owned();
         let state = Mutex::new(State {
             core,
@@ -111,7 +111,6 @@ impl Hub {
             has_last_note: AtomicBool::new(false),
             store,
             store_complaint: Mutex::default(),
-            scope,
             spool_path,
         }
     }
@@ -160,6 +159,10 @@ impl Hub {
     pub fn with_shard<T>(&self, shard: ShardId, event: impl FnOnce(&mut Archiver, Now) -> T) -> Option<T> {
         let mut state = lock(&self.state);
         if state.shards.contains(&shard) { self.apply(&mut state, event) } else { None }
+    }
+
+    pub fn scope(&self) -> Scope {
+        lock(&self.state).core.scope()
     }
 
     pub fn has_shard(&self, shard: ShardId) -> bool {

@@ -6,7 +6,7 @@ use super::source::{Post, Server, Servers, position_in};
 use crate::archive::error::ArchiveError;
 use archive::name::Base;
 use archive::store::StoreError;
-use archive::{Ask, Break, Position};
+use archive::{Ask, Break, Position, Scope};
 use client::feed::{self, Answer};
 use client::{Connection, Failure, Info, Refusal};
 use std::fmt;
@@ -86,6 +86,10 @@ impl<'a> Link<'a> {
             return Err(End::Unusable(
                 "its history has changed, so the next survey must show that it is a member".into(),
             ));
+        }
+        // A server changes its mode only by a restart, so this holds for all that the link brings.
+        if hub.scope() == Scope::Server && session.info(&["cluster"])?.is_clustered() {
+            return Err(End::Unusable("it runs in cluster mode now, so the next survey must find its slots".into()));
         }
         let history = info.history();
         let is_behind = |after: Position| history.id == after.id.as_str() && (history.offset as u64) < after.offset;

@@ -199,7 +199,7 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         is_command,
     };
     let own_runs = [&predecessors[..], &[note.run]].concat();
-    let hub = Arc::new(Hub::new(Archiver::new(settings, clock::now(), &left), settings.scope, spool, store, note));
+    let hub = Arc::new(Hub::new(Archiver::new(settings, clock::now(), &left), spool, store, note));
     for _ in 0..UPLOADERS {
         hub.spawn("rk-upload", storing::upload);
     }
@@ -221,7 +221,7 @@ fn tick(hub: &Hub, is_stopped: &dyn Fn() -> bool) -> Result<(), ArchiveError> {
             core.has_timely_cuts() || !now.agrees_with_system
         });
         hub.check()?;
-        if has_cuts == Some(true) || hub.scope == archive::Scope::Server {
+        if has_cuts == Some(true) || hub.scope() == archive::Scope::Server {
             cuts_at = Instant::now();
             complaint.clear("All slots are being archived");
         } else if cuts_at.elapsed() > Duration::from_secs(10) {

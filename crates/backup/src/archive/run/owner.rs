@@ -40,8 +40,9 @@ pub struct Admitted {
 /// A refusal is most likely a mistake in the command, so that ends the start.
 fn check_login(topology: &Topology) -> Result<(), ArchiveError> {
     let reports = topology.nodes.iter().filter(|node| node.is_server()).filter_map(|node| node.report.as_ref().ok());
-    if let Some(refusal) =
-        reports.flat_map(|report| &report.refusals).find(|refusal| refusal.command == "cluster|nodes")
+    if let Some(refusal) = reports
+        .flat_map(|report| &report.refusals)
+        .find(|refusal| refusal.command == "cluster|nodes" && !refusal.is_transient())
     {
         return Err(ArchiveError::Source(refusal.to_string()));
     }

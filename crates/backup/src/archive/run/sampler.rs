@@ -4,6 +4,7 @@ use super::clock;
 use super::hub::{Complaint, Hub, lock};
 use super::source::{Post, Server, Servers, position_in};
 use archive::{Sample, Scope, Slots, Tenure};
+use base::slots::{SLOTS, Slot};
 use client::listing::Line;
 use client::{Failure, Info, Link, Pipeline, Refusal, Session};
 use resp::Value;
@@ -34,7 +35,12 @@ fn slots_between(before: &[Line], after: &[Line], server: &Server, post: &Post) 
         .map(|(slot, target)| (*slot, shards.get(target).copied()))
         .collect();
     slots.importing = first.importing.keys().chain(second.importing.keys()).copied().collect();
-    slots.assigned = after.iter().flat_map(|line| line.slots.iter()).collect();
+    // While a lost shard is being built again, its slots have no owner. A cut without them must not pass for the whole.
+    slots.assigned = if server.needs_all_slots {
+        (0..SLOTS as Slot).collect()
+    } else {
+        after.iter().flat_map(|line| line.slots.iter()).collect()
+    };
     Some(slots)
 }
 
@@ -65,7 +71,7 @@ pub fn sample(hub: &Arc<Hub>, post: &Post) {
         }
         // The server's standing, and with it its login, may have changed.
         (link.endpoint, server) = (primary.endpoint.clone(), primary);
-        match link.once(server.endpoint.timeout, |session| ask(session, &server, hub.scope, post)) {
+        match link.once(server.endpoint.timeout, |session| ask(session, &server, hub.scope(), post)) {
             Ok(sample) => {
                 if let Some(sample) = sample.filter(|sample| tenure.record_answer(sample.answered_ms, chosen_ms)) {
                     hub.with_shard(post.shard, |core, now| core.handle_sample(now, post.shard, sample));

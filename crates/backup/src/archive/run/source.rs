@@ -29,6 +29,10 @@ pub struct Server {
     pub node_id: Option<String>,
     /// The replication ID that it had when it was found to be a member.
     history: String,
+    /// The ID of its commit quorum.
+    group_id: Option<String>,
+    /// It has `group-shard`, so its cluster is meant to have an owner for every slot.
+    pub needs_all_slots: bool,
     pub endpoint: Endpoint,
 }
 
@@ -106,6 +110,18 @@ fn own_line(node: &Node) -> Option<&Line> {
     Some(&node.report.as_ref().ok()?.cluster.as_ref()?.myself)
 }
 
+fn group_id(node: &Node) -> Option<&str> {
+    node.server()?.group_id()
+}
+
+/// Whether a server with `group-shard` calls itself a primary only because it has not joined a shard, or has left one.
+fn is_without_shard(node: &Node) -> bool {
+    let (Some(server), Some(view)) = (node.server(), node.cluster()) else { return false };
+    let is_empty_primary = view.myself.is_primary() && view.myself.slots.is_empty();
+    let has_joined = server.quorum.as_ref().is_some_and(|quorum| quorum.has_joined());
+    server.shard.is_some() && is_empty_primary && (view.is_alone || !has_joined)
+}
+
 /// The run IDs of the servers that answer, in order. Strangers must have been taken out of the topology.
 pub fn run_ids(topology: &Topology) -> Vec<String> {
     let is_id = |id: &String| id.len() == 40 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -155,7 +171,42 @@ impl Source {
     }
 
     pub fn scope(&self) -> Scope {
-        if self.topology.is_cluster() { Scope::Shard } else { Scope::Server }
+        if self.topology.serves_as_cluster() { Scope::Shard } else { Scope::Server }
+    }
+
+    /// The scope that a serving primary proves. Between two primaries of a half-converted group there is none.
+    fn proven_scope(&self) -> Option<Scope> {
+        let mut primaries = self.verdict.primaries.iter().map(|at| &self.topology.nodes[*at]);
+        let scope = self.scope();
+        let is_proven = match scope {
+            Scope::Server => primaries.any(|node| node.quorum().is_some_and(|quorum| quorum.lead.is_some())),
+            Scope::Shard => primaries.filter_map(own_line).any(|line| !line.slots.is_empty()),
+        };
+        is_proven.then_some(scope)
+    }
+
+    /// Continues the chain in the other scope after `rekindle group convert`, or after its `--undo`.
+    fn follow_conversion(&mut self, hub: &Hub) {
+        let Some(scope) = self.proven_scope() else { return };
+        if scope == hub.scope() || hub.with(|core, now| core.change_scope(now, scope)) != Some(true) {
+            return;
+        }
+
+        for followed in &mut self.followed {
+            let former = followed.post.servers().primary;
+            let is_member = |node: &&Node| match &former.group_id {
+                Some(id) => group_id(node) == Some(id),
+                None => node.asked_at == former.address,
+            };
+            let lines = self.topology.nodes.iter().filter(is_member).filter_map(own_line);
+            followed.members = lines.map(|line| line.id.clone()).collect();
+        }
+        self.discovery.first = self.given.clone();
+
+        match scope {
+            Scope::Server => say(format_args!("The cluster has become a group again")),
+            Scope::Shard => say(format_args!("The group has become a cluster, so each of its shards is archived")),
+        }
     }
 
     pub fn description(&self) -> String {
@@ -172,17 +223,19 @@ impl Source {
         let (mut catalog, mut complaint) = (Some(catalog), Complaint::default());
         let (mut of_strangers, mut greeted) = (Complaint::default(), None);
         while !hub.is_stopping() {
+            self.follow_conversion(hub);
             self.describe_in(&mut lock(&hub.note));
             // A node that joins a cluster is unrelated for a moment.
-            let is_joining =
-                |why: &Objection| hub.scope == Scope::Shard && self.verdict.has_members && *why == Objection::Unrelated;
+            let is_joining = |why: &Objection| {
+                hub.scope() == Scope::Shard && self.verdict.has_members && *why == Objection::Unrelated
+            };
             if let Some((address, objection)) = self.verdict.strangers.iter().find(|(_, why)| !is_joining(why)) {
                 of_strangers.raise(format!(
                     "Not archiving {}: {objection}. If it has replaced the group, restart the archiver with --accept-new-history",
                     address.bracketed()
                 ));
             }
-            match hub.scope {
+            match hub.scope() {
                 Scope::Server => self.follow_group(hub, catalog.as_ref()),
                 Scope::Shard => self.follow_cluster(hub, catalog.as_ref()),
             }
@@ -194,7 +247,7 @@ impl Source {
             }
             self.greet_replicas(&mut greeted);
             std::thread::sleep(PAUSE_MIN.max(PAUSE_PER_NODE * self.topology.nodes.len() as u32));
-            match hub.scope {
+            match hub.scope() {
                 Scope::Server => self.refresh_group(),
                 Scope::Shard => self.refresh_cluster(),
             }
@@ -249,6 +302,8 @@ impl Source {
             address: node.asked_at.clone(),
             node_id: own_line(node).map(|line| line.id.clone()),
             history: node.info().history().id.to_owned(),
+            group_id: group_id(node).map(str::to_owned),
+            needs_all_slots: node.server().is_some_and(|server| server.shard.is_some()),
             endpoint: self.discovery.endpoint(&node.asked_at, node.standing),
         }
     }
@@ -288,7 +343,7 @@ impl Source {
         let names = history.ids().rev().chain(history.ancestors().map(|(id, _)| id));
         let mut ids = names.filter_map(|id| ReplicationId::parse(id.as_bytes()));
         let route = catalog.and_then(|catalog| ids.find_map(|id| catalog.tip(id)));
-        hub.add_shard(shard, route.as_ref().filter(|route| route.base.scope == hub.scope));
+        hub.add_shard(shard, route.as_ref());
         let members = servers.primary.node_id.iter().cloned().collect();
         let post = Arc::new(Post { shard, servers: Mutex::new(servers), shards_by_node: self.shards_by_node.clone() });
         let (for_link, for_sampler) = (post.clone(), post.clone());
@@ -298,7 +353,9 @@ impl Source {
     }
 
     fn follow_group(&mut self, hub: &Arc<Hub>, catalog: Option<&Catalog>) {
-        if let Some(primary) = self.verdict.primaries.first() {
+        if let Some(primary) = self.verdict.primaries.first()
+            && self.scope() == Scope::Server
+        {
             self.assign(hub, (!self.followed.is_empty()).then_some(0), *primary, catalog);
         }
     }
@@ -310,10 +367,17 @@ impl Source {
             .nodes
             .iter()
             .enumerate()
+            .filter(|(_, node)| !is_without_shard(node))
             .filter_map(|(at, node)| Some((at, own_line(node)?.clone())))
             .collect();
         let mut primaries: Vec<&(usize, Line)> = lines.iter().filter(|(_, line)| line.is_primary()).collect();
         primaries.sort_by_key(|(_, line)| std::cmp::Reverse((!line.slots.is_empty(), line.epoch)));
+        // A member without slots calls itself a primary after a restart too. Only the one that leads has a stream.
+        primaries.retain(|(at, line)| {
+            let server = self.topology.nodes[*at].server();
+            !line.slots.is_empty() || server.is_none_or(|server| server.shard.is_none() || server.led_epoch().is_some())
+        });
+
         let mut assigned: BTreeMap<ShardId, &Line> = BTreeMap::new();
         for (at, line) in primaries {
             let mut index = self.followed.iter().position(|followed| followed.members.contains(&line.id));
@@ -345,8 +409,11 @@ impl Source {
         self.followed.retain(|followed| {
             let primary = followed.post.servers().primary;
             // A shard whose primary is down stays, as long as the cluster lists that node.
-            let is_listed =
+            let is_silent =
                 topology.nodes.iter().any(|node| node.asked_at == primary.address && own_line(node).is_none());
+            // An old copy of the archiver's folder still names the servers of a shard that was removed.
+            let is_known = topology.listed.iter().any(|listed| followed.members.contains(&listed.id));
+            let is_listed = is_silent && (is_known || topology.shards.is_empty());
             let has_member = lines.iter().any(|(_, line)| followed.members.contains(&line.id));
             if !is_listed && !has_member {
                 say(format_args!("The shard of {} has left the cluster", primary.address.bracketed()));

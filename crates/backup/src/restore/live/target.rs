@@ -69,8 +69,12 @@ fn persist<T>(patience: Duration, mut step: impl FnMut(bool) -> Result<T>) -> Re
     }
 }
 
-fn layout_of(topology: &Topology) -> Result<(Layout, Vec<RdbDialect>)> {
-    let layout = Layout::of(topology).map_err(|unsettled| LiveError::Passing(unsettled.to_string()))?;
+fn layout_of(topology: &Topology, slots: Option<&Slots>) -> Result<(Layout, Vec<RdbDialect>)> {
+    let layout = match slots {
+        Some(slots) => Layout::of_slots(topology, slots.set()),
+        None => Layout::of(topology),
+    };
+    let layout = layout.map_err(|unsettled| LiveError::Passing(unsettled.to_string()))?;
     let dialects = layout.primaries().iter().map(|primary| dialect_of(&primary.report)).collect();
     Ok((layout, dialects))
 }
@@ -94,7 +98,7 @@ impl Target {
             if has_failed {
                 topology = discovery.refresh(&topology);
             }
-            layout_of(&topology)
+            layout_of(&topology, slots.as_ref())
         })?;
         // The default user may have rights that the operator has not meant the restore to have.
         if let Some(open) =
@@ -215,7 +219,7 @@ impl Target {
     /// Asks all servers who the primaries are, and makes sure that those have all that was written.
     pub fn refresh(&mut self) -> Result<()> {
         let topology = self.discovery.refresh(&self.topology);
-        (self.layout, self.dialects) = layout_of(&topology)?;
+        (self.layout, self.dialects) = layout_of(&topology, self.slots())?;
         (self.topology, self.is_stale) = (topology, false);
         self.note_evictions();
         let is_current = |address: &Address, link: &Link| {
