@@ -41,6 +41,8 @@ fn await_keys(shop: &mut Shards, archiver: &Running, keys: usize) -> String {
     let mut moment = String::new();
     let mut printed = String::new();
     let is_there = holds_within(PATIENCE, || {
+        // An archive offers no later moment than that of its last write.
+        shop.run("cli incr {a}first");
         moment = latest_moment(shop).unwrap_or_default();
         printed = restore(shop, &moment).printed;
         printed.contains(&format!(" {keys} keys"))
@@ -74,7 +76,7 @@ fn a_running_archiver_follows_the_conversion_and_a_new_shard() {
     let store = Folder::new();
     let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));
     let running = archiver(&shop);
-    write(&mut shop, "group");
+    write(&mut shop, "first");
     let before = await_keys(&mut shop, &running, 2);
 
     shop.run("group convert --yes").expect(0, &[]);
@@ -96,7 +98,7 @@ fn the_archive_outlasts_the_way_back_and_restarts_of_the_archiver() {
     let store = Folder::new();
     let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));
     let mut running = archiver(&shop);
-    write(&mut shop, "group");
+    write(&mut shop, "first");
     let mut moments = vec![await_keys(&mut shop, &running, 2)];
 
     for (line, is_stopped) in [

@@ -24,7 +24,10 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     }
     // After a failover all clients come to another machine.
     found.raise("settings-differ", "maxclients is ");
-    users(facts, &facts.trees().concat(), found);
+    // A server gets the users when it joins its shard.
+    let mut joined = facts.trees().concat();
+    joined.retain(|server| server.own.shard.is_none() || server.node.quorum().is_some_and(|own| own.has_joined()));
+    users(facts, &joined, found);
     versions(facts, &servers, found);
 }
 
