@@ -10,6 +10,7 @@
 //!                   save-points yes|no     with no, new machines get `save ""`; yes if the line is missing
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!                   shard N ID HOST…   one line for each shard, if the group has shards
+//!                   removed HOST…      with shards, the machines that have left the group or shard 1
 //!   ca.crt          the authority's certificate, with TLS
 //!   USER.password   one line
 //!   former-addresses                   earlier load balancers that the certificates still name, one on each line
@@ -79,6 +80,9 @@ pub struct GroupFile {
     pub founded: Option<String>,
     /// The shards, in the order of their numbers. It is empty for a group without shards, and otherwise has shard 1.
     pub shards: Vec<ShardLine>,
+    /// The machines that have left shard 1, or the group before it. The record of a shard has no room for them, and
+    /// `rekindle group convert --undo` must keep them out.
+    pub removed: Vec<Machine>,
 }
 
 /// Why a file of the folder cannot be used.
@@ -196,6 +200,7 @@ impl GroupFile {
             has_save_points: true,
             founded: None,
             shards: Vec::new(),
+            removed: Vec::new(),
         }
     }
 
@@ -225,6 +230,12 @@ impl GroupFile {
 
     /// Adds or replaces a shard. The list of machines follows.
     pub fn set_shard(&mut self, line: ShardLine) {
+        if let Some(old) = self.shards.first().filter(|first| first.number() == line.number()) {
+            self.removed.retain(|machine| !old.machines().contains(machine));
+            self.removed.extend_from_slice(old.machines());
+            self.removed.retain(|machine| !line.machines().contains(machine));
+        }
+
         self.shards.retain(|own| own.number() != line.number());
         self.shards.push(line);
         self.shards.sort_by_key(ShardLine::number);
@@ -332,6 +343,7 @@ impl GroupFile {
             }
             "save-points" => self.has_save_points = yes_or_no()?,
             "founded" => self.founded = Some(only()?),
+            "removed" => self.removed = parse_machines(values)?,
             "shard" => {
                 let line = parse_shard(values)?;
                 if self.shard(line.number()).is_some() {
@@ -340,11 +352,21 @@ impl GroupFile {
                 self.shards.push(line);
             }
             _ => {
-                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points, founded and shard";
+                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points, founded, shard and removed";
                 return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
             }
         }
         Ok(())
+    }
+
+    /// The lines `shard` and `removed`.
+    pub fn shard_lines(&self) -> Vec<String> {
+        let mut lines: Vec<String> = self.shards.iter().map(ShardLine::to_string).collect();
+        if !self.removed.is_empty() {
+            lines
+                .push(format!("removed {}", self.removed.iter().map(Machine::to_string).collect::<Vec<_>>().join(" ")));
+        }
+        lines
     }
 
     /// The line `group NAME HOST…`, which the servers' files have too.
@@ -372,7 +394,7 @@ impl fmt::Display for GroupFile {
                 writeln!(f, "{keyword} {}", as_word(value))?;
             }
         }
-        for line in &self.shards {
+        for line in self.shard_lines() {
             writeln!(f, "{line}")?;
         }
         Ok(())

@@ -204,3 +204,25 @@ fn a_conversion_is_finished_or_undone_after_a_kill_of_the_tool_and_the_primary_a
         }
     }
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_removed_machine_stays_out_through_a_conversion_and_the_way_back() {
+    let mut shop = Shards::steady(3, "--no-tls");
+    shop.run("group add db4").expect(0, &[]);
+    shop.kill(3, 1);
+    shop.run("group remove db3").expect(0, &[]);
+    let own_file = fs::read(shop.file(3, "rekindle.conf")).unwrap();
+
+    for (command, refusal) in [("group convert --yes", "NOMEMBER"), ("group convert --undo --yes", "removed")] {
+        shop.run(command).expect(0, &[]);
+        shop.run("cli set later secret").expect(0, &["OK"]);
+
+        let logged = shop.log(3, 1).len();
+        fs::write(shop.file(3, "rekindle.conf"), &own_file).unwrap();
+        shop.start();
+        wait_until(PATIENCE, || shop.log(3, 1)[logged..].contains(refusal));
+        assert_eq!([shop.info(3, 1, "db0"), shop.info(shop.primary(1), 1, "connected_slaves")], ["", "2"]);
+        shop.kill(3, 1);
+    }
+}

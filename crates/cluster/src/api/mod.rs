@@ -128,6 +128,8 @@ pub struct Settings {
     pub preferred_endpoint: EndpointType,
     /// A host name that is too long for `cluster-announce-ip` stands for its node's address, except on the bus.
     pub has_long_names: bool,
+    /// With `group-shard`, the host and the port of each server in the option `group`.
+    pub shard_servers: Vec<(String, u16)>,
     /// The options of atomic slot migration.
     pub moves: MoveSettings,
 }
@@ -151,6 +153,7 @@ impl Default for Settings {
             blacklist_ttl_s: 60,
             preferred_endpoint: EndpointType::Ip,
             has_long_names: false,
+            shard_servers: Vec::new(),
             moves: MoveSettings::default(),
         }
     }

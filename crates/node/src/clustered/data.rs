@@ -40,6 +40,7 @@ pub fn roster(core: &Cluster, settings: &Settings) -> Roster {
     let peers = core.nodes().filter(|node| node.id() != own_id).map(|node| *node.id().as_bytes()).collect();
     let forgotten = core.forgotten().map(|id| *id.as_bytes()).collect();
     Roster::new(*own_id.as_bytes(), peers, core.siblings().map(sibling).collect(), forgotten)
+        .limited_to(settings.shard_servers.clone())
 }
 
 /// The event that the member must get for an action of the cluster's core, if any.

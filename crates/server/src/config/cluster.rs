@@ -82,6 +82,10 @@ pub fn settings(config: &Config, bus_port: u16) -> Settings {
             silence_timeout_ms: config.repl_timeout.get() as u64 * 1000,
         },
         has_long_names: config.shard().is_some(),
+        shard_servers: match config.shard() {
+            Some(_) => config.group.seeds().iter().map(|seed| (seed.host().to_owned(), seed.port())).collect(),
+            None => Vec::new(),
+        },
         preferred_endpoint: match config.cluster_preferred_endpoint_type {
             values::EndpointType::Ip => EndpointType::Ip,
             values::EndpointType::Hostname => EndpointType::Hostname,

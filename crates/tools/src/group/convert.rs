@@ -3,7 +3,7 @@
 //! The servers keep their data and their votes. Once the files are copied, a crash converts a server too, so each step
 //! first looks after whichever servers run in cluster mode by then.
 
-use super::decision::{self, Decision, Replies, wait};
+use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
 use super::primaries;
 use super::remote::{self, Remote, Timeout};
@@ -14,12 +14,13 @@ use crate::init::folders::{self, SERVER_FILE};
 use crate::init::shards::{self, OPEN_BUS, USUAL_PRIORITY};
 use crate::init::{self, updates};
 use crate::wording::{confirm, list, progress, say, warn};
+use base::machine::Machine;
 use base::shard::{BUS_OFFSET, ShardNumber};
 use base::slots::{SLOTS, Slot};
 use base::text::as_line;
 use client::AdminFolder;
 use client::access::Access;
-use client::admin_folder::GroupFile;
+use client::admin_folder::{GroupFile, address_of};
 use client::group::{Picture, with_running_shards};
 use client::health::Release;
 use client::listing::Address;
@@ -27,6 +28,8 @@ use client::server::Server;
 use client::shard_line::ShardLine;
 
 const OPTION: &str = "group-shard";
+/// The record of a group lists at most so many removed machines.
+const REMOVED_MAX: usize = 256;
 const UNCHANGED: &str = "Nothing was changed.";
 const REPEAT: &str =
     "When that is fixed, repeat the command soon: a half-converted group may not serve after a failover.";
@@ -67,7 +70,10 @@ pub fn run(options: &Options) -> Result<(), Error> {
         Ok(group.clone())
     })?;
 
-    let machines = before.machines().iter().filter_map(|server| machine_of(&before, server)).collect();
+    // A removed machine may have come back while an interrupted `--undo` did not keep it out.
+    let mut machines: Vec<Machine> =
+        before.machines().iter().filter_map(|server| machine_of(&before, server)).collect();
+    machines.retain(|machine| !admin.file().removed.contains(machine));
     line = line.with_machines(machines).map_err(init::Error::from)?;
     line.id = before.id().map(String::from);
     let mut file = admin.file().clone();
@@ -110,6 +116,9 @@ fn convert(
     }
 
     let notes = updates::record_shards(admin, |own| {
+        if !own.has_shards() {
+            own.removed = before.removed().iter().filter_map(|server| machine_of(before, server)).collect();
+        }
         for line in &file.shards {
             own.set_shard(line.clone());
         }
@@ -158,7 +167,10 @@ fn undo(
     remote.await_health(before)?;
 
     // The load balancer's file for shards suits both modes, and the other one does not.
-    let notes = updates::record_shards(admin, |file| file.shards.clear())?;
+    let notes = updates::record_shards(admin, |file| {
+        file.shards.clear();
+        file.removed.clear();
+    })?;
     say(format_args!("{} is a group without shards.", file.name));
     for note in notes {
         say(note);
@@ -176,7 +188,7 @@ fn restart_all(
 ) -> Result<(), Error> {
     let attend = |group: &Picture, replies: &Replies| {
         claim_slots(group, may_claim)?;
-        if wanted.is_some() { introduce(group, replies) } else { Ok(()) }
+        if wanted.is_some() { introduce(group, replies) } else { keep_out(group, &admin.file().removed) }
     };
 
     if have_files(&remote.look()?, wanted).is_err() {
@@ -191,7 +203,8 @@ fn restart_all(
     remote.set_patience(timeout.for_operator());
     remote.wait(REPEAT, |group, replies| {
         attend(group, replies)?;
-        have_files(group, wanted)
+        have_files(group, wanted)?;
+        if wanted.is_some() { list_present_machines(group, replies) } else { Ok(()) }
     })?;
     remote.set_patience(timeout.for_servers());
 
@@ -250,9 +263,14 @@ fn successor(group: &Picture, replies: &Replies) -> Decision<Option<Address>> {
     Ok(None)
 }
 
+/// The value that a server's next start gives an option, if that is another than the present one.
+fn next_value<'a>(server: &'a Server, option: &str) -> Option<&'a str> {
+    server.settings.as_ref()?.listed.get(option)?.next.as_deref()
+}
+
 /// The option `group-shard` of a server's next start.
 fn next_shard(server: &Server) -> Wanted {
-    match server.settings.as_ref().and_then(|settings| settings.listed.get(OPTION)?.next.as_ref()) {
+    match next_value(server, OPTION) {
         Some(next) => next.parse().ok(),
         None => server.shard,
     }
@@ -276,6 +294,39 @@ pub(super) fn have_files(group: &Picture, wanted: Wanted) -> Decision<()> {
     }
     let fault = if wanted.is_some() { "lacks" } else { "still has" };
     wait(format!("{SERVER_FILE} on {} {fault} the line `{OPTION} 1`", names(&lacking)))
+}
+
+/// Waits until the next start of each unconverted server would list all machines, and none that was removed. In a
+/// shard, that list decides which servers without cluster mode get data.
+fn list_present_machines(group: &Picture, replies: &Replies) -> Decision<()> {
+    for member in
+        group.members().filter(|member| member.server.shard.is_none() && !group.is_removed(&member.node.address))
+    {
+        let line = match next_value(member.server, "group") {
+            Some(next) => next.to_owned(),
+            None => replies.option(member.node, "group")?,
+        };
+        let lists = |address: &Address| line.split(' ').skip(1).any(|word| word == name(address));
+
+        if !group.machines().iter().all(lists) || group.removed().iter().any(lists) {
+            return wait(format!(
+                "the line `group` in {SERVER_FILE} on {} must list {}",
+                name(&member.node.address),
+                names(&group.machines())
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Puts machines back on the group's list of removed ones, as soon as the primary has left cluster mode.
+fn keep_out(group: &Picture, removed: &[Machine]) -> Decision<()> {
+    let Some(primary) = group.primary().filter(|primary| !primary.server.is_clustered) else { return Ok(()) };
+    let newest = &removed[removed.len().saturating_sub(REMOVED_MAX)..];
+    let Some(due) = newest.iter().map(address_of).find(|address| !group.is_removed(address)) else { return Ok(()) };
+
+    let request = Request::about(primary.node, "quorum", &["REMOVE"], &due, &[]);
+    Err(Order::new(request, format!("the primary does not keep {} out yet", name(&due))).into())
 }
 
 /// Whether anything shows that the slots are split.

@@ -17,8 +17,7 @@ use client::listing::Address;
 const REPEAT: &str = "Repeat the command to finish it.";
 /// The servers of a shard need the right to pass users on.
 pub const PASSWORD_NOTE: &str = "A machine that leaves still has the servers' password, which can create users in a group \
-    with shards, and a certificate for the cluster bus. Erase its disk, close the group's ports to it, and change that \
-    password: see docs/users.md.";
+    with shards. Erase its disk, and change that password: see docs/users.md.";
 
 pub fn run(parts: Vec<Part>, allows_unknown: bool) -> Result<(), Error> {
     if parts.is_empty() {

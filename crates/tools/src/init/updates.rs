@@ -97,11 +97,6 @@ pub fn prepare(
             for (keyword, value) in place.options() {
                 set_line(&folder, &file.name, keyword, value)?;
             }
-
-            // The folder may be from before a conversion.
-            if let Some(shard) = file.shard {
-                set_line(&folder, &file.name, "group-shard", &shard.to_string())?;
-            }
         }
     }
     Ok(())
@@ -173,6 +168,9 @@ fn update(
     let mut notes = Vec::new();
     if group.has_shards() != old.has_shards() {
         notes.extend(replace_balancer(admin, &group)?);
+        for machine in &group.removed {
+            retire(admin, machine, ShardNumber::FIRST)?;
+        }
     }
     if group.servers() != old.servers() {
         let standbys: Vec<Machine> = group.servers().into_iter().filter(is_standby).collect();
@@ -206,13 +204,10 @@ fn record_servers(admin: &AdminFolder, group: &GroupFile, standbys: &[Machine]) 
         }
     }
 
-    // A new copy of a machine's folder must not bring back the file of a server that has left.
     for machine in &old.machines {
-        let folder = root.join(name_of(machine));
         for shard in old.shards_on(machine) {
-            let has_left = group.has_shards() && !group.shards_on(machine).contains(&shard);
-            if has_left && folder.join(shard.file()).exists() {
-                files::set_aside(&folder, &shard.file())?;
+            if group.has_shards() && !group.shards_on(machine).contains(&shard) {
+                retire(admin, machine, shard)?;
             }
         }
     }
@@ -240,6 +235,12 @@ fn record_servers(admin: &AdminFolder, group: &GroupFile, standbys: &[Machine]) 
     Ok(notes)
 }
 
+/// A new copy of a machine's folder must not bring back the file of a server that has left.
+fn retire(admin: &AdminFolder, machine: &Machine, shard: ShardNumber) -> Result<(), Error> {
+    let folder = root_of(admin).join(name_of(machine));
+    if folder.join(shard.file()).exists() { files::set_aside(&folder, &shard.file()) } else { Ok(()) }
+}
+
 /// Shards need other ports and another check, so a conversion writes the whole file again.
 fn replace_balancer(admin: &AdminFolder, group: &GroupFile) -> Result<Option<String>, Error> {
     if group.address.is_none() {
@@ -263,7 +264,7 @@ fn replace_balancer(admin: &AdminFolder, group: &GroupFile) -> Result<Option<Str
     )))
 }
 
-/// Replaces the lines `group` and `shard` of a `group.conf` in one step, since they must agree.
+/// Replaces the lines `group`, `shard` and `removed` of a `group.conf` in one step, since they must agree.
 fn set_members(folder: &Path, group: &GroupFile) -> Result<(), Error> {
     let Some(bytes) = files::read(&folder.join(GROUP_FILE))? else { return Ok(()) };
     let text = Text::new(&bytes);
@@ -273,9 +274,9 @@ fn set_members(folder: &Path, group: &GroupFile) -> Result<(), Error> {
         match &line.keyword(0)[..] {
             b"group" => {
                 lines.push(group.group_line().into_bytes());
-                lines.extend(group.shards.iter().map(|shard| shard.to_string().into_bytes()));
+                lines.extend(group.shard_lines().into_iter().map(String::into_bytes));
             }
-            b"shard" => {}
+            b"shard" | b"removed" => {}
             _ => lines.push(line.bytes.to_vec()),
         }
     }

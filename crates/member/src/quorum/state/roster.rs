@@ -3,6 +3,7 @@
 //! The record of a shard has no room for removed machines, so each member asks its own view of the cluster. That view
 //! only withholds data and chooses among the changes that rule 12 allows. No majority depends on it.
 
+use crate::api::HostPort;
 use repl::mutants::{Mutant, breaks};
 use repl::{Contact, NodeId};
 
@@ -13,6 +14,8 @@ pub struct Roster {
     peers: Vec<NodeId>,
     siblings: Vec<Sibling>,
     forgotten: Vec<NodeId>,
+    /// With `group-shard`, the servers in the option `group`.
+    configured: Vec<HostPort>,
 }
 
 /// Another node of this server's shard.
@@ -65,7 +68,18 @@ impl Roster {
         if breaks(Mutant::QuorumServesForgotten) {
             return Self::default();
         }
-        Self { own_id: Some(own_id), peers, siblings, forgotten }
+        Self { own_id: Some(own_id), peers, siblings, forgotten, configured: Vec::new() }
+    }
+
+    /// Keeps out each replica without cluster mode that is neither a sibling nor one of these servers. A conversion drops
+    /// the record's list of removed machines, which would otherwise return.
+    pub fn limited_to(self, configured: Vec<HostPort>) -> Self {
+        Self { configured, ..self }
+    }
+
+    fn is_excluded(&self, replica: &Contact) -> bool {
+        let is_it = |(host, port): &HostPort| *port == replica.port && host == replica.ip();
+        !self.configured.is_empty() && !self.configured.iter().any(is_it)
     }
 
     pub(crate) fn own_id(&self) -> Option<NodeId> {
@@ -79,8 +93,9 @@ impl Roster {
             // A server that has met nobody has lost its own view, and must be able to hand its role over.
             Some(_) if self.peers.is_empty() && self.forgotten.is_empty() => Standing::Good,
             Some(_) => Standing::Unknown,
-            None if self.forgotten.is_empty() => Standing::Good,
             None if self.siblings.iter().any(|sibling| sibling.is(replica)) => Standing::Good,
+            None if self.is_excluded(replica) => Standing::Unknown,
+            None if self.forgotten.is_empty() => Standing::Good,
             None => Standing::Doubtful,
         }
     }
@@ -121,6 +136,16 @@ mod tests {
             assert_eq!(Roster::default().standing_of(&replica(id, host)), Standing::Good);
         }
         assert_eq!(roster(&[]).standing_of(&replica(None, "elsewhere")), Standing::Good);
+    }
+
+    #[test]
+    fn a_converted_group_takes_no_unconverted_server_that_it_does_not_list() {
+        let roster = roster(&[]).limited_to(vec![("db3".into(), 6379)]);
+        for (id, host, gets_data) in
+            [(None, "db2", true), (None, "db3", true), (None, "db4", false), (Some(b'b'), "db4", true)]
+        {
+            assert_eq!(roster.standing_of(&replica(id, host)).gets_data(), gets_data, "{id:?} at {host}");
+        }
     }
 
     #[test]
