@@ -1,8 +1,11 @@
 //! The folders that `rekindle init` of a release wrote still make a group.
 
 use super::{copy_folder, fixtures};
+use crate::support::session::replay;
+use crate::support::shell::Shell;
 use crate::support::shop::Running;
 use crate::support::{Folder, PATIENCE, free_range, program, wait_until};
+use client::admin_folder::GroupFile;
 use std::fs;
 use std::process::Command;
 
@@ -82,5 +85,31 @@ fn the_intermediate_ca_of_a_folder_signs_and_follows_each_certificate() {
 
         let chain = fs::read(folder.file("127.0.0.1/server.crt")).unwrap();
         assert!(chain.ends_with(&fs::read(authority.join("intermediates.crt")).unwrap()));
+    }
+}
+
+#[test]
+fn the_folders_of_init_with_shards_found_a_cluster() {
+    for fixture in fixtures("init-shards") {
+        let Some(shell) = Shell::isolated() else { return };
+        let session = format!(
+            "\n```console\n$ cp -R {} shop; mount -t tmpfs none /mnt; export REKINDLE_GROUP=shop/admin\n\
+             $ for file in shop/127*/*.conf; do rekindle server $file >$file.log & done\n\
+             $ rekindle group found\n...Founded shop with 2 shards...\n```",
+            fixture.display()
+        );
+        replay(&shell, &session);
+    }
+}
+
+#[test]
+fn the_lines_of_shards_keep_their_meaning() {
+    for fixture in fixtures("shards.conf") {
+        let file = GroupFile::parse(&fs::read(fixture).unwrap()).unwrap();
+        let servers: Vec<String> = file.servers().iter().map(ToString::to_string).collect();
+
+        assert_eq!(servers, ["db1", "db2", "db4", "db5:6399", "db6:6399", "db7:7020"]);
+        assert_eq!([&file.shards[0].id, &file.shards[1].id], [&file.founded, &None]);
+        assert_eq!(file.removed, ["db3".parse().unwrap()]);
     }
 }
