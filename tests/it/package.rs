@@ -20,9 +20,15 @@ fn needrestart_is_kept_from_the_server_of_a_group_alone() {
         eval shift; die $@ if $@;
         my %rules = %{$nrconf{override_rc}};
         for my $unit (@ARGV) { print "$unit " if grep { $unit =~ /$_/ && !$rules{$_} } keys %rules }"#;
-    let units = ["dbus.service", "rekindle.service", "rekindle-group-archive.service", "redis-server.service"];
+    let units = [
+        "dbus.service",
+        "rekindle.service",
+        "rekindle@2.service",
+        "rekindle-group-archive.service",
+        "redis-server.service",
+    ];
     let output = Command::new("perl").args(["-e", script, &document("deploy/debian/needrestart")]).args(units).output();
-    assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), "dbus.service rekindle.service ");
+    assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), "dbus.service rekindle.service rekindle@2.service ");
 }
 
 #[test]
