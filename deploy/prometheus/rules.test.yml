@@ -618,3 +618,59 @@ tests:
       - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{alertname="RekindleUnsafeOption",group="sick"}', value: 1}]
+
+  # Two shards on one machine. In the sick group, only the second lacks its primary and its archiver.
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'rekindle_group_shard{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 1x40}
+      - {series: 'redis_cluster_size{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 2x40}
+      - {series: 'rekindle_quorum_state{group="healthy",instance="db1:6381",job="rekindle-healthy",state="leading"}', values: 1x40}
+      - {series: 'rekindle_archive_expected{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 1x40}
+      - {series: 'rekindle_quorum_elections_total{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 0+0.4x40}
+      - {series: 'redis_memory_used_rss_bytes{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 30x40}
+      - {series: 'rekindle_memory_ceiling_bytes{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 100x40}
+      - {series: 'redis_aof_base_size_bytes{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 30x40}
+      - {series: 'rekindle_disk_free_bytes{group="healthy",instance="db1:6381",job="rekindle-healthy"}', values: 200x40}
+      - {series: 'rekindle_group_shard{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 2x40}
+      - {series: 'redis_cluster_size{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 2x40}
+      - {series: 'rekindle_quorum_state{group="healthy",instance="db1:6391",job="rekindle-healthy",state="leading"}', values: 1x40}
+      - {series: 'rekindle_archive_expected{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 1x40}
+      - {series: 'rekindle_quorum_elections_total{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 0+0.4x40}
+      - {series: 'redis_memory_used_rss_bytes{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 30x40}
+      - {series: 'rekindle_memory_ceiling_bytes{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 100x40}
+      - {series: 'redis_aof_base_size_bytes{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 30x40}
+      - {series: 'rekindle_disk_free_bytes{group="healthy",instance="db1:6391",job="rekindle-healthy"}', values: 200x40}
+      - {series: 'rekindle_group_shard{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 1x40}
+      - {series: 'redis_cluster_size{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 2x40}
+      - {series: 'rekindle_quorum_state{group="sick",instance="db1:6381",job="rekindle-sick",state="leading"}', values: 1x40}
+      - {series: 'rekindle_archive_expected{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 1x40}
+      - {series: 'rekindle_quorum_elections_total{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 0+0.4x40}
+      - {series: 'redis_memory_used_rss_bytes{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 40x40}
+      - {series: 'rekindle_memory_ceiling_bytes{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 100x40}
+      - {series: 'redis_aof_base_size_bytes{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 40x40}
+      - {series: 'rekindle_disk_free_bytes{group="sick",instance="db1:6381",job="rekindle-sick"}', values: 200x40}
+      - {series: 'rekindle_group_shard{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 2x40}
+      - {series: 'redis_cluster_size{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 2x40}
+      - {series: 'rekindle_quorum_state{group="sick",instance="db1:6391",job="rekindle-sick",state="leading"}', values: 0x40}
+      - {series: 'rekindle_archive_expected{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 1x40}
+      - {series: 'rekindle_connected_archivers{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 0x40}
+      - {series: 'rekindle_quorum_elections_total{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 0+1x40}
+      - {series: 'redis_memory_used_rss_bytes{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 40x40}
+      - {series: 'rekindle_memory_ceiling_bytes{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 100x40}
+      - {series: 'redis_aof_base_size_bytes{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 40x40}
+      - {series: 'rekindle_disk_free_bytes{group="sick",instance="db1:6391",job="rekindle-sick"}', values: 200x40}
+      - {series: 'rekindle_group_shard{group="converting",instance="a",job="rekindle"}', values: 1x40}
+      - {series: 'rekindle_quorum_state{group="converting",instance="b",job="rekindle",state="leading"}', values: 1x40}
+    promql_expr_test:
+      - expr: count by (alertname, group, shard) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="RekindleNoCommitQuorum",group="sick",shard="2"}', value: 1}
+          - {labels: '{alertname="RekindleArchiverMissing",group="sick",shard="2"}', value: 1}
+          - {labels: '{alertname="RekindleRepeatedElections",group="sick"}', value: 1}
+          - {labels: '{alertname="RekindleMemoryNearCeiling",group="sick"}', value: 1}
+          - {labels: '{alertname="RekindleDiskNearlyFull",group="sick"}', value: 1}

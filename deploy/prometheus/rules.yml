@@ -117,20 +117,22 @@ groups:
           summary: "The group {{ $labels.group }} has lost its archiver"
           description: Later writes cannot be restored. Start `rekindle archive run`, or read its log. If it is gone for good, run `rekindle cli config resetstat`.
 
+      # The archiver must reach each shard.
       - alert: RekindleArchiverMissing
-        expr: max by (group) (rekindle_archive_expected) unless sum by (group) (rekindle_connected_archivers) > 0
+        expr: max by (group) (rekindle_archive_expected) unless sum by (group) (rekindle_connected_archivers) > 0 or on (group) (count_values by (group) ("shard", rekindle_group_shard and on (group) rekindle_archive_expected) unless count_values by (group) ("shard", rekindle_group_shard and on (job, instance) rekindle_connected_archivers > 0) unless on (group) (rekindle_connected_archivers > 0 unless on (job, instance) rekindle_group_shard))
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "The group {{ $labels.group }} should have an archiver, and has none"
+          summary: "The group {{ $labels.group }} should have an archiver, and has none{{ with $labels.shard }} for shard {{ . }}{{ end }}"
           description: No write is backed up. Start `rekindle archive run`, or read its log. To do without, run `rekindle cli config set archive-expected no`.
 
+      # Each shard needs its own primary. During a conversion, that primary may have no shard number yet.
       - alert: RekindleNoCommitQuorum
-        expr: count by (group) (rekindle_quorum_epoch) unless count by (group) (rekindle_quorum_state{state=~"leading|closing"} == 1)
+        expr: count by (group) (rekindle_quorum_epoch) unless count by (group) (rekindle_quorum_state{state=~"leading|closing"} == 1) or on (group) (count_values by (group) ("shard", rekindle_group_shard) unless count_values by (group) ("shard", rekindle_group_shard and on (job, instance) rekindle_quorum_state{state=~"leading|closing"} == 1) unless on (group) (rekindle_quorum_state{state=~"leading|closing"} == 1 unless on (job, instance) rekindle_group_shard))
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The group {{ $labels.group }} has no primary that can commit"
+          summary: "The group {{ $labels.group }} has no primary that can commit{{ with $labels.shard }} in shard {{ . }}{{ end }}"
           description: Start the voters that `rekindle group` shows as down. Only if a majority is lost for good, run `rekindle group recover HOST` with a survivor.
 
       - alert: RekindleVoterMissing
@@ -165,8 +167,9 @@ groups:
           summary: "A disaster would cost the group {{ $labels.group }} {{ $value | humanizeDuration }} of writes"
           description: "The standby site {{ $labels.site }} is behind or does not answer. `rekindle group` says why."
 
+      # A rolling restart has a few elections in each shard.
       - alert: RekindleRepeatedElections
-        expr: sum by (group) (increase(rekindle_quorum_elections_total[10m])) > 5
+        expr: sum by (group) (increase(rekindle_quorum_elections_total[10m])) > 5 unless sum by (group) (increase(rekindle_quorum_elections_total[10m])) <= 5 * max by (group) (redis_cluster_size)
         labels: {severity: warning}
         annotations:
           summary: "The group {{ $labels.group }} keeps electing"
@@ -188,21 +191,23 @@ groups:
           summary: "{{ $labels.instance }} uses more than 90 % of maxmemory"
           description: It refuses writes at the limit. Delete keys, or run `rekindle cli config set maxmemory SIZE`.
 
+      # The servers of a machine's shards share its memory.
       - alert: RekindleMemoryNearCeiling
-        expr: redis_memory_used_rss_bytes / rekindle_memory_ceiling_bytes > 0.75
+        expr: redis_memory_used_rss_bytes / rekindle_memory_ceiling_bytes > 0.75 or sum by (job, group, machine) (label_replace(redis_memory_used_rss_bytes and on (job, instance) rekindle_group_shard, "machine", "$1", "instance", "(.*):[0-9]+")) / max by (job, group, machine) (label_replace(rekindle_memory_ceiling_bytes and on (job, instance) rekindle_group_shard, "machine", "$1", "instance", "(.*):[0-9]+")) > 0.75
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses more than 75 % of the memory of its machine or container"
+          summary: "{{ or $labels.instance $labels.machine }} uses more than 75 % of the memory of its machine or container"
           description: The kernel kills it at that limit, and its replicas have the same data. Add memory, delete keys, or run `rekindle cli config set maxmemory SIZE`.
 
       # The file doubles before its rewrite, and a rewrite and a save each write another copy.
+      # The servers of a machine's shards share its disk.
       - alert: RekindleDiskNearlyFull
-        expr: rekindle_disk_free_bytes < 3 * redis_aof_base_size_bytes or (rekindle_disk_free_bytes < clamp_max(rekindle_disk_size_bytes / 10, 10 * 1024 ^ 3) and redis_aof_base_size_bytes)
+        expr: rekindle_disk_free_bytes < 3 * redis_aof_base_size_bytes or (rekindle_disk_free_bytes < clamp_max(rekindle_disk_size_bytes / 10, 10 * 1024 ^ 3) and redis_aof_base_size_bytes) or min by (job, group, machine) (label_replace(rekindle_disk_free_bytes and on (job, instance) rekindle_group_shard, "machine", "$1", "instance", "(.*):[0-9]+")) < 3 * sum by (job, group, machine) (label_replace(redis_aof_base_size_bytes and on (job, instance) rekindle_group_shard, "machine", "$1", "instance", "(.*):[0-9]+"))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is nearly full"
+          summary: "The disk of {{ or $labels.instance $labels.machine }} is nearly full"
           description: A full disk stops its writes, and its replicas have the same data. Enlarge the disk, or delete files or keys. `rekindle group` says how much room it needs.
 
       - alert: RekindleOutOfMemory

@@ -7,6 +7,9 @@ use crate::services::history::Event;
 use member::quorum::{Finding, Sighting};
 
 pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
+    if let Some(shard) = e.config().shard() {
+        rows!(out, "group_shard" => shard.get(), Gauge "rekindle_group_shard": "The option group-shard, if it is set.";);
+    }
     if out.is_for_prometheus() {
         return group_options::count_unsafe(source, out);
     }
@@ -15,9 +18,6 @@ pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &m
     rows!(out, "group_writes" => obstacle.unwrap_or_else(|| "ok".into()););
     if let Some(machine) = &e.config().group_machine.0 {
         rows!(out, "group_machine" => machine.to_string(););
-    }
-    if let Some(shard) = e.config().shard() {
-        rows!(out, "group_shard" => shard.get(););
     }
     // List only the replicas that have logged in as the reader's user. Any user who may replicate can announce any address, but the reader
     // risks nothing by sending its password to a replica that already knows that login.
