@@ -141,6 +141,8 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::production::Row>,
     },
+    /// CPU per write and at rest with three shards from `rekindle init`, beside one group and the peers' clusters
+    Shards(Common),
     /// How long the group of `rekindle init` takes to recover from a fault, beside an earlier release as the peer
     Recovery {
         #[command(flatten)]
@@ -255,7 +257,7 @@ const DOWN_AFTER_MS: u32 = 30_000;
 const ROUND_LIMIT: Duration = Duration::from_secs(600);
 /// The measurements of `all`.
 const ALL: &str = "throughput floor threads cache latency messaging replicas memory families snapshot fullsync stalls \
-                   durability scrapes connections failover quorum cluster relay watching tls big-reads big-writes production";
+                   durability scrapes connections failover quorum cluster relay watching tls big-reads big-writes production shards";
 
 #[derive(Debug, Args)]
 struct Common {
@@ -334,6 +336,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
         Run::Production { common, only } => runs::production::run(&plan(common)?, &only),
+        Run::Shards(common) => runs::shards::run(&plan(common)?),
         Run::Recovery { common, selection } => runs::recovery::run(&plan(common)?, &selection),
         Run::BigWrites(common) => runs::big_writes::run(&plan(common)?),
         Run::Stalls(common) => runs::sync::stalls(&plan(common)?).map(no_figures),

@@ -27,7 +27,13 @@ fn shared_setup(results: &Results) -> Result<&Setup> {
         }
     }
     let most = groups.iter().max_by_key(|(_, parts)| parts.len()).context("there are no results")?.0;
-    if let Some((_, parts)) = groups.iter().find(|(setup, _)| setup.products != most.products) {
+
+    // The headlines share one heading. Any other section names its own version of Rekindle.
+    let differs = |(setup, parts): &&(&Setup, Vec<&str>)| {
+        let has_headline = HEADLINES.iter().any(|[_, part, ..]| parts.contains(part));
+        setup.products[1..] != most.products[1..] || has_headline && setup.products != most.products
+    };
+    if let Some((_, parts)) = groups.iter().find(differs) {
         anyhow::bail!("these parts are of other versions than the rest: {}", parts.join(","));
     }
     Ok(most)
@@ -68,6 +74,7 @@ pub fn render(results: &Results, recovery: Option<&Saved>) -> Result<Vec<(String
                 "This section is of another build and run than most others, on {cores} cores ({processor})."
             ));
         }
+        let products = product_names(&saved.setup);
         if !section.chart.is_empty() {
             let path = format!("charts/{}.svg", section.part);
             blocks.push(format!("![{}: a bar chart of the table below]({path})", section.title));
@@ -343,6 +350,8 @@ mod tests {
         let mut mixed = results();
         mixed.get_mut("load").unwrap().setup.cores = 64;
         assert_eq!(render(&mixed, None).unwrap().last().unwrap().1.matches("of another build and run").count(), 1);
+        mixed.get_mut("load").unwrap().setup.products[0].1 = "2.0".into();
+        assert!(render(&mixed, None).is_ok());
         mixed.get_mut("load").unwrap().setup.products[1].1 = "1.0".into();
         assert!(render(&mixed, None).unwrap_err().to_string().contains("other versions"));
         let mut incomplete = results();

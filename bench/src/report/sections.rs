@@ -63,6 +63,15 @@ pub const SECTIONS: &[Section] = &[
          so the rates are far below those of three machines.",
     ),
     section(
+        "shards",
+        "Three shards",
+        "Rekindle runs as `rekindle init --shards 3` sets it up: nine servers with TLS and `appendfsync always`. A peer has a cluster of three\n\
+         primaries with two replicas each, and the same two options. Its clients end each batch with `WAIT 1 0`, so that two disks have the\n\
+         writes, as with Rekindle. \"One group\" is Rekindle without shards, with all clients at its primary.\n\n\
+         48 threads write values of 64 bytes to 96,000 keys, a third of them at each primary. CPU is that of all servers. They share the cores and\n\
+         one disk, so the rates do not show what shards gain on machines of their own.",
+    ),
+    section(
         "big-reads",
         "Big reads",
         "One client reads 2 million keys, or a collection of 1 million elements, while another one sends `PING` after `PING`. `SINTERCARD`\n\

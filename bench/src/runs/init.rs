@@ -13,6 +13,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub const MACHINES: usize = 3;
+/// The distance between the ports of a machine's shards.
+pub const SHARD_STEP: u16 = 10;
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// What each process of the load sends.
@@ -50,11 +52,22 @@ fn free_ports(count: u16) -> Result<u16> {
 
 impl Folders {
     pub fn write(ours: &Product) -> Result<Folders> {
-        let (folder, first) = (Folder::new()?, free_ports(3 * MACHINES as u16)?);
+        Self::with_shards(ours, 1)
+    }
+
+    /// One shard stands for a group without shards.
+    pub fn with_shards(ours: &Product, shards: u16) -> Result<Folders> {
+        let folder = Folder::new()?;
+        let first = free_ports(SHARD_STEP * shards)?;
         let ports: Vec<u16> = (first..).step_by(3).take(MACHINES).collect();
         let (at, program) = (folder.path().display().to_string(), ours.path.display().to_string());
         let hosts: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let words = ["-C", &at, &program, "init", "group", &hosts[0], &hosts[1], &hosts[2], "--data-dir", &at];
+        let count = shards.to_string();
+        let mut words = vec!["-C", &at, &program, "init", "group", &hosts[0], &hosts[1], &hosts[2], "--data-dir", &at];
+        if shards > 1 {
+            words.extend(["--shards", &count]);
+        }
+
         let output = output_of(Path::new("env"), &words)?;
         let password = std::fs::read_to_string(folder.path().join("group/admin/app.password")).context(output)?;
         let mut connector = SslConnector::builder(SslMethod::tls_client())?;
@@ -124,7 +137,7 @@ pub struct Running {
     pub _processes: (Vec<Helper>, Vec<Server>),
 }
 
-fn await_port(port: u16) -> Result<()> {
+pub fn await_port(port: u16) -> Result<()> {
     until("the start", || Ok(TcpStream::connect(("127.0.0.1", port)).is_ok()))
 }
 

@@ -26,6 +26,7 @@ pub mod relay;
 pub mod replicas;
 mod results;
 pub mod scrapes;
+pub mod shards;
 pub mod sizes;
 pub mod sync;
 pub mod threads;
