@@ -107,7 +107,8 @@ fn every_option_has_a_description_of_one_or_two_sentences() {
 
 #[test]
 fn every_number_has_a_unit() {
-    let without = ["replica-priority", "background-nice", "lfu-log-factor", "maxmemory-eviction-tenacity"];
+    let without =
+        ["replica-priority", "group-shard", "background-nice", "lfu-log-factor", "maxmemory-eviction-tenacity"];
     for option in OPTIONS.iter().filter(|option| matches!(option.support, Support::Works(_))) {
         // The sign of `list-max-listpack-size` chooses its unit.
         let has_none =

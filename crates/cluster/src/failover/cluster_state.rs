@@ -55,8 +55,9 @@ impl State {
         if core::mem::replace(&mut self.is_in_minority, outage == Some(Outage::Minority)) {
             self.writable_at = self.writable_at.max(cx.now() + cx.node_timeout().clamp(500, 5000));
         }
-        // The primary of a commit quorum cannot answer once it has a successor, so it need not wait to hear of one.
-        if cx.view.myself().is_replica() || cx.group.is_serving() && !breaks(Mutant::WinnerAwaitsSuccessor) {
+        // The winner in a commit quorum cannot answer once it has a successor, so it need not wait to hear of one.
+        let has_won = cx.group.is_serving() && cx.elected_epoch.is_some();
+        if cx.view.myself().is_replica() || has_won && !breaks(Mutant::WinnerAwaitsSuccessor) {
             self.writable_at = 0;
         }
         match outage {

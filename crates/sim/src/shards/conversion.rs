@@ -126,9 +126,11 @@ impl Converter {
             Stage::Splitting => self.split(world),
             Stage::Lagging(until) => self.lag(world, until),
             Stage::Finishing | Stage::Done => {
-                self.restart_converted(world)?;
+                let restarted = self.restart_converted(world);
                 introduce(world, 0..world.machine_count())?;
                 converted_leader(world)?;
+                restarted?;
+
                 let replicas = group(world).filter_map(|s| world.running(s)).filter(|core| core.myself().is_replica());
                 (replicas.count() + 1 == group(world).len()).then_some(Stage::Done)
             }

@@ -258,7 +258,7 @@ pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
 fn force_shard(seed: u64, order: Order, is_spare_late: bool) -> Verdict {
     /// Far fewer than the clients send in the six seconds until the cut ends, and more than fit into the rest of the run.
     const WRITES_MIN: u64 = 20;
-    let mut plan = Plan { promise: Promise::Nothing, ..Plan::quiet(&[5, 3], 3) };
+    let mut plan = Plan { promise: Promise::Nothing, requires_coverage: true, ..Plan::quiet(&[5, 3], 3) };
     plan.stage.seed = seed;
     plan.stage.servers[3..5].iter_mut().for_each(|spare| spare.priority = 200);
     let cut = Fault { ms: 9000, ..fault(0, Target::Any(0), Kind::Strike(FaultKind::Isolate(1 << 1, Way::Both))) };
