@@ -82,7 +82,7 @@ fn a_second_conversion_shares_what_the_group_has_and_a_member_with_old_files_sta
 
     // The primary commits with the laggard's vote.
     shop.kill(laggard % 3 + 1, 1);
-    wait_until(PATIENCE, || printed_by(&shop, shop.primary(1), 1, "SET b value") == "OK");
+    wait_until(PATIENCE, || printed_by(&shop, shop.primary(1), 1, "ACL SETUSER late reset") == "OK");
 }
 
 /// The company signs only for TLS servers. The stranger has a good certificate, and lacks only the password.
