@@ -56,8 +56,14 @@ fn await_keys(shop: &mut Shards, archiver: &Running, keys: usize) -> String {
 fn run_archived(shop: &mut Shards, line: &str, keys: usize) {
     let mut running = shop.spawn(line);
     let mut moments = BTreeSet::new();
+    let mut seen_lines = None;
     holds_within(SILENCE_LIMIT, || {
-        moments.extend(latest_moment(shop));
+        shop.supervise();
+        // One look for each line of progress leaves the servers of a small machine some time.
+        let lines = running.printed().lines().count();
+        if seen_lines.replace(lines) != Some(lines) {
+            moments.extend(latest_moment(shop));
+        }
         running.has_ended()
     });
     running.finish().expect(0, &[]);

@@ -69,6 +69,10 @@ fn routes(catalog: &Catalog) -> Vec<Route> {
     routes
 }
 
+fn scope_of(route: &Route) -> Scope {
+    route.steps.last().map_or(route.base.scope, |step| step.segment.scope)
+}
+
 impl Check<'_> {
     /// Continues with what is not done yet, until an object cannot be read.
     fn proceed(&mut self, catalog: &Catalog) -> Result<(), Fault> {
@@ -79,10 +83,10 @@ impl Check<'_> {
             }
             match rebuild(self.store, &route, &self.config, route.base.at_ms, &|bytes| self.bar.inc(bytes)) {
                 Ok(replayer) => {
-                    let scope = route.steps.last().map_or(route.base.scope, |step| step.segment.scope);
-                    if scope == Scope::Server
+                    if scope_of(&route) == Scope::Server
                         && let Some(slots) = partial_slots(&replayer)
                     {
+                        self.stops.push(Stop::OneShard(route.base));
                         self.problems.insert(format!(
                             "at offset {}, {}",
                             route.end(),
@@ -134,6 +138,8 @@ impl Check<'_> {
 /// Where a replay ends although all objects are intact.
 enum Stop {
     Base(Base),
+    /// This base leads to one shard's data under the names of a whole server.
+    OneShard(Base),
     Command(Position),
 }
 
@@ -142,6 +148,7 @@ impl Stop {
     fn on(&self, view: &mut View, route: &Route) -> Option<i64> {
         match self {
             Self::Base(base) => (route.base == *base).then_some(base.at_ms),
+            Self::OneShard(base) => (route.base == *base && scope_of(route) == Scope::Server).then_some(base.at_ms),
             Self::Command(at) => {
                 let step = route
                     .steps

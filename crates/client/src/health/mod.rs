@@ -161,7 +161,7 @@ impl Health {
             level,
             summary,
             survivable_losses: machines::survivable_losses(topology, &groups),
-            archive: topology.servers().filter_map(|seen| seen.server.archive).max_by_key(|lag| lag.ms),
+            archive: archive_lag(topology),
             disaster_cost,
             findings,
             weaker_promises,
@@ -204,6 +204,14 @@ impl Health {
         };
         text
     }
+}
+
+/// In a cluster, one shard's lag says nothing about the archive while another shard's is unknown.
+fn archive_lag(topology: &Topology) -> Option<ArchiveLag> {
+    if topology.slot_owners().filter(|seen| seen.server.archive.is_some()).count() < topology.shards.len() {
+        return None;
+    }
+    topology.servers().filter_map(|seen| seen.server.archive).max_by_key(|lag| lag.ms)
 }
 
 /// A node's address in the form that the commands of `rekindle group` accept.

@@ -118,6 +118,7 @@ fn each_fault_has_its_command() {
         let cures: String = health.findings.iter().map(|finding| finding.cure.as_str()).collect();
         let is_by_hand = ["CLUSTER ", "--cluster", "REPLICAOF", "QUORUM "].iter().any(|word| cures.contains(word));
 
+        assert_eq!(health.archive, None, "no state has the lag of all shards");
         assert!(health.summary == summary && cures.contains(cure) && !is_by_hand, "{lines} {changes}: {health:#?}");
     }
 }
