@@ -78,6 +78,7 @@ fn run_archived(shop: &mut Shards, line: &str, keys: usize) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_running_archiver_follows_the_conversion_and_a_new_shard() {
     let store = Folder::new();
     let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));

@@ -12,6 +12,7 @@ fn bad_input_is_refused_with_its_cause_before_anything_is_written() {
         ("a b c d e f --shards 1", "Use --shards 2 or more"),
         ("a b c --shards 0", "from 1 to 32"),
         ("a b c --shards 33", "from 1 to 32"),
+        ("a b c_0123456789.0123456789.0123456789.example.com --shards 2", "no underscore"),
         ("a b a --shards 2", "named twice"),
         ("a:7000 a:7010 c --shards 2", "both need the port 7010"),
         ("a:7000 a:7012 c --shards 2", "both need the port 7012"),

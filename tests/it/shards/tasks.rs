@@ -65,7 +65,6 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
 
     for (line, text) in [
         ("group failover db2", "Handing over"),
-        ("group restart", "is back"),
         ("group add db4 --like db3", "has caught up"),
         ("group remove db3", "is removed"),
     ] {
@@ -75,6 +74,14 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
     assert!(has_spread_primaries(&shop, 3));
     shop.kill_machine(3);
     shop.run("init --renew").expect(0, &[&shop.host(4)]);
+
+    // The machine has left with the servers' password, on which the cluster bus rests too.
+    shop.run("cli --cluster call acl setuser server >changed").expect(0, &[]);
+    for folder in [shop.file(1, ""), shop.file(2, ""), shop.file(4, ""), shop.folder.file("shop/admin")] {
+        fs::write(format!("{folder}/server.password"), "changed\n").unwrap();
+    }
+    interrupt_and_repeat(&mut shop, "group restart", "is back");
+    load.check("group restart", OUTAGE_MAX);
 
     shop.freeze_machine(2);
     load.check("the loss of a machine", OUTAGE_MAX);

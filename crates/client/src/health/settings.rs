@@ -97,6 +97,10 @@ fn next_start(at: usize, settings: &Settings, found: &mut Findings) {
     }
 
     for (option, setting) in settings.listed.iter().filter(|(name, _)| !follows_appendonly(settings, name)) {
+        // `rekindle group add` and `remove` rewrite that line, which needs no restart.
+        if option == "group" {
+            continue;
+        }
         let Some(next) = &setting.next else { continue };
         let value = shown(&setting.value);
         let reason = format!("{option} is {value}, but the next start changes it to {}.", shown(next));

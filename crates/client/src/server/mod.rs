@@ -56,6 +56,8 @@ pub struct Server {
     pub ops_per_s: u64,
     /// The keys in all databases.
     pub keys: u64,
+    /// The databases that have keys.
+    pub databases: Vec<u32>,
     /// The option `group-name`.
     pub group_name: Option<String>,
     /// The machine for which the server's folder was written. Only a server with the option `group` has one.
@@ -173,6 +175,7 @@ impl Server {
             unchanged_ms: last_event_ms.map(|at_ms: u64| (info.count("server_time_usec") / 1000).saturating_sub(at_ms)),
             ops_per_s: info.count("instantaneous_ops_per_sec"),
             keys: info.sum_of_databases("keys"),
+            databases: info.numbered("db").map(|(number, _)| number).collect(),
             group_name: info.text("group_name"),
             machine: info.text("group_machine"),
             shard: info.get("group_shard").parse().ok(),

@@ -164,7 +164,6 @@ fn undo(
 
     updates::record_mode(admin, &file.machines, None, None)?;
     restart_all(remote, admin, None, true, &options.timeout)?;
-    remote.await_health(before)?;
 
     // The load balancer's file for shards suits both modes, and the other one does not.
     let notes = updates::record_shards(admin, |file| {
@@ -400,8 +399,8 @@ fn explanation(file: &GroupFile, group: &Picture) -> String {
         ),
     };
 
-    let fields = group.primary().into_iter().flat_map(|primary| primary.node.info().numbered("db"));
-    let databases: Vec<u32> = fields.map(|(number, _)| number).filter(|number| *number != 0).collect();
+    let mut databases = group.primary().map_or(Vec::new(), |primary| primary.server.databases.clone());
+    databases.retain(|number| *number != 0);
     if !databases.is_empty() {
         text += &format!(
             "- Most cluster clients use only database 0, and there are keys in database {}.\n",

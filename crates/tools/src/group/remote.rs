@@ -27,6 +27,8 @@ pub const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(100);
+/// A look asks all servers of all shards, so the pause grows with the shards, up to this factor.
+const PAUSE_FACTOR_MAX: usize = 10;
 /// How long a refusal waits for its reason to pass. A server that was just started needs a moment.
 const GRACE: Duration = Duration::from_secs(5);
 /// How long an election, or a supervisor's restart of a server, may take.
@@ -310,9 +312,14 @@ impl Remote {
 
         let began = Instant::now();
         while is_behind(&self.look()?) && began.elapsed() < SETTLING_TIME {
-            std::thread::sleep(PAUSE);
+            self.pause();
         }
         Ok(())
+    }
+
+    fn pause(&self) {
+        let shards = self.admin.as_ref().map_or(0, |admin| admin.file().shards.len());
+        std::thread::sleep(PAUSE * shards.clamp(1, PAUSE_FACTOR_MAX) as u32);
     }
 
     fn repeat<T>(&mut self, manner: Manner, advice: &str, mut decide: impl Decide<T>) -> Result<T, Error> {
@@ -357,7 +364,7 @@ impl Remote {
             if (manner != Manner::Check || pending.is_measured()) && watch.take_report(now, &pending) {
                 self.bar.suspend(|| progress(format_args!("Waiting: {}.", pending.text())));
             }
-            std::thread::sleep(PAUSE);
+            self.pause();
         }
     }
 

@@ -7,6 +7,7 @@ use super::primaries::{Primaries, Primary};
 use super::words::name;
 use base::shard::ShardNumber;
 use base::slots::{SLOTS, Slot};
+use client::group::neighbours;
 use client::tool::size;
 use client::topology::{Member, Seen, Topology};
 use resp::Value;
@@ -93,12 +94,10 @@ fn lack_of(topology: &Topology, member: Member, arriving: &Flow, leaving: &Flow)
         return Some(format!("it would hold {}, and its maxmemory is {}", size(needed), size(limit)));
     }
 
-    let is_neighbour = |seen: &Seen| topology.hosts.are_same(&seen.node.address, &member.node.address);
-    let on_machine: Vec<Seen> = topology.servers().filter(is_neighbour).collect();
+    let on_machine = neighbours(topology, alone[0]);
 
     // The limit of a container or a unit is the server's own.
-    let machine_bytes = member.node.info().count("total_system_memory");
-    for (servers, ceiling) in [(&alone[..], memory.ceiling_bytes), (&on_machine[..], machine_bytes)] {
+    for (servers, ceiling) in [(&alone[..], memory.ceiling_bytes), (&on_machine[..], memory.machine_bytes)] {
         let growth = arriving.through(servers).saturating_sub(leaving.through(servers));
         let needed = total(servers.iter().map(|seen| seen.server.memory.used_bytes)).saturating_add(growth);
         if growth > 0 && ceiling > 0 && needed > ceiling / 100 * MEMORY_PERCENT_MAX {

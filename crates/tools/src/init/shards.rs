@@ -47,6 +47,11 @@ pub fn check_together(group: &GroupFile) -> Result<(), Error> {
     let mut taken: Vec<(u16, &Machine)> = Vec::new();
     for line in &group.shards {
         for (machine, server) in line.machines().iter().zip(line.servers()) {
+            if base::host::is_long(machine.host()) && machine.host().contains('_') {
+                let why = "with shards, a name of more than 45 characters must have no underscore".into();
+                return Err(Error::BadHost { host: machine.to_string(), why });
+            }
+
             for port in [server.port(), server.admin_port(), server.port() + BUS_OFFSET] {
                 let is_rival = |(own, other): &&(u16, &Machine)| {
                     *own == port && machines::bound_host(other) == machines::bound_host(machine)

@@ -12,7 +12,13 @@ use client::health::{Health, Level, SetUp};
 use std::collections::BTreeSet;
 
 /// The checks of the verdict that only sentinels, clusters and replicas without a commit quorum can have.
-const OF_OTHER_GROUPS: [&str; 7] = [
+const OF_OTHER_GROUPS: [&str; 13] = [
+    "shards-not-founded",
+    "shard-lost",
+    "shard-unfinished",
+    "half-converted",
+    "not-converted",
+    "archive-partial",
     "no-primary",
     "keys-without-slots",
     "slots-uncovered",
@@ -81,7 +87,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db3 quorum_unfit:of-a-later-release".into(), 1, "unfit"),
         ("db3 quorum_damages:1".into(), 1, "files-damaged"),
         ("all total_system_memory:9000 memory_ceiling:1000 used_memory:700 maxmemory:0".into(), 0, ""),
-        ("all total_system_memory:9000 memory_ceiling:1000 used_memory:700 used_memory_rss:750".into(), 1, "memory-low"),
+        ("all total_system_memory:9000 memory_ceiling:1000 used_memory:700 used_memory_rss:750 group-shard:0".into(), 1, "memory-low"),
         ("all maxmemory:1000 used_memory:900 maxmemory_policy:noeviction".into(), 1, "memory-full"),
         ("all maxmemory:1000 used_memory:1000 maxmemory_policy:allkeys-lru".into(), 0, ""),
         ("db1 group_writes:BUSY".into(), 2, "script-running"),
@@ -158,6 +164,9 @@ fn begin(shop: &Shop, words: &[String]) -> Decision<String> {
         }
         "remove" => _ = remove::plan(&group, &remove::choose(&group, &words[1..], false)?)?,
         "restart" => crate::group::restart::all_run(&group, &group.machines())?,
+        "convert" => shop.decide(&[], crate::group::convert::check)?,
+        // It follows the conversion.
+        "add-shard" => assert_eq!(words[1..], ["HOST"; 3]),
         "switch" => switch::check_site(&group, &words[1])?,
         _ => panic!("the test does not know {words:?}"),
     }
@@ -198,7 +207,10 @@ fn no_command_refuses_what_the_verdict_advises() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert_eq!(Vec::from_iter(advised), ["add", "found", "recover", "remove", "restart", "switch"]);
+    assert_eq!(
+        Vec::from_iter(advised),
+        ["add", "add-shard", "convert", "found", "recover", "remove", "restart", "switch"]
+    );
 }
 
 #[test]
