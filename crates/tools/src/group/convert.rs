@@ -65,7 +65,7 @@ pub fn run(options: &Options) -> Result<(), Error> {
     // An interrupted command may have left a primary that serves nobody.
     let may_claim = admin.file().shards.len() == 1;
     let before = remote.expect(UNCHANGED, |group, replies| {
-        claim_slots(group, may_claim)?;
+        keep_serving(group, replies, may_claim)?;
         check(group, replies)?;
         Ok(group.clone())
     })?;
@@ -186,7 +186,7 @@ fn restart_all(
     timeout: &Timeout,
 ) -> Result<(), Error> {
     let attend = |group: &Picture, replies: &Replies| {
-        claim_slots(group, may_claim)?;
+        keep_serving(group, replies, may_claim)?;
         if wanted.is_some() { introduce(group, replies) } else { keep_out(group, &admin.file().removed) }
     };
 
@@ -335,16 +335,22 @@ fn has_other_shards(group: &Picture) -> bool {
         || topology.servers().any(|seen| seen.server.shard > Some(ShardNumber::FIRST))
 }
 
-/// Gives a primary in cluster mode all slots, if it has none. It serves nobody until then.
-pub(super) fn claim_slots(group: &Picture, is_only_shard: bool) -> Decision<()> {
-    if let Some(primary) = group.primary()
-        && primary.node.cluster().is_some_and(|view| view.myself.slots.is_empty())
-        && is_only_shard
-        && !has_other_shards(group)
-    {
+/// Looks after a primary in cluster mode that has no slots, and so serves nobody.
+fn keep_serving(group: &Picture, replies: &Replies, is_only_shard: bool) -> Decision<()> {
+    let Some(primary) = group.primary() else { return Ok(()) };
+    let Some(view) = primary.node.cluster() else { return Ok(()) };
+    if !view.myself.slots.is_empty() || !is_only_shard || has_other_shards(group) {
+        return Ok(());
+    }
+    if !view.is_alone {
         return Err(primaries::claim(primary.node, &(0..SLOTS as Slot).collect()).into());
     }
-    Ok(())
+
+    // A node that has met no other takes no slot. Without a second one, an unconverted server must lead for now.
+    if bus::running(group, &group.machines()).len() > 1 {
+        return introduce(group, replies);
+    }
+    failover::hand_over(group, replies, |address| group.server(address).is_some_and(|server| !server.is_clustered))
 }
 
 /// Has the servers that run in cluster mode meet each other.
