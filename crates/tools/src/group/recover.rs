@@ -8,7 +8,7 @@ use super::pending::Pending;
 use super::remote::Remote;
 use super::words::{add_command, arguments_in, name, names};
 use crate::init::updates;
-use crate::wording::{confirm, count, say, warn};
+use crate::wording::{confirm, count, progress, say, warn};
 use base::text::as_line;
 use client::group::{Picture, Presence};
 use client::health::Release;
@@ -67,10 +67,18 @@ pub fn run(parts: Vec<Part>, is_confirmed: bool) -> Result<(), Error> {
         return Err(Error::NotConfirmed);
     }
 
+    for (remote, Recovery { survivor, plan, .. }) in due.iter_mut().skip(1) {
+        remote
+            .within(|remote| remote.expect(UNCHANGED, |group, replies| still_holds(group, replies, survivor, plan)))?;
+    }
+
     // Each shard should serve as soon as it can, so none waits until another has copied its data.
     for (at, (remote, Recovery { survivor, plan, .. })) in due.iter_mut().enumerate() {
         let advice = if at == 0 { UNCHANGED } else { "Repeat the command to finish it." };
         remote.within(|remote| remote.expect(advice, |group, replies| force(group, replies, survivor, plan)))?;
+        if let Some(shard) = remote.shard() {
+            progress(format_args!("Shard {shard} continues on {}.", name(survivor)));
+        }
     }
     for (remote, recovery) in &mut due {
         remote.within(|remote| finish(remote, recovery))?;
@@ -254,14 +262,25 @@ fn sightings(group: &Picture, replies: &Replies, survivor: &Address, node: &Node
     Ok(all)
 }
 
+/// Refuses a plan that no longer fits the group. The survivor may have forgotten a silent spare, which changes nothing.
+fn still_holds(group: &Picture, replies: &Replies, survivor: &Address, plan: &Plan) -> Decision<()> {
+    if let Diagnosis::Lost(now, _) = diagnose(group, replies, survivor)?
+        && now.silent.iter().all(|address| plan.silent.contains(address))
+        && plan.silent.iter().all(|address| now.silent.contains(address) || !group.is_running(address))
+        && (Plan { silent: plan.silent.clone(), ..now }) == *plan
+    {
+        return Ok(());
+    }
+    Err(Error::ChangedMeanwhile.into())
+}
+
 /// Sends `FORCE`, if the group is still as the operator has seen it. The operator may have taken a while to agree.
 pub(super) fn force(group: &Picture, replies: &Replies, survivor: &Address, plan: &Plan) -> Decision<()> {
     if replies.times_accepted("replicaof") > 0 {
         return Ok(());
     }
-    if !matches!(diagnose(group, replies, survivor)?, Diagnosis::Lost(now, _) if now == *plan) {
-        return Err(Error::ChangedMeanwhile.into());
-    }
+    still_holds(group, replies, survivor, plan)?;
+
     let mode: &[&str] = if plan.is_alone {
         &["ALONE"]
     } else if plan.silent.is_empty() && plan.has_data {

@@ -505,6 +505,7 @@ fn recover_does_only_what_the_operator_has_confirmed() {
     let Ok(Diagnosis::Lost(plan, _)) = diagnosis else { panic!("{diagnosis:?}") };
     let rows = [
         ("", "refuse ChangedMeanwhile"),
+        (&format!("{MAJORITY_DOWN}; {silent} group_sighting1:"), "send db1: replicaof NO ONE FORCE ALONE"),
         (&format!("db1 deposed; db2 empty; db3 down; {}", sightings("no-data", "silent")), "refuse ChangedMeanwhile"),
     ];
     table(&rows, |shop| done(shop.decide(&[], |group, replies| recover::force(group, replies, &survivor, &plan))));
