@@ -62,7 +62,7 @@ pub fn file(group: &GroupFile, address: &Address) -> Entry {
         lines.extend([
             "    # A cluster client only learns the servers' addresses here. Other shards stand in for shard 1.".into(),
             "    option httpchk GET /primary".into(),
-            format!("    default-server check inter 500ms fastinter 100ms fall 3 rise 1{tls}"),
+            format!("    default-server check inter 1s fastinter 100ms downinter 500ms fall 3 rise 1{tls}"),
         ]);
     } else {
         lines.extend([
@@ -92,7 +92,7 @@ fn bind_line(address: &Address) -> String {
 fn server_line(group: &GroupFile, server: &Machine, is_standby: bool) -> String {
     let is_further_shard = group.shards.first().is_some_and(|first| !first.servers().contains(server));
     let rest = if is_further_shard {
-        " backup inter 2s"
+        " backup inter 2s downinter 2s"
     } else if is_standby {
         " backup"
     } else {
