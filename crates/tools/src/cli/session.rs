@@ -303,7 +303,7 @@ impl Session {
 
     /// Goes to another node of the cluster.
     fn redirect(&mut self, Redirection { is_asking, slot, to }: &Redirection) -> Result<(), String> {
-        if self.options.style == Style::People {
+        if self.options.cluster && self.options.style == Style::People {
             println!("-> Redirected to slot [{slot}] located at {to}");
         }
         let spans_shards = self.spans_shards;
