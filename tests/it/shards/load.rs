@@ -48,6 +48,7 @@ pub fn all_keys(shop: &Shards, shards: &[u16]) -> HashSet<String> {
     let mut all = HashSet::new();
     for &shard in shards {
         let mut session = shop.admin(shop.primary(shard), shard).unwrap();
+        session.set_patience(client::Patience::EachReply(OUTAGE_MAX)).unwrap();
         let keys: Vec<String> =
             session.call(&["KEYS", "*"]).unwrap().elements().iter().map(client::reply::text).collect();
 

@@ -78,8 +78,12 @@ impl Roster {
     }
 
     fn is_excluded(&self, replica: &Contact) -> bool {
-        let is_it = |(host, port): &HostPort| *port == replica.port && host == replica.ip();
-        !self.configured.is_empty() && !self.configured.iter().any(is_it)
+        // A group's machine announces its name. Its connection may come from an address that several machines share.
+        let is_at = |host: &str, port: u16| port == replica.port && host == replica.ip();
+        let is_configured = self.configured.iter().any(|(host, port)| is_at(host, *port));
+        let is_sibling = self.siblings.iter().any(|own| own.hosts.iter().any(|host| is_at(host, own.port)));
+
+        !self.configured.is_empty() && !is_configured && !is_sibling
     }
 
     pub(crate) fn own_id(&self) -> Option<NodeId> {
@@ -93,8 +97,8 @@ impl Roster {
             // A server that has met nobody has lost its own view, and must be able to hand its role over.
             Some(_) if self.peers.is_empty() && self.forgotten.is_empty() => Standing::Good,
             Some(_) => Standing::Unknown,
-            None if self.siblings.iter().any(|sibling| sibling.is(replica)) => Standing::Good,
             None if self.is_excluded(replica) => Standing::Unknown,
+            None if self.siblings.iter().any(|sibling| sibling.is(replica)) => Standing::Good,
             None if self.forgotten.is_empty() => Standing::Good,
             None => Standing::Doubtful,
         }
@@ -146,6 +150,7 @@ mod tests {
         {
             assert_eq!(roster.standing_of(&replica(id, host)).gets_data(), gets_data, "{id:?} at {host}");
         }
+        assert!(!roster.standing_of(&Contact { seen_ip: "db2".into(), ..replica(None, "db4") }).gets_data());
     }
 
     #[test]
