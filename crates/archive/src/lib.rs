@@ -22,6 +22,7 @@ mod framer;
 #[cfg(feature = "fuzz")]
 pub mod fuzz;
 mod holding;
+pub mod lost_shard;
 pub mod moments;
 pub mod mutants;
 pub mod name;

@@ -1,5 +1,8 @@
 //! The hash slots of cluster mode: which slot a key belongs to, and sets of slots.
 
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
 use core::fmt;
 use core::ops::RangeInclusive;
 
@@ -124,6 +127,15 @@ impl SlotSet {
     /// The slots in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = Slot> + '_ {
         self.ranges().flatten()
+    }
+
+    /// All ranges as the option `--slots` takes them: `0-5460,6000`.
+    pub fn to_argument(&self) -> String {
+        let shown = self.ranges().map(|range| match range.into_inner() {
+            (first, last) if first == last => first.to_string(),
+            (first, last) => format!("{first}-{last}"),
+        });
+        shown.collect::<Vec<_>>().join(",")
     }
 
     /// The longest runs of slots, in ascending order.

@@ -143,7 +143,25 @@ fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
     let mut shop = Shards::steady(9, &format!("--shards 3 --archive {}", store.file("archive")));
     let running = archiver(&shop);
     write(&mut shop, "first");
-    let before = await_keys(&mut shop, &running, 2);
+    await_keys(&mut shop, &running, 2);
+
+    // While the second shard is down, the archive has no moment of all slots.
+    for machine in 4..=6 {
+        shop.kill(machine, 2);
+    }
+    let await_restore = |shop: &mut Shards, options: &str, text: &str| {
+        let mut printed = String::new();
+        let is_there = holds_within(PATIENCE, || {
+            shop.call(shop.primary(1), 1, "INCR {b}first");
+            let folder = Folder::new();
+            printed = shop.run(&format!("restore {options} --into {}", folder.file("restored"))).printed;
+            printed.contains(text)
+        });
+        assert!(is_there, "{printed}");
+    };
+    await_restore(&mut shop, "--dry-run", "did not follow all shards");
+    assert_eq!(shop.call(shop.primary(1), 1, "SET {b}late 1"), "OK");
+    await_restore(&mut shop, "--slots 0-5000 --without-shared", " 2 keys");
 
     for machine in 1..=3 {
         shop.lose_disk(machine);
@@ -151,9 +169,16 @@ fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
     shop.start();
     shop.run_until("group", 2, &["shard 1 is down", "rekindle group found --empty-shard 1"]);
     shop.run("group found --empty-shard 1").expect(0, &[]);
-    shop.run(&format!("restore --into-group --slots 0-5000 --to {before}")).expect(0, &["Restored 1 key"]);
+
+    const CURE: &str = " restores the data before that";
+    shop.run_until("restore --into-group --slots 0-5000 --dry-run", 0, &[CURE]);
+    let plan = shop.run("restore --into-group --slots 0-5000 --dry-run").printed;
+    let (_, advice) = plan.split_once(CURE).unwrap().0.rsplit_once(". ").unwrap();
+    shop.run(&format!("restore --into-group {advice}")).expect(0, &["Restored 2 keys"]);
+    let other = shop.run("restore --into-group --slots 15000-16000 --replace --dry-run").printed;
+    assert!(other.contains("the base of") && !other.contains("does not continue"), "{other}");
 
     write(&mut shop, "second");
-    await_keys(&mut shop, &running, 4);
+    await_keys(&mut shop, &running, 5);
     shop.run_until("doctor", 0, &["shop is healthy"]);
 }

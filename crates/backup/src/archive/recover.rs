@@ -5,6 +5,7 @@ use super::store::Destination;
 use super::words::{count, duration, time};
 use super::{flush, warnings};
 use archive::catalog::Catalog;
+use archive::lost_shard::{LostShard, lost_shards};
 use archive::name::short;
 use archive::note::Notes;
 use archive::restore::{Goal, Refusal, View};
@@ -116,8 +117,15 @@ pub struct Plan {
 }
 
 /// Plans the restore of the moment `to_ms`, of the data before a write, or else of the latest data.
-pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Choice) -> Result<Plan, ArchiveError> {
-    plan_goal(source, store, choice, &|catalog| match (to_ms, &choice.before) {
+/// With `slots`, the plan has only the shards of those slots.
+pub fn plan(
+    source: &str,
+    store: &StoreOptions,
+    to_ms: Option<i64>,
+    choice: &Choice,
+    slots: Option<&SlotSet>,
+) -> Result<Plan, ArchiveError> {
+    plan_goal(source, store, choice, slots, &|catalog| match (to_ms, &choice.before) {
         (None, None) => Ok(Goal::Latest),
         (Some(at_ms), None) => Ok(Goal::Time(at_ms)),
         (None, Some((prefix, offset))) => {
@@ -131,19 +139,26 @@ pub fn plan(source: &str, store: &StoreOptions, to_ms: Option<i64>, choice: &Cho
 }
 
 /// Plans the restore of the same data as an earlier plan.
-pub fn plan_again(source: &str, store: &StoreOptions, pin: Pin, choice: &Choice) -> Result<Plan, ArchiveError> {
+pub fn plan_again(
+    source: &str,
+    store: &StoreOptions,
+    pin: Pin,
+    choice: &Choice,
+    slots: Option<&SlotSet>,
+) -> Result<Plan, ArchiveError> {
     let goal = match pin {
         Pin::Time(at_ms) => Goal::Time(at_ms),
         Pin::Before(write) => Goal::Before(write),
         Pin::Cut(at_ms) => Goal::Cut(at_ms),
     };
-    plan_goal(source, store, choice, &|_| Ok(goal))
+    plan_goal(source, store, choice, slots, &|_| Ok(goal))
 }
 
 fn plan_goal(
     source: &str,
     store: &StoreOptions,
     choice: &Choice,
+    slots: Option<&SlotSet>,
     goal: &dyn Fn(&Catalog) -> Result<Goal, ArchiveError>,
 ) -> Result<Plan, ArchiveError> {
     let store = store.open(source, false)?;
@@ -152,7 +167,7 @@ fn plan_goal(
         return Err(ArchiveError::NoCuts);
     }
     let chain = choice.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
-    let goal = goal(&catalog)?;
+    let mut goal = goal(&catalog)?;
     let notes = Notes::load(&*store)?;
     let is_shard = |id: &ReplicationId| catalog.last_scope(*id) == Some(Scope::Shard);
     let has_rivals = notes.rivals().next().is_some();
@@ -170,15 +185,27 @@ fn plan_goal(
     if let Some(id) = cluster {
         view.choose_cluster(id).map_err(|fault| explain(&mut view, fault.into(), goal, source))?;
     }
-    let plan = view.plan(goal, chain).map_err(|refusal| explain(&mut view, refusal, goal, source))?;
+
+    let mut outcome = view.plan(goal, chain);
+    // While one shard is down the cluster has no moment, but the writes of the others are archived.
+    if let (Err(Refusal::NotOffered(_)), Goal::Time(at_ms), Some(_), None) = (&outcome, goal, slots, chain) {
+        goal = Goal::Cut(at_ms);
+        outcome = view.plan(goal, None);
+    }
+    let whole = outcome.map_err(|refusal| explain(&mut view, refusal, goal, source))?;
+    let mut plan = whole.clone();
+    if let Some(chosen) = slots {
+        plan.parts.retain(|part| part.slots.as_ref().is_none_or(|own| own.iter().any(|slot| chosen.contains(slot))));
+    }
+
     let mut warnings: Vec<String> =
         view.faults().iter().map(|fault| format!("{fault}. Other objects take its place")).collect();
     let catalog = view.catalog().without(&[]);
-    warnings.extend(warnings_of(&catalog, &notes, &plan, goal, choice.is_given()));
+    warnings.extend(warnings_of(&*store, &catalog, &notes, &plan, goal, choice.is_given()));
     // This holds for a chain that the operator has named too, since no list says which chain the group has kept.
     warnings.extend(warnings::abandoned(&*store, &catalog, &plan));
     let (pin, gap_start_ms) = match goal {
-        Goal::Latest => (pin_latest(&mut view, &plan, chain), None),
+        Goal::Latest => (pin_latest(&mut view, &whole, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
         Goal::Cut(at_ms) => (Pin::Cut(at_ms), None),
         Goal::Before(write) => {
@@ -226,6 +253,7 @@ fn pin_latest(view: &mut View, plan: &archive::restore::Plan, chain: Option<Repl
 
 /// The ways in which a plan may not be what the operator wants. `is_chosen` if an option has named its chain.
 pub(super) fn warnings_of(
+    store: &dyn archive::Store,
     catalog: &Catalog,
     notes: &Notes,
     plan: &archive::restore::Plan,
@@ -236,7 +264,7 @@ pub(super) fn warnings_of(
     if !is_chosen {
         warnings.extend(overlap(catalog, notes, plan, goal));
     }
-    warnings.extend(new_history(catalog, plan));
+    warnings.extend(new_histories(store, catalog, plan));
     warnings.extend(warnings::wrong_clock(catalog, plan, goal));
     warnings
 }
@@ -258,22 +286,42 @@ pub(super) fn overlap(catalog: &Catalog, notes: &Notes, plan: &archive::restore:
 }
 
 /// A server that has restarted empty begins a new chain, and the operator most likely wants the one before it.
-fn new_history(catalog: &Catalog, plan: &archive::restore::Plan) -> Option<String> {
-    let ends = plan.ends();
-    let (old, last_ms) = catalog.abandoned_chain(&ends)?;
-    let is_shard = catalog.last_scope(old.id) == Some(Scope::Shard);
-    let cure = match catalog.neighbours(last_ms).0 {
-        _ if !is_shard => {
-            format!("--chain {} restores that one, and `rekindle archive list` shows earlier ones", short(&old.id))
-        }
-        Some(at_ms) => format!("{} restores the data before that", Pin::Time(at_ms)),
-        None => "The archive has no moment before that".to_owned(),
+fn new_histories(store: &dyn archive::Store, catalog: &Catalog, plan: &archive::restore::Plan) -> Vec<String> {
+    let Some((old, last_ms)) = catalog.abandoned_chain(&plan.ends()) else { return Vec::new() };
+    if catalog.last_scope(old.id) != Some(Scope::Shard) {
+        let cure =
+            format!("--chain {} restores that one, and `rekindle archive list` shows earlier ones", short(&old.id));
+        return vec![discontinued(old, last_ms, &cure)];
+    }
+
+    let cure_for_all = |last_ms: i64| match catalog.neighbours(last_ms).0 {
+        Some(at_ms) => format!("The last moment of all slots before that is {}", Pin::Time(at_ms)),
+        None => "The archive has no moment of all slots before that".to_owned(),
     };
-    Some(format!(
+    let describe = |LostShard { end, last_ms, slots, cut_ms }: &LostShard| {
+        let ranges = slots.to_argument();
+        let cure = format!(
+            "--slots {ranges} {} restores the data before that. {}",
+            Pin::Time(*cut_ms),
+            cure_for_all(*last_ms)
+        );
+        discontinued(*end, *last_ms, &cure)
+    };
+
+    let is_cluster = plan.parts.iter().all(|part| part.slots.is_some());
+    match lost_shards(&mut View::new(store, catalog.without(&[])), plan) {
+        Ok(lost) if is_cluster => lost.iter().map(describe).collect(),
+        // Nothing shows that the chain had given its slots away.
+        Ok(_) | Err(_) => vec![discontinued(old, last_ms, &cure_for_all(last_ms))],
+    }
+}
+
+fn discontinued(end: Position, last_ms: i64, cure: &str) -> String {
+    format!(
         "this data does not continue the chain {}, which ended at {}: a server may have lost data then, or a recovery has abandoned that chain. {cure}",
-        short(&old.id),
+        short(&end.id),
         time(last_ms)
-    ))
+    )
 }
 
 /// The ways in which a cluster's data is older than the operator may think.
@@ -364,9 +412,9 @@ impl Plan {
         self.pin
     }
 
-    /// Keeps only the parts whose slots meet a condition. `None` stands for all slots.
-    pub fn retain_parts(&mut self, mut is_needed: impl FnMut(Option<&SlotSet>) -> bool) {
-        self.plan.parts.retain(|part| is_needed(part.slots.as_ref()));
+    /// The slots of each part. `None` stands for all slots.
+    pub fn slots(&self) -> impl Iterator<Item = Option<&SlotSet>> {
+        self.plan.parts.iter().map(|part| part.slots.as_ref())
     }
 
     /// How many bytes it reads from the store. [`Plan::replay`] reports as many.

@@ -220,7 +220,7 @@ pub fn verify(options: &Options) -> Result<(), ArchiveError> {
     problems.iter().for_each(|problem| println!("Damaged: {problem}"));
     let notes = Notes::load(&*store)?;
     match view.plan(Goal::Latest, None) {
-        Ok(plan) => check.warnings.extend(warnings_of(view.catalog(), &notes, &plan, Goal::Latest, false)),
+        Ok(plan) => check.warnings.extend(warnings_of(&*store, view.catalog(), &notes, &plan, Goal::Latest, false)),
         Err(Refusal::Ambiguous(ends)) => _ = check.warnings.insert(ArchiveError::Ambiguous(ends).to_string()),
         // The problems have the cause.
         Err(_) => {}

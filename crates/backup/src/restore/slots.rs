@@ -85,11 +85,7 @@ impl Slots {
 
 impl fmt::Display for Slots {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let shown = self.0.ranges().map(|range| match range.into_inner() {
-            (first, last) if first == last => first.to_string(),
-            (first, last) => format!("{first}-{last}"),
-        });
-        f.write_str(&shown.collect::<Vec<_>>().join(","))
+        f.write_str(&self.0.to_argument())
     }
 }
 

@@ -55,7 +55,12 @@ impl Source {
         match &mut self {
             Self::Files(_) => return Ok(self),
             Self::ClusterBackup(_, shards) => shards.retain(|shard| is_needed(Some(&shard.slots))),
-            Self::Archive(plan) => plan.retain_parts(is_needed),
+            Self::Archive(plan) => {
+                // The plan has left the other shards out already.
+                for slots in plan.slots() {
+                    is_needed(slots);
+                }
+            }
         }
         if lacking.is_empty() { Ok(self) } else { Err(RestoreError::LacksSlots(slot_ranges(&lacking))) }
     }
@@ -72,6 +77,7 @@ impl Source {
                 &options.store,
                 to_ms,
                 &options.choice,
+                chosen_slots(options),
             )?)));
         }
         // It may hold a password, so it is not shown.
@@ -104,7 +110,7 @@ impl Source {
 
     /// The archive that the options name, at the moment of an earlier run.
     pub fn archive_at(pin: Pin, options: &Options) -> Result<Self, RestoreError> {
-        let plan = recover::plan_again(&options.source, &options.store, pin, &options.choice)?;
+        let plan = recover::plan_again(&options.source, &options.store, pin, &options.choice, chosen_slots(options))?;
         Self::Archive(Box::new(plan)).narrowed(options)
     }
 
@@ -186,6 +192,10 @@ impl Source {
             }
         }
     }
+}
+
+fn chosen_slots(options: &Options) -> Option<&SlotSet> {
+    Some(options.slots.as_ref()?.set())
 }
 
 /// Refuses one shard that an archive offers as a whole server, unless it has all the slots that are wanted.
