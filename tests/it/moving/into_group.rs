@@ -101,6 +101,14 @@ fn a_server_with_a_password_moves_after_an_earlier_copy_while_a_machine_is_down(
     for line in ["INCR changed", "DEL deleted", "MOVE kept 8"] {
         assert!(client.call(&line.split(' ').collect::<Vec<_>>()).as_int() > Some(0), "{line}");
     }
+
+    let mut admin = shop.admin(shop.primary());
+    admin.ok(&["SET", "too-early", "1"]);
+    let cure = "hdel rekindle-migrate:unfinished other-writes";
+    shop.run(&["migrate", &from, "--yes", "-a", "old-password"]).expect(1, &["would undo their writes", cure]);
+    assert_eq!(admin.call(&["EXISTS", "too-early"]), Value::Int(1));
+    assert_eq!(admin.call(&cure.split(' ').collect::<Vec<_>>()), Value::Int(1));
+
     move_in(&shop, &from, client, &SWAPS, &["-a", "old-password"]);
     shop.run(&["migrate", &from, "--yes", "-a", "old-password"]).expect(1, &["TO holds data"]);
 }

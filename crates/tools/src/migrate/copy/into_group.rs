@@ -13,7 +13,7 @@ use super::keys::Pair;
 use super::marker::Marker;
 use super::store::Store;
 use super::stream::Stream;
-use super::{PASSES_MAX, await_yes, check_all, copy_all, copy_changed, verify};
+use super::{PASSES_MAX, await_yes, check_all, copy_all, copy_changed, other_writers, verify};
 use crate::migrate::checks::release;
 use crate::migrate::node::Node;
 use crate::migrate::survey::with_other_way;
@@ -89,6 +89,7 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     introduce(&pair, from, to, folder.name());
     check_source(from)?;
     let marker = check_all(&mut pair, from, options)?;
+    other_writers::refuse(&mut pair.to)?;
     if options.check {
         return Ok(());
     }
@@ -98,6 +99,7 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     let pair = Pair::open(from, to, patience)?;
     let mut work = Move { target_state: state_of(&pair.to), from, to, patience, pair, marker, events, stream };
     work.marker.place(&work.pair.from, &mut work.pair.to)?;
+    other_writers::note(&mut work.pair.to)?;
     work.pair.copy_functions()?;
     copy_all(&mut work.pair, &work.marker, &|pair| make_room(pair, &work.stream, &work.events))?;
     if options.no_switch {
@@ -140,6 +142,7 @@ impl Move<'_> {
         self.events.take_unknown_change();
         self.pair = Pair::open(self.from, self.to, self.patience)?;
         self.marker.require_intact(&self.pair.from)?;
+        other_writers::refuse(&mut self.pair.to)?;
         let (keys, _) = verify(&mut self.pair, &self.events, &|pair| make_room(pair, &self.stream, &self.events))?;
         say(&format!("Verified: {keys} keys were compared, and those that differed were copied again."));
         Ok(())

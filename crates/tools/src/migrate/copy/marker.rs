@@ -101,6 +101,13 @@ impl Marker {
         call(to, "hset", &[part.as_bytes(), cursor.unwrap_or(DONE.as_bytes())]).map(drop)
     }
 
+    /// The present value of a field, or the empty text.
+    pub fn field(to: &mut Store, name: &str) -> Result<String, Halt> {
+        let reply = call(to, "hgetall", &[])?;
+        let found = reply.pairs().into_iter().find(|(own, _)| text(own) == name);
+        Ok(found.map(|(_, value)| text(value)).unwrap_or_default())
+    }
+
     pub fn remove(to: &mut Store) -> Result<(), Halt> {
         call(to, "unlink", &[]).map(drop)
     }

@@ -15,6 +15,7 @@ mod fuzz;
 pub mod into_group;
 mod keys;
 mod marker;
+mod other_writers;
 mod store;
 mod stream;
 
