@@ -226,3 +226,16 @@ fn a_removed_machine_stays_out_through_a_conversion_and_the_way_back() {
         shop.kill(3, 1);
     }
 }
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_running_servers_of_a_removed_shard_get_their_files_again() {
+    let mut shop = Shards::steady(3, "--no-tls --shards 2");
+    shop.run("cli set a kept").expect(0, &["OK"]);
+    shop.run("group remove-shard 2").expect(0, &[]);
+    assert!(!fs::exists(shop.file(1, "shard-2.conf")).unwrap());
+
+    shop.run("group add-shard db1 db2 db3").expect(0, &["Prepared", "shop has 2 shards"]);
+    shop.run("group restart").expect(0, &[]);
+    shop.run("cli get a").expect(0, &["kept"]);
+}

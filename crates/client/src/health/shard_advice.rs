@@ -64,12 +64,13 @@ impl Shards<'_> {
     fn explains(&self, cause: &Finding, effect: &Finding) -> bool {
         let is_of_cluster = OF_NO_CLUSTER.contains(&effect.check);
         let is_of_settings = ["settings-differ", "setting-will-not-last"].contains(&effect.check);
+        let is_of_sharing = ["sharing-off", "shared-shards-differ"].contains(&effect.check);
         let is_within = effect.nodes.iter().all(|at| cause.nodes.contains(at));
         let is_same_shard = |at: &usize| cause.nodes.iter().any(|own| self.map.shard(*own) == self.map.shard(*at));
 
         match cause.check {
             "shards-not-founded" => is_of_cluster,
-            "half-converted" => is_of_cluster || is_of_settings,
+            "half-converted" => is_of_cluster || is_of_settings || is_of_sharing,
             "not-converted" => is_of_settings,
             "shard-lost" => is_of_cluster && is_within,
             "shard-unfinished" => {

@@ -4,7 +4,7 @@ use super::choice::check_folder;
 use super::decision::{self, Decision, Next, Order, Replies, Request, wait};
 use super::error::Error;
 use super::found::warn_of_closed_ports;
-use super::newcomers::Newcomers;
+use super::newcomers::{self, Newcomers};
 use super::parts::{self, Hosts, Scope};
 use super::pending::Pending;
 use super::remote::Remote;
@@ -141,6 +141,7 @@ fn add(remote: &mut Remote, checked: &Checked, hosts: &[String], notes: &mut Not
     };
     let advice = format!("{later}\nIf a host was mistyped, only delete its directory.");
     remote.wait(&advice, |group, replies| {
+        newcomers::have_files(group, &addition.addresses())?;
         addition.enter_cluster(group, replies)?;
         addition.join(group, &site.name)
     })?;
@@ -210,7 +211,7 @@ fn silent_machines(all: &[Checked]) -> Newcomers {
     let mut newcomers = Newcomers::default();
     for Checked { addition, before, site, takes_preference, .. } in all {
         let mut silent = Vec::new();
-        for server in addition.machines.iter().filter(|server| !before.is_running(&address_of(server))) {
+        for server in addition.machines.iter().filter(|server| newcomers::needs_files(before, &address_of(server))) {
             let machine = machine_of(before, &address_of(server)).expect("the server was found by its machine");
             let place = Place {
                 zone: addition.zones.get(server).map(String::from),

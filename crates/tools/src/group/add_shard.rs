@@ -7,7 +7,7 @@ use super::balance::Goal;
 use super::decision::{self, Decision, Replies, wait};
 use super::error::Error;
 use super::moving::Move;
-use super::newcomers::Newcomers;
+use super::newcomers::{Newcomers, needs_files};
 use super::parts::{self, Shards};
 use super::primaries::Primaries;
 use super::remote::{self, Remote, Timeout};
@@ -145,12 +145,12 @@ pub(super) fn check_others(
     Ok(false)
 }
 
-/// Writes the files of the servers that do not run yet. The shard prefers the machine with the fewest primaries.
+/// Writes the files of the servers that lack them. The shard prefers the machine with the fewest primaries.
 fn prepare(shards: &Shards, shard: &Picture, file: &GroupFile, zones: &Zones) -> Result<(), Error> {
     let line = shard.shard().and_then(|number| file.shard(number)).expect("the file has the new shard");
     let mut newcomers = Newcomers::default();
     for (machine, server) in line.machines().iter().zip(line.addresses()) {
-        if !shard.is_running(&server) {
+        if needs_files(shard, &server) {
             newcomers.add(machine, Place { zone: zones.get(machine).map(String::from), ..Place::default() }, shard);
         }
     }

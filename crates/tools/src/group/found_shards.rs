@@ -5,6 +5,7 @@
 
 use super::decision::{Decision, Replies};
 use super::error::Error;
+use super::newcomers::have_files;
 use super::parts::{self, Shards};
 use super::primaries::{self, Primaries};
 use super::shard_error::ShardError;
@@ -78,11 +79,10 @@ struct Founded {
 
 fn record(shards: &Shards, Founded { lines, emptied }: Founded) -> Result<(), Error> {
     if !emptied.is_empty() {
-        let ranges: Vec<String> = emptied.ranges().map(|range| format!("{}-{}", range.start(), range.end())).collect();
         say(format_args!(
             "The lost slots are served again, without their keys. To see the moment that brings those back:\n  \
              rekindle restore --slots {} --into-group --replace --dry-run",
-            ranges.join(",")
+            emptied.to_argument()
         ));
     }
 
@@ -152,6 +152,7 @@ pub(super) fn check(shard: &Picture, admin: &AdminFolder) -> Decision<Address> {
     outdated.retain(|server| machine_of(shard, server).is_some_and(|machine| folders::has_expired(admin, &machine)));
     let first = found::check(shard, &GroupFile::new("the shard".into(), Vec::new()), &outdated)?;
     bus::check_converted(shard, shard.listed())?;
+    have_files(shard, shard.listed())?;
 
     let has_own_keys =
         |address: &&Address| shard.server(address).is_some_and(|server| server.group_id().is_none() && server.keys > 0);

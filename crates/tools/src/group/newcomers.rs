@@ -1,14 +1,18 @@
 //! The machines on which the operator has to start new servers, and the writing of their folders.
 
+use super::decision::{Decision, wait};
 use super::error::Error;
+use super::words::name;
 use crate::init::kit::{Place, Site};
 use crate::init::{self, Start, folders, machines, renew, shards, updates};
 use crate::wording::{list, progress, say, warn};
 use base::machine::Machine;
 use base::shard::ShardNumber;
+use base::text::as_line;
 use client::AdminFolder;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::Picture;
+use client::listing::Address;
 use client::topology::Topology;
 
 /// The machines, in the order in which the operator has named them.
@@ -20,6 +24,26 @@ struct Newcomer {
     place: Place,
     /// The shards whose servers are to start.
     shards: Vec<ShardNumber>,
+}
+
+/// Whether a server needs files. One that was removed from a shard may still run, although its file has been deleted.
+pub fn needs_files(group: &Picture, server: &Address) -> bool {
+    !group.is_running(server) || files_error(group, server).is_some()
+}
+
+/// Waits until each of these new servers of a shard would survive a restart.
+pub fn have_files(group: &Picture, servers: &[Address]) -> Decision<()> {
+    for server in servers {
+        if let Some(error) = files_error(group, server) {
+            return wait(format!("{} would not start again with its files: {}", name(server), as_line(error)));
+        }
+    }
+    Ok(())
+}
+
+fn files_error<'a>(group: &'a Picture, address: &Address) -> Option<&'a str> {
+    let server = group.server(address).filter(|server| server.shard.is_some() && server.group_id().is_none())?;
+    server.settings.as_ref()?.files_error.as_deref()
 }
 
 impl Newcomers {
