@@ -252,7 +252,7 @@ pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
     let cases = [(Order::ForceAnyway, false), (Order::ForceAlone, false), (Order::ForceAnyway, true)];
     cases.into_iter().try_for_each(|(order, is_spare_late)| force_shard(1, order, is_spare_late))?;
     // With this seed a spare has its new link before it has the new ownership record.
-    force_shard(37, Order::ForceAnyway, false)
+    force_shard(84, Order::ForceAnyway, false)
 }
 
 fn force_shard(seed: u64, order: Order, is_spare_late: bool) -> Verdict {
