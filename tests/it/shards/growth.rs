@@ -45,10 +45,11 @@ fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_r
 
     // Each shard has one of these keys, and room for only one.
     for key in ["a", "b"] {
-        shop.run(&format!("cli setrange {key} 20000000 x")).expect(0, &["20000001"]);
+        let script = "return(redis.call('append',KEYS[1],string.rep('x',6e6)))";
+        shop.run(&format!("cli eval {script} 1 {key}")).expect(0, &["6000000"]);
     }
     let used: u64 = shop.info(shop.primary(1), 1, "used_memory").parse().unwrap();
-    assert_eq!(shop.call(second, 2, &format!("CONFIG SET maxmemory {}", used + 5_000_000)), "OK");
+    assert_eq!(shop.call(second, 2, &format!("CONFIG SET maxmemory {}", used + 1_000_000)), "OK");
     shop.run("group remove-shard 2").expect(1, &["would not fit", "maxmemory", "has moved no slot"]);
 
     assert_eq!(shop.call(second, 2, "CONFIG SET maxmemory 0"), "OK");
