@@ -141,6 +141,14 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::production::Row>,
     },
+    /// The group of `rekindle init` far below full load, beside peers with `appendfsync everysec`
+    Everyday {
+        #[command(flatten)]
+        common: Common,
+        /// Only the case with this name, such as "600 SET"; may be given several times
+        #[arg(long)]
+        only: Vec<String>,
+    },
     /// CPU per write and at rest with three shards from `rekindle init`, beside one group and the peers' clusters
     Shards(Common),
     /// How long the group of `rekindle init` takes to recover from a fault, beside an earlier release as the peer
@@ -336,6 +344,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
         Run::Production { common, only } => runs::production::run(&plan(common)?, &only),
+        Run::Everyday { common, only } => runs::everyday::run(&plan(common)?, &only),
         Run::Shards(common) => runs::shards::run(&plan(common)?),
         Run::Recovery { common, selection } => runs::recovery::run(&plan(common)?, &selection),
         Run::BigWrites(common) => runs::big_writes::run(&plan(common)?),

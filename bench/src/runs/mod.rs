@@ -8,6 +8,7 @@ pub mod cluster;
 pub mod compression;
 pub mod connections;
 pub mod durability;
+pub mod everyday;
 pub mod failover;
 pub mod families;
 pub mod floor;

@@ -46,7 +46,7 @@ const WRITES: [Case; 3] = [
 const READS: [Case; 2] =
     [Case { command: "GET", clients: 16, pipeline: 1 }, Case { command: "GET", clients: 16, pipeline: 16 }];
 
-fn start_peer(product: &Product, folders: &Folders, more: &[&str]) -> Result<Running> {
+pub(super) fn start_peer(product: &Product, folders: &Folders, more: &[&str]) -> Result<Running> {
     let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| folders.of_machine(0, name));
     let tls = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-ca-cert-file", &authority];
     let options =
@@ -61,7 +61,7 @@ fn start_peer(product: &Product, folders: &Folders, more: &[&str]) -> Result<Run
         )?);
     }
     let mut control = servers[0].control()?;
-    control.ask(&format!("ACL SETUSER app on >{} ~* +@all", folders.password))?;
+    control.ask(&format!("ACL SETUSER app on >{} ~* &* +@all", folders.password))?;
     control.ask_args(&["CONFIG", "SET", "client-output-buffer-limit", "slave 0 0 0"])?;
     until("the full syncs", || Ok(control.ask("INFO replication")?.matches("state=online").count() == 2))?;
     control.await_fed_replicas(2)?;

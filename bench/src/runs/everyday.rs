@@ -1,0 +1,228 @@
+//! The group of `rekindle init` far below full load, beside a peer with `appendfsync everysec`.
+//!
+//! The set-ups are those of `production.rs`. Each sync takes 1 ms longer, as on a cloud volume. Requests arrive at
+//! random times, because evenly spaced reads would always meet a write in the same stage.
+
+use super::init::{Client, Folders, Running, start_ours};
+use super::production::start_peer;
+use super::results::Results;
+use super::{Plan, note};
+use crate::figure::Better::Less;
+use crate::figure::Figure;
+use crate::resp;
+use crate::server::Helper;
+use crate::table::median;
+use anyhow::{Context, Result, anyhow, ensure};
+use std::fs;
+use std::time::{Duration, Instant};
+
+const KEYS: u32 = 100_000;
+/// The connections of one kind of request, over all machines.
+const CLIENTS: usize = 12;
+/// How long a case runs, unless it is to be quick.
+const CASE_MS: u64 = 4000;
+const JOBS: u64 = 120;
+const VALUE: &[u8] = &[b'v'; 64];
+const SCRIPT: &str = "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2])}";
+
+/// Requests at a rate. In their words, `KEY` stands for a random key, `VALUE` for a value, and `SHA` for the script.
+#[derive(Clone, Copy)]
+struct Flow {
+    words: &'static str,
+    per_second: f64,
+}
+
+const fn flow(per_second: f64, words: &'static str) -> Flow {
+    Flow { words, per_second }
+}
+
+const WRITES: Flow = flow(600.0, "SET KEY VALUE");
+const RELAYED: &str = "1,500 relayed GET beside 600 SET";
+const BULLMQ: &str = "a BullMQ job, from add to its end";
+/// The latency of a case is that of its first flow.
+const CASES: &[(&str, &[Flow])] = &[
+    ("3,000 GET", &[flow(3000.0, "GET KEY")]),
+    ("3,000 GET beside 600 SET", &[flow(3000.0, "GET KEY"), WRITES]),
+    ("1,500 reading scripts beside 600 SET", &[flow(1500.0, "EVALSHA SHA 2 KEY KEY"), WRITES]),
+    ("1,500 MGET beside 600 SET", &[flow(1500.0, "MGET KEY KEY KEY KEY"), WRITES]),
+    (RELAYED, &[flow(1500.0, "GET KEY"), WRITES]),
+    ("600 PUBLISH", &[flow(600.0, "PUBLISH channel VALUE")]),
+    ("600 SET", &[WRITES]),
+];
+
+/// What the processes of a group have used so far.
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    cpu_ns: f64,
+    /// How often one of their threads has got a processor.
+    wake_ups: f64,
+    syncs: f64,
+}
+
+/// A group that has the keys and the script.
+struct Trial<'a> {
+    plan: &'a Plan,
+    product: usize,
+    group: Running,
+    folders: Folders,
+    sha: String,
+}
+
+impl<'a> Trial<'a> {
+    fn start(plan: &'a Plan, product: usize) -> Result<Self> {
+        let program = &plan.products[product];
+        let folders = Folders::write(if program.is_ours() { program } else { &plan.products[0] })?;
+        let group = if program.is_ours() {
+            start_ours(program, &folders, &[])?
+        } else {
+            start_peer(program, &folders, &["--appendfsync", "everysec"])?
+        };
+
+        let mut client = folders.client(group.ports[0])?;
+        let value = str::from_utf8(VALUE)?;
+        for first in (0..KEYS).step_by(2000) {
+            let pairs: String = (first..first + 2000).map(|number| format!(" key:{number} {value}")).collect();
+            client.ask(&format!("MSET{pairs}"))?;
+        }
+        let sha = client.ask_args(&["SCRIPT", "LOAD", SCRIPT])?;
+
+        folders.syncs.delay(Duration::from_millis(1))?;
+        Ok(Self { plan, product, group, folders, sha })
+    }
+
+    /// The times in /proc/PID/stat have steps of 10 ms, which is too coarse for so little work.
+    fn usage(&self) -> Result<Usage> {
+        let mut usage = Usage { syncs: self.folders.syncs.count()? as f64, ..Usage::default() };
+        for id in self.group.servers.iter().copied().chain(self.group.proxy.as_ref().map(Helper::id)) {
+            for thread in fs::read_dir(format!("/proc/{id}/task"))? {
+                // The thread may have just ended.
+                let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) else { continue };
+                let numbers: Vec<f64> = text.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
+                usage.cpu_ns += numbers[0];
+                usage.wake_ups += numbers[2];
+            }
+        }
+        Ok(usage)
+    }
+
+    fn encode(&self, words: &str, rng: &mut fastrand::Rng) -> Vec<u8> {
+        let fill = |word: &str| match word {
+            "KEY" => format!("key:{}", rng.u32(..KEYS)).into_bytes(),
+            "VALUE" => VALUE.to_vec(),
+            "SHA" => self.sha.clone().into_bytes(),
+            _ => word.into(),
+        };
+        let words: Vec<Vec<u8>> = words.split(' ').map(fill).collect();
+
+        let mut request = Vec::new();
+        resp::command(&mut request, &words.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        request
+    }
+
+    /// Sends one client's share of a flow, and returns the time of each request in milliseconds.
+    fn send(&self, client: &mut Client, flow: Flow, seed: u64) -> Result<Vec<f64>> {
+        let length = Duration::from_millis(self.plan.scaled(CASE_MS));
+        let began = Instant::now();
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let mut due = Duration::ZERO;
+        let mut times = Vec::new();
+
+        loop {
+            due += Duration::from_secs_f64(-(1.0 - rng.f64()).ln() * CLIENTS as f64 / flow.per_second);
+            if due > length {
+                return Ok(times);
+            }
+            let request = self.encode(flow.words, &mut rng);
+            std::thread::sleep(due.saturating_sub(began.elapsed()));
+
+            let sent = Instant::now();
+            client.send_bytes(&request)?;
+            client.answer()?;
+            times.push(sent.elapsed().as_secs_f64() * 1e3);
+        }
+    }
+
+    fn measure(&self, name: &str, flows: &[Flow], clients: &mut [Client], results: &mut Results) -> Result<()> {
+        let before = self.usage()?;
+        let times: Vec<Vec<f64>> = std::thread::scope(|scope| {
+            let mut threads = Vec::new();
+            for (number, client) in clients.iter_mut().take(CLIENTS * flows.len()).enumerate() {
+                threads.push(scope.spawn(move || self.send(client, flows[number / CLIENTS], number as u64)));
+            }
+            threads
+                .into_iter()
+                .map(|thread| thread.join().map_err(|_| anyhow!("a client panicked"))?)
+                .collect::<Result<_>>()
+        })?;
+        let after = self.usage()?;
+
+        let requests = times.iter().map(Vec::len).sum::<usize>() as f64;
+        let mut add = |unit: &str, value: f64| results.add(name, unit, Less, self.product, value);
+        add("p50 ms", median(&times[..CLIENTS].concat()));
+        add("CPU µs", (after.cpu_ns - before.cpu_ns) / 1e3 / requests);
+        add("wake-ups", (after.wake_ups - before.wake_ups) / requests);
+        if flows[0].words.contains("VALUE") {
+            add("syncs", (after.syncs - before.syncs) / requests);
+        }
+        Ok(())
+    }
+
+    /// HAProxy relays all reads anyway.
+    fn set_reads(&self, place: &str) -> Result<()> {
+        if self.group.proxy.is_none() {
+            for port in &self.folders.ports {
+                let mut admin = self.folders.client_as("admin", *port, Duration::from_secs(10))?;
+                admin.ask_args(&["CONFIG", "SET", "primary-port-reads", place])?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The producer and the worker each connect to a replica's machine.
+    fn measure_jobs(&self, results: &mut Results) -> Result<()> {
+        let jobs = self.plan.scaled(JOBS);
+        let numbers = format!("{} {} {jobs}", self.group.ports[1], self.group.ports[2]);
+        let authority = self.folders.file("admin/ca.crt");
+        let mut words = vec!["--eval", include_str!("everyday.js"), &authority, &self.folders.password];
+        words.extend(numbers.split(' '));
+
+        let output = Helper::start("node", &words).context("this needs Node.js")?.output(Duration::from_secs(60))?;
+        let times: Vec<f64> = output.lines().filter_map(|line| line.strip_prefix("took ")?.parse().ok()).collect();
+        ensure!(times.len() as u64 == jobs, "the jobs have failed. NODE_PATH must name a folder with bullmq: {output}");
+        results.add(BULLMQ, "p50 ms", Less, self.product, median(&times));
+        Ok(())
+    }
+}
+
+fn measure(plan: &Plan, product: usize, is_wanted: impl Fn(&str) -> bool, results: &mut Results) -> Result<()> {
+    let trial = Trial::start(plan, product)?;
+    let ports = trial.group.ports.iter().cycle().take(2 * CLIENTS);
+    let mut clients = ports.map(|port| trial.folders.client(*port)).collect::<Result<Vec<_>>>()?;
+
+    for (name, flows) in CASES.iter().filter(|(name, _)| is_wanted(name)) {
+        if *name == RELAYED {
+            trial.set_reads("primary")?;
+        }
+        trial.measure(name, flows, &mut clients, results)?;
+        if *name == RELAYED {
+            trial.set_reads("local")?;
+        }
+    }
+    if is_wanted(BULLMQ) { trial.measure_jobs(results) } else { Ok(()) }
+}
+
+/// Measures the cases with these names, or all, and prints them.
+pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
+    let names: Vec<&str> = CASES.iter().map(|(name, _)| *name).chain([BULLMQ]).collect();
+    ensure!(only.iter().all(|name| names.contains(&name.as_str())), "the cases are {names:?}");
+    let is_wanted = |name: &str| only.is_empty() || only.iter().any(|own| own == name);
+
+    let mut results = Results::new(plan);
+    for round in 0..plan.rounds {
+        note(&format!("everyday, round {} of {}", round + 1, plan.rounds));
+        for product in plan.order(round) {
+            measure(plan, product, is_wanted, &mut results).context(plan.products[product].name.clone())?;
+        }
+    }
+    Ok(results.print(plan, "Requests a second in the group of rekindle init; the peers have appendfsync everysec"))
+}
