@@ -2,9 +2,9 @@
 //!
 //! | the request | its reply waits for |
 //! |---|---|
-//! | may write, even if it changed nothing | all changes so far |
-//! | reads one key | the last write, expiry or eviction that may have touched that key |
-//! | reads other data | the last write, expiry or eviction |
+//! | has written, or may have | all changes so far |
+//! | has only read some keys, or none | the last change of those keys, of all keys, of functions or of users |
+//! | reads the whole keyspace | the last write, expiry or eviction |
 //! | asks for the commit offset | no change |
 //! | shows users | the last change of shared users, and nothing once that is committed |
 //! | uses no data | nothing |
@@ -34,6 +34,8 @@ pub enum Access {
     Write(Option<u64>),
     /// It only reads.
     Read(Option<u64>),
+    /// It could have used keys, as a script can, and depends on functions and users.
+    NoKey,
     /// It asks for the commit offset, which only the present primary knows.
     Offset,
     /// It shows users.
@@ -364,14 +366,27 @@ impl Gate<'_> {
     /// Shared users have changed.
     pub fn users_changed(&mut self) {
         self.state.users = self.latest.change;
+        self.request(Access::Write(None));
     }
 
-    /// Notes output that answers no request of the batch: a message, or the reply to a command that had to wait. The gate cannot tell what
-    /// such output depends on, and treats it as a write to any key. Returns the barrier that the output waits for.
-    pub fn unprompted(&mut self) -> ReplyBarrier {
-        let barrier = self.request(Access::Write(None));
+    /// What output waits for that answers no request of the batch: a message, or the reply to a command that had to wait.
+    /// The gate cannot tell what such output shows. The driver reports the changes behind it like any others.
+    pub fn unprompted(&self) -> ReplyBarrier {
         if breaks(Mutant::QuorumMessageNotHeld) {
             return ReplyBarrier::default();
+        }
+        self.latest
+    }
+
+    /// Takes note of all that some requests have done, and returns what their replies wait for.
+    #[inline]
+    pub fn requests(&mut self, accesses: impl IntoIterator<Item = Access>) -> ReplyBarrier {
+        let mut barrier = ReplyBarrier::default();
+        for (at, access) in accesses.into_iter().enumerate() {
+            if breaks(Mutant::GateOmitsKey) && at == 1 {
+                continue;
+            }
+            barrier = barrier.max(self.request(access));
         }
         barrier
     }
@@ -390,6 +405,7 @@ impl Gate<'_> {
             Access::Read(_) if breaks(Mutant::GateLetsReadsPass) => Change::default(),
             Access::Read(Some(key)) => state.keys.get(&key).map_or(state.any_key, |change| state.any_key.max(*change)),
             Access::Read(None) => state.last_change,
+            Access::NoKey => state.any_key,
             Access::Offset if breaks(Mutant::QuorumOffsetWithoutProbe) => return ReplyBarrier::default(),
             Access::Offset => Change::default(),
             // An operator must be able to look at the users without a majority, so only an uncommitted change is waited for.

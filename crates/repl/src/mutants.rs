@@ -130,6 +130,8 @@ pub enum Mutant {
     GateLetsReadsPass,
     /// The commit gate does not count expiry and eviction as changes.
     GateIgnoresRemovals,
+    /// The commit gate omits one of the keys that a request has read.
+    GateOmitsKey,
     /// The commit gate releases all replies of a client together with its first.
     GateReleasesLaterReplies,
     /// A restarted primary keeps its role, whatever its sentinels say.

@@ -459,7 +459,9 @@ impl World<'_> {
             Batch::Request(Access::Write(_)) => self.model.versions.len() - 1,
             Batch::Request(Access::Read(Some(key))) => process.changed[key as usize],
             Batch::Request(Access::Read(None)) => process.changed[0].max(process.changed[1]),
-            Batch::Request(Access::Offset | Access::Users | Access::Nothing) | Batch::Empty | Batch::Eviction(_) => {
+            Batch::Request(Access::NoKey | Access::Offset | Access::Users | Access::Nothing)
+            | Batch::Empty
+            | Batch::Eviction(_) => {
                 return;
             }
         };

@@ -584,7 +584,10 @@ impl Checker {
         }
         match call.command {
             _ if answer.is_none() || call.group.is_none() => {}
-            Command::Get(key) => (self.counts.reads, self.last_reads[key]) = (self.counts.reads + 1, Some(number)),
+            Command::Get(key) | Command::GetPair(_, key) => {
+                self.counts.reads += 1;
+                self.last_reads[key] = Some(number);
+            }
             Command::Set(_) | Command::Increment(_) => {
                 (self.counts.writes, self.last_write) = (self.counts.writes + 1, Some(number));
             }

@@ -36,11 +36,22 @@ pub struct Client {
     pub shares: bool,
     /// It only reads, and has replicas answer.
     pub reads_locally: bool,
+    /// Some of its reads have two keys.
+    pub reads_pairs: bool,
 }
 
 impl Client {
     pub fn new(index: usize) -> Self {
-        Self { index, socket: None, is_ready: false, under_way: 0, waits_since: 0, shares: false, reads_locally: false }
+        Self {
+            index,
+            socket: None,
+            is_ready: false,
+            under_way: 0,
+            waits_since: 0,
+            shares: false,
+            reads_locally: false,
+            reads_pairs: false,
+        }
     }
 
     /// Makes the next calls, or looks for a server among the bits of `servers`. It reads the `wanted` key, if there is one.
@@ -63,6 +74,9 @@ impl Client {
             let key = wire.rng.below(KEYS as u64) as usize;
             let command = match (wanted, wire.rng.below(100) < habits.write_percent, wire.rng.below(10)) {
                 (Some(key), ..) => Command::Get(key),
+                (None, false, other @ 0..4) if self.reads_pairs && !self.reads_locally => {
+                    Command::GetPair(other as usize % KEYS, key)
+                }
                 (None, false, _) => Command::Get(key),
                 (None, true, 0..4) => Command::Set(key),
                 (None, true, 4..7) => Command::Increment(key),

@@ -77,7 +77,7 @@ impl Model for Register {
 /// The answer to a call, if it depends on the key's value, and the new value.
 fn apply(command: Command, number: u32, value: Value) -> (Option<Value>, Value) {
     match command {
-        Command::Get(_) => (Some(value), value),
+        Command::Get(_) | Command::GetPair(..) => (Some(value), value),
         Command::Set(_) => (None, value_of(number)),
         Command::SetIfAbsent(_) => (Some(value), if value == 0 { value_of(number) } else { value }),
         Command::Increment(_) => (Some(value + 1), value + 1),

@@ -288,6 +288,7 @@ impl Explored for Plan {
     const SIMPLER: &'static [fn(&mut Self)] = &[
         |plan| plan.lost_per_mille = 0,
         |plan| plan.expires_one_in = 0,
+        |plan| plan.has_footprints = false,
         |plan| plan.shares = false,
         |plan| plan.trial = None,
         |plan| plan.retirement = None,

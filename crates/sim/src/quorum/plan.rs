@@ -118,6 +118,9 @@ pub struct Plan {
     pub snapshot_ms: u64,
     /// One tick or read in so many expires a key; 0: none does.
     pub expires_one_in: u64,
+    /// The gate learns which keys each request has read and changed. Otherwise it knows only the commands, as in a
+    /// server's round with too many keys.
+    pub has_footprints: bool,
     /// The clients that act by themselves.
     pub clients: Vec<Habits>,
     /// Those of them whose reads replicas answer.
@@ -186,6 +189,7 @@ impl Plan {
             store_ms: 0,
             snapshot_ms: 10,
             expires_one_in: 0,
+            has_footprints: false,
             clients: Vec::new(),
             local_readers: Vec::new(),
             relaying: None,
@@ -212,7 +216,7 @@ impl Plan {
         let plan = if Rng::new(seed ^ 0xBAD_D15C).below(3) == 0 { plan.with_bad_disk() } else { plan };
         let plan = if Rng::new(seed ^ 0x51C4).below(4) == 0 { plan.with_illness() } else { plan };
         let plan = if Rng::new(seed ^ 0xC10C).below(8) == 0 { plan.with_wrong_clock() } else { plan };
-        Self { store_ms: 2 * plan.sync_ms, ..plan }
+        Self { store_ms: 2 * plan.sync_ms, has_footprints: seed % 13 != 4, ..plan }
     }
 
     /// The same without a standby site, a bad disk or an illness.

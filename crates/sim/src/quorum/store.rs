@@ -18,6 +18,8 @@ pub type Value = u64;
 pub enum Command {
     /// Answers with the value.
     Get(usize),
+    /// Reads two keys at once, as a script does, and answers with the value of the second.
+    GetPair(usize, usize),
     /// Sets a value that no other command sets.
     Set(usize),
     /// The same if the key does not exist, so usually a write without effect. Answers with the old value.
@@ -41,14 +43,14 @@ impl Command {
             Self::Get(key) | Self::Set(key) | Self::SetIfAbsent(key) | Self::Increment(key) | Self::Expire(key) => {
                 Some(key)
             }
-            Self::Restore(key, _) => Some(key),
+            Self::GetPair(_, key) | Self::Restore(key, _) => Some(key),
             Self::Publish | Self::Share(_) => None,
         }
     }
 
     /// Whether it may write.
     pub fn is_write(self) -> bool {
-        !matches!(self, Self::Get(_))
+        !matches!(self, Self::Get(_) | Self::GetPair(..))
     }
 
     /// The command with this `number` as the stream has it. A further argument of `padding` bytes makes it big.
@@ -63,7 +65,7 @@ impl Command {
                 return resp::encode_command(out, words.into_iter());
             }
             Self::Share(_) => unreachable!("its record depends on the table"),
-            Self::Get(_) => unreachable!("a read changes nothing"),
+            Self::Get(_) | Self::GetPair(..) => unreachable!("a read changes nothing"),
         };
         let key = [self.key().unwrap_or(0) as u8];
         let words = [name, &key, &number.to_le_bytes(), &vec![b'x'; padding]];
@@ -124,7 +126,7 @@ impl Store {
     pub fn run(&mut self, tree: &mut Tree, command: Command, number: u32) -> Value {
         let old = command.key().map_or(0, |key| self.values[key]);
         let (new, answer) = match command {
-            Command::Get(_) => return old,
+            Command::Get(_) | Command::GetPair(..) => return old,
             Command::SetIfAbsent(_) if old != 0 => return old,
             Command::Set(_) | Command::SetIfAbsent(_) => (value_of(number), 0),
             Command::Increment(_) => (old + 1, old + 1),

@@ -90,6 +90,7 @@ impl World {
         world.check.tables.planted = world.plan.planted;
         for (index, client) in world.clients.iter_mut().enumerate() {
             (client.shares, client.reads_locally) = (world.plan.shares, world.plan.local_readers.contains(&index));
+            client.reads_pairs = world.plan.has_footprints;
         }
         (0..world.servers.len()).for_each(|s| world.start(s));
         world

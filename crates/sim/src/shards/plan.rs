@@ -287,6 +287,7 @@ impl Plan {
         if plan.stage.voters > 0 && rng.below(3) == 0 {
             plan.draw_conversion(rng);
         }
+        plan.stage.has_footprints = seed % 13 != 4;
         plan
     }
 

@@ -327,6 +327,7 @@ const BY_SCENARIO: &[Directed] = &[
 fn random_worlds_find_broken_rules() {
     search(BY_SEED, Plan::without_procedures);
     search(BY_PROCEDURE, Plan::in_one_site);
+    search(&[(Mutant::GateOmitsKey, 1)], |seed| Plan { has_footprints: true, ..Plan::without_procedures(seed) });
 }
 
 #[test]

@@ -299,3 +299,26 @@ fn the_epochs_of_a_closed_group_do_not_count_in_the_next_one() -> Verdict {
     stage.wait(|world| world.follows(2) == Some(1) && world.follows(3) == Some(1))?;
     stage.end()
 }
+
+#[test]
+fn a_request_without_effect_waits_only_for_its_own_keys() -> Verdict {
+    let plan = Plan { has_footprints: true, reads: Reads::Lease, ..Plan::quiet(3, 3, ALWAYS) };
+    for (command, waits) in [
+        (Command::GetPair(0, 1), false),
+        (Command::SetIfAbsent(0), false),
+        (Command::GetPair(2, 0), true),
+        (Command::GetPair(0, 2), true),
+        (Command::SetIfAbsent(2), true),
+        (Command::SetIfAbsent(1), true),
+    ] {
+        let mut stage = Stage::new(plan.clone())?;
+        stage.split(&[0], &[1, 2]);
+        stage.send(0, Command::Set(2))?;
+        stage.send(0, Command::Publish)?;
+
+        let call = stage.send(0, command)?;
+        assert_eq!(stage.answer(call).is_none(), waits, "{command:?}");
+        stage.end()?;
+    }
+    Ok(())
+}

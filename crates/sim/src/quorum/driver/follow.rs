@@ -261,7 +261,10 @@ impl Driver<'_> {
             }
             is_asked |= &args[0] == b"REPLCONF";
             if !self.plan.local_readers.is_empty() {
-                changed_keys.push(Command::decode(&args).and_then(|(command, _)| Some(command.key()? as u64)));
+                let command = Command::decode(&args).map(|(command, _)| command);
+                if command != Some(Command::Publish) || !self.plan.has_footprints {
+                    changed_keys.push(command.and_then(Command::key).map(|key| key as u64));
+                }
             }
         }
         self.note_stream(start, changed_keys);

@@ -57,6 +57,10 @@ impl Session {
 pub enum Change {
     /// The client in this slot has made a request.
     Request(usize, Access),
+    /// The client in this slot has read these keys with one request.
+    Reads(usize, [usize; 2]),
+    /// Shared users or options have changed.
+    Shared,
     /// This key has expired, or has changed without a request that gets a reply.
     Removal(u64),
     /// Clients have output that answers no request.
@@ -168,17 +172,20 @@ impl Driver<'_> {
             self.check.costs.insert(number, cost);
         }
         self.charge(number);
+        let only_reads = !command.is_write() || self.plan.has_footprints && !self.p.store.is_changed_by(command);
         let answer = self.run(command, number, is_covered);
         if let Some(key) = command.key().filter(|_| command.is_write()) {
             self.export_write(key);
         }
-        let shown = command.key().filter(|_| !command.is_write()).map(|key| self.p.store.changed[key]);
+        let shown = if only_reads { self.last_change_read_by(command) } else { None };
         // Such a reply is also hidden from the invariants of the log, so that the one about deletions has to find it.
         let is_early = matches!(command, Command::Share(_)) && self.plan.planted == Some(Planted::ReplyBeforeCommit);
         let shows = if is_covered && !is_early { self.shows(shown) } else { Shows::Nothing };
         self.session(slot).output.push_back((Parcel::Answer(number, Some(answer)), shows));
         let access = match command {
             Command::Get(_) => Access::Read(key),
+            Command::GetPair(first, second) => return self.p.changes.push(Change::Reads(slot, [first, second])),
+            Command::SetIfAbsent(_) if only_reads => Access::Read(key),
             Command::Set(_)
             | Command::SetIfAbsent(_)
             | Command::Increment(_)
@@ -193,11 +200,20 @@ impl Driver<'_> {
             }
             // The server's gate knows writes by their commands, so the engine reports this reply as output that answers no request.
             Command::Share(_) => {
-                self.p.changes.extend((!is_early).then_some(Change::Message));
+                if !is_early {
+                    self.p.changes.extend([Change::Shared, Change::Message]);
+                }
                 Access::Nothing
             }
         };
         self.p.changes.push(Change::Request(slot, access));
+    }
+
+    fn last_change_read_by(&self, command: Command) -> Option<Version> {
+        let changed = self.p.store.changed;
+        let own = changed[command.key()?];
+        let Command::GetPair(other, _) = command else { return Some(own) };
+        Some(if self.check.tree.includes(own, changed[other]) { own } else { changed[other] })
     }
 
     /// Answers a request of a cluster's client that shows no data.
@@ -281,13 +297,24 @@ impl Driver<'_> {
                 match change {
                     Change::Removal(key) => gate.removed(Some(*key)),
                     Change::Message => has_unprompted = true,
-                    Change::Request(..) => {}
+                    Change::Shared => gate.users_changed(),
+                    Change::Request(..) | Change::Reads(..) => {}
                 }
             }
             let everything = has_unprompted.then(|| gate.unprompted());
-            for change in changes.iter().filter(|_| !has_unprompted) {
-                let Change::Request(slot, access) = *change else { continue };
-                let barrier = gate.request(access);
+            if has_unprompted && !self.plan.has_footprints {
+                gate.request(Access::Write(None));
+            }
+
+            for change in changes.iter() {
+                let (slot, barrier) = match *change {
+                    Change::Request(slot, access) => (slot, gate.request(access)),
+                    Change::Reads(slot, keys) => (slot, gate.requests(keys.map(|key| Access::Read(Some(key as u64))))),
+                    Change::Removal(_) | Change::Message | Change::Shared => continue,
+                };
+                if has_unprompted {
+                    continue;
+                }
                 if let Some(session) = sessions[slot].as_mut().filter(|session| session.seen < session.output.len()) {
                     session.seen += 1;
                     gate.hold(
