@@ -259,7 +259,7 @@ impl EventLoop {
         self.dispatcher.run_batch(&mut self.engine, &self.connections, &mut self.services);
         if let Some(start) = stream_start {
             let Services { relay, membership, .. } = &mut self.services;
-            relay.note_stream(membership, start, self.dispatcher.changes_by_stream(&self.connections));
+            relay.note_stream(membership, start, self.dispatcher.changes_by_stream(&self.engine, &self.connections));
         }
         self.dispatcher.end_batch(context!(self));
 

@@ -147,6 +147,7 @@ impl Engine {
         let all = 0..self.store.keyspace.databases();
         crate::commands::keys::empty(&mut self.write_call(), all);
         self.note_flush();
+        self.store.footprints.note_general_change();
         self.store.fx.rewrite(self.store.db, &[b"FLUSHALL"]);
         self.propagate_apart();
         self.defer(Action::Flushed);

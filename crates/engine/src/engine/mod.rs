@@ -23,6 +23,7 @@ pub mod cluster;
 mod commands;
 mod conditions;
 mod divergence;
+mod footprints;
 mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
@@ -271,6 +272,7 @@ impl Engine {
         client.last_command = Some(command.index);
         client.traffic.commands += 1;
         if !client.authenticated && !command.flags.has(Flags::NO_AUTH) {
+            footprints::note_diverted(&mut self.store, &self.clients, command);
             return self.refuse(Some(command), error::NO_AUTH);
         }
 
@@ -280,6 +282,9 @@ impl Engine {
             && (self.conditions != Conditions::CLUSTER || is_special || !self.router().is_stable_here(command, args))
             && let Some(flow) = self.admit(&request)
         {
+            if self.store.footprints.is_recording() && flow != Flow::Postponed {
+                footprints::note_diverted(&mut self.store, &self.clients, command);
+            }
             return flow;
         }
 
@@ -593,6 +598,9 @@ impl Engine {
 
         if self.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS) {
             self.observe(request, took_ns, reply_start);
+        }
+        if self.store.footprints.is_recording() {
+            footprints::note_run(&mut self.store, request, self.clients.origin.is_nested());
         }
         self.propagate(db, args.raw());
         if self.clients.origin.is_nested() {

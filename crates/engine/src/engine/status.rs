@@ -89,6 +89,7 @@ impl Engine {
         });
         self.store.propagation.followed_db = status.followed_db;
         self.store.removals.set_recording(status.appends || status.leads_quorum);
+        self.store.footprints.set_recording(status.appends || status.leads_quorum);
         if self.status.leads_quorum != status.leads_quorum {
             self.cluster.turns.end_all();
         }

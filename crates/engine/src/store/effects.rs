@@ -122,7 +122,7 @@ impl Effects {
     }
 
     /// Whether there is something to propagate because of a change, and not because the command always is.
-    #[cfg(debug_assertions)]
+    #[inline]
     pub(crate) fn tell_of_change(&self) -> bool {
         self.dirty > 0 || !self.commands.is_empty()
     }

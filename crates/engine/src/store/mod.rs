@@ -26,6 +26,7 @@ pub mod effects;
 pub mod events;
 pub(crate) mod eviction;
 mod expiry;
+pub mod footprints;
 mod frequency;
 mod hashes;
 mod hint;
@@ -149,6 +150,8 @@ pub struct Store {
     pub stats: StoreStats,
     /// The keys that expired or were evicted.
     pub removals: removals::Removals,
+    /// The keys that commands have read and changed.
+    pub footprints: footprints::Footprints,
     /// Memory in use.
     pub meter: Meter,
     /// Clients that are told when what they have read changes.
@@ -235,6 +238,7 @@ impl Store {
             limits: Limits::default(),
             stats: StoreStats::default(),
             removals: removals::Removals::default(),
+            footprints: footprints::Footprints::default(),
             meter,
             tracking: Tracking::default(),
             news: false,

@@ -6,6 +6,7 @@ use super::context::{Context, key_of};
 use crate::io::{Batch, Connections, Part, Peer};
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
+use engine::store::footprints::Footprint;
 use member::{Access, Gate, Output, Refused, ReplyBarrier};
 use net::ConnId;
 use spec::Flags;
@@ -43,6 +44,7 @@ pub fn mark_requests_without_data(
     }
 }
 
+/// What a request may have done, judged by its command alone.
 fn access(command: Command, hash: u64) -> Access {
     let Some(command) = command else {
         return match hash {
@@ -75,17 +77,49 @@ fn access_without_writes(command: Command, hash: u64) -> Access {
     }
 }
 
+fn access_by(footprint: &Footprint) -> Access {
+    match *footprint {
+        Footprint::Read(hash) => Access::Read(Some(hash)),
+        Footprint::Changed(hash) => Access::Write(Some(hash)),
+        Footprint::NoKey => Access::NoKey,
+        Footprint::Part(_) | Footprint::Unknown => Access::Nothing,
+    }
+}
+
+/// Removes the footprints before the next part from `rest`, and returns them.
+fn take_until_part<'a>(rest: &mut &'a [Footprint]) -> &'a [Footprint] {
+    let end = rest.iter().position(|footprint| matches!(footprint, Footprint::Part(_))).unwrap_or(rest.len());
+    let (own, later) = rest.split_at(end);
+    *rest = later;
+    own
+}
+
+/// The same for the part with this index. A part that has not run has no footprints.
+fn take_part<'a>(rest: &mut &'a [Footprint], index: usize) -> &'a [Footprint] {
+    let Some(later) = rest.strip_prefix(&[Footprint::Part(index)]) else { return &[] };
+    *rest = later;
+    take_until_part(rest)
+}
+
 /// The hashes of the keys that the primary's stream may have changed in a batch. `None` stands for any key, or a user.
 pub fn changes_by_stream<'a>(
+    engine: &'a Engine,
     batch: &'a Batch<Command>,
     connections: &'a Connections,
 ) -> impl Iterator<Item = Option<u64>> + 'a {
+    let footprints = engine.store().footprints.complete().filter(|all| !all.contains(&Footprint::Unknown));
+    let known = footprints.unwrap_or_default().iter().filter_map(|footprint| match footprint {
+        Footprint::Changed(hash) => Some(Some(*hash)),
+        Footprint::Part(_) | Footprint::Read(_) | Footprint::NoKey | Footprint::Unknown => None,
+    });
+
+    let parts = if footprints.is_some() { &[] } else { &batch.parts[..] };
     let is_stream = |part: &&Part| connections.get(part.conn).is_none_or(|conn| conn.peer == Peer::Primary);
-    let requests = batch.parts.iter().filter(is_stream).flat_map(|part| part.requests.clone());
-    requests.map(|at| match access(batch.requests[at].command, batch.hashes[at]) {
+    let requests = parts.iter().filter(is_stream).flat_map(|part| part.requests.clone());
+    known.chain(requests.map(|at| match access(batch.requests[at].command, batch.hashes[at]) {
         Access::Write(key) => key,
-        Access::Read(_) | Access::Offset | Access::Users | Access::Nothing => None,
-    })
+        Access::Read(_) | Access::NoKey | Access::Offset | Access::Users | Access::Nothing => None,
+    }))
 }
 
 /// Whether the sentinels' hello messages are the only unprompted output that a client can get. Hellos must flow even while nothing commits.
@@ -168,14 +202,26 @@ pub fn hold_replies(
         has_removals = true;
         gate.removed(key);
     });
-    if had_script {
+
+    let footprints = engine.store().footprints.complete();
+    let is_all_known = footprints.is_some_and(|all| !all.contains(&Footprint::Unknown));
+    // A command that had to wait may have changed any key.
+    let has_hidden_change = had_script || !unprompted.is_empty() && !is_all_known;
+    if has_hidden_change || engine.store().footprints.has_general_change() {
         gate.request(Access::Write(None));
     }
+
+    // Timers serve blocked clients too, outside any part.
+    let mut rest = footprints.unwrap_or_default();
+    gate.requests(take_until_part(&mut rest).iter().map(access_by));
 
     let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
     late.hold(&mut gate, engine, connections);
 
-    for (batch, part) in batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part))) {
+    let parts = batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part)));
+    for (index, (batch, part)) in parts.enumerate() {
+        let own = take_part(&mut rest, index);
+
         // Skip the primary's stream: a replica serves what its primary has accepted, even if its own disk does not have it yet.
         let is_unprompted = match connections.get_mut(part.conn) {
             Some(conn) if conn.peer == Peer::Primary => continue,
@@ -188,12 +234,12 @@ pub fn hold_replies(
             None => false,
         };
 
-        let tickets = part.requests.clone().map(|at| {
-            let command = batch.requests[at].command;
-            let hash = batch.hashes[at];
-            gate.request(if was_unwritable { access_without_writes(command, hash) } else { access(command, hash) })
-        });
-        let mut barrier = tickets.max().unwrap_or_default();
+        let mut barrier = gate.requests(own.iter().map(access_by));
+        if !is_all_known && (footprints.is_none() || own.contains(&Footprint::Unknown)) {
+            let judge = if was_unwritable { access_without_writes } else { access };
+            let accesses = part.requests.clone().map(|at| judge(batch.requests[at].command, batch.hashes[at]));
+            barrier = barrier.max(gate.requests(accesses));
+        }
 
         // Any request can evict keys, and its own client may get the notification or invalidation among its replies.
         if has_removals && is_told_of_removals(engine, connections, part.conn) {
@@ -212,6 +258,9 @@ pub fn hold_replies(
             hold(&mut gate, engine, connections, part.conn, barrier);
         }
     }
+
+    debug_assert!(batch.is_none() || rest.is_empty(), "the parts leave their footprints in their order");
+    gate.requests(rest.iter().map(access_by));
 
     for (id, barrier) in unprompted.iter().zip(everything.into_iter().cycle()) {
         hold(&mut gate, engine, connections, *id, barrier);

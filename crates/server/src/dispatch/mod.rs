@@ -30,6 +30,7 @@ use engine::clients::{ClientFlags, ClientKey, Traffic};
 use engine::engine::host::Host;
 use engine::engine::may_leave_out;
 use engine::engine::{Conditions, Engine, Flow};
+use engine::store::footprints::Footprint;
 use keyspace::{End, Intents, KeyHash};
 use member::Event;
 use net::{ConnId, DataSlot};
@@ -283,6 +284,7 @@ impl Dispatcher {
                     }
                     if let Some(key) = self.client_of(engine, connections, part) {
                         engine.begin(key);
+                        engine.store_mut().footprints.note(Footprint::Part(part));
                         self.earlier_reply_bytes = engine.out().len();
                         open = Some(part);
                     }
@@ -381,8 +383,12 @@ impl Dispatcher {
     }
 
     /// See [`gate::changes_by_stream`].
-    pub fn changes_by_stream<'a>(&'a self, connections: &'a Connections) -> impl Iterator<Item = Option<u64>> + 'a {
-        gate::changes_by_stream(&self.batch, connections)
+    pub fn changes_by_stream<'a>(
+        &'a self,
+        engine: &'a Engine,
+        connections: &'a Connections,
+    ) -> impl Iterator<Item = Option<u64>> + 'a {
+        gate::changes_by_stream(engine, &self.batch, connections)
     }
 
     /// Keeps the bytes that did not run, answers protocol errors, and marks the connections that have replies.
@@ -462,6 +468,7 @@ impl Dispatcher {
         // A script's client may be gone when the script ends, and then no reply shows that the script has changed the data.
         let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
         gate::hold_replies(cx, batch, &self.unprompted, &mut self.late_replies, had_script, self.was_unwritable);
+        cx.engine.store_mut().footprints.clear();
 
         for id in self.unprompted.drain(..) {
             if let Some(conn) = cx.connections.get_mut(id) {

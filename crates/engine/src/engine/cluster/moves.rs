@@ -257,6 +257,7 @@ impl Engine {
 
     /// Puts a command that changes no data into the replication stream.
     pub fn tell_replicas(&mut self, words: &[&[u8]]) {
+        self.store.footprints.note_general_change();
         self.store.fx.rewrite(self.store.propagation.selected().unwrap_or(0), words);
         self.propagate_apart();
     }

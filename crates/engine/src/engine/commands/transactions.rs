@@ -6,11 +6,12 @@
 use crate::clients::Origin;
 use crate::clients::transaction::{Queue, Queued};
 use crate::clients::{ClientFlags, ClientKey, Watched};
-use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::host::Host;
 use crate::engine::scripts::ExecStart;
+use crate::engine::{Engine, footprints};
 use crate::error::{self, Error, Result};
+use crate::store::footprints::Footprint;
 use crate::table::Command;
 use crate::table::request::Request;
 use resp::Args;
@@ -53,6 +54,8 @@ fn exec(e: &mut Engine, host: &mut dyn Host, _: &Args) -> Result {
         e.discard_transaction();
         return Err(error::EXEC_ABORT);
     }
+
+    footprints::note_watched(&mut e.store, &e.clients);
     if flags.any(ClientFlags::DIRTY_CAS) || e.watches_expired(key) {
         e.discard_transaction();
         e.out.null_array();
@@ -110,7 +113,10 @@ impl Engine {
             let args = request.args();
             let request = Request::new(command, &args);
             match self.refuse_queued(&request) {
-                Some(error) => self.fail(&error),
+                Some(error) => {
+                    self.store.footprints.note(Footprint::Unknown);
+                    self.fail(&error);
+                }
                 None => _ = self.call(host, &request),
             }
             if self.script_suspended() {

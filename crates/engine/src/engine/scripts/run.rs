@@ -23,6 +23,7 @@ use crate::routing::ScriptRoutes;
 use crate::scripts::declared::Declared;
 use crate::scripts::{Sha, Terms, sha_text};
 use crate::store::effects::Route;
+use crate::store::footprints::Footprint;
 use crate::table::Command;
 use crate::table::request::Request;
 use resp::{Args, Out, Protocol};
@@ -338,6 +339,8 @@ impl Engine {
                 if let Some(command) = command {
                     self.stats.commands[usize::from(command.index)].rejected += 1;
                 }
+                // In a cluster, the refusal may show that a key is missing.
+                self.store.footprints.note(Footprint::Unknown);
                 self.fail(&error);
                 false
             }

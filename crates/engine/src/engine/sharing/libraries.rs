@@ -101,6 +101,9 @@ impl Engine {
                 self.report_unapplied(key, error.logged());
             }
         }
+        if !differing.is_empty() {
+            self.store.footprints.note_general_change();
+        }
         // The replicas get it all as one transaction.
         self.propagate_apart();
     }

@@ -1,0 +1,106 @@
+//! Which [footprints](crate::store::footprints) a command leaves.
+
+use crate::clients::{ClientFlags, Clients};
+use crate::store::Store;
+use crate::store::footprints::Footprint;
+use crate::table::Command;
+use crate::table::request::Request;
+use spec::{Begin, Flags, KeyParser};
+
+/// A command has run, and its effects are not propagated yet.
+pub(super) fn note_run(store: &mut Store, request: &Request, is_nested: bool) {
+    let command = request.command;
+    let flags = command.flags;
+
+    if command.program.is_some() || flags.has(Flags::RUNS_QUEUED) {
+        // Its commands leave their own footprints. A script in a primary's stream may be suspended before they do.
+        let is_streamed_script = store.from_primary && command.program.is_some();
+        store.footprints.note(if is_streamed_script { Footprint::Unknown } else { Footprint::NoKey });
+    } else if flags.any(Flags::WRITE | Flags::READONLY) {
+        note_keys(store, request);
+    } else if has_hidden_uses(command, is_nested, store.from_primary) {
+        store.footprints.note(Footprint::Unknown);
+    } else if command.spec.has_single_key() {
+        // Only the present primary may accept a sharded message.
+        store.footprints.note(Footprint::NoKey);
+    }
+}
+
+/// Whether a command that neither reads nor writes keys may show or change anything that has to be committed.
+fn has_hidden_uses(command: &Command, is_nested: bool, from_primary: bool) -> bool {
+    if from_primary {
+        // `PING` carries records, users and scripts.
+        return !matches!(command.spec.name, "multi" | "select" | "publish" | "spublish");
+    }
+    if is_nested {
+        return !matches!(command.spec.name, "ping" | "echo" | "time" | "select" | "unwatch" | "publish" | "spublish");
+    }
+
+    // `EXEC` reads the keys of `WATCH`.
+    let uses = Flags::USES_DATA | Flags::SHOWS_USERS | Flags::LOADS_SCRIPT | Flags::FLUSHES_SCRIPTS;
+    command.flags.any(uses) && !command.flags.has(Flags::OPENS_TRANSACTION)
+}
+
+fn note_keys(store: &mut Store, request: &Request) {
+    let &Request { command, args, .. } = request;
+    let spec = command.spec;
+
+    // A key that a read finds expired counts as a removal. A primary's stream has no write without effect.
+    let has_effect = store.from_primary || command.flags.has(Flags::WRITE) && store.fx.tell_of_change();
+    let note = |store: &mut Store, at: usize| {
+        let footprint = match args.get(at).map(|key| store.hash(key)) {
+            Some(hash) if has_effect => Footprint::Changed(hash),
+            Some(hash) => Footprint::Read(hash),
+            None => Footprint::Unknown,
+        };
+        store.footprints.note(footprint);
+    };
+
+    if spec.has_single_key() {
+        return note(store, command.first_key.into());
+    }
+
+    // `SORT` reads keys by patterns, and `MIGRATE` changes its keys later.
+    let has_other_keys = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo | KeyParser::Migrate));
+    let mut is_known = false;
+    if let [only] = spec.keys
+        && matches!(only.begin, Begin::Index(_))
+    {
+        // This saves `MGET` and `DEL` the allocation of a list.
+        for at in only.positions(args).into_iter().flatten() {
+            note(store, at);
+            is_known = true;
+        }
+    } else if !has_other_keys {
+        for key in request.keys() {
+            note(store, key.at);
+            is_known = true;
+        }
+    }
+
+    if !is_known {
+        store.footprints.note(Footprint::Unknown);
+    }
+}
+
+/// A request was queued or refused, or has gone to a debugger or an import.
+#[cold]
+pub(super) fn note_diverted(store: &mut Store, clients: &Clients, command: &Command) {
+    let is_queued =
+        clients.caller_has(ClientFlags::MULTI) && !clients.caller_has(ClientFlags::DIRTY_EXEC | ClientFlags::IMPORT);
+    if !is_queued {
+        store.footprints.note(Footprint::Unknown);
+    } else if command.flags.has(Flags::USES_DATA) {
+        store.footprints.note(Footprint::NoKey);
+    }
+}
+
+/// The reply to `EXEC` shows whether the running client's watched keys have changed.
+#[inline]
+pub(super) fn note_watched(store: &mut Store, clients: &Clients) {
+    if store.footprints.is_recording() {
+        for watched in &clients.client().watched {
+            store.footprints.note(Footprint::Read(store.keyspace.hash(&watched.key)));
+        }
+    }
+}

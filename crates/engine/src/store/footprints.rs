@@ -1,0 +1,78 @@
+//! The keys that commands have read and changed since the server last asked. By these *footprints* the commit gate
+//! lets a request that has changed nothing wait only for its own keys.
+//!
+//! Where footprints are missing, the server judges a request by its command, which is always safe.
+
+/// A round with more footprints than this counts as having none. Its clients then mostly wait for each other anyway.
+const FOOTPRINTS_MAX: usize = 8192;
+
+/// One thing that a command has done. A key is named by its hash, whatever its database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Footprint {
+    /// The following footprints belong to the part of the batch with this index.
+    Part(usize),
+    /// The reply may show this key, or that it is missing.
+    Read(u64),
+    /// The command has had an effect, and this is one of its keys.
+    Changed(u64),
+    /// The command shows no key by itself, as a script.
+    NoKey,
+    /// No key describes what the command has done, or it was refused.
+    Unknown,
+}
+
+/// The footprints of one round.
+#[derive(Debug, Default)]
+pub struct Footprints {
+    is_recording: bool,
+    has_gap: bool,
+    has_general_change: bool,
+    all: Vec<Footprint>,
+}
+
+impl Footprints {
+    /// Nothing is recorded unless somebody asks for it.
+    pub fn set_recording(&mut self, is_recording: bool) {
+        self.has_gap |= self.is_recording != is_recording;
+        self.is_recording = is_recording;
+    }
+
+    /// Whether commands leave footprints.
+    #[inline(always)]
+    pub fn is_recording(&self) -> bool {
+        self.is_recording
+    }
+
+    /// Adds a footprint.
+    #[inline]
+    pub fn note(&mut self, footprint: Footprint) {
+        if !self.is_recording {
+            return;
+        }
+        if self.all.len() < FOOTPRINTS_MAX { self.all.push(footprint) } else { self.has_gap = true }
+    }
+
+    /// Something has changed that any request may depend on, such as a user, a function or a script of the group.
+    pub fn note_general_change(&mut self) {
+        self.has_general_change |= self.is_recording;
+    }
+
+    /// Whether [`Footprints::note_general_change`] was called.
+    pub fn has_general_change(&self) -> bool {
+        self.has_general_change
+    }
+
+    /// All footprints in their order, unless some are missing.
+    #[inline]
+    pub fn complete(&self) -> Option<&[Footprint]> {
+        (self.is_recording && !self.has_gap).then_some(&self.all)
+    }
+
+    /// Begins the next round.
+    #[inline]
+    pub fn clear(&mut self) {
+        self.all.clear();
+        self.has_gap = false;
+        self.has_general_change = false;
+    }
+}
