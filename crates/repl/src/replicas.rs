@@ -35,6 +35,8 @@ pub struct Contact {
     pub port: u16,
     /// The client's zone, or the empty text.
     pub zone: String,
+    /// The client has said that it has no subscriber, monitor or replica, so nobody there waits for a message.
+    pub lacks_listeners: bool,
     /// The client's ID on the cluster bus, if it has named one.
     pub node_id: Option<crate::NodeId>,
     /// The client's site, if it has named one.
@@ -163,6 +165,12 @@ impl Replicas {
     /// The replicas and the archivers, the oldest first.
     pub fn readers(&self) -> impl Iterator<Item = (ReplicaId, &Progress)> {
         self.table.iter().map(|(id, progress)| (*id, progress))
+    }
+
+    /// Whether somebody may wait for the messages in the stream. That holds for each replica that has not denied it.
+    pub fn have_listeners(&self) -> bool {
+        let lacks_them = |id| self.contact(id).is_some_and(|contact| contact.lacks_listeners);
+        self.readers().any(|(id, reader)| !reader.is_archiver() && !lacks_them(id))
     }
 
     /// What a client has announced with `REPLCONF`.

@@ -317,6 +317,7 @@ impl EventLoop {
             self.engine.pause_changed();
         }
         self.engine.tick_subscribers();
+        self.engine.propagate_deferred_messages();
         let Services { membership, sockets, .. } = &self.services;
         dispatch::sessions::choose_cursors(&mut self.engine, membership, sockets.has_primary_port());
 
@@ -832,6 +833,7 @@ impl RoundHost for EventLoop {
             }
         }
 
+        self.services.replication.follow_listeners(context!(self));
         housekeeping::before_replies(&mut self.engine, &self.services.freer, &mut self.connections);
     }
 

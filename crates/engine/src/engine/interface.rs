@@ -254,6 +254,31 @@ impl Engine {
         self.store.propagation.forget_selected();
     }
 
+    /// Whether a client of this server would notice a message of the primary's stream.
+    #[inline]
+    pub fn has_listeners(&self) -> bool {
+        let tables = [&self.pubsub.channels, &self.pubsub.patterns, &self.pubsub.shard];
+        tables.iter().any(|table| !table.is_empty()) || !self.clients.monitors.is_empty()
+    }
+
+    /// Says whether messages may wait for the next write before they enter the stream (rule 64).
+    #[inline]
+    pub fn allow_deferred_messages(&mut self, is_allowed: bool) {
+        self.store.propagation.allow_deferring(is_allowed);
+        if !is_allowed {
+            self.propagate_deferred_messages();
+        }
+    }
+
+    /// Puts the messages that have waited into the stream, unless that must not grow now.
+    #[inline]
+    pub fn propagate_deferred_messages(&mut self) {
+        let may_grow = || !self.status.is_stopping && !self.pause.holds_writes(self.clock.steady_ms);
+        if self.store.propagation.has_deferred_messages() && may_grow() {
+            self.store.propagation.append_deferred_messages();
+        }
+    }
+
     /// Propagates encoded commands that change no data, such as a heartbeat.
     pub fn propagate_raw(&mut self, bytes: &[u8]) {
         self.store.propagation.append_raw(bytes);

@@ -92,6 +92,7 @@ impl Engine {
         self.store.footprints.set_recording(status.appends || status.leads_quorum);
         if self.status.leads_quorum != status.leads_quorum {
             self.cluster.turns.end_all();
+            self.store.propagation.allow_deferring(false);
         }
         if let Some(epoch) = status.led_epoch
             && self.status.led_epoch != Some(epoch)
@@ -118,6 +119,7 @@ impl Engine {
         let begins_handover = status.hands_over && !self.status.hands_over;
         self.status = status;
         if begins_handover {
+            self.store.propagation.append_deferred_messages();
             self.announce_subscribers();
         }
     }

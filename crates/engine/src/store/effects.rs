@@ -23,6 +23,9 @@ use std::ops::Range;
 /// A buffer larger than this is given back to the allocator after use.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 
+/// A message that would bring the deferred ones beyond this size enters the stream at once, and they with it.
+const DEFERRED_BYTES_MAX: usize = 64 << 10;
+
 /// The commands of one step, collected while it runs.
 #[derive(Debug, Default)]
 pub struct Effects {
@@ -239,7 +242,11 @@ pub struct Stream {
     has_newer_commands: [bool; Feature::COUNT],
     /// A copy of all effects while slots are exported: runs of commands, each with its database.
     tapped: Option<Vec<(usize, Vec<u8>)>>,
-    /// There is a transaction, or effects are tapped. One flag stands for both, because every write asks.
+    /// No reader has a subscriber, so messages may wait.
+    may_defer_messages: bool,
+    /// Messages that enter the stream with its next command, so that they share that command's sync.
+    deferred: Vec<u8>,
+    /// There is a transaction or a deferred message, or effects are tapped. One flag stands for all, because every write asks.
     is_diverted: bool,
 }
 
@@ -280,7 +287,7 @@ impl Stream {
     /// The copied effects since the last call. Effects are copied only while `keeps` is set.
     pub(crate) fn take_tapped(&mut self, keeps: bool) -> Vec<(usize, Vec<u8>)> {
         self.has_other_reader = keeps || self.keeps_local;
-        self.is_diverted = keeps || self.transaction.is_some();
+        self.is_diverted = keeps || self.transaction.is_some() || self.has_deferred_messages();
         std::mem::replace(&mut self.tapped, keeps.then(Vec::new)).unwrap_or_default()
     }
 
@@ -318,6 +325,7 @@ impl Stream {
     /// Nobody reads the stream from here on. The commands of a running transaction are lost, although the data has their changes.
     fn stop(&mut self) {
         self.enabled = false;
+        self.deferred.clear();
         self.selected = None;
         if let Some(transaction) = &mut self.transaction {
             transaction.bytes.clear();
@@ -361,7 +369,10 @@ impl Stream {
     /// The memory of the effects that the server has not taken yet, bytes.
     pub(crate) fn buffer_bytes(&self) -> usize {
         let local = if self.local.is_empty() { 0 } else { self.local_bytes };
-        allocated(self.bytes.capacity()) + local + allocated(self.local.capacity() * size_of::<(u64, Vec<u8>)>())
+        allocated(self.bytes.capacity())
+            + allocated(self.deferred.capacity())
+            + local
+            + allocated(self.local.capacity() * size_of::<(u64, Vec<u8>)>())
     }
 
     /// Tells the append-only file that the primary's running command is skipped, so that a start skips it too, whatever the settings are then.
@@ -399,7 +410,7 @@ impl Stream {
         }
 
         let Some(transaction) = self.transaction.take() else { return false };
-        self.is_diverted = self.tapped.is_some();
+        self.is_diverted = self.tapped.is_some() || self.has_deferred_messages();
 
         let is_wrapped = transaction.commands > 1;
         let is_wrapped_locally = !is_wrapped && transaction.commands + transaction.local.len() > 1;
@@ -436,7 +447,42 @@ impl Stream {
 
     /// Bytes that are no command of ours: a heartbeat to replicas.
     pub fn append_raw(&mut self, bytes: &[u8]) {
+        self.append_deferred_messages();
         self.append(bytes);
+    }
+
+    /// Says whether further messages may wait.
+    #[inline]
+    pub(crate) fn allow_deferring(&mut self, is_allowed: bool) {
+        self.may_defer_messages = is_allowed;
+    }
+
+    /// Keeps a `PUBLISH` for later, if that is allowed. Returns whether it did.
+    #[inline]
+    pub(crate) fn defer_message(&mut self, request: &[u8]) -> bool {
+        let fits = self.deferred.len() + request.len() <= DEFERRED_BYTES_MAX;
+        if !self.may_defer_messages || !fits || self.transaction.is_some() {
+            return false;
+        }
+
+        self.deferred.extend_from_slice(request);
+        self.is_diverted = true;
+        true
+    }
+
+    #[inline]
+    pub(crate) fn has_deferred_messages(&self) -> bool {
+        !self.deferred.is_empty()
+    }
+
+    /// An open transaction is later than these messages, and reaches the stream only at its end.
+    #[inline]
+    pub(crate) fn append_deferred_messages(&mut self) {
+        if self.has_deferred_messages() {
+            self.end_offset += self.deferred.len() as u64;
+            self.bytes.append(&mut self.deferred);
+            self.is_diverted = self.tapped.is_some() || self.transaction.is_some();
+        }
     }
 
     #[inline(always)]
@@ -515,6 +561,7 @@ impl Stream {
 
     #[cold]
     fn record_many(&mut self, effects: &mut Effects, db: usize, request: &[u8], takes_request: bool) {
+        self.append_deferred_messages();
         if !effects.inserts.is_empty() {
             if effects.commands.len() == 1 && !self.is_diverted && self.enabled && self.route == Route::Stream {
                 self.command(db, &effects.bytes);

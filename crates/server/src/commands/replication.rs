@@ -318,6 +318,8 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                         // Only Rekindle replicas send this option, and only once the priority has differed from the default.
                         contact(services, e).priority =
                             Some(number.and_then(|number| u32::try_from(number).ok()).ok_or(error::NOT_INTEGER)?);
+                    } else if is(&a[at], "listeners") {
+                        contact(services, e).lacks_listeners = number == Some(0);
                     } else if is(&a[at], "unstored") {
                         // A voter sends this option before `EPOCH`, which reads `is_stored`.
                         is_stored = false;

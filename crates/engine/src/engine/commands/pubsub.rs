@@ -76,7 +76,10 @@ fn propagate_message(e: &mut Engine, a: &Args, sharded: bool) {
             e.clients.actions.push_back(Action::Publish { sharded, channel: a[1].into(), message: a[2].into() });
         }
     } else if e.store.propagation.enabled && !e.store.propagation.drops_messages {
-        e.store.fx.always();
+        let is_deferred = e.store.propagation.defer_message(a.raw());
+        if !is_deferred {
+            e.store.fx.always();
+        }
     }
 }
 

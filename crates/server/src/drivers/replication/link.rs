@@ -58,6 +58,8 @@ pub struct PrimaryLink {
     announced: Announced,
     /// An acknowledgement on this link has named a priority. All later ones do too, or the primary would miss a return to the default.
     has_sent_priority: Cell<bool>,
+    /// The primary has been told on this link that nobody here waits for messages.
+    has_denied_listeners: Cell<bool>,
     renewal: Renewal,
     product: Product,
     /// The primary is about to send its data. Reception begins after this round's events, because some of them may hold its first bytes.
@@ -148,6 +150,7 @@ impl PrimaryLink {
             is_encrypted: false,
             announced: Announced::default(),
             has_sent_priority: Cell::new(false),
+            has_denied_listeners: Cell::new(false),
             renewal: Renewal::default(),
             product: Product::default(),
             is_announced: false,
@@ -271,6 +274,7 @@ impl PrimaryLink {
         let login = self.renewal.login.clone().unwrap_or_default();
         self.announced = Announced::of(config);
         self.has_sent_priority.set(false);
+        self.has_denied_listeners.set(false);
 
         let identity = Identity {
             zone: self.announced.zone.clone(),
@@ -366,6 +370,14 @@ impl PrimaryLink {
         self.send_acknowledgement(cx, None);
     }
 
+    /// Rule 64: tells the primary at once that somebody here has begun to wait for messages.
+    #[inline]
+    pub fn announce_listeners(&self, cx: &mut Context) {
+        if self.has_denied_listeners.get() && has_listeners(cx) {
+            self.acknowledge(cx);
+        }
+    }
+
     /// Sends `REPLCONF ACK`. `received` is the offset up to which the stream has arrived, if the primary should be told that.
     pub(super) fn send_acknowledgement(&self, cx: &mut Context, received: Option<u64>) {
         let Some(id) = self.conn else { return };
@@ -373,6 +385,9 @@ impl PrimaryLink {
         let (member::quorum::Holding { offset, is_stored }, epoch) = cx.membership.acknowledgement();
         let priority = crate::config::member::priority(cx.engine.config());
         self.has_sent_priority.set(self.has_sent_priority.get() || priority != repl::PRIORITY);
+
+        let denies_listeners = epoch.is_some() && !has_listeners(cx);
+        let is_news = self.has_denied_listeners.replace(denies_listeners) != denies_listeners;
 
         // Primaries of other products ignore the options after `FACK`.
         let options = [
@@ -382,11 +397,12 @@ impl PrimaryLink {
             ("UNSTORED", (!is_stored).then_some(1)),
             ("EPOCH", epoch.map(|epoch| epoch as i64)),
             ("RECEIVED", received.map(|offset| offset as i64)),
+            ("LISTENERS", is_news.then_some(i64::from(!denies_listeners))),
         ];
 
         // A voter acknowledges each batch, so this allocates nothing.
-        let mut digits = [[0; 20]; 6];
-        let mut words = [&b"REPLCONF"[..]; 13];
+        let mut digits = [[0; 20]; 7];
+        let mut words = [&b"REPLCONF"[..]; 15];
         let mut len = 1;
         for ((name, value), digits) in options.into_iter().zip(&mut digits) {
             if let Some(value) = value {
@@ -669,4 +685,8 @@ impl PrimaryLink {
     pub fn take_unloaded_file(&mut self) -> Option<PathBuf> {
         self.unloaded_file.take()
     }
+}
+
+fn has_listeners(cx: &Context) -> bool {
+    cx.engine.has_listeners() || cx.membership.replicas().has_readers()
 }

@@ -217,6 +217,16 @@ impl Replication {
         reconnect_new_voters(cx);
     }
 
+    /// Rule 64: after a batch, passes on whether any replica has somebody who waits for messages.
+    #[inline]
+    pub fn follow_listeners(&self, cx: &mut Context) {
+        if cx.engine.status().leads_quorum {
+            cx.engine.allow_deferred_messages(!cx.membership.replicas().have_listeners());
+        } else {
+            self.link.announce_listeners(cx);
+        }
+    }
+
     /// Sends each replica what the log holds for it.
     #[inline]
     pub fn feed(&mut self, cx: &mut Context, may_flush: bool) {
