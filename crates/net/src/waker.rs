@@ -30,12 +30,12 @@ impl Waker {
     /// Makes the current or the next `poll` return. What the caller did before is visible to the loop when it sees the event.
     pub fn wake(&self) {
         if !self.0.pending.swap(true, Ordering::AcqRel) {
-            // The counter cannot be full, because it is at most 1; an error here could only be a closed descriptor.
+            // The counter cannot be full, because it has 64 bits; an error here could only be a closed descriptor.
             rustix::io::write(&self.0.fd, &1u64.to_ne_bytes()).expect("an eventfd with a small count takes a write");
         }
     }
 
-    /// Sleeps until it is woken, for a loop that must not poll its sockets now. A signal also ends the sleep.
+    /// Sleeps until it is woken, for a loop that must not poll its sockets now. A signal or an earlier wake-up also ends the sleep.
     pub(crate) fn wait(&self) {
         match rustix::event::poll(&mut [PollFd::new(&self.0.fd, PollFlags::IN)], None) {
             Ok(_) | Err(Errno::INTR | Errno::NOMEM) => self.reset(),
@@ -51,6 +51,11 @@ impl Waker {
     /// a `wake` in between would be swallowed and leave the flag set, and no later one would ever be heard.
     pub(crate) fn reset(&self) {
         empty(&self.0.fd);
+        self.listen_again();
+    }
+
+    /// Lets the next `wake` write again. That is enough for a watcher that reports each write, and saves it a system call.
+    pub(crate) fn listen_again(&self) {
         self.0.pending.swap(false, Ordering::AcqRel);
     }
 }

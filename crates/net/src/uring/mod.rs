@@ -139,7 +139,7 @@ impl Uring {
 
     fn watch_waker(&mut self) {
         let fd = Fd(self.waker.fd().as_raw_fd());
-        self.push(opcode::PollAdd::new(fd, u32::from(PollFlags::IN.bits())).build().user_data(WAKE));
+        self.push(opcode::PollAdd::new(fd, u32::from(PollFlags::IN.bits())).multi(true).build().user_data(WAKE));
     }
 
     fn watch_alarm(&mut self) {
@@ -521,9 +521,11 @@ impl Uring {
             ACCEPT => self.on_accept(key, events),
             CONNECT => self.on_connect(key, events),
             WAKE => {
-                self.waker.reset();
+                self.waker.listen_again();
                 events.push(Event::Woken);
-                self.watch_waker();
+                if !cqueue::more(completion.flags) {
+                    self.watch_waker();
+                }
             }
             CANCEL => {}
             ALARM => {

@@ -172,7 +172,7 @@ impl Context<'_> {
         }
 
         // The replication stream follows a reply to a replica, so the completion of a send to a replica must wake the event loop.
-        let quiet = conn.peer == Peer::Client && !conn.awaits_send();
+        let quiet = matches!(conn.peer, Peer::Client | Peer::Primary) && !conn.awaits_send();
         self.engine.stats_mut().net_out += (buf.len() + inserts.len()) as u64;
         self.engine.stats_mut().writes += 1;
         let is_sent = self.send_shared(id, key, buf, inserts, SendFlags { quiet, more: false });

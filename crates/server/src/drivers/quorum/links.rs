@@ -158,9 +158,14 @@ impl Links {
     /// Sends what is queued, unless a send is under way.
     pub fn flush(&mut self, cx: &mut Context, id: ConnId) {
         let link = self.all.values_mut().find(|link| link.conn == Some(id) && link.is_open && !link.output.is_empty());
-        if let (Some(link), Some(conn)) = (link, cx.connections.get_mut(id).filter(|conn| !conn.is_sending())) {
-            let output = std::mem::replace(&mut link.output, conn.take_spare());
-            cx.connections.send(id, output, SendFlags::default());
+        let Some(link) = link else { return };
+
+        match cx.connections.get_mut(id).filter(|conn| !conn.is_sending()) {
+            Some(conn) => {
+                let output = std::mem::replace(&mut link.output, conn.take_spare());
+                cx.connections.send(id, output, SendFlags { quiet: true, more: false });
+            }
+            None => cx.connections.net_mut().want_completions(),
         }
     }
 

@@ -413,7 +413,14 @@ impl PrimaryLink {
         }
 
         if let Some(client) = cx.engine.clients_mut().get_mut(key) {
-            resp::encode_command(&mut client.out.buf, words[..len].iter().copied());
+            let output = &mut client.out.buf;
+            let start = output.len();
+            resp::encode_command(output, words[..len].iter().copied());
+
+            // After a sync, the append-only file and the commit quorum each ask for an acknowledgement.
+            if epoch.is_some() && output[..start].ends_with(&output[start..]) {
+                output.truncate(start);
+            }
         }
         cx.connections.touch(id);
     }
