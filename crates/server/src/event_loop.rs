@@ -104,7 +104,8 @@ impl EventLoop {
         let mut events = Vec::new();
         loop {
             process::round();
-            if let Err(error) = self.connections.poll(self.timeout(), &mut events) {
+            let timeout = self.timeout();
+            if let Err(error) = self.connections.poll(timeout, &mut events) {
                 log!(Warning, "Polling the sockets failed, the server stops: {error}");
                 return ExitCode::FAILURE;
             }
@@ -114,9 +115,10 @@ impl EventLoop {
             round::begin(&mut self, now_ms);
             self.services.relay.begin_round(&mut self.engine);
 
+            // A timer that has become due meanwhile gets the next round, whose timeout is zero.
+            let only_relays = !timeout.is_zero() && self.services.relay.owns_all(&events, &self.connections);
             self.read(&mut events);
-            let measured = self.execute();
-            self.end_round();
+            let measured = if only_relays && !self.has_work_for_member() { self.relay_only() } else { self.execute() };
             self.dispatcher.close_leaving(context!(self));
             self.run_timers();
             if self.services.membership.is_about_to_stop() != self.services.sockets.is_draining() {
@@ -244,7 +246,7 @@ impl EventLoop {
         round::end_input(self);
     }
 
-    /// Runs the batch, and a slice of a suspended script.
+    /// Runs the batch and a slice of a suspended script, and ends the round.
     fn execute(&mut self) -> housekeeping::Round {
         if self.exit.is_some() {
             // The data is already saved, so requests that arrived together with the stop request are neither run nor answered.
@@ -267,7 +269,25 @@ impl EventLoop {
         if !self.held.is_empty() && !self.engine.script_suspended() {
             self.take_reports();
         }
-        housekeeping::Round::after_batch(&self.engine, commands_before)
+
+        let measured = housekeeping::Round::after_batch(&self.engine, commands_before);
+        self.end_round();
+        measured
+    }
+
+    fn has_work_for_member(&self) -> bool {
+        !self.services.membership.is_linked()
+            || self.dispatcher.has_input()
+            || self.engine.script_suspended()
+            || self.services.membership.has_actions()
+    }
+
+    /// Ends a replica's round that has only had input of relayed sessions. For the member, the loop has not woken.
+    fn relay_only(&mut self) -> housekeeping::Round {
+        let measured = housekeeping::Round::after_batch(&self.engine, self.engine.stats().commands_total);
+        self.services.relay.end_round(context!(self));
+        self.dispatcher.send_replies(context!(self));
+        measured
     }
 
     /// Not inlined, so that the batch and the timers share one copy of the round's final steps.

@@ -111,6 +111,8 @@ pub struct ReadGate<T> {
     unasked_ms: i64,
     /// The questions without an answer, oldest first.
     asked: VecDeque<Question<T>>,
+    /// The last answer came within [`SPACING_MS`].
+    is_primary_near: bool,
     answered: VecDeque<Answered<T>>,
     held: Vec<Held<T>>,
     /// Commit polls sent since a reply was last held, and the earliest time for the next poll. A commit poll is a question that is sent for
@@ -135,6 +137,7 @@ impl<T> Default for ReadGate<T> {
             unasked: Vec::new(),
             unasked_ms: 0,
             asked: VecDeque::new(),
+            is_primary_near: false,
             answered: VecDeque::new(),
             held: Vec::new(),
             retries: 0,
@@ -228,6 +231,7 @@ impl<T: Copy> ReadGate<T> {
     /// If no question is unanswered.
     pub fn answered(&mut self, now_ms: i64, answer: Result<ReadOffset, Reason>) {
         let question = self.asked.pop_front().expect("an answer has a question");
+        self.is_primary_near = now_ms - question.asked_ms < SPACING_MS;
         match answer {
             Ok(answer) => {
                 self.committed = answer.is_committed.then_some(answer.position);
@@ -314,12 +318,15 @@ impl<T: Copy> ReadGate<T> {
     /// When [`ReadGate::advance`] or [`ReadGate::ask`] is due, if nothing happens before.
     pub fn deadline_ms(&self) -> Option<i64> {
         let waiting = self.asked.iter().find(|question| !question.readers.is_empty());
+        // A nearby primary's answer begins a round sooner, and a timer for each question costs two system calls.
+        let expects_answer = self.is_primary_near && !self.asked.is_empty();
+        let question_ms = if expects_answer { None } else { self.next_question_ms() };
+
         let deadlines = [
             // If the link fails while it is being opened, steps are queued after the round has already polled them.
             (!self.steps.is_empty()).then_some(self.unasked_ms),
-            (!self.unasked.is_empty()).then(|| {
-                self.next_question_ms().map_or(self.unasked_ms + ANSWER_MS, |at_ms| at_ms.max(self.unasked_ms))
-            }),
+            (!self.unasked.is_empty())
+                .then(|| question_ms.map_or(self.unasked_ms + ANSWER_MS, |at_ms| at_ms.max(self.unasked_ms))),
             waiting.map(|question| question.asked_ms + ANSWER_MS),
             self.answered.front().map(|first| first.answered_ms + STREAM_MS),
             self.held.first().map(|held| held.since_ms + COMMIT_MS),

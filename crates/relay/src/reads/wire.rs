@@ -10,9 +10,8 @@ use super::gate::ReadOffset;
 use crate::api::Settings;
 use crate::greeting::{ANSWER_BYTES_MAX, greet};
 use alloc::format;
-use alloc::string::ToString;
 use alloc::vec::Vec;
-use base::num::parse_i64;
+use base::num::{format_i64, parse_i64};
 
 /// The `REPLCONF` option of a question.
 pub const QUESTION: &str = "read-offset";
@@ -58,13 +57,24 @@ pub fn encode_reply(reply: &Reply, out: &mut resp::Out) {
     };
     let committed = if answer.is_committed { "committed" } else { "-" };
     let keys = if terms.wants_accesses { "keys" } else { "-" };
-    let numbers = format!(
-        " {} {:x} {committed} {} {} {keys} {}",
-        answer.position.offset, answer.deviation, answer.unix_ms, terms.idle_ms, terms.user_removals
-    );
     let run_id = terms.run_id.as_ref().map_or(&b"-"[..], |run_id| run_id.as_bytes());
-    for part in [b"+OFFSET ", answer.position.history.as_bytes(), numbers.as_bytes(), b" ", run_id] {
-        out.buf.extend_from_slice(part);
+    let deviation = (answer.deviation != 0).then(|| format!("{:x}", answer.deviation));
+
+    // Under light load each read has a question of its own, so this allocates nothing as a rule.
+    out.buf.extend_from_slice(b"+OFFSET");
+    for word in [
+        answer.position.history.as_bytes(),
+        format_i64(answer.position.offset as i64, &mut [0; 20]),
+        deviation.as_deref().unwrap_or("0").as_bytes(),
+        committed.as_bytes(),
+        format_i64(answer.unix_ms, &mut [0; 20]),
+        format_i64(terms.idle_ms, &mut [0; 20]),
+        keys.as_bytes(),
+        format_i64(terms.user_removals as i64, &mut [0; 20]),
+        run_id,
+    ] {
+        out.buf.push(b' ');
+        out.buf.extend_from_slice(word);
     }
     for (trust, user) in &terms.local_users {
         assert!(!user.iter().any(u8::is_ascii_whitespace), "the name of a user is one word");
@@ -150,9 +160,9 @@ impl QuestionLink {
 
     /// Queues a question that also reports the accesses, and empties `accesses`.
     pub fn ask(&mut self, accesses: &mut Accesses) {
-        let words = (3 + 2 * core::mem::take(&mut accesses.count)).to_string();
-        for part in [b"*", words.as_bytes(), b"\r\n$8\r\nREPLCONF\r\n$11\r\n", QUESTION.as_bytes(), b"\r\n$1\r\n1\r\n"]
-        {
+        let mut digits = [0; 20];
+        let words = format_i64(3 + 2 * core::mem::take(&mut accesses.count) as i64, &mut digits);
+        for part in [b"*", words, b"\r\n$8\r\nREPLCONF\r\n$11\r\n", QUESTION.as_bytes(), b"\r\n$1\r\n1\r\n"] {
             self.output.extend_from_slice(part);
         }
         self.output.append(&mut accesses.arguments.buf);

@@ -108,6 +108,11 @@ impl Dispatcher {
         }
     }
 
+    /// Whether any connection has a part in the batch.
+    pub fn has_input(&self) -> bool {
+        !self.batch.parts.is_empty()
+    }
+
     /// Forgets the requests of the batch.
     pub fn drop_batch(&mut self) {
         self.batch.clear();

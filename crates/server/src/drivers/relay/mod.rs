@@ -527,6 +527,16 @@ impl Relay {
         }
     }
 
+    /// Whether there are events, and each only moves bytes of a relayed session or of a link for such sessions.
+    #[inline]
+    pub fn owns_all(&self, events: &[net::Event], connections: &Connections) -> bool {
+        let is_own = |event: &net::Event| {
+            let (net::Event::Data { conn, .. } | net::Event::Sent { conn, .. }) = event else { return false };
+            connections.get(*conn).is_some_and(|conn| matches!(conn.peer, Peer::Relayed | Peer::Relay))
+        };
+        !self.core.is_empty() && !events.is_empty() && events.iter().all(is_own)
+    }
+
     /// Bytes have come from either side.
     pub fn received(&mut self, cx: &mut Context, conn: ConnId, slot: DataSlot) {
         let bytes = cx.connections.net().data(slot);
