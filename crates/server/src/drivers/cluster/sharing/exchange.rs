@@ -16,6 +16,8 @@ use std::time::{Duration, Instant};
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long a primary may take to accept more bytes, or to reply.
 const REPLY_MAX: Duration = Duration::from_secs(10);
+/// After this time a check makes a new connection, and so notices a login or a certificate that no longer works.
+const LINK_AGE_MAX: Duration = Duration::from_secs(60);
 /// A longer reply is rejected.
 const REPLY_BYTES_MAX: usize = 16 << 10;
 /// The most characters of an error that are quoted.
@@ -28,6 +30,22 @@ pub struct Answered {
     pub(super) from: NodeId,
     pub(super) exchange: u64,
     pub(super) answer: Result<Answer, Trouble>,
+    pub(super) link: Option<KeptLink>,
+}
+
+/// An encrypted connection that the next check of a digest can use. Its handshake costs more than all else that an
+/// idle server does.
+pub(super) struct KeptLink {
+    connection: Connection,
+    address: Option<(String, u16)>,
+    login: Option<Login>,
+    opened: Instant,
+}
+
+impl KeptLink {
+    pub fn is_old(&self) -> bool {
+        self.opened.elapsed() >= LINK_AGE_MAX
+    }
 }
 
 /// What to send, to whom and how.
@@ -39,6 +57,7 @@ pub(super) struct Exchange {
     /// The record without entries, which only asks for the digest.
     pub probe: Record,
     pub record: Option<Record>,
+    pub link: Option<KeptLink>,
 }
 
 fn silent(error: io::Error) -> Trouble {
@@ -81,14 +100,32 @@ fn call(connection: &mut Connection, words: &[&[u8]]) -> Result<Value, Trouble> 
 
 impl Exchange {
     /// Runs the exchange on a thread, which reports [`Answered`] with the number `exchange`.
-    pub fn start(self, threads: LoopHandle<Answered>, exchange: u64) {
+    pub fn start(mut self, threads: LoopHandle<Answered>, exchange: u64) {
         let from = self.to;
-        let work = move |handle: &LoopHandle<_>| handle.send(Answered { from, exchange, answer: self.run() });
-        let failed = move |why: &str| vec![Answered { from, exchange, answer: Err(Trouble::Silent(why.into())) }];
+        let work = move |handle: &LoopHandle<_>| {
+            let answer = self.check_over_kept_link().map_or_else(|| self.run(), Ok);
+            handle.send(Answered { from, exchange, answer, link: self.link });
+        };
+        let failed =
+            move |why: &str| vec![Answered { from, exchange, answer: Err(Trouble::Silent(why.into())), link: None }];
         worker::start("rk-share", threads, work, failed);
     }
 
-    fn run(&self) -> Result<Answer, Trouble> {
+    /// Asks only for the digest. After any failure a new connection finds the cause.
+    fn check_over_kept_link(&mut self) -> Option<Answer> {
+        let mut link = self.link.take()?;
+        if self.record.is_some() || link.address != self.address || link.login != self.login {
+            return None;
+        }
+
+        link.connection.send(&[&b"SHARED"[..], b"MERGE", self.to.to_string().as_bytes(), &self.probe.encode()]).ok()?;
+        let reply = link.connection.reply_by(Instant::now() + CONNECT_MAX, REPLY_BYTES_MAX).ok()?;
+        let answer = read_answer(&reply).ok()?;
+        self.link = Some(link);
+        Some(answer)
+    }
+
+    fn run(&mut self) -> Result<Answer, Trouble> {
         let mut connection = self.connect().map_err(silent)?;
         let mut login_error = None;
         if let Some(login) = &self.login {
@@ -108,7 +145,17 @@ impl Exchange {
         // The empty record goes first, so that password hashes reach only the right node. Also, a server closes a connection that sends a
         // long request without a login, and would not say why.
         let answer = merge(&self.probe)?;
-        self.record.as_ref().map_or(Ok(answer), merge)
+        let answer = self.record.as_ref().map_or(Ok(answer), merge)?;
+
+        if self.connector.is_some() {
+            self.link = Some(KeptLink {
+                connection,
+                address: self.address.clone(),
+                login: self.login.clone(),
+                opened: Instant::now(),
+            });
+        }
+        Ok(answer)
     }
 
     fn connect(&self) -> io::Result<Connection> {

@@ -14,13 +14,16 @@ use cluster::{Cluster, Node};
 use engine::engine::Engine;
 use engine::engine::sharing::{ClusterChange, HeldReply, Place};
 use engine::error::Error;
-use exchange::Exchange;
+use exchange::{Exchange, KeptLink};
 use options::Config;
 use shared::Record;
 use shared::spread::{Action, Event, Primary, Shortfall, Spreader, Standing, Trouble};
+use std::collections::BTreeMap;
 
 /// The spreader's timers run at most this often.
 const TICK_MS: i64 = 50;
+/// The most connections that stay open between checks.
+const LINKS_MAX: usize = 16;
 /// The shortest lease. It must exceed the gap between the rounds of an idle server, whose ticks are at most a second apart.
 const LEASE_MS_MIN: i64 = 1500;
 
@@ -35,6 +38,7 @@ pub struct Sharing {
     lease_end_ms: i64,
     /// The answers since the last round.
     answers: Vec<Answered>,
+    links: BTreeMap<NodeId, KeptLink>,
 }
 
 /// This node's place in its cluster: a replica, a primary, or a lone node without slots.
@@ -114,6 +118,7 @@ impl Sharing {
             next_tick_ms: 0,
             lease_end_ms: i64::MAX,
             answers: Vec::new(),
+            links: BTreeMap::new(),
         }
     }
 
@@ -147,7 +152,12 @@ impl Sharing {
         if now_ms >= std::mem::replace(&mut self.lease_end_ms, lease_end_ms) {
             events.push(Event::Stalled);
         }
-        for Answered { from, exchange, answer } in self.answers.drain(..) {
+        for Answered { from, exchange, answer, link } in self.answers.drain(..) {
+            if let Some(link) = link
+                && self.links.len() < LINKS_MAX
+            {
+                self.links.insert(from, link);
+            }
             events.push(Event::Answered { from, exchange, answer });
         }
         for ClusterChange { keys, reply } in changes {
@@ -156,7 +166,12 @@ impl Sharing {
         if now_ms >= self.next_tick_ms {
             self.next_tick_ms = now_ms + TICK_MS;
             events.push(Event::Tick);
+            self.links.retain(|_, link| !link.is_old());
         }
+        if view.is_none() {
+            self.links.clear();
+        }
+
         for event in events {
             for action in self.spreader.handle(now_ms, engine.sharing().table(), event) {
                 self.carry_out(engine, core, encryption, action);
@@ -166,7 +181,7 @@ impl Sharing {
     }
 
     fn carry_out(
-        &self,
+        &mut self,
         engine: &mut Engine,
         core: &Cluster,
         encryption: &Encryption,
@@ -179,7 +194,8 @@ impl Sharing {
                 let login = crate::config::login(config);
                 let probe = engine.sealed(Record::default());
                 let record = (!record.entries.is_empty()).then(|| engine.sealed(record));
-                Exchange { to, address, connector, login, probe, record }.start(self.threads.clone(), exchange);
+                let link = self.links.remove(&to);
+                Exchange { to, address, connector, login, probe, record, link }.start(self.threads.clone(), exchange);
             }
             Action::Forget { has_other_shards } => engine.forget_deleted_users(has_other_shards),
             Action::Release(Some(reply), outcome) => {
