@@ -11,10 +11,10 @@ use resp::Value;
 use std::time::Duration;
 
 /// What DUMP gives of the string `x`.
-const PAYLOAD: &[u8] = b"\x00\x01x\x0a\x00\x22\x80\x86\x5f\xbd\xe8\x48\xd0";
+pub const PAYLOAD: &[u8] = b"\x00\x01x\x0a\x00\x22\x80\x86\x5f\xbd\xe8\x48\xd0";
 
 /// Commands on `k`, most of them; `d` is a second key, often a destination.
-const LINES: &[&str] = &[
+pub const LINES: &[&str] = &[
     "SET k v",
     "SET k v EX 100",
     "SET k v PXAT 33177117420000",
@@ -392,7 +392,7 @@ fn events(messages: Vec<Value>) -> Vec<String> {
 type State = (&'static str, bool);
 
 /// The states of `k`, and for each those of `d`.
-fn states(two: bool) -> Vec<(State, State)> {
+pub fn states(two: bool) -> Vec<(State, State)> {
     let others = [
         ("", false),
         ("SET @ x", true),

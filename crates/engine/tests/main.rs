@@ -7,6 +7,7 @@ mod differential;
 mod differential_acl;
 mod differential_keys;
 mod differential_scripts;
+mod footprints;
 mod grammars;
 mod group_scripts;
 mod harness;

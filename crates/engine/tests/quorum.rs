@@ -177,3 +177,39 @@ fn a_voter_needs_a_port() {
     assert_eq!(conflict("quorum-voters 3\nport 0"), Some(QuorumConflict::NoPort));
     assert_eq!(conflict("quorum-voters 3\nport 0\ntls-port 6379"), None);
 }
+
+#[test]
+fn deferred_messages_keep_their_place_among_the_writes() {
+    for (lines, effects) in [
+        ("GET k", ""),
+        ("SET k v", "PUBLISH c 1; SET k v"),
+        ("SPUBLISH c 2; INCR k; PUBLISH c 3", "PUBLISH c 1; SPUBLISH c 2; INCR k"),
+        ("MULTI; GET k; EXEC; SET k v", "PUBLISH c 1; SET k v"),
+        ("MULTI; INCR k; PUBLISH c 2; EXEC", "PUBLISH c 1; MULTI; INCR k; PUBLISH c 2; EXEC"),
+        ("EVAL redis.call('INCR','k') 0", "PUBLISH c 1; INCR k"),
+    ] {
+        let mut s = Server::new();
+        s.engine.allow_deferred_messages(true);
+        for line in ["PUBLISH c 1"].into_iter().chain(lines.split("; ")) {
+            s.run(line);
+        }
+        assert_eq!(s.effects().join("; "), effects, "{lines}");
+    }
+}
+
+#[test]
+fn deferred_messages_are_bounded_and_wait_out_a_pause() {
+    let mut s = Server::new();
+    s.engine.allow_deferred_messages(true);
+    let long = format!("PUBLISH c {}", "x".repeat(40_000));
+    for propagated in [0, 2, 0] {
+        s.run(&long);
+        assert_eq!(s.effects().len(), propagated);
+    }
+
+    for (line, propagated) in [("CLIENT PAUSE 10000 WRITE", 0), ("CLIENT UNPAUSE", 1)] {
+        s.run(line);
+        s.engine.propagate_deferred_messages();
+        assert_eq!(s.effects().len(), propagated, "{line}");
+    }
+}

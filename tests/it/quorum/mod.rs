@@ -8,6 +8,7 @@ mod disks;
 mod endless_scripts;
 mod failed_snapshots;
 mod fitness;
+mod footprints;
 mod founding;
 mod hung_disks;
 mod identity;

@@ -6,7 +6,7 @@ use crate::support::{Client, PATIENCE, Server};
 use resp::Value;
 use std::time::Duration;
 
-fn is_silent(client: &mut Client) -> bool {
+pub(super) fn is_silent(client: &mut Client) -> bool {
     client.set_limit(Duration::from_millis(20));
     let is_silent = client.try_reply().is_err_and(|error| !is_closing(error.kind()));
     client.set_limit(PATIENCE);
@@ -18,7 +18,7 @@ fn is_closed_without_reply(client: &mut Client) -> bool {
 }
 
 /// The last text of a message.
-fn payload(message: Value) -> String {
+pub(super) fn payload(message: Value) -> String {
     match message {
         Value::Array(mut parts) | Value::Push(mut parts) => payload(parts.pop().unwrap()),
         other => text(&other),
@@ -26,7 +26,7 @@ fn payload(message: Value) -> String {
 }
 
 /// Sends a command on a new connection, and waits until the server has run it.
-fn begin(group: &Voters, server: &Server, words: &[&str]) -> Client {
+pub(super) fn begin(group: &Voters, server: &Server, words: &[&str]) -> Client {
     let mut client = server.client();
     let id = match client.call(&["CLIENT", "ID"]) {
         Value::Int(id) => id.to_string(),

@@ -1,0 +1,87 @@
+//! The footprints of each command name every key that it changes, and every key that its reply can show.
+
+use crate::key_states::{LINES, PAYLOAD, states};
+use crate::support::{Server, words};
+use engine::store::footprints::Footprint;
+
+/// Commands whose options or counts decide where their keys are.
+const MORE_LINES: &[&str] = &[
+    "GEORADIUS k 1 2 20000 km STORE other STORE d",
+    "GEORADIUSBYMEMBER k a 20000 km STOREDIST d",
+    "XREADGROUP GROUP STREAMS c STREAMS k d > >",
+    "XREAD COUNT 1 STREAMS k d 0 0",
+    "MSETEX 2 k v d w",
+    "SORT_RO k BY d",
+];
+
+/// The ways to run a command: by itself, in a transaction, and in a script that declares no key.
+fn ways(line: &str) -> [String; 3] {
+    [line.into(), format!("MULTI; {line}; EXEC"), format!("EVAL return(redis.pcall(unpack(ARGV))) 0 {line}")]
+}
+
+fn contents(s: &mut Server, key: &str) -> [resp::Value; 2] {
+    [s.run(&format!("DUMP {key}")), s.run(&format!("PEXPIRETIME {key}"))]
+}
+
+/// Runs the lines, and returns their footprints.
+fn run(s: &mut Server, lines: &str) -> Vec<Footprint> {
+    let client = s.client();
+    s.engine.store_mut().footprints.clear();
+    for line in lines.split("; ") {
+        let request: Vec<_> =
+            words(line).into_iter().map(|word| if word == b"PAYLOAD" { PAYLOAD.into() } else { word }).collect();
+        s.send(client, &request);
+    }
+    s.engine.remove_client(client);
+    s.engine.store().footprints.complete().unwrap().to_vec()
+}
+
+#[test]
+fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards() {
+    let mut s = Server::new();
+    s.change_status(|status| status.appends = true);
+    let mut changes = 0;
+
+    for line in LINES.iter().chain(MORE_LINES).filter(|line| !line.starts_with("WATCH")) {
+        let keys: Vec<&str> = line.split(' ').filter(|word| ["k", "d"].contains(word)).collect();
+        // Expiry has its own list.
+        let live = states(keys.contains(&"d")).into_iter().filter(|(first, second)| !first.1 && !second.1);
+
+        for ((first, _), (second, _)) in live {
+            for way in ways(line) {
+                let making = format!("FLUSHALL; {}; {}", first.replace('@', "k"), second.replace('@', "d"));
+                for step in making.split("; ").filter(|step| !step.is_empty()) {
+                    s.run(step);
+                }
+
+                let before: Vec<_> = keys.iter().map(|key| contents(&mut s, key)).collect();
+                let footprints = run(&mut s, &way);
+                if footprints.contains(&Footprint::Unknown) {
+                    continue;
+                }
+
+                for (key, before) in keys.iter().zip(before) {
+                    let hash = s.engine.store().keyspace.hash(key.as_bytes());
+                    let is_changed = footprints.contains(&Footprint::Changed(hash));
+                    assert!(is_changed || footprints.contains(&Footprint::Read(hash)), "{way} omits {key}");
+                    // `PFCOUNT` only stores the count that it has returned.
+                    let may_differ = is_changed || line.starts_with("PFCOUNT");
+                    assert!(may_differ || contents(&mut s, key) == before, "{way} changes {key} after {making}");
+                    changes += usize::from(is_changed);
+                }
+            }
+        }
+    }
+    assert!(changes > 1000, "{changes}");
+}
+
+#[test]
+fn a_round_with_too_many_keys_has_no_footprints() {
+    let mut s = Server::new();
+    s.change_status(|status| status.appends = true);
+    for (keys, is_complete) in [(10_000, false), (1000, true)] {
+        s.engine.store_mut().footprints.clear();
+        s.run(&format!("MGET{}", " k".repeat(keys)));
+        assert_eq!(s.engine.store().footprints.complete().is_some(), is_complete);
+    }
+}
