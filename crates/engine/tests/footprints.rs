@@ -19,6 +19,11 @@ fn ways(line: &str) -> [String; 3] {
     [line.into(), format!("MULTI; {line}; EXEC"), format!("EVAL return(redis.pcall(unpack(ARGV))) 0 {line}")]
 }
 
+/// `EXEC` reads the keys of `WATCH`. A line that ends with a space lacks an argument.
+fn uses_keys(line: &str) -> bool {
+    !line.starts_with("WATCH") && !line.starts_with("COMMAND") && !line.ends_with(' ')
+}
+
 fn contents(s: &mut Server, key: &str) -> [resp::Value; 2] {
     [s.run(&format!("DUMP {key}")), s.run(&format!("PEXPIRETIME {key}"))]
 }
@@ -42,7 +47,7 @@ fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards(
     s.change_status(|status| status.appends = true);
     let mut changes = 0;
 
-    for line in LINES.iter().chain(MORE_LINES).filter(|line| !line.starts_with("WATCH")) {
+    for line in LINES.iter().chain(MORE_LINES).filter(|line| uses_keys(line)) {
         let keys: Vec<&str> = line.split(' ').filter(|word| ["k", "d"].contains(word)).collect();
         // Expiry has its own list.
         let live = states(keys.contains(&"d")).into_iter().filter(|(first, second)| !first.1 && !second.1);
@@ -63,7 +68,9 @@ fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards(
                 for (key, before) in keys.iter().zip(before) {
                     let hash = s.engine.store().keyspace.hash(key.as_bytes());
                     let is_changed = footprints.contains(&Footprint::Changed(hash));
-                    assert!(is_changed || footprints.contains(&Footprint::Read(hash)), "{way} omits {key}");
+                    let is_read =
+                        footprints.contains(&Footprint::Read(hash)) || footprints.contains(&Footprint::ReadAll);
+                    assert!(is_changed || is_read, "{way} omits {key}");
                     // `PFCOUNT` only stores the count that it has returned.
                     let may_differ = is_changed || line.starts_with("PFCOUNT");
                     assert!(may_differ || contents(&mut s, key) == before, "{way} changes {key} after {making}");

@@ -62,11 +62,12 @@ fn a_request_without_effect_waits_for_its_own_keys_and_no_others() {
             held.push(begin(&group, primary, &words(&line.replace("KEY", key))));
         }
     }
-    for line in ["DBSIZE", "SCAN 0", "SORT_RO missing BY weight:*"] {
+    for line in ["DBSIZE", "SCAN 0", "SORT missing BY weight:*", "BLPOP deleted 0.001"] {
         held.push(begin(&group, primary, &words(line)));
     }
 
     let mut calm = primary.client();
+    assert!(calm.call(&words("BLPOP missing 0.05")).elements().is_empty());
     for line in ["WATCH calm", "MULTI", "LPOP missing", "SET calm 2 NX"] {
         calm.call(&words(line));
     }
@@ -88,6 +89,8 @@ fn a_reading_script_waits_for_a_change_of_all_keys_of_functions_or_of_users() {
     let functions = ["FUNCTION", "LOAD", LIBRARY];
     for change in [&["FLUSHALL"][..], &["SWAPDB", "0", "1"], &functions, &["ACL", "SETUSER", "ada"]] {
         stop_commits(&group);
+        // A paused voter stops at the first write of a key.
+        begin(&group, primary, &words("SET other 1"));
         let mut writer = begin(&group, primary, change);
         let mut reader = begin(&group, primary, &["EVAL", "return 1", "0"]);
         assert!(is_silent(&mut reader), "{change:?}");
@@ -157,6 +160,12 @@ fn messages_cause_no_sync_until_a_replica_has_a_subscriber() {
         primary.number("master_repl_offset") == offset
     };
     group.wait(&mut is_deferred);
+
+    // The limit brings this message into the stream, where it does not commit.
+    stop_commits(&group);
+    primary.call(&["PUBLISH", "other", &"x".repeat(70_000)]);
+    group.wait(&mut is_deferred);
+    resume_commits(&group);
 
     let mut far = subscriber(&group.0[1]);
     primary.call(&words("PUBLISH news late"));

@@ -159,8 +159,21 @@ impl Engine {
             self.end_succession();
         }
         while let Some((key, error)) = self.blocking.next_timed_out(self.clock.steady_ms) {
+            if self.store.footprints.is_recording() && self.blocking.waits_for_keys(key) {
+                self.note_timeout(key);
+            }
             self.unblock_with(key, error.as_ref());
         }
+    }
+
+    fn note_timeout(&mut self, key: ClientKey) {
+        let Some(kept) = self.blocking.request_of(key) else { return };
+        let args = kept.args();
+        let Ok(command) = self.resolve(&args) else { return };
+
+        let request = Request::new(command, &args);
+        let hashes = request.keys().iter().map(|used| self.store.keyspace.hash(&args[used.at])).collect();
+        self.store.footprints.note_timeout(key, hashes);
     }
 
     /// Runs the commands of waiting clients whose keys have got something.

@@ -28,12 +28,14 @@ pub(super) fn note_run(store: &mut Store, request: &Request, is_nested: bool) {
 
 /// Whether a command that neither reads nor writes keys may show or change anything that has to be committed.
 fn has_hidden_uses(command: &Command, is_nested: bool, from_primary: bool) -> bool {
+    // These are commands such as `SELECT`, `TIME` and `PUBLISH`.
+    let is_simple = command.flags.has(Flags::FAST);
     if from_primary {
         // `PING` carries records, users and scripts.
-        return !matches!(command.spec.name, "multi" | "select" | "publish" | "spublish");
+        return !is_simple || command.flags.has(Flags::HEARTBEAT);
     }
     if is_nested {
-        return !matches!(command.spec.name, "ping" | "echo" | "time" | "select" | "unwatch" | "publish" | "spublish");
+        return !is_simple;
     }
 
     // `EXEC` reads the keys of `WATCH`.
@@ -61,7 +63,8 @@ fn note_keys(store: &mut Store, request: &Request) {
     }
 
     // `SORT` reads keys by patterns, and `MIGRATE` changes its keys later.
-    let has_other_keys = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo | KeyParser::Migrate));
+    let sorts = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo));
+    let has_other_keys = sorts || matches!(spec.key_parser, Some(KeyParser::Migrate));
     let mut is_known = false;
     if let [only] = spec.keys
         && matches!(only.begin, Begin::Index(_))
@@ -79,7 +82,8 @@ fn note_keys(store: &mut Store, request: &Request) {
     }
 
     if !is_known {
-        store.footprints.note(Footprint::Unknown);
+        let only_reads = !has_effect && (sorts || command.flags.has(Flags::READONLY));
+        store.footprints.note(if only_reads { Footprint::ReadAll } else { Footprint::Unknown });
     }
 }
 

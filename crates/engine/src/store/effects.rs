@@ -457,6 +457,11 @@ impl Stream {
         self.may_defer_messages = is_allowed;
     }
 
+    /// Whether messages may wait.
+    pub fn may_defer_messages(&self) -> bool {
+        self.may_defer_messages
+    }
+
     /// Keeps a `PUBLISH` for later, if that is allowed. Returns whether it did.
     #[inline]
     pub(crate) fn defer_message(&mut self, request: &[u8]) -> bool {

@@ -3,6 +3,9 @@
 //!
 //! Where footprints are missing, the server judges a request by its command, which is always safe.
 
+use super::ClientKey;
+use std::collections::BTreeMap;
+
 /// A round with more footprints than this counts as having none. Its clients then mostly wait for each other anyway.
 const FOOTPRINTS_MAX: usize = 8192;
 
@@ -13,6 +16,8 @@ pub enum Footprint {
     Part(usize),
     /// The reply may show this key, or that it is missing.
     Read(u64),
+    /// The reply may show any key.
+    ReadAll,
     /// The command has had an effect, and this is one of its keys.
     Changed(u64),
     /// The command shows no key by itself, as a script.
@@ -28,6 +33,8 @@ pub struct Footprints {
     has_gap: bool,
     has_general_change: bool,
     all: Vec<Footprint>,
+    /// The keys of the blocking commands that have timed out.
+    timeouts: BTreeMap<ClientKey, Vec<u64>>,
 }
 
 impl Footprints {
@@ -68,10 +75,23 @@ impl Footprints {
         (self.is_recording && !self.has_gap).then_some(&self.all)
     }
 
+    /// A client's blocking command has timed out, which shows that these keys had nothing for it.
+    pub fn note_timeout(&mut self, client: ClientKey, hashes: Vec<u64>) {
+        self.timeouts.insert(client, hashes);
+    }
+
+    /// The keys of [`Footprints::note_timeout`].
+    pub fn timeout_of(&self, client: ClientKey) -> Option<&[u64]> {
+        self.timeouts.get(&client).map(Vec::as_slice)
+    }
+
     /// Begins the next round.
     #[inline]
     pub fn clear(&mut self) {
         self.all.clear();
+        if !self.timeouts.is_empty() {
+            self.timeouts.clear();
+        }
         self.has_gap = false;
         self.has_general_change = false;
     }

@@ -82,6 +82,7 @@ fn access_by(footprint: &Footprint) -> Access {
         Footprint::Read(hash) => Access::Read(Some(hash)),
         Footprint::Changed(hash) => Access::Write(Some(hash)),
         Footprint::NoKey => Access::NoKey,
+        Footprint::ReadAll => Access::Read(None),
         Footprint::Part(_) | Footprint::Unknown => Access::Nothing,
     }
 }
@@ -110,7 +111,7 @@ pub fn changes_by_stream<'a>(
     let footprints = engine.store().footprints.complete().filter(|all| !all.contains(&Footprint::Unknown));
     let known = footprints.unwrap_or_default().iter().filter_map(|footprint| match footprint {
         Footprint::Changed(hash) => Some(Some(*hash)),
-        Footprint::Part(_) | Footprint::Read(_) | Footprint::NoKey | Footprint::Unknown => None,
+        Footprint::Part(_) | Footprint::Read(_) | Footprint::ReadAll | Footprint::NoKey | Footprint::Unknown => None,
     });
 
     let parts = if footprints.is_some() { &[] } else { &batch.parts[..] };
@@ -215,7 +216,6 @@ pub fn hold_replies(
     let mut rest = footprints.unwrap_or_default();
     gate.requests(take_until_part(&mut rest).iter().map(access_by));
 
-    let everything = (!unprompted.is_empty()).then(|| gate.unprompted());
     late.hold(&mut gate, engine, connections);
 
     let parts = batch.iter().flat_map(|batch| batch.parts.iter().map(move |part| (batch, part)));
@@ -262,8 +262,28 @@ pub fn hold_replies(
     debug_assert!(batch.is_none() || rest.is_empty(), "the parts leave their footprints in their order");
     gate.requests(rest.iter().map(access_by));
 
-    for (id, barrier) in unprompted.iter().zip(everything.into_iter().cycle()) {
+    for id in unprompted {
+        let barrier = match connections.get(*id).and_then(key_of) {
+            Some(key) if is_all_known => barrier_of_unprompted(&mut gate, engine, key, batch.is_some()),
+            Some(_) | None => gate.unprompted(),
+        };
         hold(&mut gate, engine, connections, *id, barrier);
+    }
+}
+
+/// What all new output of a client waits for, if some of it answers no request. The gate has seen the round's changes.
+fn barrier_of_unprompted(gate: &mut Gate, engine: &Engine, key: ClientKey, has_batch: bool) -> ReplyBarrier {
+    let Some(client) = engine.clients().get(key) else { return gate.unprompted() };
+    // Rule 64: a message waits for earlier writes, but not for the sync of earlier messages.
+    if client.flags.any(ClientFlags::PUBSUB) && engine.propagation().may_defer_messages() {
+        return gate.request(Access::Read(None));
+    }
+
+    let may_have_more =
+        has_batch || client.flags.any(ClientFlags::PUBSUB | ClientFlags::MONITOR) || client.tracking.is_some();
+    match engine.store().footprints.timeout_of(key) {
+        Some(hashes @ [_, ..]) if !may_have_more => gate.requests(hashes.iter().map(|hash| Access::Read(Some(*hash)))),
+        Some(_) | None => gate.unprompted(),
     }
 }
 
