@@ -295,15 +295,15 @@ fn new_histories(store: &dyn archive::Store, catalog: &Catalog, plan: &archive::
     }
 
     let cure_for_all = |last_ms: i64| match catalog.neighbours(last_ms).0 {
-        Some(at_ms) => format!("The last moment of all slots before that is {}", Pin::Time(at_ms)),
-        None => "The archive has no moment of all slots before that".to_owned(),
+        Some(at_ms) => format!("{} is the last earlier moment of the whole cluster", Pin::Time(at_ms)),
+        None => "The archive has no earlier moment of the whole cluster".to_owned(),
     };
     let describe = |LostShard { end, last_ms, slots, cut_ms }: &LostShard| {
         let ranges = slots.to_argument();
         let cure = format!(
-            "--slots {ranges} {} restores the data before that. {}",
-            Pin::Time(*cut_ms),
-            cure_for_all(*last_ms)
+            "{}. --slots {ranges} {} restores the data before that loss",
+            cure_for_all(*last_ms),
+            Pin::Time(*cut_ms)
         );
         discontinued(*end, *last_ms, &cure)
     };
