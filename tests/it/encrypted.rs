@@ -230,6 +230,12 @@ fn changed_files_are_read_again_where_that_is_asked_for() {
     let serial = server.info("tls_server_cert_serial");
     std::fs::write(certificates.file("all.crt"), "half a file").unwrap();
     wait_until(PATIENCE, || server.log().contains("the old ones stay"));
+
+    // A check may have met the file while it was being written.
+    let refused_at = server.number("uptime_in_seconds");
+    wait_until(PATIENCE, || server.number("uptime_in_seconds") >= refused_at + 4);
+    assert!(server.log().matches("the old ones stay").count() <= 2, "{}", server.log());
+
     assert_eq!(server.info("tls_server_cert_serial"), serial);
     certificates.issue("all", "");
     wait_until(PATIENCE, || server.info("tls_server_cert_serial") != serial);

@@ -30,6 +30,8 @@ use tls::{
 const WARN_BEFORE_S: i64 = 14 * 86_400;
 /// Seconds between expiry checks.
 const WARN_EVERY_S: u64 = 86_400;
+/// Seconds until refused files are tried again, unless they change. Each try holds the loop for several handshakes.
+const RETRY_AFTER_S: u64 = 30;
 
 /// The advice to log when a peer closes a plain-text link without a reply, as a TLS port does.
 pub const TLS_HINT: &str = "If that port speaks TLS, set `tls-replication yes`";
@@ -73,6 +75,8 @@ struct Trial {
     /// When each file was last modified, or `None` if it cannot be opened.
     files: Vec<Option<SystemTime>>,
     error: Option<String>,
+    /// The count of seconds from which these files may be loaded.
+    retry_at_s: u64,
 }
 
 /// What the check of each second finds out about the certificate files.
@@ -211,7 +215,7 @@ impl Encryption {
         self.acceptor = acceptor;
         self.connector = connector;
         self.certificates = settings.certificates();
-        self.trial = Trial { files: readable_files(&settings), error: None };
+        self.trial = Trial { files: readable_files(&settings), ..Trial::default() };
         self.settings = Some(settings);
         self.changed_at = changed_at;
         Ok(())
@@ -384,17 +388,19 @@ impl Encryption {
             && let Some(FileTimes { readable, changed_at }) = FileTimes::of(settings)
         {
             if readable != self.trial.files {
-                let tried = self.try_files(config, settings);
-                self.trial = Trial { files: readable, error: tried.err().map(|error| error.to_string()) };
+                let error = self.try_files(config, settings).err().map(|error| error.to_string());
+                self.trial = Trial { files: readable, error, retry_at_s: seconds };
             }
-            is_due = seconds.is_multiple_of(interval) && changed_at != self.changed_at;
+            is_due =
+                seconds.is_multiple_of(interval) && changed_at != self.changed_at && seconds >= self.trial.retry_at_s;
         }
 
         let reloaded = is_due.then(|| self.change(config));
         match &reloaded {
             Some(Ok(())) => log!(Notice, "TLS: the certificates were read again"),
-            // The next interval tries again, as long as the files differ from those in use.
+            // The same files may work later, for example when a certificate's period begins.
             Some(Err(error)) => {
+                self.trial.retry_at_s = seconds + RETRY_AFTER_S;
                 log!(Warning, "TLS: the changed certificates cannot be used, the old ones stay: {error}")
             }
             None => {}
