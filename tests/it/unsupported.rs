@@ -183,11 +183,12 @@ fn another_value(option: &OptionSpec) -> Option<String> {
 }
 
 /// Options whose values must fit this machine or the test.
-const NOT_TRIED: [&str; 31] = [
+const NOT_TRIED: [&str; 32] = [
     // These set other options, and need files.
     "group",
     "group-machine",
     "group-secrets",
+    "group-shard",
     // With it, `min-replicas-to-write` would refuse the options that follow.
     "replicate-config",
     // Each excludes the option with the password itself.
