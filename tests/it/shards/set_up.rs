@@ -71,6 +71,11 @@ fn found_continues_after_a_kill_and_replaces_a_lost_shard_only_when_asked() {
     assert_eq!([shop.call(1, 1, "SET b kept"), shop.call(2, 2, "SET a lost")], ["OK"; 2]);
     assert_eq!(shop.call(1, 1, "ACL DELUSER monitor"), "1");
     shop.lose_shard(2, [1, 2, 3]);
+    shop.run_until(
+        "group found --timeout 1",
+        1,
+        &["unknown whether shard 2 still has its data", "Nothing was changed"],
+    );
     shop.start();
 
     // A copy of the admin directory from before the founding must not take the lost shard for a new one.

@@ -7,9 +7,10 @@ use super::decision::{Decision, Replies};
 use super::error::Error;
 use super::newcomers::have_files;
 use super::parts::{self, Shards};
+use super::pending::Pending;
 use super::primaries::{self, Primaries};
 use super::shard_error::ShardError;
-use super::words::machine_of;
+use super::words::{cause, machine_of, name};
 use super::{bus, found, interrupted, spread};
 use crate::init::folders::{self, APP_URL};
 use crate::init::updates;
@@ -135,6 +136,9 @@ pub(super) fn choose_empty(
     if kept.iter().any(|number| ids_of(*number).is_empty()) {
         let mut missing = parts::numbers(file);
         missing.retain(|number| lost.contains(number) || ids_of(*number).is_empty());
+        for number in &missing {
+            await_servers(group, parts::line_of(file, *number)?)?;
+        }
         return Err(ShardError::Lost(missing).into());
     }
     if empty.is_empty() && file.founded.is_some() {
@@ -144,6 +148,26 @@ pub(super) fn choose_empty(
     // Only then is it known which slots are lost.
     Primaries::of(group.topology(), &kept)?.are_still(replies)?;
     Ok(empty)
+}
+
+/// A shard is not called lost while one of its servers is silent, or still reads its files.
+fn await_servers(group: &Picture, line: &ShardLine) -> Decision<()> {
+    let mut problems = Vec::new();
+    for address in line.addresses() {
+        match group.node(&address).map(|node| &node.report) {
+            Some(Err(failure)) => problems.push(cause(&address, failure)),
+            Some(Ok(report)) if report.server.is_starting() => {
+                problems.push(format!("{} is loading its data", name(&address)))
+            }
+            Some(Ok(_)) | None => {}
+        }
+    }
+    if problems.is_empty() {
+        return Ok(());
+    }
+
+    let text = format!("it is unknown whether shard {} still has its data", line.number());
+    Err(Pending::new(problems.join(".\n  ")).because(&text).into())
 }
 
 /// Checks that the servers of a new shard answer as themselves, and are empty. Returns the first primary.
