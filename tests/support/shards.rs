@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 const MACHINES_MAX: u16 = 12;
@@ -22,11 +23,37 @@ const SHARDS_MAX: u16 = 5;
 /// A command takes its steps once for each shard, or for each job of a move.
 const COMMAND_LIMIT: Duration = Duration::from_secs(240);
 
+/// Each group has six servers or more. With more groups at once, two cores cannot answer the tools in time.
+const GROUPS_AT_ONCE: usize = 2;
+
+static RUNNING_GROUPS: Mutex<usize> = Mutex::new(0);
+static GROUP_HAS_ENDED: Condvar = Condvar::new();
+
+/// A group's right to run servers.
+struct Turn;
+
+impl Turn {
+    /// The groups before this one end within their own tests' deadlines.
+    fn wait() -> Self {
+        let running = RUNNING_GROUPS.lock().unwrap();
+        *GROUP_HAS_ENDED.wait_while(running, |running| *running == GROUPS_AT_ONCE).unwrap() += 1;
+        Self
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        *RUNNING_GROUPS.lock().unwrap() -= 1;
+        GROUP_HAS_ENDED.notify_one();
+    }
+}
+
 pub struct Shards {
     /// The processes by machine and shard. They come first, so that they are killed before their folder is removed.
     servers: BTreeMap<(u16, u16), Killed>,
     /// The servers that the supervisor leaves alone.
     stopped: BTreeSet<(u16, u16)>,
+    turn: Option<Turn>,
     first_port: u16,
     /// The program of each server and tool that is started.
     pub program: PathBuf,
@@ -42,6 +69,7 @@ impl Shards {
         Self {
             servers: BTreeMap::new(),
             stopped: BTreeSet::new(),
+            turn: None,
             first_port: free_node_range(10 * SHARDS_MAX),
             program: program().into(),
             options: Vec::new(),
@@ -195,6 +223,7 @@ impl Shards {
     /// Starts all servers that have a file, also the killed ones, and waits until they answer.
     #[track_caller]
     pub fn start(&mut self) {
+        self.turn.get_or_insert_with(Turn::wait);
         self.stopped.clear();
         self.supervise();
         for &(machine, shard) in self.servers.keys() {
