@@ -21,6 +21,7 @@ const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX";
 /// In the order of measuring: those with a headline figure come first.
 pub const PARTS: &[Part] = &[
     part("production", 5, &["production", "--quick", "--only", "writes,reads,two-disks"]),
+    part("everyday", 5, &["everyday", "--quick"]),
     part("shards", 3, &["shards", "--quick"]),
     part("big-reads", 3, &["big-reads"]),
     part("quorum", 3, &["quorum"]),

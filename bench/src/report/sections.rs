@@ -63,6 +63,15 @@ pub const SECTIONS: &[Section] = &[
          so the rates are far below those of three machines.",
     ),
     section(
+        "everyday",
+        "Far below full load",
+        "The set-ups are those above, but a peer has `appendfsync everysec`: it answers before any disk has a write. Each sync takes 1 ms longer,\n\
+         as on a cloud volume. A case names its requests a second. Each kind comes from 12 connections, at random times, over 100,000 keys.\n\
+         The latency is that of the first kind. CPU, wake-ups and syncs are those of three servers and HAProxy, for each request of either kind.\n\n\
+         A script reads two keys, and `MGET` four. \"Relayed\" is `primary-port-reads primary`. Nobody subscribes to the messages.\n\
+         A BullMQ job does nothing, and is alone in its queue. All processes share the cores, so CPU time also shows as latency.",
+    ),
+    section(
         "shards",
         "Three shards",
         "Rekindle runs as `rekindle init --shards 3` sets it up: nine servers with TLS and `appendfsync always`. A peer has a cluster of three\n\
