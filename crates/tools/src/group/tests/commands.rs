@@ -503,9 +503,10 @@ fn recover_does_only_what_the_operator_has_confirmed() {
     let before = Shop::new(&format!("{MAJORITY_DOWN}; {silent}"));
     let diagnosis = before.decide(&[], |group, replies| recover::diagnose(group, replies, &survivor));
     let Ok(Diagnosis::Lost(plan, _)) = diagnosis else { panic!("{diagnosis:?}") };
+    let db3_forgotten = "db1 group_sightings:1 group_sighting0:host=db2,port=6379,finding=silent";
     let rows = [
         ("", "refuse ChangedMeanwhile"),
-        (&format!("{MAJORITY_DOWN}; {silent} group_sighting1:"), "send db1: replicaof NO ONE FORCE ALONE"),
+        (&format!("{MAJORITY_DOWN}; {db3_forgotten}"), "send db1: replicaof NO ONE FORCE ALONE"),
         (&format!("db1 deposed; db2 empty; db3 down; {}", sightings("no-data", "silent")), "refuse ChangedMeanwhile"),
     ];
     table(&rows, |shop| done(shop.decide(&[], |group, replies| recover::force(group, replies, &survivor, &plan))));
