@@ -161,3 +161,23 @@ fn shards_with_long_names_and_a_companys_ca_admit_only_servers_with_their_passwo
     meet();
     stranger.wait_for("completed handshake");
 }
+
+#[test]
+fn primaries_compare_their_users_over_one_connection_and_replace_a_broken_one() {
+    let shop = Shards::steady(3, "--shards 2");
+    let primary = shop.primary(1);
+    let number = |line: &str, name: &str| -> i64 {
+        line.split(' ').find_map(|field| field.strip_prefix(name)).unwrap().parse().unwrap()
+    };
+    // The checks are two seconds apart.
+    let has_checked_twice =
+        |line: &&str| line.contains("cmd=shared") && number(line, "age=") - number(line, "idle=") >= 2;
+
+    for _ in 0..2 {
+        wait_until(PATIENCE, || {
+            let clients = shop.call(primary, 1, "CLIENT LIST");
+            let Some(link) = clients.lines().find(has_checked_twice) else { return false };
+            shop.call(primary, 1, &format!("CLIENT KILL ID {}", number(link, "id="))) == "1"
+        });
+    }
+}
