@@ -1,14 +1,33 @@
 //! Which [footprints](crate::store::footprints) a command leaves.
 
+use super::status::Status;
 use crate::clients::{ClientFlags, Clients};
 use crate::store::Store;
 use crate::store::footprints::Footprint;
 use crate::table::Command;
 use crate::table::request::Request;
+use options::Config;
+use options::values::AppendFsync;
 use spec::{Begin, Flags, KeyParser};
 
+/// Records footprints only where replies regularly wait: for the voters, for the disk, or for a replica's stream.
+pub(super) fn choose_recording(store: &mut Store, status: &Status, config: &Config) {
+    let may_wait = config.appendfsync == AppendFsync::Always || status.is_replica;
+    store.footprints.set_recording(status.leads_quorum || status.appends && may_wait);
+}
+
 /// A command has run, and its effects are not propagated yet.
-pub(super) fn note_run(store: &mut Store, request: &Request, is_nested: bool) {
+#[inline(never)]
+pub(super) fn note_run(store: &mut Store, clients: &Clients, request: &Request) {
+    if request.command.uses_single_key {
+        note_key(store, request, request.command.first_key.into());
+    } else {
+        note_other_run(store, request, clients.origin.is_nested());
+    }
+}
+
+#[inline(never)]
+fn note_other_run(store: &mut Store, request: &Request, is_nested: bool) {
     let command = request.command;
     let flags = command.flags;
 
@@ -43,24 +62,23 @@ fn has_hidden_uses(command: &Command, is_nested: bool, from_primary: bool) -> bo
     command.flags.any(uses) && !command.flags.has(Flags::OPENS_TRANSACTION)
 }
 
+/// A key that a read finds expired counts as a removal. A primary's stream has no write without effect.
+#[inline(always)]
+fn has_effect(store: &Store, command: &Command) -> bool {
+    store.from_primary || command.flags.has(Flags::WRITE) && store.fx.tell_of_change()
+}
+
+#[inline(always)]
+fn note_key(store: &mut Store, request: &Request, at: usize) {
+    let Some(key) = request.args.get(at) else { return store.footprints.note(Footprint::Unknown) };
+    let hash = store.hash(key);
+    let footprint = if has_effect(store, request.command) { Footprint::Changed(hash) } else { Footprint::Read(hash) };
+    store.footprints.note(footprint);
+}
+
 fn note_keys(store: &mut Store, request: &Request) {
     let &Request { command, args, .. } = request;
     let spec = command.spec;
-
-    // A key that a read finds expired counts as a removal. A primary's stream has no write without effect.
-    let has_effect = store.from_primary || command.flags.has(Flags::WRITE) && store.fx.tell_of_change();
-    let note = |store: &mut Store, at: usize| {
-        let footprint = match args.get(at).map(|key| store.hash(key)) {
-            Some(hash) if has_effect => Footprint::Changed(hash),
-            Some(hash) => Footprint::Read(hash),
-            None => Footprint::Unknown,
-        };
-        store.footprints.note(footprint);
-    };
-
-    if spec.has_single_key() {
-        return note(store, command.first_key.into());
-    }
 
     // `SORT` reads keys by patterns, and `MIGRATE` changes its keys later.
     let sorts = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo));
@@ -71,18 +89,18 @@ fn note_keys(store: &mut Store, request: &Request) {
     {
         // This saves `MGET` and `DEL` the allocation of a list.
         for at in only.positions(args).into_iter().flatten() {
-            note(store, at);
+            note_key(store, request, at);
             is_known = true;
         }
     } else if !has_other_keys {
         for key in request.keys() {
-            note(store, key.at);
+            note_key(store, request, key.at);
             is_known = true;
         }
     }
 
     if !is_known {
-        let only_reads = !has_effect && (sorts || command.flags.has(Flags::READONLY));
+        let only_reads = !has_effect(store, command) && (sorts || command.flags.has(Flags::READONLY));
         store.footprints.note(if only_reads { Footprint::ReadAll } else { Footprint::Unknown });
     }
 }

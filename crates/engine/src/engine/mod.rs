@@ -188,6 +188,7 @@ impl Engine {
         self.apply_backlog();
         self.stats.apply_config(&self.config);
         self.store.apply_config(&self.config);
+        footprints::choose_recording(&mut self.store, &self.status, &self.config);
         self.apply_slot_stats();
         self.apply_big_read_threshold();
         self.limit_tracked_keys(TRACKED_KEYS_AT_ONCE);
@@ -600,7 +601,7 @@ impl Engine {
             self.observe(request, took_ns, reply_start);
         }
         if self.store.footprints.is_recording() {
-            footprints::note_run(&mut self.store, request, self.clients.origin.is_nested());
+            footprints::note_run(&mut self.store, &self.clients, request);
         }
         self.propagate(db, args.raw());
         if self.clients.origin.is_nested() {

@@ -89,7 +89,6 @@ impl Engine {
         });
         self.store.propagation.followed_db = status.followed_db;
         self.store.removals.set_recording(status.appends || status.leads_quorum);
-        self.store.footprints.set_recording(status.appends || status.leads_quorum);
         if self.status.leads_quorum != status.leads_quorum {
             self.cluster.turns.end_all();
             self.store.propagation.allow_deferring(false);
@@ -118,6 +117,7 @@ impl Engine {
         self.freeze_while_paused();
         let begins_handover = status.hands_over && !self.status.hands_over;
         self.status = status;
+        super::footprints::choose_recording(&mut self.store, &self.status, &self.config);
         if begins_handover {
             self.store.propagation.append_deferred_messages();
             self.announce_subscribers();

@@ -27,6 +27,8 @@ pub struct Command {
     pub program: Option<NamedBy>,
     /// Which argument is its first key; [`NO_KEY`] where there is none, or where the options decide.
     pub first_key: u8,
+    /// It reads or writes its first key, and no other.
+    pub(crate) uses_single_key: bool,
     /// What decides its slot in cluster mode.
     pub(crate) routed_by: RoutedBy,
     /// At which end of a list or sorted set it begins.
@@ -135,6 +137,7 @@ impl CommandTable {
             let (words, case) = (Words::of(spec.name.as_bytes()), Words::case_of(spec.name.as_bytes()));
             let (index, subcommands) = (index - 1, Vec::new());
             let first_key = spec.keys.first().and_then(KeySpec::first_position).map_or(NO_KEY, |at| at as u8);
+            let uses_single_key = spec.has_single_key() && flags.any(Flags::WRITE | Flags::READONLY);
             let routed_by = RoutedBy::of(spec, flags);
             let end = if flags.has(Flags::AT_THE_BACK) { End::Back } else { End::Front };
             Command {
@@ -144,6 +147,7 @@ impl CommandTable {
                 flags,
                 program,
                 first_key,
+                uses_single_key,
                 routed_by,
                 end,
                 args_min,
