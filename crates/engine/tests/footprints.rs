@@ -45,7 +45,7 @@ fn run(s: &mut Server, lines: &str) -> Vec<Footprint> {
 fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards() {
     let mut s = Server::new();
     s.change_status(|status| status.appends = true);
-    s.run("CONFIG SET appendfsync always");
+    s.configure(|config| config.appendfsync = options::values::AppendFsync::Always);
     let mut changes = 0;
 
     for line in LINES.iter().chain(MORE_LINES).filter(|line| uses_keys(line)) {
@@ -87,7 +87,7 @@ fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards(
 fn a_round_with_too_many_keys_has_no_footprints() {
     let mut s = Server::new();
     s.change_status(|status| status.appends = true);
-    s.run("CONFIG SET appendfsync always");
+    s.configure(|config| config.appendfsync = options::values::AppendFsync::Always);
     for (keys, is_complete) in [(10_000, false), (1000, true)] {
         s.engine.store_mut().footprints.clear();
         s.run(&format!("MGET{}", " k".repeat(keys)));
