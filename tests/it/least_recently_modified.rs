@@ -77,8 +77,7 @@ fn keys_that_are_only_read_are_evicted_before_keys_that_are_written() {
         client.ok(&["CONFIG", "SET", "maxmemory", &(server.number("used_memory") - 600_000).to_string()]);
         wait_until(PATIENCE, || client.text(&["SET", "more", "v"]) == "OK" && server.number("evicted_keys") >= 10);
         let left = |kind: &str| keys(kind).iter().map(|key| server.int(&["EXISTS", key])).sum::<i64>();
-        // Eviction samples. Only the first choice has no earlier samples to help it.
-        assert!(left("written") >= 99 && left("read") < 92, "{policy}: {} {}", left("written"), left("read"));
+        assert!(left("written") == 100 && left("read") < 92, "{policy}: {} {}", left("written"), left("read"));
         assert!(policy == "allkeys-lrm" || server.int(&["EXISTS", "lasting"]) == 1);
     }
 }
