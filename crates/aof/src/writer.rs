@@ -368,6 +368,7 @@ impl Aof {
     }
 
     /// What to do with a reply that depends on the changes up to `seq`.
+    #[inline]
     pub fn verdict(&self, seq: CommitSeq) -> Verdict {
         if self.refused.contains(&seq) {
             Verdict::Refuse

@@ -3,6 +3,7 @@
 use crate::key_states::{LINES, PAYLOAD, states};
 use crate::support::{Server, words};
 use engine::store::footprints::Footprint;
+use options::values::AppendFsync;
 
 /// Commands whose options or counts decide where their keys are.
 const MORE_LINES: &[&str] = &[
@@ -38,14 +39,18 @@ fn run(s: &mut Server, lines: &str) -> Vec<Footprint> {
         s.send(client, &request);
     }
     s.engine.remove_client(client);
-    s.engine.store().footprints.complete().unwrap().to_vec()
+
+    let footprints = &s.engine.store().footprints;
+    let all = footprints.complete().unwrap().to_vec();
+    assert_eq!(footprints.all_known().is_none(), all.contains(&Footprint::Unknown), "{lines}");
+    all
 }
 
 #[test]
 fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards() {
     let mut s = Server::new();
     s.change_status(|status| status.appends = true);
-    s.configure(|config| config.appendfsync = options::values::AppendFsync::Always);
+    s.configure(|config| config.appendfsync = AppendFsync::Always);
     let mut changes = 0;
 
     for line in LINES.iter().chain(MORE_LINES).filter(|line| uses_keys(line)) {
@@ -84,11 +89,35 @@ fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards(
 }
 
 #[test]
+fn footprints_are_recorded_only_where_replies_regularly_wait() {
+    // Whether the server appends, leads a quorum and is a replica; its policy; whether it records.
+    let rows = [
+        (false, false, false, AppendFsync::Always, false),
+        (true, false, false, AppendFsync::Always, true),
+        (true, false, false, AppendFsync::EverySec, false),
+        (false, true, false, AppendFsync::EverySec, true),
+        (false, false, true, AppendFsync::EverySec, false),
+        (true, false, true, AppendFsync::EverySec, true),
+    ];
+
+    let mut s = Server::new();
+    for row @ (appends, leads_quorum, is_replica, policy, records) in rows {
+        s.change_status(|status| {
+            status.appends = appends;
+            status.leads_quorum = leads_quorum;
+            status.is_replica = is_replica;
+        });
+        s.configure(|config| config.appendfsync = policy);
+        assert_eq!(s.engine.store().footprints.is_recording(), records, "{row:?}");
+    }
+}
+
+#[test]
 fn a_round_with_too_many_keys_has_no_footprints() {
     let mut s = Server::new();
     s.change_status(|status| status.appends = true);
-    s.configure(|config| config.appendfsync = options::values::AppendFsync::Always);
-    for (keys, is_complete) in [(10_000, false), (1000, true)] {
+    s.configure(|config| config.appendfsync = AppendFsync::Always);
+    for (keys, is_complete) in [(8193, false), (8192, true), (8193, false)] {
         s.engine.store_mut().footprints.clear();
         s.run(&format!("MGET{}", " k".repeat(keys)));
         assert_eq!(s.engine.store().footprints.complete().is_some(), is_complete);

@@ -392,7 +392,7 @@ impl Gate<'_> {
     }
 
     /// Takes note of a request, and returns what its reply waits for.
-    #[inline]
+    #[inline(always)]
     pub fn request(&mut self, access: Access) -> ReplyBarrier {
         let state = &mut *self.state;
         let latest = self.latest.change;

@@ -17,7 +17,7 @@ pub(super) fn choose_recording(store: &mut Store, status: &Status, config: &Conf
 }
 
 /// A command has run, and its effects are not propagated yet.
-#[inline(never)]
+#[inline(always)]
 pub(super) fn note_run(store: &mut Store, clients: &Clients, request: &Request) {
     if request.command.uses_single_key {
         note_key(store, request, request.command.first_key.into());

@@ -7,6 +7,7 @@ use super::ClientKey;
 use std::collections::BTreeMap;
 
 /// A round with more footprints than this counts as having none. Its clients then mostly wait for each other anyway.
+/// It is a power of two, because it is checked only when the list doubles.
 const FOOTPRINTS_MAX: usize = 8192;
 
 /// One thing that a command has done. A key is named by its hash, whatever its database.
@@ -31,6 +32,7 @@ pub enum Footprint {
 pub struct Footprints {
     is_recording: bool,
     has_gap: bool,
+    has_unknown: bool,
     has_general_change: bool,
     all: Vec<Footprint>,
     /// The keys of the blocking commands that have timed out.
@@ -51,11 +53,20 @@ impl Footprints {
     }
 
     /// Adds a footprint.
-    #[inline]
+    #[inline(always)]
     pub fn note(&mut self, footprint: Footprint) {
         if !self.is_recording {
             return;
         }
+
+        if matches!(footprint, Footprint::Unknown) {
+            self.has_unknown = true;
+        }
+        if self.all.len() < self.all.capacity() { self.all.push(footprint) } else { self.note_when_full(footprint) }
+    }
+
+    #[cold]
+    fn note_when_full(&mut self, footprint: Footprint) {
         if self.all.len() < FOOTPRINTS_MAX { self.all.push(footprint) } else { self.has_gap = true }
     }
 
@@ -73,6 +84,12 @@ impl Footprints {
     #[inline]
     pub fn complete(&self) -> Option<&[Footprint]> {
         (self.is_recording && !self.has_gap).then_some(&self.all)
+    }
+
+    /// The same, unless one of them is [`Footprint::Unknown`].
+    #[inline]
+    pub fn all_known(&self) -> Option<&[Footprint]> {
+        if self.has_unknown { None } else { self.complete() }
     }
 
     /// A client's blocking command has timed out, which shows that these keys had nothing for it.
@@ -93,6 +110,7 @@ impl Footprints {
             self.timeouts.clear();
         }
         self.has_gap = false;
+        self.has_unknown = false;
         self.has_general_change = false;
     }
 }

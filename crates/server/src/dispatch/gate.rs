@@ -108,7 +108,7 @@ pub fn changes_by_stream<'a>(
     batch: &'a Batch<Command>,
     connections: &'a Connections,
 ) -> impl Iterator<Item = Option<u64>> + 'a {
-    let footprints = engine.store().footprints.complete().filter(|all| !all.contains(&Footprint::Unknown));
+    let footprints = engine.store().footprints.all_known();
     let known = footprints.unwrap_or_default().iter().filter_map(|footprint| match footprint {
         Footprint::Changed(hash) => Some(Some(*hash)),
         Footprint::Part(_) | Footprint::Read(_) | Footprint::ReadAll | Footprint::NoKey | Footprint::Unknown => None,
@@ -205,7 +205,7 @@ pub fn hold_replies(
     });
 
     let footprints = engine.store().footprints.complete();
-    let is_all_known = footprints.is_some_and(|all| !all.contains(&Footprint::Unknown));
+    let is_all_known = engine.store().footprints.all_known().is_some();
     // A command that had to wait may have changed any key.
     let has_hidden_change = had_script || !unprompted.is_empty() && !is_all_known;
     if has_hidden_change || engine.store().footprints.has_general_change() {
