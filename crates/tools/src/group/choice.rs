@@ -18,6 +18,17 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
     let nodes = &group.topology().nodes;
     let failure = |node: &Node| Some(cause(&node.address, node.report.as_ref().err()?));
     let failures: Vec<String> = nodes.iter().filter_map(failure).collect();
+    let lacks_data = |text: &str| {
+        // The operator must not give up data that a silent or loading server may still have.
+        let loading = group.topology().servers().filter(|seen| seen.server.is_starting());
+        let mut doubts = failures.clone();
+        doubts.extend(loading.map(|seen| format!("{} is loading its data", name(&seen.node.address))));
+        if doubts.is_empty() {
+            return wait(text);
+        }
+        wait(format!("{text}. These servers may still have it:\n  {}", doubts.join(".\n  ")))
+    };
+
     match named {
         _ if group.topology().is_cluster() && group.shard().is_none() => Err(Error::Cluster.into()),
         _ if group.id().is_some() => Ok(()),
@@ -28,12 +39,12 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
             wait("no running pod has a group. rekindle group shows what the pods wait for")
         }
         Named::Folder(file) if file.founded.is_none() => Err(Error::NotFounded(file.name.clone()).into()),
-        Named::Folder(_) => wait(
+        Named::Folder(_) => lacks_data(
             "no running server has the group's data. Start a machine that has it. If all disks are lost, \
              run rekindle group found and restore a backup",
         ),
         Named::Shard(name, line) if line.id.is_none() => Err(Error::NotFounded(name.clone()).into()),
-        Named::Shard(_, line) => wait(format!(
+        Named::Shard(_, line) => lacks_data(&format!(
             "no running server has the shard's data. Start a machine that has it. If all its disks are lost, run \
              rekindle group found --empty-shard {} and restore a backup",
             line.number()

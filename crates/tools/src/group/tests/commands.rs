@@ -68,6 +68,8 @@ fn a_command_needs_a_server_that_has_the_group() {
         ("db1 empty; db2 down", "done"),
         ("all down", "wait no server answers"),
         ("all empty", "wait no running server has the group's data"),
+        ("all empty; db2 down", "wait no running server…may still have it…db2 refuses"),
+        ("all empty; db3 loading:1", "wait no running server…may still have it…db3 is loading"),
         ("db1 cluster_enabled:1", "refuse Cluster"),
     ];
     table(&rows, |shop| done(choice::has_group(&shop.picture(), &Named::Folder(shop.file.clone()))));
