@@ -86,6 +86,18 @@ impl Shape {
     }
 }
 
+/// The positions of the set bits, lowest first.
+fn set_bits(mut bits: u64) -> impl Iterator<Item = usize> + Clone {
+    std::iter::from_fn(move || {
+        if bits == 0 {
+            return None;
+        }
+        let at = bits.trailing_zeros() as usize;
+        bits &= bits - 1;
+        Some(at)
+    })
+}
+
 fn layout(size: usize) -> Layout {
     Layout::from_size_align(size, 8).expect("a leaf is small")
 }
@@ -628,9 +640,9 @@ impl<'a> LeafMut<'a> {
         leaf.prefetch_entries();
 
         let going = leaf.entries().enumerate().fold(0u64, |bits, (at, entry)| bits | u64::from(goes(entry)) << at);
-        let half = |bit: u64| Leaf::gather((0..leaf.len()).filter(|at| going >> at & 1 == bit).map(|at| (leaf, at)));
-        let staying = half(0);
-        let gone = half(1);
+        let half = |bits: u64| Leaf::gather(set_bits(bits).take_while(|at| *at < leaf.len()).map(|at| (leaf, at)));
+        let staying = half(!going);
+        let gone = half(going);
         self.give_way(staying);
         gone.into_link()
     }

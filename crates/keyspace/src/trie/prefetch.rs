@@ -95,16 +95,13 @@ fn prefetch_values(entries: &[Option<&Entry>; WIDTH], first: usize, intents: &im
 /// Goes down from each link with its hash and gives the boxed entries that are likely the ones looked for.
 fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &mut [Option<&'a Entry>; WIDTH]) {
     let mut leaves: [Option<(Leaf, u32)>; WIDTH] = [None; WIDTH];
-    for level in 0.. {
-        let mut going = false;
+    let mut has_node = links[..hashes.len()].iter().any(|link| link.is_node());
+    let mut level = 0;
+    while has_node {
         for (link, hash) in links.iter().zip(hashes) {
             if let Part::Node(node) = link.part() {
-                going = true;
                 prefetch(node.index_address(byte_at(*hash, level)));
             }
-        }
-        if !going {
-            break;
         }
 
         for (link, hash) in links.iter_mut().zip(hashes) {
@@ -115,10 +112,14 @@ fn prefetch_entries<'a>(links: &mut [&'a Link; WIDTH], hashes: &[u64], found: &m
                 *link = unsafe { &*child };
             }
         }
+
+        has_node = false;
         for link in &links[..hashes.len()] {
+            has_node |= link.is_node();
             prefetch(link.address());
             prefetch(link.address().wrapping_add(64));
         }
+        level += 1;
     }
 
     for ((link, leaf), hash) in links.iter().zip(&mut leaves).zip(hashes) {
