@@ -16,6 +16,12 @@ impl Hint {
         Self { at: key.as_ptr() as usize, len: key.len(), hash }
     }
 
+    /// Afterwards no key matches, since none has the address 0.
+    #[inline(always)]
+    pub fn clear(&mut self) {
+        self.at = 0;
+    }
+
     /// The hash of any key.
     #[inline(always)]
     pub fn hash(self, keyspace: &Keyspace, key: &[u8]) -> u64 {

@@ -316,7 +316,7 @@ impl Store {
     /// Forgets the hint: the bytes it belonged to are no longer there.
     #[inline]
     pub fn clear_hint(&mut self) {
-        self.hint = hint::Hint::default();
+        self.hint.clear();
     }
 
     /// The current database.

@@ -169,7 +169,11 @@ impl CommandTable {
             table.commands.push(command);
         }
         table.indices = usize::from(index);
-        for (i, command) in table.commands.iter().enumerate() {
+
+        // The most used commands have short names, so those get the slot where their search begins.
+        let mut by_length: Vec<_> = table.commands.iter().enumerate().collect();
+        by_length.sort_by_key(|(_, command)| command.spec.name.len());
+        for (i, command) in by_length {
             let name = command.spec.name.as_bytes();
             let mut slot = Words::of(name).slot(name.len());
             while table.slots[slot] != EMPTY {

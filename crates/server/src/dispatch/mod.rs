@@ -330,6 +330,8 @@ impl Dispatcher {
     }
 
     /// Runs some requests of the part whose client is the running one, as far as they can run now.
+    // As a function of its own, its loop keeps more in registers.
+    #[inline(never)]
     fn run_part<H: Host + AsMut<Membership>>(
         &mut self,
         engine: &mut Engine,
