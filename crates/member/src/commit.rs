@@ -386,7 +386,12 @@ impl Gate<'_> {
             if breaks(Mutant::GateOmitsKey) && at == 1 {
                 continue;
             }
-            barrier = barrier.max(self.request(access));
+
+            // Most requests of a pipeline get the same barrier, and equality is cheaper to check than order.
+            let needed = self.request(access);
+            if needed != barrier {
+                barrier = barrier.max(needed);
+            }
         }
         barrier
     }
@@ -398,7 +403,10 @@ impl Gate<'_> {
         let latest = self.latest.change;
         let change = match access {
             Access::Write(key) => {
-                *key.map_or(&mut state.any_key, |key| state.keys.entry(key).or_default()) = latest;
+                match key {
+                    Some(key) => *state.keys.entry(key).or_default() = latest,
+                    None => state.any_key = latest,
+                }
                 state.last_change = latest;
                 latest
             }
