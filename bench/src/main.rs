@@ -140,6 +140,9 @@ enum Run {
         /// Only these rows
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::production::Row>,
+        /// Run all groups at once, and cut each case into so many turns. This compares builds on a noisy machine
+        #[arg(long)]
+        turns: Option<std::num::NonZeroU8>,
     },
     /// The group of `rekindle init` far below full load, beside peers with `appendfsync everysec`
     Everyday {
@@ -343,7 +346,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
-        Run::Production { common, only } => runs::production::run(&plan(common)?, &only),
+        Run::Production { common, only, turns } => runs::production::run(&plan(common)?, &only, turns),
         Run::Everyday { common, only } => runs::everyday::run(&plan(common)?, &only),
         Run::Shards(common) => runs::shards::run(&plan(common)?),
         Run::Recovery { common, selection } => runs::recovery::run(&plan(common)?, &selection),

@@ -17,6 +17,7 @@ use crate::haproxy;
 use crate::server::{Product, Server, cpu, first_thread_cpu};
 use crate::table::median;
 use anyhow::{Context, Result, anyhow, ensure};
+use std::num::NonZeroU8;
 use std::time::{Duration, Instant};
 
 /// The rows that can be measured alone.
@@ -82,12 +83,19 @@ fn stolen_ticks() -> Result<[f64; 2]> {
     Ok([ticks[7], ticks.iter().sum()])
 }
 
+/// Each process sends as many requests, so the slowest one decides how long all take.
+fn slowest(reports: &[Report]) -> f64 {
+    reports.iter().map(|report| report.per_second).fold(f64::INFINITY, f64::min)
+}
+
 /// A group that runs, and the product whose figures it gives.
 struct Trial<'a> {
     plan: &'a Plan,
     product: usize,
     group: Running,
     folders: Folders,
+    /// How long a case runs without a break.
+    turn_time: Duration,
 }
 
 /// The writes of some threads.
@@ -107,7 +115,7 @@ impl<'a> Trial<'a> {
         let folders = Folders::write(if is_ours { program } else { &plan.products[0] })?;
         let group =
             if is_ours { start_ours(program, &folders, options) } else { start_peer(program, &folders, options) }?;
-        Ok(Self { plan, product, group, folders })
+        Ok(Self { plan, product, group, folders, turn_time: Duration::from_millis(plan.scaled(CASE_MS)) })
     }
 
     /// The CPU seconds of the three servers, and the same with HAProxy's.
@@ -116,15 +124,17 @@ impl<'a> Trial<'a> {
         Ok([servers, servers + self.group.proxy.as_ref().map_or(Ok(0.0), |proxy| cpu(proxy.id()))?])
     }
 
-    fn at_full_speed(&self, case: Case, results: &mut Results) -> Result<()> {
+    /// Warms the group up, and returns how many requests of each process fill a turn.
+    fn requests_per_turn(&self, case: Case) -> Result<u64> {
+        let batch = case.clients * case.pipeline;
+        let reports = load(self.plan, &self.folders, &self.group.ports, case, 150 * batch)?;
+        Ok(batch.max((slowest(&reports) * self.turn_time.as_secs_f64()) as u64))
+    }
+
+    fn at_full_speed(&self, case: Case, requests: u64, results: &mut Results) -> Result<()> {
         let &Self { plan, product, .. } = self;
-        let run = |requests: u64| load(plan, &self.folders, &self.group.ports, case, requests);
-        // Each process sends as many requests, so the slowest one decides how long all take.
-        let slowest = |reports: &[Report]| reports.iter().map(|report| report.per_second).fold(f64::INFINITY, f64::min);
-        let first_rate = slowest(&run(150 * case.clients * case.pipeline)?);
-        let requests = (first_rate * plan.scaled(CASE_MS) as f64 / 1e3) as u64;
         let (cpu_before, syncs_before, stolen_before) = (self.cpu()?, self.folders.syncs.count()?, stolen_ticks()?);
-        let reports = run(requests)?;
+        let reports = load(plan, &self.folders, &self.group.ports, case, requests)?;
         let (cpu, syncs, stolen) = (self.cpu()?, self.folders.syncs.count()? - syncs_before, stolen_ticks()?);
         let name = format!("{}, {} clients, pipeline {}", case.command, MACHINES as u64 * case.clients, case.pipeline);
         let total = (MACHINES as u64 * requests) as f64;
@@ -175,14 +185,10 @@ impl<'a> Trial<'a> {
         })
     }
 
-    fn case_time(&self) -> Duration {
-        Duration::from_millis(self.plan.scaled(CASE_MS))
-    }
-
     fn on_two_disks(&self, results: &mut Results) -> Result<()> {
         for clients in [3, 48] {
             let confirms = !self.plan.products[self.product].is_ours();
-            let (writers, time) = (Writers { clients, per_second: None, value_bytes: 64, confirms }, self.case_time());
+            let (writers, time) = (Writers { clients, per_second: None, value_bytes: 64, confirms }, self.turn_time);
             let times = self.write(writers, |_, elapsed| elapsed < time)?;
             let name = format!("SET on two disks (peers: WAITAOF 1 1 0), {clients} clients");
             results.add(&name, "requests/s", More, self.product, times.len() as f64 / time.as_secs_f64());
@@ -198,7 +204,7 @@ impl<'a> Trial<'a> {
             ("SET, 6000 a second, 1 ms more per sync", 96, Some(6000.0), 1),
         ] {
             self.folders.syncs.delay(Duration::from_millis(delay_ms))?;
-            let (writers, time) = (Writers { clients, per_second, value_bytes: 64, confirms: false }, self.case_time());
+            let (writers, time) = (Writers { clients, per_second, value_bytes: 64, confirms: false }, self.turn_time);
             results.add(name, "p50 ms", Less, self.product, median(&self.write(writers, |_, elapsed| elapsed < time)?));
         }
         self.folders.syncs.delay(Duration::ZERO)
@@ -219,24 +225,68 @@ fn measure_rewrites(plan: &Plan, product: usize, results: &mut Results) -> Resul
     Ok(())
 }
 
-fn measure(plan: &Plan, product: usize, rows: &[Row], results: &mut Results) -> Result<()> {
-    let trial = Trial::start(plan, product, &[])?;
+/// Groups that run at the same time, and get the load in turns. A slow spell of the machine then hits all of them.
+struct Turns<'a> {
+    trials: Vec<Trial<'a>>,
+    count: u8,
+}
+
+impl<'a> Turns<'a> {
+    fn start(plan: &'a Plan, products: &[usize], count: u8) -> Result<Self> {
+        let mut trials = Vec::new();
+        for &product in products {
+            let mut trial = Trial::start(plan, product, &[]).context(plan.products[product].name.clone())?;
+            trial.turn_time /= count.into();
+            trials.push(trial);
+        }
+        Ok(Self { trials, count })
+    }
+
+    /// Calls `turn` with each trial and its position, forth and back.
+    fn take(&self, mut turn: impl FnMut(usize, &Trial) -> Result<()>) -> Result<()> {
+        let mut order: Vec<(usize, &Trial)> = self.trials.iter().enumerate().collect();
+        for _ in 0..self.count {
+            for &(at, trial) in &order {
+                turn(at, trial).context(trial.plan.products[trial.product].name.clone())?;
+            }
+            order.reverse();
+        }
+        Ok(())
+    }
+
+    fn at_full_speed(&self, cases: &[Case], results: &mut Results) -> Result<()> {
+        for &case in cases {
+            let requests = self.trials.iter().map(|trial| trial.requests_per_turn(case)).collect::<Result<Vec<_>>>()?;
+            self.take(|at, trial| trial.at_full_speed(case, requests[at], results))?;
+        }
+        Ok(())
+    }
+}
+
+/// Measures one round of these products.
+fn measure(plan: &Plan, products: &[usize], turns: u8, rows: &[Row], results: &mut Results) -> Result<()> {
+    let turns = Turns::start(plan, products, turns)?;
+    let mut of_turns = Results::new(plan);
     for row in rows {
         match row {
-            Row::Writes => WRITES.into_iter().try_for_each(|case| trial.at_full_speed(case, results))?,
-            Row::Reads => READS.into_iter().try_for_each(|case| trial.at_full_speed(case, results))?,
-            Row::TwoDisks => trial.on_two_disks(results)?,
-            Row::Pace => trial.at_own_pace(results)?,
+            Row::Writes => turns.at_full_speed(&WRITES, &mut of_turns)?,
+            Row::Reads => turns.at_full_speed(&READS, &mut of_turns)?,
+            Row::TwoDisks => turns.take(|_, trial| trial.on_two_disks(&mut of_turns))?,
+            Row::Pace => turns.take(|_, trial| trial.at_own_pace(&mut of_turns))?,
             // These need groups with other options.
             Row::Rewrites | Row::Threads => {}
         }
     }
-    drop(trial);
-    if rows.contains(&Row::Rewrites) {
-        measure_rewrites(plan, product, results)?;
-    }
-    if rows.contains(&Row::Threads) && product == 0 {
-        measure_io_threads(plan, results)?;
+    drop(turns);
+    results.add_medians(&of_turns);
+
+    for &product in products {
+        if rows.contains(&Row::Rewrites) {
+            measure_rewrites(plan, product, results).context(plan.products[product].name.clone())?;
+        }
+        if rows.contains(&Row::Threads) && product == 0 {
+            measure_io_threads(plan, results)?;
+        }
     }
     Ok(())
 }
@@ -258,14 +308,18 @@ fn measure_io_threads(plan: &Plan, results: &mut Results) -> Result<()> {
     Ok(())
 }
 
-/// Measures these rows, or all, and prints them.
-pub fn run(plan: &Plan, only: &[Row]) -> Result<Vec<Figure>> {
+/// Measures these rows, or all, and prints them. Without `turns`, each group has the machine to itself.
+pub fn run(plan: &Plan, only: &[Row], turns: Option<NonZeroU8>) -> Result<Vec<Figure>> {
     let (mut results, rows) =
         (Results::new(plan), if only.is_empty() { clap::ValueEnum::value_variants() } else { only });
     for round in 0..plan.rounds {
         note(&format!("production, round {} of {}", round + 1, plan.rounds));
-        for i in plan.order(round) {
-            measure(plan, i, rows, &mut results).context(plan.products[i].name.clone())?;
+        if let Some(turns) = turns {
+            measure(plan, &plan.order(round), turns.get(), rows, &mut results)?;
+        } else {
+            for product in plan.order(round) {
+                measure(plan, &[product], 1, rows, &mut results)?;
+            }
         }
     }
     Ok(results.print(plan, "The group of rekindle init; the peers have two replicas, TLS and HAProxy"))

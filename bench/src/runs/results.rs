@@ -24,6 +24,17 @@ impl Results {
         self.figure(case, unit, better).rounds[product].push(value);
     }
 
+    /// Adds the median of each product's values in `turns` as the value of one round.
+    pub fn add_medians(&mut self, turns: &Results) {
+        for figure in &turns.figures {
+            for (product, values) in figure.rounds.iter().enumerate() {
+                if !values.is_empty() {
+                    self.add(&figure.case, &figure.unit, figure.better, product, median(values));
+                }
+            }
+        }
+    }
+
     /// Records that the product at this position has answered a case with an error, so that it has no values in these units.
     pub fn refuse(&mut self, plan: &Plan, case: &str, units: &[(&str, Better)], product: usize, error: &str) {
         note(&format!("{} refuses the {case}: {error}", plan.products[product].name));
@@ -60,5 +71,23 @@ impl Results {
         }
         table.print(plan.csv);
         self.figures
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_turns_of_a_round_become_one_value_of_each_product_that_ran() {
+        let empty = || Results { products: 3, figures: Vec::new(), refused: Vec::new() };
+        let mut turns = empty();
+        for (product, value) in [(0, 90.0), (2, 7.0), (0, 1.0), (0, 2.0)] {
+            turns.add("SET", "ms", Better::Less, product, value);
+        }
+
+        let mut results = empty();
+        results.add_medians(&turns);
+        assert_eq!(results.figures[0].rounds, [vec![2.0], vec![], vec![7.0]]);
     }
 }
