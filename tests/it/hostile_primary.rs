@@ -141,6 +141,9 @@ fn a_primary_whose_stream_breaks_each_time_is_asked_ever_more_seldom() {
         stream.write_all(b"*blabla\r\n").unwrap();
         wait_until(PATIENCE, || replica.log().matches("== CRITICAL ==").count() == n + 1);
     }
+
+    // The pause is logged after the line that the loop has waited for.
+    wait_until(PATIENCE, || replica.log().matches("The next attempt to follow").count() >= 2);
     let log = replica.log();
     assert!(log.contains("begins in 2 s") && log.contains("begins in 4 s"), "{log}");
 }
