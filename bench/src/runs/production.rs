@@ -188,7 +188,8 @@ impl<'a> Trial<'a> {
     fn on_two_disks(&self, results: &mut Results) -> Result<()> {
         for clients in [3, 48] {
             let confirms = !self.plan.products[self.product].is_ours();
-            let (writers, time) = (Writers { clients, per_second: None, value_bytes: 64, confirms }, self.turn_time);
+            let writers = Writers { clients, per_second: None, value_bytes: 64, confirms };
+            let time = self.turn_time;
             let times = self.write(writers, |_, elapsed| elapsed < time)?;
             let name = format!("SET on two disks (peers: WAITAOF 1 1 0), {clients} clients");
             results.add(&name, "requests/s", More, self.product, times.len() as f64 / time.as_secs_f64());
@@ -204,7 +205,8 @@ impl<'a> Trial<'a> {
             ("SET, 6000 a second, 1 ms more per sync", 96, Some(6000.0), 1),
         ] {
             self.folders.syncs.delay(Duration::from_millis(delay_ms))?;
-            let (writers, time) = (Writers { clients, per_second, value_bytes: 64, confirms: false }, self.turn_time);
+            let writers = Writers { clients, per_second, value_bytes: 64, confirms: false };
+            let time = self.turn_time;
             results.add(name, "p50 ms", Less, self.product, median(&self.write(writers, |_, elapsed| elapsed < time)?));
         }
         self.folders.syncs.delay(Duration::ZERO)
