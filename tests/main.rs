@@ -10,4 +10,3 @@ mod links;
 mod released;
 mod support;
 mod tidy;
-mod tools;

@@ -1,5 +1,6 @@
 //! `rekindle archive` with real servers: what it stores, what it says, and what a restore of it gives.
 
+pub mod archivers;
 mod bucket;
 pub mod clocks;
 mod commands;

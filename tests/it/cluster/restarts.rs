@@ -1,7 +1,7 @@
 //! A primary restarts with less data than its replica has.
 
 use super::nodes::{Nodes, ok, run, wait_for};
-use crate::it::kept_copies::{copies, open_first_copy};
+use crate::it::replication::kept_copies::{copies, open_first_copy};
 use crate::support::Product;
 use std::fs;
 

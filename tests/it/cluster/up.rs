@@ -2,7 +2,7 @@
 
 use super::nodes::flat;
 use super::own_tools::expect;
-use crate::it::up::{Running, in_terminal};
+use crate::it::tools::up::{Running, in_terminal};
 use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_node_range, have, holds_within, program};
 use std::io::{BufRead, BufReader, Write};

@@ -6,7 +6,7 @@ use super::quorum::{fail_over, members, shards, wait_for_voters};
 use super::quorum_members::{replace_dead_node, restart_all_beside};
 use super::quorum_moves::grant;
 use super::traffic::Writer;
-use crate::it::sentinel_upgrades::start_earlier_release;
+use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::{BUS_OFFSET, Product};
 
 fn upgrade(voters: &str) {

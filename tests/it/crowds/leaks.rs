@@ -1,6 +1,6 @@
 //! An application holds all the connections that it can get.
 
-use crate::it::unusual_systems::start_after;
+use crate::it::server::unusual_systems::start_after;
 use crate::support::shop::Shop;
 use crate::support::waiting::connection;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, ours, wait_until};

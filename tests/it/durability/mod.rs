@@ -3,9 +3,12 @@
 mod crashes;
 mod faults;
 mod files;
+mod first_base;
+mod rdb_files;
 mod received_bases;
 mod removals;
 mod resuming;
+mod saving;
 mod shared_entries;
 mod tools;
 

@@ -1,7 +1,7 @@
 //! The file of a full sync becomes the base of the append-only file.
 
 use super::{aof_dir, appending, on_faulty_disk, replica_of};
-use crate::it::kept_copies::open_first_copy;
+use crate::it::replication::kept_copies::open_first_copy;
 use crate::support::data::{Writer, assert_same, fill};
 use crate::support::shop::Shop;
 use crate::support::small_disk::SmallDisk;

@@ -270,7 +270,7 @@ fn the_metrics_the_picture_and_the_doctor_show_how_far_the_archive_is_behind() {
         doctor.args(["doctor", &format!("127.0.0.1:{}", server.port)]);
         String::from_utf8(doctor.output().unwrap().stdout).unwrap()
     };
-    let archiver = crate::it::archivers::Archiver::stored(&server);
+    let archiver = crate::it::archive::archivers::Archiver::stored(&server);
     server.ok(&["SET", "k", &"v".repeat(5000)]);
     picture(port, |picture| {
         archive(picture)["has_archiver"] == true && archive(picture)["lag_bytes"].as_u64() > Some(5000)

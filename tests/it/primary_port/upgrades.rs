@@ -3,7 +3,7 @@
 use super::failovers::{voters, voters_with};
 use super::{assert_cut, runs_on};
 use crate::it::quorum::{Voters, state};
-use crate::it::sentinel_upgrades::start_earlier_release;
+use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::client::{text, texts};
 use crate::support::{Client, Server};
 use resp::Value;

@@ -1,7 +1,7 @@
 //! What the group promises while an append-only file lacks its base, or cannot be written (rules 4 and 18).
 
 use super::{Voters, state};
-use crate::it::kept_copies::open_first_copy;
+use crate::it::replication::kept_copies::open_first_copy;
 use crate::support::client::text;
 use crate::support::{Product, Server, holds_within, ours};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};

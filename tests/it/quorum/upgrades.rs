@@ -2,7 +2,7 @@
 
 use super::Voters;
 use super::recoveries::{DURABLE, replace_primary, write_tail};
-use crate::it::sentinel_upgrades::start_earlier_release;
+use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::data::{assert_same, fill};
 use crate::support::{Product, Server};
 

@@ -1,6 +1,6 @@
 //! Settings that change what clients meet: addresses, names of commands, the allocator.
 
-use crate::it::unsupported::refused;
+use crate::it::config::unsupported::refused;
 use crate::support::client::{Client, encoded, text, texts};
 use crate::support::impostor::{ID, Impostor};
 use crate::support::{

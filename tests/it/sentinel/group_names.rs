@@ -1,6 +1,6 @@
 //! `group-name`: processes with different names refuse each other, whatever addresses they inherit.
 
-use super::quorum::Voters;
+use crate::it::quorum::Voters;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, ours, products};
 use resp::Value;

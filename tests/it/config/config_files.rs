@@ -1,6 +1,6 @@
 //! Configuration and ACL files as people, editors and containers write them.
 
-use crate::it::unsupported::refused;
+use crate::it::config::unsupported::refused;
 use crate::support::client::texts;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, Folder, Killed, PATIENCE, Product, Server, free_port, ours, products, wait_until};

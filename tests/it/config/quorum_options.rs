@@ -1,6 +1,6 @@
 //! A lone server with `quorum-voters`: the settings that it refuses, and the writes that it does not make by itself.
 
-use super::unsupported::refused;
+use crate::it::config::unsupported::refused;
 use crate::support::{Folder, PATIENCE, ours, wait_until};
 
 #[test]

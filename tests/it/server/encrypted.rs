@@ -1,7 +1,7 @@
 //! Encrypted connections: clients, replicas and sentinels, ours and Redis's at either end.
 
-use crate::it::unsupported::refused;
-use crate::it::up::up;
+use crate::it::config::unsupported::refused;
+use crate::it::tools::up::up;
 use crate::support::certificates::Certificates;
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};

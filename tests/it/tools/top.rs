@@ -1,6 +1,6 @@
 //! `rekindle top`, without a terminal and on one.
 
-use super::up::in_terminal;
+use crate::it::tools::up::in_terminal;
 use crate::support::sentinel::Group;
 use crate::support::{Folder, PATIENCE, Product, have, holds_within, products, program};
 use std::io::Write;

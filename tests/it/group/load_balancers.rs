@@ -1,7 +1,7 @@
 //! What a load balancer gets from a group of `rekindle init`: `/readyz?for=clients`, and the configuration of HAProxy.
 //! The partitions are in `tests/faults/whole_product/`.
 
-use super::monitoring::{get, monitored};
+use crate::it::monitoring::{get, monitored};
 use crate::support::shop::{Running, Shop};
 use crate::support::{Client, PATIENCE, free_port, have, ours, wait_until};
 use std::fs;

@@ -1,6 +1,6 @@
 //! A full sync that no operator asked for keeps a copy of data that the primary may lack.
 
-use super::quorum::Voters;
+use crate::it::quorum::Voters;
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{PATIENCE, Product, Server, data, ours, peer_products, products, wait_until};
 use std::fs;

@@ -1,7 +1,7 @@
 //! Roles that move without a sentinel, and data that did not come back: sentinels follow at once, however long they wait before they find a
 //! server down.
 
-use crate::it::rolling_restarts::{remembered, servers};
+use crate::it::sentinel::rolling_restarts::{remembered, servers};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{PATIENCE, Product, ours, wait_until};
 use std::time::Instant;

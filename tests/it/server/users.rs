@@ -1,6 +1,6 @@
 //! Users of real processes: their files, their rights on connections, replicas and sentinels that log in.
 
-use crate::it::unsupported::refused;
+use crate::it::config::unsupported::refused;
 use crate::support::client::{Client, text, texts};
 use crate::support::sentinel::Sentinel;
 use crate::support::{Folder, PATIENCE, Product, Server, ours, wait_until};

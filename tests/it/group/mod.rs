@@ -1,0 +1,13 @@
+//! Groups from `rekindle init`, and `rekindle group`.
+
+mod company_ca;
+mod folders;
+mod health;
+mod init;
+mod known_group;
+mod load_balancers;
+mod options;
+mod progress;
+mod rights;
+mod tasks;
+mod tending;

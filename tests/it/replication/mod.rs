@@ -1,0 +1,22 @@
+//! Primaries and replicas without sentinels, also with Redis and Valkey at the other end.
+
+mod compression;
+mod current_redis;
+mod cut_streams;
+mod failed_writes;
+mod failover;
+mod field_expiry;
+mod host_names;
+mod hostile_primary;
+pub mod kept_copies;
+mod links;
+mod other_options;
+mod positions;
+mod receiving;
+mod replica_roles;
+mod replicas;
+mod replication_log;
+mod streams;
+mod sync_fallback;
+mod sync_options;
+mod thresholds;

@@ -1,0 +1,14 @@
+//! Servers under sentinels, ours and those of Redis.
+
+mod clients;
+mod failover;
+mod group_names;
+mod hand_overs;
+mod options;
+mod replies;
+mod restart_guards;
+pub mod rolling_restarts;
+mod servers;
+mod stopping;
+mod successors;
+pub mod upgrades;

@@ -1,0 +1,9 @@
+//! The tools that have no folder of their own.
+
+mod cli_cluster;
+mod cli_terminal;
+mod diff;
+mod programs;
+mod top;
+pub mod up;
+mod usage;
