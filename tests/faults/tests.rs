@@ -92,12 +92,12 @@ fn the_primary_is_frozen_for_ten_seconds() {
     over(&[THEIR_SENTINELS, ALL_OURS, MIXED_TOO], |world, name| {
         let writer = Writer::start(&world, 3, "w");
         writer.wait_for_more(200);
-        world.servers[0].signal("STOP");
+        world.servers[0].freeze();
         let frozen = Instant::now();
         let new = world.wait_for_another(0, &[1, 2]);
         writer.wait_for_more(200);
         world.hold(frozen + Duration::from_secs(10), &[1, 2], new);
-        world.servers[0].signal("CONT");
+        world.servers[0].thaw();
         settle_and_count(&format!("frozen, {name}"), &world, new, writer, SUDDEN_LOSS);
     });
 }
@@ -283,7 +283,7 @@ fn mixed_groups_fail_over_with_either_maker_as_leader() {
             );
             let new = world.wait_for_another(old, &[0, 1, 2]);
             println!("by hand, leader {maker:?}, {name}: agreed after {} ms", began.elapsed().as_millis());
-            assert!(world.sentinels[leader].log().contains("+elected-leader"), "{}", world.sentinels[leader].log());
+            world.sentinels[leader].expect_log("+elected-leader");
             let (settled, _) = await_agreement(name, &world, new);
             assert_eq!(world.call(settled, SERVER, &["SET", "k", "1"]), Some(resp::Value::Simple(b"OK".to_vec())));
         }

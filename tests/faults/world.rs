@@ -2,7 +2,7 @@
 
 use crate::faults::net::{Net, ip};
 use crate::support::sentinel::NAME;
-use crate::support::{Client, Folder, PATIENCE, Product, client, holds_within, missing, program, wait_until};
+use crate::support::{Client, Folder, PATIENCE, Product, client, holds_within, missing, program, signals, wait_until};
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -82,8 +82,20 @@ impl Node {
 
     /// Sends a signal by its name.
     pub fn signal(&self, name: &str) {
-        let pid = self.child.as_ref().expect("it runs").id().to_string();
-        assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
+        signals::send(self.pid(), name);
+    }
+
+    /// Stops its process, and waits until it has stopped.
+    pub fn freeze(&self) {
+        signals::freeze(self.pid());
+    }
+
+    pub fn thaw(&self) {
+        signals::thaw(self.pid());
+    }
+
+    fn pid(&self) -> u32 {
+        self.child.as_ref().expect("it runs").id()
     }
 
     /// Asks it to stop, and waits until it has.
@@ -102,6 +114,12 @@ impl Node {
 
     pub fn is_running(&self) -> bool {
         self.child.is_some()
+    }
+
+    /// Waits until it has logged this text. Returns the log.
+    #[track_caller]
+    pub fn expect_log(&self, text: &str) -> String {
+        crate::support::logs::expect_log(|| self.log(), text)
     }
 
     /// What it has logged since it was first started.

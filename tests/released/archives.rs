@@ -57,7 +57,7 @@ fn stopped_archives_are_continued_by_their_own_server_and_by_no_other() {
         server.restart();
         // The fixture's base gets older each day, and its age must not be a reason for a new one.
         archive.start(&address(&server), &["--base-every", "5000w", "--keep", "5000w"]);
-        archive.wait_for_log("Following");
+        archive.expect_log("Following");
         server.ok(&["SET", "continued", "1"]);
         archive.stop();
         archive.ok("archive verify", &[]);
@@ -102,7 +102,7 @@ fn record_a_stopped_archive(into: &Path) {
     server.ok(&["SET", "in-base", "1"]);
     archive.dest = into.join("archive-stopped").display().to_string();
     archive.start(&address(&server), &[]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     server.ok(&["SET", "in-stream", "1"]);
     archive.stop();
     server.shutdown(&["SAVE"]);
@@ -127,13 +127,13 @@ fn record_the_archives_of_a_release() {
     run_file(&group.0[0], &into.join("plain.txt"));
     archive.dest = into.join("archive").display().to_string();
     archive.start(&group.place(0).replace(' ', ":"), &["--merge-every", "3s"]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     group.0[0].ok(&["FAILOVER"]);
-    archive.wait_for_log(&format!("Following 127.0.0.1:{}", group.0[1].port));
+    archive.expect_log(&format!("Following 127.0.0.1:{}", group.0[1].port));
     run_file(&group.0[1], &into.join("fields.txt"));
     archive.wait_for_key("expiring");
     group.0[1].ok(&["FLUSHALL"]);
-    archive.wait_for_log("Merged");
+    archive.expect_log("Merged");
     archive.stop();
 
     let nodes = Nodes::form(Product::Ours, &[], &[]);

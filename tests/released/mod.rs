@@ -127,7 +127,7 @@ fn append_only_files_open_whole_and_at_their_position() {
 fn append_only_files_with_a_skipped_write_open_with_a_warning() {
     for fixture in fixtures("aof-skipped") {
         let mut server = start_on_aof(&fixture);
-        assert!(server.log().contains("WRONGTYPE"), "{}", server.log());
+        server.expect_log("WRONGTYPE");
         // Appending to the file must not make it one that no longer opens.
         server.ok(&["SET", "later", "3"]);
         server.kill();
@@ -334,7 +334,7 @@ fn remembered_sentinels_are_asked() {
         install(&fixture, &server, &ports);
         server.restart();
         server.wait_for_link();
-        assert!(server.log().contains(&format!("the primary of '{NAME}' is 127.0.0.1:{replica} now")));
+        server.expect_log(&format!("the primary of '{NAME}' is 127.0.0.1:{replica} now"));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::waiting::SILENCE_LIMIT;
 use resp::Value;
+use rustix::net::{RecvFlags, recv};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
@@ -144,6 +145,15 @@ impl Client {
             Socket::Tcp(s) => s.set_read_timeout(Some(limit)).unwrap(),
             Socket::Tls(s) => s.socket().set_read_timeout(Some(limit)).unwrap(),
             Socket::Unix(s) => s.set_read_timeout(Some(limit)).unwrap(),
+        }
+    }
+
+    /// Whether the end of a TCP connection has already arrived. It does not wait.
+    pub fn has_been_closed(&self) -> bool {
+        let Socket::Tcp(socket) = &self.socket else { panic!("only of a TCP connection") };
+        match recv(socket, &mut [0], RecvFlags::PEEK | RecvFlags::DONTWAIT) {
+            Ok((len, _)) => len == 0,
+            Err(error) => is_closing(error.kind()),
         }
     }
 

@@ -1,6 +1,7 @@
 //! What the black-box tests share: processes that end with their test, a client, a writer, and a
 //! way to compare two servers key by key.
 
+pub mod admission;
 pub mod certificates;
 pub mod client;
 pub mod cutter;
@@ -8,6 +9,7 @@ pub mod data;
 pub mod faulty_disk;
 pub mod firewall;
 pub mod impostor;
+pub mod logs;
 pub mod long_link;
 mod ports;
 pub mod sentinel;
@@ -15,10 +17,12 @@ pub mod session;
 pub mod shards;
 pub mod shell;
 pub mod shop;
+pub mod signals;
 mod skipping;
 pub mod small_disk;
 pub mod system;
 pub mod throttle;
+pub mod time_bounds;
 pub mod waiting;
 pub mod watchdog;
 
@@ -26,23 +30,35 @@ pub use client::Client;
 pub use ports::{BUS_OFFSET, free_node_port, free_node_range, free_port, free_range};
 use resp::Value;
 pub use skipping::missing;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 /// How long anything may take that takes a moment on an idle machine.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
+thread_local! {
+    /// Whether the thread is inside the condition of a wait.
+    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Looks every few milliseconds whether `condition` holds, for `limit` at most; whether it came to hold.
+///
+/// The test thereby asks to repeat the condition's commands, so [`Server::call`] may resend them.
 pub fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let deadline = Instant::now() + limit;
     loop {
         let asked = Instant::now();
-        if condition() {
+        let was_polling = IS_POLLING.replace(true);
+        let holds = condition();
+        IS_POLLING.set(was_polling);
+
+        if holds {
             return true;
         }
         if Instant::now() > deadline {
@@ -271,6 +287,7 @@ impl Server {
 
     /// A server that is not started yet.
     pub fn prepare(product: Product, options: &[&str]) -> Self {
+        admission::count_server();
         let password = options.windows(2).find(|w| w[0] == "--requirepass").map(|w| w[1].to_owned());
         let options = options.iter().map(|o| (*o).to_owned()).collect();
         let (port, folder) = (free_port(), Folder::new());
@@ -394,10 +411,22 @@ impl Server {
         self.child.as_ref().unwrap().id()
     }
 
-    /// Sends a signal by its name (`TERM`, `STOP`, …).
+    /// Sends a signal by its name, such as `TERM`.
+    #[track_caller]
     pub fn signal(&self, name: &str) {
-        let status = Command::new("sh").args(["-c", &format!("kill -{name} {}", self.pid())]).status().unwrap();
-        assert!(status.success());
+        signals::send(self.pid(), name);
+    }
+
+    /// Stops its process, and waits until it has stopped.
+    #[track_caller]
+    pub fn freeze(&self) {
+        signals::freeze(self.pid());
+    }
+
+    /// Lets it continue after [`Self::freeze`].
+    #[track_caller]
+    pub fn thaw(&self) {
+        signals::thaw(self.pid());
     }
 
     /// Kills it at once, as `kill -9` does.
@@ -429,6 +458,12 @@ impl Server {
             .map_or(String::new(), |b| String::from_utf8_lossy(&b).into_owned())
     }
 
+    /// Waits until it has logged this text. Returns the log.
+    #[track_caller]
+    pub fn expect_log(&self, text: &str) -> String {
+        logs::expect_log(|| self.log(), text)
+    }
+
     fn connect(&self) -> std::io::Result<Client> {
         let cut = std::env::var_os("CUT_STREAMS").is_some();
         let before = || cutter::Cutter::before(self.port, u64::from(self.port));
@@ -449,28 +484,44 @@ impl Server {
         }
     }
 
-    fn shared(&self) -> MutexGuard<'_, Option<Client>> {
-        let mut guard = self.client.lock().unwrap_or_else(|e| e.into_inner());
-        if guard.is_none() {
-            *guard = Some(self.client());
-        }
-        guard
+    /// Sends a command once, on the connection that is kept for this.
+    #[track_caller]
+    fn try_call(&self, words: &[&str]) -> std::io::Result<Value> {
+        let mut kept = self.client.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+
+        // A server closes idle clients when its role changes. Nothing has been sent yet, so a new connection repeats nothing.
+        let open = kept.take().filter(|client| !client.has_been_closed());
+        let mut client = match open {
+            Some(client) => client,
+            None => self.client(),
+        };
+
+        let reply = client.try_call(words)?;
+        *kept = Some(client);
+        Ok(reply)
     }
 
-    /// Runs a command on a connection that is kept for this. Where the server has closed it, as a sentinel has it do
-    /// when its role changes, the command is sent on another one.
+    /// Runs a command. The test fails if the server closes the connection instead of answering, except in the condition of a wait.
     #[track_caller]
     pub fn call(&self, words: &[&str]) -> Value {
-        let mut guard = self.shared();
-        let mut result = guard.as_mut().unwrap().try_call(words);
-        if result.is_err() {
-            *guard = None;
+        if IS_POLLING.get() {
+            return self.call_resending(words);
         }
-        drop(guard);
-        let closed = |error: &std::io::Error| client::is_closing(error.kind());
-        if result.as_ref().is_err_and(closed) {
-            result = self.shared().as_mut().unwrap().try_call(words);
+        self.expect_reply(words, self.try_call(words))
+    }
+
+    /// Runs a command while the server's role may change. If the server closes the connection, the command is sent once more.
+    #[track_caller]
+    pub fn call_resending(&self, words: &[&str]) -> Value {
+        let mut result = self.try_call(words);
+        if result.as_ref().is_err_and(|error| client::is_closing(error.kind())) {
+            result = self.try_call(words);
         }
+        self.expect_reply(words, result)
+    }
+
+    #[track_caller]
+    fn expect_reply(&self, words: &[&str], result: std::io::Result<Value>) -> Value {
         match result {
             Ok(value) => value,
             Err(error) => panic!("{words:?} on port {}: {error}\n{}", self.port, self.log()),
@@ -498,10 +549,10 @@ impl Server {
         assert_eq!(self.call(words), Value::Simple(b"OK".to_vec()), "{words:?}");
     }
 
-    /// The lines of a section of INFO.
+    /// The lines of a section of INFO. Tests watch changes of roles with it, and it changes nothing, so it may be resent.
     #[track_caller]
     pub fn info_lines(&self, section: &str) -> Vec<(String, String)> {
-        let text = self.text(&["INFO", section]);
+        let text = client::text(&self.call_resending(&["INFO", section]));
         text.lines().filter_map(|l| l.split_once(':')).map(|(k, v)| (k.to_owned(), v.to_owned())).collect()
     }
 
@@ -575,5 +626,6 @@ impl Drop for Server {
             let _ = child.kill();
             let _ = child.wait();
         }
+        admission::forget_server();
     }
 }

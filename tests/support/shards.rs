@@ -10,7 +10,6 @@ use ::client::{AdminFolder, Endpoint, Failure, Session};
 use base::rights::Role;
 use base::shard::ShardNumber;
 use resp::Value;
-use rustix::process::{Pid, Signal, kill_process};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
@@ -247,7 +246,7 @@ impl Shards {
     /// Stops all servers of a machine without closing their connections, as the loss of its power does.
     pub fn freeze_machine(&self, machine: u16) {
         for (_, server) in self.servers.range((machine, 1)..=(machine, SHARDS_MAX)) {
-            kill_process(Pid::from_child(&server.0), Signal::STOP).unwrap();
+            super::signals::freeze(server.0.id());
         }
     }
 

@@ -277,6 +277,12 @@ impl Shop {
         fs::read_to_string(self.log_file(machine)).unwrap_or_default()
     }
 
+    /// Waits until a machine's server has logged this text. Returns the log.
+    #[track_caller]
+    pub fn expect_log(&self, machine: usize, text: &str) -> String {
+        super::logs::expect_log(|| self.log(machine), text)
+    }
+
     /// A connection to a port, logged in as a user whose password the admin folder has.
     pub fn connect(&self, port: u16, user: &str) -> Result<Client, String> {
         let file = self.admin_file("ca.crt");

@@ -18,9 +18,13 @@ static RUNNING: Mutex<Vec<(Thread, Instant)>> = Mutex::new(Vec::new());
 struct Watched(Thread);
 
 impl Watched {
-    /// Each test runs on a thread that has its name. The threads that it starts have none, and it is late if it waits for them.
+    /// The threads that a test starts are not watched: the test is late if it waits for them.
     fn if_in_test() -> Option<Self> {
-        let test = Some(thread::current()).filter(|thread| thread.name().is_some_and(|name| name.contains("::")))?;
+        if !is_test_thread() {
+            return None;
+        }
+
+        let test = thread::current();
         RUNNING.lock().unwrap().push((test.clone(), Instant::now()));
         Some(Self(test))
     }
@@ -30,6 +34,22 @@ impl Drop for Watched {
     fn drop(&mut self) {
         RUNNING.lock().unwrap().retain(|(test, _)| test.id() != self.0.id());
     }
+}
+
+/// Each test runs on a thread that has its name. The threads that it starts have none.
+pub fn is_test_thread() -> bool {
+    thread::current().name().is_some_and(|name| name.contains("::"))
+}
+
+/// Runs `wait`, which waits for other tests. The clock of the calling test stands still meanwhile, and then starts anew.
+#[allow(dead_code, reason = "the tests of the crates do not wait for each other")]
+pub fn unwatched(wait: impl FnOnce()) {
+    watch();
+    let test = thread::current();
+    RUNNING.lock().unwrap().retain(|(other, _)| other.id() != test.id());
+
+    wait();
+    RUNNING.lock().unwrap().push((test, Instant::now()));
 }
 
 /// Starts the clock of the calling test, unless it runs already.

@@ -84,9 +84,9 @@ fn local_reads_are_fresh_when_a_replica_is_cut_off_from_the_other_servers() {
 fn local_reads_are_fresh_after_a_replica_and_then_the_primary_were_frozen() {
     with_local_reads("local reads, freezes", |round| {
         for frozen in [others(round.primary)[0], round.primary] {
-            round.world.servers[frozen].signal("STOP");
+            round.world.servers[frozen].freeze();
             round.wait_for_service(&others(frozen));
-            round.world.servers[frozen].signal("CONT");
+            round.world.servers[frozen].thaw();
             wait_for_local_reads(round, &[frozen]);
         }
     });

@@ -71,9 +71,9 @@ fn a_group_split_three_ways_stops_and_then_recovers() {
 #[ignore = "runs at night"]
 fn a_frozen_primary_wakes_without_losing_writes_or_serving_stale_reads() {
     rounds("freeze", &[], |round| {
-        round.world.servers[round.primary].signal("STOP");
+        round.world.servers[round.primary].freeze();
         round.wait_for_service(&others(round.primary));
-        round.world.servers[round.primary].signal("CONT");
+        round.world.servers[round.primary].thaw();
         no_further_check
     });
 }

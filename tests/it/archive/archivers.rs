@@ -107,7 +107,7 @@ fn an_archiver_of_a_commit_quorum_gets_nothing_that_a_majority_lacks() {
     primary.ok(&["SET", "first", "committed"]);
     streaming.read_until("committed");
 
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let (mut writer, before) = (primary.client(), primary.number("master_repl_offset"));
     writer.send(&["SET", "second", "pending"]);
     wait_until(PATIENCE, || primary.number("master_repl_offset") > before && primary.info("db0").contains("keys=2"));
@@ -120,7 +120,7 @@ fn an_archiver_of_a_commit_quorum_gets_nothing_that_a_majority_lacks() {
     assert!(!streaming.text().contains("pending"));
     streaming.socket.set_nonblocking(false).unwrap();
 
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     assert_eq!(text(&writer.reply()), "OK");
     streaming.read_until("pending");
     syncing.read_until("pending");

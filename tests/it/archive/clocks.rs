@@ -9,7 +9,7 @@ use crate::support::{PATIENCE, ours, wait_until};
 fn an_unknown_time_zone_is_refused_and_utc_and_durations_need_none() {
     let server = ours(&[]);
     let mut archive = Archive::of(&server, &["--keep", "6m"]);
-    archive.wait_for_log("restorable for 6 minutes");
+    archive.expect_log("restorable for 6 minutes");
     let began_ms = now_ms();
     wait_until(PATIENCE, || now_ms() > began_ms + 10);
     server.ok(&["SET", "key", "1"]);
@@ -35,7 +35,7 @@ pub fn join_an_earlier_save(archive: &mut Archive) -> bool {
     wait_until(PATIENCE, || server.info("rdb_bgsave_in_progress") == "1");
     server.ok(&["SET", "new", "1"]);
     archive.start(&address(&server), &[]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     archive.stop();
     true
 }
@@ -71,9 +71,9 @@ fn writes_are_stored_after_the_clock_was_set_back() {
     let (system, server) = (System::new(), ours(&[]));
     let mut archive = with_clock(&system);
     archive.start(&address(&server), &[]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     set_clock(&archive, -3600);
-    archive.wait_for_log("clock has jumped back by");
+    archive.expect_log("clock has jumped back by");
     for key in ["one", "two", "three", "four"] {
         server.ok(&["SET", key, "1"]);
         archive.wait_for_key(key);
@@ -88,7 +88,7 @@ fn a_clock_that_is_a_month_ahead_deletes_no_moment_also_at_a_start() {
     let (system, server) = (System::new(), ours(&[]));
     let mut archive = with_clock(&system);
     archive.start(&address(&server), &["--base-every", "1s", "--merge-every", "1s"]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     let first_base = archive.objects("base").remove(0);
     let add_bases = |archive: &Archive| {
         let count = archive.objects("base").len();
@@ -100,10 +100,10 @@ fn a_clock_that_is_a_month_ahead_deletes_no_moment_also_at_a_start() {
         });
     };
     set_clock(&archive, 30 * 86_400);
-    archive.wait_for_log("clock has jumped ahead by");
+    archive.expect_log("clock has jumped ahead by");
     add_bases(&archive);
     set_clock(&archive, 0);
-    archive.wait_for_log("agrees with the system's clock again");
+    archive.expect_log("agrees with the system's clock again");
     server.ok(&["SET", "key", "1"]);
     let moment_ms = now_ms() + 2000;
     wait_until(PATIENCE, || now_ms() > moment_ms);

@@ -85,7 +85,7 @@ fn a_write_in_a_gap_is_marked_and_times_to_live_count_from_the_gap_s_beginning()
     let flushed_ms = now_ms();
     wait_until(PATIENCE, || now_ms() > flushed_ms + 1100);
     archive.restart();
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     archive.stop();
     let log = archive.ok("archive log", &["--from", &time(flushed_ms), "--to", &time(flushed_ms)]);
     assert!(log.starts_with('~') && log.contains(r#""grüße\xe2\x80\xae""#), "{log}");
@@ -102,10 +102,10 @@ fn a_write_in_a_gap_is_marked_and_times_to_live_count_from_the_gap_s_beginning()
     assert!(archive.fails("restore", &["--to", &flushed_ms.to_string(), "--dry-run"]).contains("Give seconds"));
 
     archive.restart();
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     server.kill();
     server.restart();
-    archive.wait_for_log("has a history that is unrelated");
+    archive.expect_log("has a history that is unrelated");
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn another_servers_archive_is_refused_unless_the_flag_accepts_it() {
     assert!(!archive.wait_for_end() && archive.log().contains("--accept-new-history"), "{}", archive.log());
     assert_eq!(second.number("sync_full"), 0);
     archive.start(&address(&second), &["--accept-new-history"]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     archive.stop();
     assert!(archive.ok("archive list", &[]).contains("a new base follows"));
     assert_eq!(archive.restored(&[]).text(&["GET", "whose"]), "second");
@@ -150,7 +150,7 @@ fn a_moment_of_two_chains_is_restored_only_after_a_choice() {
     let mut other = Archive::new();
     other.dest = archive.dest.clone();
     other.start(&address(&servers[1]), &["--accept-new-history"]);
-    other.wait_for_log("Following");
+    other.expect_log("Following");
     for (server, key) in servers.iter().zip(["zero", "one"]) {
         server.ok(&["SET", key, "1"]);
         archive.wait_for_key(key);
@@ -180,7 +180,7 @@ fn passwords_and_keys_reach_neither_the_log_nor_the_list_of_processes() {
     ]);
     let mut archive = Archive::new();
     archive.start(&format!("redis://archiver:s3cret-two@{}", address(&server)), &[]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     let shown = std::fs::read_to_string(format!("/proc/{}/cmdline", archive.pid())).unwrap();
     assert!(shown.starts_with("rekindle archive run") && !shown.contains("s3cret"), "{shown}");
     server.ok(&["SET", "key", "1"]);
@@ -214,7 +214,7 @@ fn a_renamed_command_is_reported_costs_only_the_moments_until_the_next_base_and_
         server.ok(&["SET", "early", "1"]);
         archive.wait_for_key("early");
         server.int(&["bump", "counter"]);
-        archive.wait_for_log("a command that Rekindle does not know");
+        archive.expect_log("a command that Rekindle does not know");
         wait_until(PATIENCE, || {
             archive.objects("base").len() == 2 && archive.log().matches("Stored a base").count() == 2
         });

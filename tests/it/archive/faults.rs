@@ -73,14 +73,14 @@ fn writes_wait_in_the_spool_through_an_outage_and_a_kill_and_a_full_spool_leaves
         objects.map(|entry| entry.metadata().unwrap().len()).sum::<u64>()
     };
     wait_until(PATIENCE, || spooled_bytes() > 50_000);
-    archive.wait_for_log("the store does not exist");
+    archive.expect_log("the store does not exist");
     archive.restart();
     assert!(!archive.wait_for_end() && archive.log().contains("Mount its volume"), "{}", archive.log());
     fs::remove_dir_all(&dest).unwrap();
     fs::rename(&away, &dest).unwrap();
     archive.restart();
     archive.wait_for_key("spooled");
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     assert_eq!(server.number("sync_full"), 1);
 
     fs::rename(&dest, &away).unwrap();
@@ -93,7 +93,7 @@ fn writes_wait_in_the_spool_through_an_outage_and_a_kill_and_a_full_spool_leaves
     server.ok(&["SET", "lost", &noise(300_000)]);
     server.ok(&["SET", "lost", &noise(300_000)]);
     fs::rename(&away, &dest).unwrap();
-    archive.wait_for_log("Stored a base");
+    archive.expect_log("Stored a base");
     archive.stop();
     let list = archive.ok("archive list", &[]);
     assert!(list.contains("a new base follows"), "{list}");
@@ -108,7 +108,7 @@ fn an_archiver_whose_objects_were_deleted_takes_a_new_base() {
     server.ok(&["SET", "key", "1"]);
     archive.wait_for_key("key");
     fs::remove_file(archive.objects("base").remove(0)).unwrap();
-    archive.wait_for_log("The store has lost objects");
+    archive.expect_log("The store has lost objects");
     wait_until(PATIENCE, || !archive.objects("base").is_empty());
     archive.stop();
     assert_same(&archive.restored(&[]), &server);
@@ -173,7 +173,7 @@ fn a_snapshot_that_is_cut_short_or_damaged_never_becomes_a_base() {
         *next.lock().unwrap() = bytes;
         let mut archive = Archive::new();
         archive.start(&format!("127.0.0.1:{port}"), &[]);
-        archive.wait_for_log(cause);
+        archive.expect_log(cause);
         assert!(archive.objects("base").is_empty());
         assert!(archive.fails("archive verify", &[]).contains("no moment"));
     }
@@ -185,12 +185,12 @@ fn a_spool_serves_one_archiver_and_one_destination() {
     let (mut first, mut second) = (Archive::new(), Archive::new());
     let spool = first.folder.file("spool");
     first.start(&address(&server), &["--spool", &spool]);
-    first.wait_for_log("Following");
+    first.expect_log("Following");
     second.start(&address(&server), &["--spool", &spool]);
     assert!(!second.wait_for_end() && second.log().contains("another archiver uses it"), "{}", second.log());
     fs::remove_dir_all(&first.dest).unwrap();
     server.ok(&["SET", "key", "1"]);
-    first.wait_for_log("Writes wait in the spool");
+    first.expect_log("Writes wait in the spool");
     first.kill();
     second.restart();
     assert!(!second.wait_for_end() && second.log().contains("it holds objects for"), "{}", second.log());

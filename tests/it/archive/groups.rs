@@ -37,7 +37,7 @@ fn a_replica_that_is_given_to_another_quorum_does_not_take_the_archiver_along() 
     replica.wait_for_link();
     let mut archive = Archive::of(&own.0[0], &[]);
     replica.ok(&["REPLICAOF", "127.0.0.1", &leader.port.to_string()]);
-    archive.wait_for_log(&format!("Not archiving {}: it belongs to another commit quorum", address(leader)));
+    archive.expect_log(&format!("Not archiving {}: it belongs to another commit quorum", address(leader)));
     own.0[0].ok(&["SET", "whose", "own"]);
     archive.stop();
     assert_eq!((archive.restored(&[]).text(&["GET", "whose"]), archive.objects("base").len()), ("own".into(), 1));
@@ -56,14 +56,14 @@ fn another_groups_server_at_the_address_of_a_dead_one_is_not_archived_until_it_i
         let mut stranger = Server::prepare(Product::Ours, &other);
         stranger.port = server.port;
         stranger.restart();
-        archive.wait_for_log(objection);
+        archive.expect_log(objection);
         archive.stop();
         archive.restart();
         assert!(!archive.wait_for_end() && archive.log().contains(objection), "{}", archive.log());
         assert_eq!((stranger.number("sync_full"), archive.restored(&[]).text(&["GET", "whose"])), (0, "own".into()));
         for options in [&["--accept-new-history"][..], &[]] {
             archive.start(&address(&stranger), options);
-            archive.wait_for_log("Following");
+            archive.expect_log("Following");
             archive.stop();
         }
     }
@@ -79,7 +79,7 @@ fn another_quorums_server_at_the_address_of_a_dead_voter_is_not_archived() {
     let mut stranger = Server::prepare(Product::Ours, &["--quorum-voters", "3", "--replicaof", "127.0.0.1", &leader]);
     stranger.port = own.0[0].port;
     stranger.restart();
-    archive.wait_for_log("it belongs to another commit quorum");
+    archive.expect_log("it belongs to another commit quorum");
     archive.stop();
     assert_eq!((archive.restored(&[]).text(&["GET", "whose"]), archive.objects("base").len()), ("own".into(), 1));
 }
@@ -128,7 +128,7 @@ fn its_own_group_is_found_after_two_handovers_and_without_the_given_address() {
             group.0[0].kill();
         }
         archive.restart();
-        archive.wait_for_log(&format!("Following {}", address(&group.0[2])));
+        archive.expect_log(&format!("Following {}", address(&group.0[2])));
         archive.stop();
     }
     assert_same(&archive.restored(&[]), &group.0[2]);
@@ -144,7 +144,7 @@ fn its_own_server_is_accepted_after_a_restart_from_an_append_only_file() {
         server.shutdown(&[]);
         server.restart();
         archive.restart();
-        archive.wait_for_log("Following");
+        archive.expect_log("Following");
         archive.stop();
         assert_eq!(archive.restored(&[]).int(&["EXISTS", "key"]), 1);
     }
@@ -177,7 +177,8 @@ fn a_copy_is_refused_and_if_forced_neither_deletes_nor_silently_replaces_the_ori
         &["--accept-new-history", "--keep", "1s", "--base-every", "1s", "--merge-every", "1s"],
     );
     write_for_bases(&second, &staging, 4);
-    assert!(only_base.exists() && second.log().contains("Retention keeps more"), "{}", second.log());
+    second.expect_log("Retention keeps more");
+    assert!(only_base.exists(), "{}", second.log());
     // Production is idle, so only the notes show the overlap.
     let choice = format!("--chain {}", &production.info("master_replid")[..8]);
     for (tool, options) in [("restore", &["--dry-run"][..]), ("archive list", &[])] {
@@ -201,7 +202,7 @@ fn two_clusters_in_one_archive_are_told_apart() {
         ok(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 16383");
         wait_until(PATIENCE, || nodes::run(&nodes[0], "CLUSTER INFO").contains("cluster_state:ok"));
         archive.start(&nodes.address(0), &["--accept-new-history"]);
-        archive.wait_for_log("Following");
+        archive.expect_log("Following");
     }
     for (nodes, key) in clusters.iter().zip(["first", "second"]) {
         ok(&nodes[0], &format!("SET {key} 1"));
@@ -228,7 +229,7 @@ fn the_last_copy_stays_while_a_server_that_was_down_for_longer_than_the_retentio
     server.kill();
     wait_until_time(now_ms() + 4000);
     server.restart();
-    archive.wait_for_log("unrelated to the chain");
+    archive.expect_log("unrelated to the chain");
     // The empty server's own bases expire meanwhile, which shows that retention runs.
     let mut client = server.client();
     wait_until(PATIENCE, || {

@@ -178,7 +178,7 @@ fn store_takes_a_base_of_several_parts_and_a_long_value_over_https() {
     assert!(archive.fails("archive list", &[]).contains("certificate verify failed"));
     let trust = ["--store-cacert", &certificates.file("ca.crt")];
     archive.start(&address(&server), &trust);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     server.ok(&["SET", "long", &noise.repeat(6)]);
     crate::support::wait_until(PATIENCE, || archive.ok("archive log", &trust).contains("\"long\""));
     archive.stop();

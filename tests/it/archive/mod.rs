@@ -63,7 +63,7 @@ impl Archive {
     pub fn of(server: &Server, options: &[&str]) -> Self {
         let mut archive = Self::new();
         archive.start(&address(server), options);
-        archive.wait_for_log("Following");
+        archive.expect_log("Following");
         archive
     }
 
@@ -72,7 +72,7 @@ impl Archive {
     pub fn follow(&mut self, shop: &Shop) {
         self.env.push(("REKINDLE_GROUP", shop.admin_file("")));
         self.start(&shop.host(0), &[]);
-        self.wait_for_log("Following");
+        self.expect_log("Following");
     }
 
     /// Which of these keys a restore of a group has.
@@ -137,8 +137,8 @@ impl Archive {
     }
 
     #[track_caller]
-    pub fn wait_for_log(&self, text: &str) {
-        assert!(holds_within(PATIENCE, || self.log().contains(text)), "no {text:?} in:\n{}", self.log());
+    pub fn expect_log(&self, text: &str) -> String {
+        crate::support::logs::expect_log(|| self.log(), text)
     }
 
     /// Runs a tool such as `archive list` or `restore` on it. Returns the exit status and all output.

@@ -101,8 +101,8 @@ fn the_archiver_follows_a_promoted_site_and_a_restore_warns_of_the_abandoned_one
     archive.store_key(&disaster.shop, 3, "after-restart");
     FAR.into_iter().for_each(|machine| disaster.shop.kill(machine));
     archive.restart();
-    archive.wait_for_log("the group has abandoned its history");
+    archive.expect_log("the group has abandoned its history");
     assert!(!archive.log().contains("Following"), "{}", archive.log());
     archive.start(&disaster.shop.host(0), &["--accept-new-history"]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
 }

@@ -50,7 +50,7 @@ pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
     let (sentinel, mut primary) = (&Sentinel::start(product, &group.watched(1, 60_000, "")), 0);
     sentinel.wait_to_know(2, 0);
     archive.start(&address(sentinel), size.options);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     let feeder = archive.log().split("Following ").nth(1).unwrap().split(' ').next().unwrap().to_owned();
     assert_eq!(
         feeder == address(&group.0[0]),
@@ -80,7 +80,7 @@ pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
 pub fn commit_quorum(archive: &mut Archive, size: Size) {
     let mut group = Voters::start(&["--quorum-failover-after", "1000", "--appendonly", "yes"]);
     archive.start(&address(&group.0[1]), size.options);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     let writer = Writer::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
     let leader = |group: &Voters| {
         group.0.iter().position(|server| server.launched() && server.info("quorum_state") == "leading")
@@ -236,19 +236,19 @@ fn a_replaced_primary_that_wakes_up_proves_no_moment() {
     sentinel.wait_to_know(2, 0);
     let mut archive = Archive::new();
     archive.start(&address(sentinel), &["--timeout", "8"]);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     // The frozen replica keeps the archiver's survey waiting, so the old primary answers first.
     for frozen in [2, 0] {
-        group.0[frozen].signal("STOP");
+        group.0[frozen].freeze();
     }
     wait_until(PATIENCE, || group.0[1].info("role") == "master");
     group.0[1].ok(&["SET", "after", "1"]);
     let due_ms = now_ms() + 2000;
     wait_until(PATIENCE, || now_ms() > due_ms);
-    group.0[0].signal("CONT");
+    group.0[0].thaw();
     wait_until(PATIENCE, || now_ms() > due_ms + 1000);
-    group.0[2].signal("CONT");
-    archive.wait_for_log("is the primary now");
+    group.0[2].thaw();
+    archive.expect_log("is the primary now");
     wait_until(PATIENCE, || archive.tool("archive list", &[]).1.contains(&group.0[1].info("master_replid")[..8]));
     archive.stop();
     let ends: Vec<i64> = archive.spans().iter().map(|(_, last_ms)| *last_ms).filter(|ms| *ms > due_ms).collect();
@@ -270,7 +270,7 @@ fn a_replica_whose_backlog_is_too_short_costs_no_full_sync() {
     replica.wait_for_link();
     archive.restart();
     archive.wait_for_key("missed");
-    archive.wait_for_log(&format!("Following {}", address(&replica)));
+    archive.expect_log(&format!("Following {}", address(&replica)));
     assert_eq!(archive.objects("base").len(), 1, "{}", archive.log());
 }
 
@@ -288,7 +288,7 @@ fn a_cluster_is_archived_through_a_new_shard_moves_and_a_failover() {
 fn a_write_that_a_quorum_has_not_committed_is_in_no_base() {
     let group = Voters::start(&[]);
     group.0[0].ok(&["SET", "committed", "1"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let mut writer = group.0[0].client();
     writer.send(&["SET", "uncommitted", "1"]);
     group.wait(|| group.0[0].number("master_repl_offset") > group.0[0].number("quorum_commit_offset"));
@@ -300,8 +300,8 @@ fn a_write_that_a_quorum_has_not_committed_is_in_no_base() {
         "{}",
         archive.log()
     );
-    group.signal_replicas("CONT");
-    archive.wait_for_log("Following");
+    group.thaw_replicas();
+    archive.expect_log("Following");
     archive.stop();
     assert_eq!(archive.restored(&[]).int(&["DBSIZE"]), 2);
 }

@@ -19,7 +19,7 @@ fn noise(seed: u64, len: usize) -> String {
 fn archive_of(bucket: &Bucket, server: &Server, options: &[&str]) -> Archive {
     let mut archive = bucket.archive();
     archive.start(&address(server), options);
-    archive.wait_for_log("Following");
+    archive.expect_log("Following");
     archive
 }
 
@@ -59,7 +59,7 @@ fn a_restore_beside_a_long_round_of_merges_finds_no_damage() {
     archive.stop();
     let before = bucket.objects().clone();
     archive.start(&address(&server), &["--merge-every", "2s"]);
-    archive.wait_for_log("Merged");
+    archive.expect_log("Merged");
     archive.stop();
     let after = std::mem::replace(&mut *bucket.objects(), before.clone());
     // The merges happen again, one at a time, each just when the restore asks for one of its inputs.
@@ -190,7 +190,7 @@ fn retention_makes_room_in_a_full_store_that_refuses_the_merges() {
     });
     server.ok(&["SET", "waiting", "1"]);
     archive.start(&address(&server), &["--merge-every", "3s", "--keep", "1s"]);
-    archive.wait_for_log("unfinished, because the store is full");
+    archive.expect_log("unfinished, because the store is full");
     archive.wait_for_key("waiting");
     archive.stop();
     assert_same(&archive.restored(&[]), &server);

@@ -67,20 +67,20 @@ fn messages_for_a_frozen_node_are_bounded_and_its_link_stays() {
     let nodes = Nodes::form(Product::Ours, &[], &[]);
     let (message, mut listener) = ("m".repeat(1 << 20), nodes[1].client());
     listener.call(&["SUBSCRIBE", "after"]);
-    nodes[1].signal("STOP");
+    nodes[1].freeze();
     (0..300).for_each(|_| assert_eq!(nodes[0].int(&["PUBLISH", "flood", &message]), 0));
     assert!(nodes[0].number("cluster_bus_dropped_messages") > 100);
     wait_until(PATIENCE, || nodes[0].number("mem_cluster_links") < 140 << 20);
-    nodes[1].signal("CONT");
+    nodes[1].thaw();
     wait_until(PATIENCE, || nodes[0].number("mem_cluster_links") < 1 << 20);
     run(&nodes[0], "PUBLISH after all");
     assert_eq!(flat(&listener.reply()), "[message after all]");
     assert!(run(&nodes[0], "CLUSTER INFO").contains("total_cluster_links_buffer_limit_exceeded:0\r"));
 
     ok(&nodes[0], "CONFIG SET cluster-link-sendbuf-limit 8mb");
-    nodes[1].signal("STOP");
+    nodes[1].freeze();
     (0..100).for_each(|_| assert_eq!(nodes[0].int(&["PUBLISH", "flood", &message]), 0));
     assert!(!run(&nodes[0], "CLUSTER INFO").contains("total_cluster_links_buffer_limit_exceeded:0\r"));
-    nodes[1].signal("CONT");
+    nodes[1].thaw();
     nodes.settle();
 }

@@ -50,7 +50,7 @@ fn copies_that_cannot_ask_their_originals_are_refused_on_the_bus_and_stop() {
     }
     for copy in &mut copies {
         assert_eq!(copy.wait_for_end().code(), Some(1));
-        assert!(copy.log().contains("knows another running process with this node's id"), "{}", copy.log());
+        copy.expect_log("knows another running process with this node's id");
     }
     writer.finish(&nodes);
     assert_no_address_has_changed(&nodes);
@@ -64,7 +64,7 @@ fn a_copy_that_another_product_runs_is_refused_even_after_its_original_has_crash
         let mut copy = copy_of(&nodes[1], product, &["--cluster-node-timeout", "1000"]);
         copy.restart();
         for at in [0, 2] {
-            wait_until(PATIENCE, || nodes[at].log().contains("a second node has the id"));
+            nodes[at].expect_log("a second node has the id");
         }
         nodes.all[1].kill();
         nodes.set("cluster-node-timeout", "2000");
@@ -114,7 +114,7 @@ fn nodes_with_different_group_names_do_not_meet() {
     let [shop, mail] = ["shop", "mail"].map(|name| start(Product::Ours, &["--group-name", name]));
     ok(&shop, &format!("CLUSTER MEET 127.0.0.1 {}", mail.port));
     for server in [&shop, &mail] {
-        wait_until(PATIENCE, || server.log().contains("has another group-name"));
+        server.expect_log("has another group-name");
         assert!(run(server, "CLUSTER INFO").contains("cluster_known_nodes:1\r"));
     }
     for product in peer_products().into_iter().chain([Product::Ours]) {

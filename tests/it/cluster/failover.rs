@@ -59,7 +59,7 @@ fn a_planned_failover_and_a_stop_with_handover_lose_no_write(other: Product) {
     nodes[0].ok(&["CONFIG", "SET", "shutdown-on-sigterm", "failover save"]);
     nodes[0].signal("TERM");
     assert!(nodes.all[0].wait_for_end().success());
-    assert!(nodes[0].log().contains("has taken over: shutting down"));
+    nodes[0].expect_log("has taken over: shutting down");
     nodes.wait_for_primary(3);
     writer.wait_for_more();
     let full_syncs = nodes[3].number("sync_full");
@@ -76,11 +76,11 @@ in_each_mix!(
 fn force_and_takeover_replace_a_frozen_primary(other: Product) {
     let nodes = Nodes::form(other, &[0, 1], &[]);
     for (old, new, word) in [(0, 3, "FORCE"), (1, 4, "TAKEOVER"), (3, 0, "TAKEOVER")] {
-        nodes[old].signal("STOP");
+        nodes[old].freeze();
         ok(&nodes[new], &format!("CLUSTER FAILOVER {word}"));
         wait_for(&nodes[new], "ROLE", "[master ");
         wait_for(&nodes[2], &format!("GET {}", KEYS[old % 3]), &nodes.address(new));
-        nodes[old].signal("CONT");
+        nodes[old].thaw();
         nodes.wait_for_replica(old, new);
         nodes.settle();
     }
@@ -222,7 +222,7 @@ fn a_replica_does_not_copy_a_stranger_at_the_address_of_its_primary() {
     stranger.port = nodes[0].port;
     stranger.restart();
     let refusal = format!("is not node {}", nodes.ids[0]);
-    assert!(holds_within(PATIENCE, || nodes[1].log().contains(&refusal)), "{}", nodes[1].log());
+    nodes[1].expect_log(&refusal);
     assert_eq!((run(&nodes[1], "DBSIZE").as_str(), stranger.number("sync_full")), ("1", 0));
 }
 

@@ -120,7 +120,7 @@ fn a_lone_voter_takes_nothing_over_until_it_is_forced_and_has_replicas() {
     nodes[2].wait_for_offset_of(&nodes[0]);
     [0, 1].into_iter().for_each(|at| nodes.all[at].kill());
     ok(&nodes[2], "CLUSTER FAILOVER TAKEOVER");
-    wait_until(PATIENCE, || nodes[2].log().contains("no majority of the voters answers"));
+    nodes[2].expect_log("no majority of the voters answers");
     assert!(run(&nodes[2], "SET k other").starts_with("MOVED"));
     assert!(run(&nodes[2], "REPLICAOF NO ONE").contains("not allowed in cluster mode"));
     wait_for(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY", "OK but");
@@ -192,7 +192,7 @@ fn a_claim_of_another_shard_deletes_no_key() {
     wait_for(&nodes[0], &format!("SET {} kept", KEYS[0]), "OK");
     ok(&nodes[1], &format!("CLUSTER SETSLOT 3300 IMPORTING {}", nodes.ids[0]));
     ok(&nodes[1], &format!("CLUSTER SETSLOT 3300 NODE {}", nodes.ids[1]));
-    wait_until(PATIENCE, || nodes[0].log().contains("Another node claims what this shard's commit quorum owns"));
+    nodes[0].expect_log("Another node claims what this shard's commit quorum owns");
     ok(&nodes[1], "CLUSTER DELSLOTS 3300");
     nodes.settle();
     assert_eq!(run(&nodes[0], &format!("GET {}", KEYS[0])), "kept");
@@ -209,9 +209,9 @@ fn a_winner_that_the_bus_does_not_know_hands_the_shard_back() {
     wait_for(&nodes[2], "INFO replication", "quorum_is_voter:1");
     ok(&nodes[2], "CONFIG SET replica-priority 1");
     wait_for_voters(&nodes, 0);
-    nodes[0].signal("STOP");
+    nodes[0].freeze();
     let has_won = holds_within(PATIENCE, || nodes[1].info("role") == "master" && run(&nodes[1], "GET k") == "v");
-    nodes[0].signal("CONT");
+    nodes[0].thaw();
     assert!(has_won);
 }
 
@@ -294,7 +294,7 @@ fn a_key_that_may_have_a_copy_at_the_target_cannot_be_deleted() {
     fail_over(&nodes, members(0), 6, "");
     wait_for(&nodes[6], "GET {b}2", "new");
     assert!(run(&nodes[6], "DEL {b}2").starts_with(FROZEN));
-    assert!(nodes[6].log().contains("A MIGRATE of slot 3300 was interrupted"));
+    nodes[6].expect_log("A MIGRATE of slot 3300 was interrupted");
 
     // Whether or not the key has arrived, a copy is what the source must expect.
     ok(&nodes[6], &format!("{} COPY REPLACE", migrate("{b}2", 60_000)));
@@ -363,13 +363,13 @@ fn a_forced_shard_serves_with_its_spares_and_the_old_side_joins_it() {
     }
     nodes.settle();
     wait_for(&nodes[0], "SET k before", "OK");
-    [0, 1].into_iter().for_each(|at| nodes[at].signal("STOP"));
+    [0, 1].into_iter().for_each(|at| nodes[at].freeze());
     for spare in [3, 4] {
         wait_for(&nodes[2], "REPLICAOF NO ONE FORCE PREVIEW", &format!(":{} has the data", nodes[spare].port));
     }
     wait_for(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY", "OK");
     wait_for(&nodes[2], "SET k forced", "OK");
-    [0, 1].into_iter().for_each(|at| nodes[at].signal("CONT"));
+    [0, 1].into_iter().for_each(|at| nodes[at].thaw());
     [0, 1].into_iter().for_each(|at| nodes.wait_for_replica(at, 2));
     nodes.settle();
     wait_for(&nodes[2], "GET k", "forced");

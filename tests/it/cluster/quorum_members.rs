@@ -71,7 +71,7 @@ fn a_forgotten_node_that_boots_again_gets_no_data_and_no_vote() {
     let (mut nodes, mut removed) = replace_dead_node();
     let admin_port = free_port();
     restart_with_more(&mut removed, &["--replica-priority", "1", "--admin-port", &admin_port.to_string()]);
-    wait_until(PATIENCE, || removed.log().contains("the cluster does not know this node"));
+    removed.expect_log("the cluster does not know this node");
     assert_eq!(get(admin_port, "/readyz").0, 503);
     advice(&verdict_at(&removed, OUTSIDE), "cluster-not-joined", "switch it off");
 
@@ -90,7 +90,7 @@ fn a_forgotten_voter_stays_for_as_long_as_its_shard_needs_it() {
     ok(&nodes[0], "SET k v");
 
     nodes.all[1].restart();
-    wait_until(PATIENCE, || nodes[2].log().contains("the cluster does not know this node"));
+    nodes[2].expect_log("the cluster does not know this node");
     ok(&nodes[0], "SET k w");
 }
 
@@ -144,7 +144,7 @@ fn a_group_that_restarts_in_cluster_mode_and_meets_a_cluster_keeps_its_keys() {
         restart_with_more(server, &["--cluster-enabled", "yes", "--quorum-failover-after", "1000"]);
         ok(server, &format!("CLUSTER MEET 127.0.0.1 {}", other.port));
     }
-    assert!(group[0].log().contains("keys in 3 slots that it has never owned"));
+    group[0].expect_log("keys in 3 slots that it has never owned");
 
     // Each new primary looks for keys of other shards.
     let terms = || group.iter().map(|server| server.log().matches("Failover completed").count()).sum::<usize>();
@@ -198,7 +198,7 @@ fn the_next_primary_deletes_and_logs_the_keys_of_a_slot_that_its_shard_gave_up()
     for at in 0..3 {
         wait_for(&nodes[at], "INFO keyspace", "keys=2,");
     }
-    assert!(nodes[1].log().contains("Deleting 1 keys of slots that now belong to other shards"));
+    nodes[1].expect_log("Deleting 1 keys of slots that now belong to other shards");
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn a_later_edit_on_another_shard_undoes_no_revocation_of_a_shard_that_was_cut_of
     }
     ok(&nodes[0], "CONFIG SET cluster-node-timeout 2000");
     for other in &nodes.all[1..] {
-        other.signal("STOP");
+        other.freeze();
     }
     let mut client = nodes[0].client();
     // Inside a transaction nothing waits for the other shards.
@@ -35,16 +35,16 @@ fn a_later_edit_on_another_shard_undoes_no_revocation_of_a_shard_that_was_cut_of
         client.call(&[&["ACL"][..], &line.split(' ').collect::<Vec<_>>()].concat());
     }
     assert_eq!(super::nodes::flat(&client.call(&["EXEC"])), "[2 OK OK OK]");
-    nodes[0].signal("STOP");
+    nodes[0].freeze();
     for other in &nodes.all[1..] {
-        other.signal("CONT");
+        other.thaw();
     }
     for name in names {
         assert!(logs_in(&nodes[1], name, "old"), "the shard was not cut off");
         wait_for(&nodes[1], &format!("ACL SETUSER {name} resetkeys ~b:*"), "OK");
     }
     wait_for(&nodes[1], "ACL SETUSER created reset on >new", "OK");
-    nodes[0].signal("CONT");
+    nodes[0].thaw();
 
     wait_until(PATIENCE, || {
         nodes.all.iter().all(|server| !has_user(server, "deleted") && logs_in(server, "created", "new"))
@@ -95,7 +95,7 @@ fn a_deletion_is_kept_for_a_shard_that_is_down_and_holds_against_its_old_snapsho
         wait_to_forget(&nodes.all);
         assert_eq!(agreed(&nodes.all, "ACL USERS"), "[default kept]");
     }
-    assert!(nodes[2].log().contains("has forgotten deletions that this shard has not confirmed"));
+    nodes[2].expect_log("has forgotten deletions that this shard has not confirmed");
 }
 
 #[test]

@@ -112,14 +112,14 @@ fn an_edit_on_a_primary_that_has_missed_a_deletion_revives_no_user() {
         ok(&nodes[0], "ACL SETUSER old reset on >password");
         let mut waiting = nodes[2].client();
         if is_frozen {
-            nodes[2].signal("STOP")
+            nodes[2].freeze()
         } else {
             nodes.all[2].kill()
         };
         assert_eq!(run(&nodes[0], "ACL DELUSER old"), "1");
         // The edit must come before the others can send the deletion.
         for other in &nodes.all[..2] {
-            other.signal("STOP");
+            other.freeze();
         }
         if !is_frozen {
             nodes.all[2].restart();
@@ -127,10 +127,10 @@ fn an_edit_on_a_primary_that_has_missed_a_deletion_revives_no_user() {
             waiting = nodes[2].client();
         }
         waiting.send(&["ACL", "SETUSER", "old", "+get"]);
-        nodes[2].signal("CONT");
+        nodes[2].thaw();
         let answer = flat(&waiting.reply());
         for other in &nodes.all[..2] {
-            other.signal("CONT");
+            other.thaw();
         }
         assert!(answer.contains("TRYAGAIN"), "{answer}");
         assert_eq!(agreed(&nodes.all, "ACL USERS"), "[default]");
@@ -218,6 +218,7 @@ fn a_primary_that_shares_nothing_is_skipped_and_logged_once() {
     wait_until(PATIENCE, || nodes[0].log().matches("is skipped when").count() == 2);
     ok(&nodes[2], "CONFIG SET replicate-acl yes");
     wait_for(&nodes[2], "ACL USERS", "[default one two]");
+    crate::support::wait_until(crate::support::PATIENCE, || nodes[0].log().matches("is skipped when").count() >= 2);
     assert_eq!(nodes[0].log().matches("is skipped when").count(), 2);
 }
 
@@ -314,12 +315,12 @@ fn a_shard_with_a_commit_quorum_confirms_only_what_it_has_committed() {
     let mut nodes = shards(&ON);
     ok(&nodes[0], "ACL SETUSER app");
     let [primary, first, second] = members(1);
-    [first, second].into_iter().for_each(|at| nodes[at].signal("STOP"));
+    [first, second].into_iter().for_each(|at| nodes[at].freeze());
     let mut client = nodes[0].client();
     client.send(&["ACL", "DELUSER", "app"]);
     wait_until(PATIENCE, || !has_user(&nodes[2], "app") && nodes[primary].number("quorum_held_bytes") > 0);
     assert_eq!(nodes[0].number("blocked_clients"), 1);
-    [first, second].into_iter().for_each(|at| nodes[at].signal("CONT"));
+    [first, second].into_iter().for_each(|at| nodes[at].thaw());
     assert_eq!(flat(&client.reply()), "1");
     fail_over(&nodes, members(1), first, "");
     wait_for_voters(&nodes, first);

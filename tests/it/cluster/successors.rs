@@ -23,6 +23,6 @@ fn a_stopping_primary_passes_over_an_unreachable_replica_and_finds_the_next_by_n
     assert_eq!(run(&nodes[0], "WAIT 2 0"), "2");
     nodes.all[0].signal("TERM");
     nodes.all[0].wait_for_end();
-    assert!(nodes[0].log().contains(&format!("127.0.0.1:{closed_port} to take over")));
+    nodes[0].expect_log(&format!("127.0.0.1:{closed_port} to take over"));
     assert_eq!(nodes[2].info("role"), "master");
 }

@@ -298,7 +298,7 @@ fn an_empty_dbfilename_means_no_data_file() {
     replica.follow(&primary);
     assert_eq!(replica.text(&["GET", "k"]), "v");
     replica.call(&["SAVE"]);
-    assert!(replica.log().contains("dbfilename is empty"), "{}", replica.log());
+    replica.expect_log("dbfilename is empty");
     replica.shutdown(&[]);
     assert_eq!(fs::read_dir(replica.folder.path()).unwrap().count(), 1, "only the log");
 
@@ -310,5 +310,5 @@ fn an_empty_dbfilename_means_no_data_file() {
     written(&server.folder, "newer", "");
     server.restart();
     assert_eq!(server.text(&["GET", "k"]), "v");
-    assert!(ours(&["--dbfilename", "", "--save", "1000 1"]).log().contains("every save will fail"));
+    ours(&["--dbfilename", "", "--save", "1000 1"]).expect_log("every save will fail");
 }

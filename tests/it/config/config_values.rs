@@ -331,7 +331,7 @@ fn flushdb_drops_the_old_data_and_loads_from_the_socket() {
         impostor.be_followed_by(&replica);
         let mut stream = impostor.grant(&"a".repeat(40));
         stream.write_all(b"$100000\r\nREDIS0010").unwrap();
-        wait_until(PATIENCE, || replica.log().contains("Flushing old data"));
+        replica.expect_log("Flushing old data");
         assert_eq!(fs::read_dir(replica.folder.path()).unwrap().count(), 1, "{product:?}: only the log");
         drop(stream);
         wait_until(PATIENCE, || replica.info("db0").is_empty());

@@ -431,6 +431,6 @@ fn a_primary_that_echoes_the_password_does_not_get_it_into_the_log() {
     let primary = ours(&["--rename-command", "AUTH", ""]);
     let replica = ours(&["--masterauth", SECRET, "--hide-user-data-from-log", "no"]);
     replica.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
-    wait_until(PATIENCE, || replica.log().contains("unknown command 'AUTH'"));
+    replica.expect_log("unknown command 'AUTH'");
     assert!(!replica.log().contains(SECRET), "{}", replica.log());
 }

@@ -100,7 +100,7 @@ fn nothing_claims_to_be_there_while_the_server_runs() {
     let mut server = ours(&[&file]);
     let mut client = server.client();
     for (name, asks, other) in ASKS {
-        assert!(server.log().contains(&format!(">>> '{name} {asks}' Not supported: ")), "{}", server.log());
+        server.expect_log(&format!(">>> '{name} {asks}' Not supported: "));
         assert_eq!(texts(&client.call(&["CONFIG", "GET", name])), [name, other]);
         let answer = text(&client.call(&["CONFIG", "SET", name, asks]));
         let is_fixed = OPTIONS.iter().any(|o| o.name == name && !o.mutability.is_live());
@@ -134,7 +134,7 @@ fn an_append_only_file_that_is_not_loaded_is_spoken_of() {
     let data = peer.folder.path().join("appendonlydir");
     let dir = peer.folder.path().display().to_string();
     let unread = format!("The data in {} is NOT loaded", data.display());
-    assert!(ours(&["--dir", &dir]).log().contains(&unread));
+    ours(&["--dir", &dir]).expect_log(&unread);
     // The way that the message names.
     let server = ours(&["--dir", &dir, "--appendonly", "yes"]);
     assert_eq!(server.text(&["GET", "k"]), "v");

@@ -44,12 +44,12 @@ impl Door {
     fn answered_before(&self, crowd: &[(&TcpStream, &[u8])], others: &[(&TcpStream, &[u8])]) -> usize {
         // The list of an epoll instance has the sockets in the order in which they became readable.
         let answers = epoll::create(CreateFlags::CLOEXEC).unwrap();
-        self.server.signal("STOP");
+        self.server.freeze();
         for (at, (mut socket, bytes)) in crowd.iter().chain(others).copied().enumerate() {
             epoll::add(&answers, socket, EventData::new_u64(at as u64), EventFlags::IN | EventFlags::ONESHOT).unwrap();
             socket.write_all(bytes).unwrap();
         }
-        self.server.signal("CONT");
+        self.server.thaw();
         let (mut of_crowd, mut of_others) = (0, 0);
         while of_others < others.len() {
             let mut events = Vec::with_capacity(1);
@@ -125,12 +125,12 @@ fn no_handshake_is_run_for_clients_that_have_given_up() {
         let door = Door::open(&["--io-backend", backend]);
         let first = hello(&door.connector(Priority::Ordinary)).1;
         let crowd = door.connections(door.primary_port, CROWD);
-        door.server.signal("STOP");
+        door.server.freeze();
         for mut socket in &crowd {
             socket.write_all(&first).unwrap();
             socket.shutdown(Shutdown::Write).unwrap();
         }
-        door.server.signal("CONT");
+        door.server.thaw();
         let answered = crowd.iter().filter(|socket| socket.peek(&mut [0]).unwrap() > 0).count();
         assert!(answered < CROWD * 3 / 4, "{backend}: {answered} were answered");
     }

@@ -95,7 +95,8 @@ fn writers_hear_of_each_disk_fault_until_the_server_has_recovered() {
             assert!(policy != "always" || answers.len() == 1, "{fault}: {answers:?}");
             assert_eq!(server.text(&["GET", "before"]), fault);
             assert_eq!(server.info("aof_last_write_status"), "err");
-            assert!(server.info("aof_last_write_error").contains(reason) && server.log().contains(reason));
+            assert!(server.info("aof_last_write_error").contains(reason));
+            server.expect_log(reason);
             assert_eq!(server.int(&["LATENCY", "RESET", "aof-error"]), 1);
             assert_eq!(server.text(&["SHUTDOWN"]), "ERR Errors trying to SHUTDOWN. Check logs.");
             disk.set(fault, false);
@@ -128,7 +129,7 @@ fn failed_rewrites_and_saves_leave_the_old_files_working() {
         assert_eq!(fs::read(server.folder.file("dump.rdb")).unwrap(), saved);
         disk.set(fault, false);
     }
-    assert!(server.log().contains("will retry in 2 minutes"));
+    server.expect_log("will retry in 2 minutes");
     server.ok(&["SAVE"]);
     for how in ["start", "panic"] {
         server.ok(&["DEBUG", "FAIL-THREAD", "rk-rewrite", how]);
@@ -157,7 +158,8 @@ fn a_second_server_in_a_directory_is_refused_with_an_aof_and_warned_without() {
     let first = appending(&["--save", "3600 1"]);
     let options = ["--dir", &first.folder.file(""), "--save", "3600 1"];
     let mut second = ours(&options);
-    assert!(second.log().contains("another server saves to") && !first.log().contains("another server"));
+    second.expect_log("another server saves to");
+    assert!(!first.log().contains("another server"));
     assert!(
         second.text(&["CONFIG", "SET", "appendonly", "yes"]).contains("another process uses this append only file")
     );
@@ -174,7 +176,7 @@ fn a_shutdown_notices_files_that_were_just_emptied() {
         server.ok(&["SET", "k", "v"]);
         fs::write(victim(&server), "").unwrap();
         assert_eq!(server.text(&["SHUTDOWN"]), "ERR Errors trying to SHUTDOWN. Check logs.");
-        wait_until(PATIENCE, || server.log().contains("AOF write error looks solved"));
+        server.expect_log("AOF write error looks solved");
         crash(&mut server);
         assert_eq!(server.text(&["GET", "k"]), "v");
     }
@@ -241,13 +243,13 @@ fn a_client_whose_several_replies_are_refused_is_closed() {
         }
         disk.set("io-error", true);
         // All of this lands in one round, in which a delivered message makes its subscribers' replies wait for the write.
-        server.signal("STOP");
+        server.freeze();
         wait_until(PATIENCE, || {
             fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap().contains("(stopped)")
         });
         client.raw(request.as_bytes()).unwrap();
         writer.raw(b"SET b 1\r\nPUBLISH news hello\r\n").unwrap();
-        server.signal("CONT");
+        server.thaw();
         assert!(text(&client.reply()).starts_with("MISCONF"), "{request}");
         assert_eq!(client.try_call(&["ECHO", "x"]).is_err(), is_closed, "{request}");
     }

@@ -162,7 +162,7 @@ fn a_torn_end_is_cut_and_kept_and_other_damage_stops_the_start() {
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("{good}{rest}"));
     }
     server.restart_with(&ON);
-    assert!(server.log().contains("at offset 50 !!! The 27 bytes after it are kept in"));
+    server.expect_log("at offset 50 !!! The 27 bytes after it are kept in");
     assert_eq!(fs::read(path.with_extension("aof.cut-1")).unwrap(), b"*2000000000\r\n$4000000000\r\nx");
     assert_eq!(server.text(&["GET", "k"]), "v");
     server.kill();

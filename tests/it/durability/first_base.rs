@@ -30,7 +30,7 @@ fn a_signal_waits_for_the_base_and_then_stops() {
 fn a_signal_is_kept_when_the_base_takes_longer_than_the_timeout() {
     let server = writing_base(4, "0");
     server.signal("TERM");
-    wait_until(PATIENCE, || server.log().contains("can't exit within shutdown-timeout"));
+    server.expect_log("can't exit within shutdown-timeout");
     server.ok(&["SET", "meanwhile", "v"]);
     assert_stops_with(server, 41);
 }

@@ -45,7 +45,8 @@ fn assert_resumes(replica: &mut Server, primary: &Server) {
 /// The replica has written its base from memory, for this reason.
 fn assert_rewritten(mut replica: Server, primary: &Server, reason: &str) {
     store_on_replica(primary);
-    assert!(replica.number("aof_rewrites") > 0 && replica.log().contains(reason), "{}", replica.log());
+    assert!(replica.number("aof_rewrites") > 0, "{}", replica.log());
+    replica.expect_log(reason);
     wait_until(PATIENCE, || !has_temporary_file(&replica));
 
     replica.kill();
@@ -194,7 +195,7 @@ fn an_empty_replica_loads_the_data_although_its_disk_fails() {
         let (disk, replica) = on_faulty_disk(&[]);
         disk.set(fault, true);
         replica.follow(&primary);
-        wait_until(PATIENCE, || replica.log().contains("can't be the base"));
+        replica.expect_log("can't be the base");
         assert_same(&primary, &replica);
 
         disk.set(fault, false);

@@ -76,7 +76,7 @@ fn a_second_interrupt_ends_the_last_save() {
     server.signal("INT");
     assert_eq!(server.wait_for_end().code(), Some(1));
     assert!(began.elapsed() < Duration::from_secs(10));
-    assert!(server.log().contains("You insist... exiting now."), "{}", server.log());
+    server.expect_log("You insist... exiting now.");
     assert_eq!(temporary_files(&server), 0);
     assert!(!server.folder.path().join("dump.rdb").exists());
 }
@@ -154,7 +154,7 @@ fn a_data_file_that_cannot_be_looked_at_is_no_missing_one() {
     // Whoever follows the link goes in a circle.
     std::os::unix::fs::symlink("dump.rdb", server.folder.file("dump.rdb")).unwrap();
     assert!(!server.launch(), "it must not serve an empty data set");
-    assert!(server.log().contains("Fatal error loading the DB"), "{}", server.log());
+    server.expect_log("Fatal error loading the DB");
 }
 
 #[test]
@@ -223,13 +223,13 @@ fn others_may_read_no_file_that_can_hold_password_hashes() {
 fn one_interrupt_does_not_end_a_shutdown_that_waits() {
     let (mut primary, replica) = (ours(&["--save", "3600 1"]), ours(&[]));
     replica.follow(&primary);
-    replica.signal("STOP");
+    replica.freeze();
     primary.ok(&["SET", "k", "v"]);
     primary.client().send(&["SHUTDOWN"]);
-    wait_until(PATIENCE, || primary.log().contains("User requested shutdown"));
+    primary.expect_log("User requested shutdown");
     primary.signal("INT");
-    wait_until(PATIENCE, || primary.log().contains("Received SIGINT"));
-    replica.signal("CONT");
+    primary.expect_log("Received SIGINT");
+    replica.thaw();
     assert!(primary.wait_for_end().success());
     primary.restart();
     assert_eq!(primary.text(&["GET", "k"]), "v");

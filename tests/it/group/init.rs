@@ -234,7 +234,7 @@ fn found_names_each_machine_that_is_not_right_and_changes_nothing() {
         fs::copy(other.file(0, name), shop.file(3, name)).unwrap();
     }
     shop.launch(3);
-    wait_until(PATIENCE, || shop.log(3).contains("Ready to accept"));
+    shop.expect_log(3, "Ready to accept");
     // The certificate of machine 4 was made two days ago, for one day.
     let (system, clock) = (System::new(), shop.folder.file("clock"));
     fs::write(&clock, "-172800").unwrap();

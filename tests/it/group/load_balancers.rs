@@ -47,7 +47,7 @@ fn a_machine_takes_no_clients_before_the_founding_while_it_saves_to_stop_and_whi
     let mut admin = shop.admin(replica);
     admin.ok(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]);
     admin.send(&["SHUTDOWN", "SAVE"]);
-    wait_until(PATIENCE, || shop.log(replica).contains("Saving the final RDB snapshot"));
+    shop.expect_log(replica, "Saving the final RDB snapshot");
     for path in [FOR_CLIENTS, "/readyz", "/replica"] {
         wait_until(PATIENCE, || probe(&shop, replica, path) == (503, "not ready: shutting down\n".into()));
     }

@@ -63,7 +63,7 @@ fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
 
     shop.app(0).ok(&["SET", "k", "later"]);
     shop.start(&[2]);
-    wait_until(PATIENCE, || shop.log(2).contains("removed"));
+    shop.expect_log(2, "removed");
     assert_ne!(shop.info(2, "master_link_status"), "up");
     shop.run(&["group", "failover", &dead]).expect(1, &["has been removed"]);
     shop.run(&["group", "add", &dead]).expect(0, &["is a spare", "shop has 4 machines and 3 voters"]);

@@ -48,7 +48,7 @@ fn the_largest_clients_go_first_until_the_rest_fits() {
     wait_until(PATIENCE, || !there("middle"));
     assert!(there("small") && there("spared"));
     assert_eq!(server.number("evicted_clients"), 2);
-    assert!(server.log().contains("Evicting client: id="));
+    server.expect_log("Evicting client: id=");
     assert!(server.number("mem_clients_normal") > 6_000_000);
     drop(clients);
 }

@@ -51,7 +51,8 @@ fn written_and_loaded_data_may_have_huge_pages_on_request() {
         return;
     }
     let mut server = ours(&["--disable-thp", "no", "--rdbcompression", "no"]);
-    assert!(may_have_huge_pages(server.pid()) && server.log().contains("The data uses transparent huge pages"));
+    assert!(may_have_huge_pages(server.pid()));
+    server.expect_log("The data uses transparent huge pages");
     fill(&server);
     // The first megabytes go into memory that the allocator had before the configuration was read.
     assert!(advised_kb(&server) > DATA_KB / 2, "{} kB", advised_kb(&server));
@@ -70,6 +71,6 @@ fn the_log_says_why_there_are_no_huge_pages() {
     let mut server = Server::prepare(Product::Ours, &[]);
     server.env = system.with("NO_HUGE_PAGES", "1");
     server.restart_with(&["--disable-thp", "no"]);
-    assert!(server.log().contains("no transparent huge pages: the process that started this one"), "{}", server.log());
+    server.expect_log("no transparent huge pages: the process that started this one");
     server.ok(&["SET", "k", "v"]);
 }

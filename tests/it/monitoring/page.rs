@@ -178,7 +178,7 @@ fn the_page_of_a_cluster_shows_its_slots_and_a_shard_without_a_primary() {
     page.wait_for("#verdict", &["Healthy"]);
     page.wait_for("#servers > [aria-level='1']", &[&address(&cluster[0]), "slots: 0–"]);
     assert_eq!(page.value("document.getElementById('slots').ariaLabel"), "16384 of 16384 slots in 3 shards");
-    cluster[2].signal("STOP");
+    cluster[2].freeze();
     page.wait_for("#verdict", &["1 shard without a primary"]);
     page.photograph("cluster", 3);
     assert!(page.complaints().is_empty(), "{:#?}", page.complaints());

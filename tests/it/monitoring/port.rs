@@ -65,7 +65,7 @@ fn the_port_is_local_by_default_and_must_be_free() {
     assert!(TcpStream::connect(("127.0.0.2", other)).is_ok());
     let mut second = Server::prepare(Product::Ours, &["--admin-port", &port.to_string()]);
     assert!(!second.launch());
-    assert!(second.log().contains(&format!("Can't open the admin port: 127.0.0.1:{port}")), "{}", second.log());
+    second.expect_log(&format!("Can't open the admin port: 127.0.0.1:{port}"));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn a_wrong_token_is_refused_and_logged_and_no_token_is_shown() {
     assert_eq!([status("wrong-s3cret"), get(port, "/metrics").0, status("first-s3cret")], [401, 401, 200]);
     server.ok(&["CONFIG", "SET", "admin-token", "second-s3cret\n"]);
     assert_eq!([status("first-s3cret"), status("second-s3cret"), get(port, "/readyz").0], [401, 200, 200]);
-    assert!(server.log().contains("refused 127.0.0.1:"));
+    server.expect_log("refused 127.0.0.1:");
     let mut client = server.client();
     for words in [["SLOWLOG", "GET", "-1"], ["CONFIG", "GET", "*"]] {
         client.send(&words);
@@ -97,7 +97,7 @@ fn a_server_with_tls_serves_https_and_wants_a_certificate_for_metrics() {
             .unwrap()
     };
     assert_eq!(get(port, "/metrics").0, 0);
-    assert!(server.log().contains("Admin port: refused"));
+    server.expect_log("Admin port: refused");
     assert_eq!([None, Some(&certificates), Some(&foreign)].map(|c| status("/metrics", c)), ["403", "200", "000"]);
     assert_eq!(status("/readyz", None), "200");
     server.ok(&["CONFIG", "SET", "tls-ca-cert-file", &foreign.file("ca.crt"), "tls-auth-clients", "optional"]);
@@ -178,7 +178,7 @@ fn of_two_replicas_with_one_address_the_slower_is_shown() {
     let (primary, port) = monitored(&[]);
     let replicas = [(); 2].map(|()| ours(&["--replica-announce-port", "7000"]));
     replicas.iter().for_each(|replica| replica.follow(&primary));
-    replicas[1].signal("STOP");
+    replicas[1].freeze();
     primary.ok(&["SET", "k", &"v".repeat(5000)]);
     assert_eq!(primary.int(&["WAIT", "1", "0"]), 1);
     assert!(Page::of(port).sum("rekindle_replica_lag_bytes") > 5000.0);
@@ -236,7 +236,7 @@ fn a_foreign_name_shows_a_browser_nothing_and_still_serves_scrapers_and_probes()
     for path in ["/metrics", "/healthz", "/readyz", "/primary"] {
         assert_eq!(status(path, "db.example", "User-Agent: Prometheus/2.42.0\r\n"), 200, "{path}");
     }
-    wait_until(PATIENCE, || server.log().contains("not in admin-hosts"));
+    server.expect_log("not in admin-hosts");
 
     server.ok(&["CONFIG", "SET", "admin-hosts", "db.example"]);
     assert_eq!(["db.example", "other.example"].map(|host| status("/metrics", host, browsers[0])), [200, 403]);

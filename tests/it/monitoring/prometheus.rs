@@ -101,10 +101,10 @@ fn dashboards_show_data_and_alerts_fire_at_a_failover() {
     }
 
     assert!(!has_result(port, r#"ALERTS{alertstate="firing"}"#));
-    group.0[2].signal("STOP");
+    group.0[2].freeze();
     group.0[0].ok(&["SET", "late", "1"]);
     expect(&format!(r#"rekindle_replica_lag_milliseconds{{slave_port="{}"}} > 500"#, group.0[2].port));
-    group.0[2].signal("CONT");
+    group.0[2].thaw();
     group.0[0].kill();
     sentinel.wait_for_switch_from(group.0[0].port);
     expect(r#"ALERTS{alertname="RekindleFailedOver",alertstate="firing"}"#);

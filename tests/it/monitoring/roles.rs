@@ -42,7 +42,7 @@ fn a_replica_fails_its_probe_while_its_lag_is_unknown_or_too_high_and_without_a_
     fails_with(port, "/replica?max_lag_ms=3600000", "unknown");
     primary.ok(&["CONFIG", "SET", "repl-ping-replica-period", "1"]);
     wait_until(PATIENCE, || get(port, "/replica?max_lag_ms=1000").0 == 200);
-    primary.signal("STOP");
+    primary.freeze();
     fails_with(port, "/replica?max_lag_ms=1000", "above max_lag_ms");
     assert_eq!(get(port, "/replica").0, 200);
     primary.kill();
@@ -62,7 +62,7 @@ fn a_primary_that_waits_to_stop_is_still_the_primary() {
     let (primary, port) = monitored(&["--shutdown-timeout", "3600"]);
     let replica = ours(&[]);
     replica.follow(&primary);
-    replica.signal("STOP");
+    replica.freeze();
     primary.ok(&["SET", "k", "v"]);
     let mut client = primary.client();
     client.send(&["SHUTDOWN"]);

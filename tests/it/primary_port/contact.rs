@@ -89,14 +89,14 @@ fn the_workers_of_a_frozen_voter_spare_or_standby_get_no_job_and_its_idle_client
     let mut living = subscribers(&ports[2..3]);
     group.wait(|| group.0[0].number("blocked_clients") == 3);
     for number in [1, SPARE, STANDBY] {
-        group.0[number].signal("STOP");
+        group.0[number].freeze();
     }
     assert!(holds_within(PATIENCE, || group.0[0].number("blocked_clients") == 0), "{}", group.0[0].log());
     assert_eq!(group.0[0].int(&["LPUSH", "jobs", "a", "b", "c"]), 3);
     assert_eq!(group.0[0].int(&["LLEN", "jobs"]), 3);
     assert_all_receive(&group, &mut living);
     for number in [1, SPARE, STANDBY] {
-        group.0[number].signal("CONT");
+        group.0[number].thaw();
     }
     for (idle, worker) in &mut sessions {
         assert_cut(worker);
@@ -110,11 +110,10 @@ fn a_primary_that_was_frozen_runs_no_request_that_its_relay_has_given_up() {
     let (group, ports) = members(&[], |group| group.0[0].port);
     let (mut idle, mut writer) = (session(ports[1]), session(ports[1]));
     idle.ok(&["SET", "k", "old"]);
-    group.0[0].signal("STOP");
-    group.wait(|| std::fs::read_to_string(format!("/proc/{}/stat", group.0[0].pid())).unwrap().contains(") T "));
+    group.0[0].freeze();
     writer.send(&["SET", "k", "given up"]);
     assert_cut(&mut writer);
-    group.0[0].signal("CONT");
+    group.0[0].thaw();
     assert_eq!(idle.call(&["GET", "k"]), bulk("old"));
 }
 
@@ -169,9 +168,9 @@ fn without_a_commit_quorum_a_frozen_relay_keeps_its_links() {
     let mut worker = nodes[1].session();
     worker.send(&["BRPOP", "jobs", "0"]);
     wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 1);
-    nodes[1].signal("STOP");
+    nodes[1].freeze();
     assert!(!holds_within(LAPSE, || nodes[0].number("blocked_clients") == 0));
-    nodes[1].signal("CONT");
+    nodes[1].thaw();
     assert_eq!(nodes[0].call(&["LPUSH", "jobs", "a"]), Value::Int(1));
     assert_eq!(texts(&worker.reply()), ["jobs", "a"]);
 }

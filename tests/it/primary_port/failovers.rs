@@ -231,12 +231,12 @@ fn a_session_with_state_that_cannot_move_is_closed() {
 fn a_transaction_that_begins_during_a_handover_runs_on_the_new_primary() {
     let nodes = group(1, &[]);
     let mut session = nodes[0].session();
-    nodes[1].signal("STOP");
+    nodes[1].freeze();
     session.ok(&["SET", "k", "1"]);
     wait_until(PATIENCE, || nodes[0].text(&["FAILOVER"]) == "OK");
     session.raw(b"MULTI\r\nINCR k\r\nEXEC\r\n").unwrap();
     wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 1);
-    nodes[1].signal("CONT");
+    nodes[1].thaw();
     assert_eq!([(); 3].map(|()| session.reply())[2], Value::Array(vec![Value::Int(2)]));
     assert_eq!(nodes[1].call(&["GET", "k"]), bulk("2"));
 }

@@ -306,10 +306,10 @@ fn a_reader_that_waits_for_the_end_of_a_stream_misses_no_entry_of_the_next_prima
     let mut reader = nodes[2].session();
     reader.send(&["XREAD", "BLOCK", "0", "STREAMS", "events", "$"]);
     wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 1);
-    nodes[2].signal("STOP");
+    nodes[2].freeze();
     nodes[0].hand_over(&nodes[1]);
     nodes[1].call(&["XADD", "events", "5-1", "field", "value"]);
-    nodes[2].signal("CONT");
+    nodes[2].thaw();
     let entry = reader.reply().elements()[0].elements()[1].elements()[0].clone();
     assert_eq!(
         (&entry.elements()[0], texts(&entry.elements()[1])),

@@ -70,7 +70,7 @@ fn a_stopping_server_refuses_new_clients_until_the_stop_is_cancelled() {
 
     // The primary waits for a replica that lags.
     wait_until(PATIENCE, || nodes[0].info("slave0").contains("state=online"));
-    nodes[1].signal("STOP");
+    nodes[1].freeze();
     for _ in 0..2 {
         nodes[0].session().ok(&["SET", "k", "v"]);
         nodes[0].signal("TERM");
@@ -87,10 +87,10 @@ fn a_stopping_relay_serves_the_connections_that_the_kernel_has_accepted() {
     // A busy machine can use up the second that a new connection gets.
     wait_until(PATIENCE, || {
         let nodes = group(1, &[]);
-        nodes[1].signal("STOP");
+        nodes[1].freeze();
         let mut sessions = [(); 5].map(|()| nodes[1].session());
         nodes[1].signal("TERM");
-        nodes[1].signal("CONT");
+        nodes[1].thaw();
         wait_until(PATIENCE, || Client::tcp(nodes[1].one).is_err());
 
         let are_served = sessions.iter_mut().all(|session| session.answers() && session.answers());

@@ -136,11 +136,11 @@ fn publishing_waits_briefly_and_a_subscriber_that_has_missed_a_message_is_closed
     let late = |words: &[&str]| subscriber(nodes[2].one, "2", words);
     let mut missing = [late(&["SUBSCRIBE", "quiet", "news"]), late(&["PSUBSCRIBE", "n*"])];
     let mut whole = [late(&["SUBSCRIBE", "quiet"]), late(&["PSUBSCRIBE", "q*"])];
-    nodes[2].signal("STOP");
+    nodes[2].freeze();
     nodes[0].hand_over(&nodes[1]);
     let mut publisher = nodes[1].client();
     assert_eq!(publisher.call(&["PUBLISH", "news", "missed"]), Value::Int(0));
-    nodes[2].signal("CONT");
+    nodes[2].thaw();
     for session in &mut missing {
         assert_cut(session);
     }
@@ -187,10 +187,10 @@ fn no_key_expires_on_the_new_primary_before_the_subscribers_of_its_event_are_the
         nodes[0].ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
         nodes[0].ok(&["SET", "due", "v", "PX", "1"]);
 
-        nodes[2].signal("STOP");
+        nodes[2].freeze();
         nodes[0].hand_over(&nodes[1]);
         let has_expired = holds_within(Duration::from_millis(400), || nodes[1].number("expired_keys") > 0);
-        nodes[2].signal("CONT");
+        nodes[2].thaw();
 
         !has_expired && late.try_reply().is_ok_and(|message| texts(&message)[2] == "due")
     });

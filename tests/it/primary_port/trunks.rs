@@ -173,7 +173,7 @@ fn a_trunk_with_a_bad_frame_is_closed_with_its_clients_and_the_log_names_the_cau
     trunk.raw(b"O\0\0\x01\0\0\0\0\0\0\0").unwrap();
     wait_until(PATIENCE, || server.info("total_connections_received").parse::<u64>().unwrap() > before);
     trunk.raw(b"D\x07\0\x01\0\0\0\x01\0\0\0").unwrap();
-    wait_until(PATIENCE, || server.log().contains("a channel that was never opened"));
+    server.expect_log("a channel that was never opened");
     let mut frames = Vec::new();
     std::io::Read::read_to_end(&mut trunk.writer(), &mut frames).unwrap();
     assert!(frames.chunks(11).all(|header| header == HEARTBEAT));

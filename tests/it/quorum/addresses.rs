@@ -211,7 +211,7 @@ fn a_stranger_at_the_primary_s_address_gets_no_session_of_primary_port() {
         stranger.restart();
         assert!(Client::tcp(one).unwrap().text(&["SET", "k", "v"]).starts_with("MASTERDOWN"), "{product:?}");
         assert_eq!(stranger.int(&["DBSIZE"]), 0);
-        assert!(group.0[1].log().contains("it is not a member of the relay's commit quorum"));
+        group.0[1].expect_log("it is not a member of the relay's commit quorum");
     }
 }
 
@@ -224,7 +224,7 @@ fn a_stranger_with_data_at_a_voter_s_address_keeps_its_data_until_it_is_told_to_
     group.0[2].kill();
     stranger.port = group.0[2].port;
     stranger.restart_with(&["--quorum-voters", "3"]);
-    group.wait(|| stranger.log().contains("its data is not that group's, and is kept"));
+    stranger.expect_log("its data is not that group's, and is kept");
     assert_eq!((state(&stranger).as_str(), stranger.info("db0").starts_with("keys=1,")), ("founding", true));
     assert_eq!(fs::read(stranger.folder.file("dump.rdb")).unwrap(), file);
     stranger.ok(&["REPLICAOF", "127.0.0.1", &group.0[0].port.to_string()]);
@@ -284,7 +284,7 @@ fn the_copy_of_a_running_voter_does_not_start_until_its_voter_file_is_removed() 
         fs::copy(voter_file(original), voter_file(&copy)).unwrap();
         assert!(!copy.launch());
         assert_eq!(copy.wait_for_end().code(), Some(1));
-        assert!(copy.log().contains(&format!("the server at {address} runs with the same voter ID")), "{}", copy.log());
+        copy.expect_log(&format!("the server at {address} runs with the same voter ID"));
     }
     fs::remove_file(voter_file(&copy)).unwrap();
     copy.restart();

@@ -225,7 +225,8 @@ fn voters_with_damaged_files_copy_the_data_from_the_one_good_copy() {
     assert_eq!(ids(&shop), before);
     for ((machine, path, _), bytes) in damaged.iter().zip(contents) {
         let kept = aof_dir(&shop, *machine).join("damaged-1").join(path.file_name().unwrap());
-        assert!(fs::read(kept).unwrap() == bytes && shop.log(*machine).contains("set aside in"));
+        assert!(fs::read(kept).unwrap() == bytes);
+        shop.expect_log(*machine, "set aside in");
         assert!(!shop.log(*machine)[logged[*machine]..].contains("QUORUM FOUND"));
     }
     wait_for_warning(&shop, "files-damaged");

@@ -163,7 +163,7 @@ fn a_voter_keeps_a_copy_of_committed_writes_that_another_voters_old_files_have_u
     group.0[0].restart();
     group.wait(|| group.0[0].info("master_link_status") == "up");
     assert_eq!(open_first_copy(&group.0[0]).text(&["GET", "k"]), "precious");
-    assert!(group.0[0].log().contains("ERROR: the commit quorum has lost acknowledged writes"));
+    group.0[0].expect_log("ERROR: the commit quorum has lost acknowledged writes");
 }
 
 #[test]
@@ -177,28 +177,28 @@ fn a_second_server_with_the_id_of_a_running_voter_is_refused() {
     let file = |port: u16| twin.folder.file(&format!("quorum-{port}.voter"));
     std::fs::rename(file(group.0[2].port), file(twin.port)).unwrap();
     // Each starts while the other cannot tell it of the ID.
-    group.0[0].signal("STOP");
+    group.0[0].freeze();
     twin.restart();
-    twin.signal("STOP");
+    twin.freeze();
     group.0[2].restart();
-    group.0[0].signal("CONT");
+    group.0[0].thaw();
     group.0[2].wait_for_link();
     // The copy keeps the ID only while it cannot ask the original. Open connections stay logged in.
     let id = group.0[2].info("quorum_id");
     group.0[2].ok(&["CONFIG", "SET", "requirepass", "unknown"]);
-    twin.signal("CONT");
+    twin.thaw();
     assert_eq!(twin.info("quorum_id"), id);
 
     group.wait(|| group.0[0].info("quorum_duplicate_voter") == format!("127.0.0.1:{}", twin.port));
-    group.wait(|| twin.log().contains("another running server has this voter ID"));
+    twin.expect_log("another running server has this voter ID");
     assert_eq!(twin.info("master_link_status"), "down");
     let doctor = Command::new(crate::support::program()).args(["doctor", &format!("127.0.0.1:{primary}")]).output();
     assert!(String::from_utf8_lossy(&doctor.unwrap().stdout).contains("duplicate-voter"));
 
     // The copy is admitted while the original is silent, and only until that answers again.
-    group.0[2].signal("STOP");
+    group.0[2].freeze();
     twin.wait_for_link();
-    group.0[2].signal("CONT");
+    group.0[2].thaw();
     group.wait(|| twin.info("master_link_status") == "down");
     group.0[2].kill();
     twin.wait_for_link();

@@ -53,7 +53,7 @@ fn assert_exceeded(reply: &Value) {
 fn block(shop: &Shop, machine: usize) -> Client {
     let mut app = shop.app(machine);
     app.send(&["EVAL", WRITER, "0"]);
-    wait_until(PATIENCE, || shop.log(machine).contains("Slow script detected"));
+    shop.expect_log(machine, "Slow script detected");
     app
 }
 
@@ -239,7 +239,7 @@ fn without_a_limit_the_tools_name_the_fix_and_it_works_during_a_handover() {
     shop.run(&["group", "failover", "--timeout", "1"]).expect(1, &["is running a script", "NOSAVE"]);
 
     shop.terminate(primary);
-    wait_until(PATIENCE, || shop.log(primary).contains("Handing over"));
+    shop.expect_log(primary, "Handing over");
     shop.run(&["cli", "-h", "127.0.0.1", "-p", &shop.port(primary).to_string(), "shutdown", "nosave"]).expect(0, &[]);
     assert_eq!(shop.wait_for_exit(primary), Some(0));
 
@@ -255,7 +255,7 @@ fn outside_a_commit_quorum_only_a_script_that_has_not_written_is_ended() {
     let slow = "redis.call('SET', 'k', 'v') local last = redis.call('TIME')[1] + 2 \
         while redis.call('TIME')[1] + 0 < last do end return 'ended'";
     assert_eq!(server.text(&["EVAL", slow, "0"]), "ended");
-    assert!(server.log().contains("It has written, so it runs on"));
+    server.expect_log("It has written, so it runs on");
 }
 
 #[test]

@@ -34,8 +34,8 @@ fn writes_continue_on_disks_without_room_for_a_snapshot() {
     write(&shop, primary, "later", "v");
 
     assert_eq!(shop.admin(primary).text(&["PING"]), "PONG");
-    let log = shop.log(primary);
-    assert!(log.contains("stay free for the append-only file") && !log.contains("Error writing to the AOF"));
+    let log = shop.expect_log(primary, "stay free for the append-only file");
+    assert!(!log.contains("Error writing to the AOF"));
     shop.run_until(&["group"], 1, &["persistence-failing", "The last save has failed"]);
 }
 

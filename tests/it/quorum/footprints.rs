@@ -105,11 +105,11 @@ fn a_reading_script_waits_for_a_change_of_all_keys_of_functions_or_of_users() {
 fn a_reading_script_waits_for_the_probe() {
     let group = Voters::start(&["--quorum-reads", "confirm"]);
     group.0[0].call(&["EVAL", "return 1", "0"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
 
     let mut reader = begin(&group, &group.0[0], &["EVAL", "return 1", "0"]);
     assert!(is_silent(&mut reader));
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     assert_eq!(reader.reply(), Value::Int(1));
 }
 

@@ -19,7 +19,7 @@ fn without_quorum_bootstrap_only_the_command_founds_a_group() {
     let mut group = Voters(vec![ours(&Voters::options(&options))]);
     (0..2).for_each(|_| group.add(&options));
     assert_founds_nothing(&group);
-    assert!(group.0[0].log().contains("QUORUM FOUND"));
+    group.0[0].expect_log("QUORUM FOUND");
     for server in [&group.0[1], &ours(&[])] {
         assert!(server.text(&["QUORUM", "FOUND"]).contains("only a primary with quorum-voters"));
     }
@@ -50,12 +50,12 @@ fn a_rewritten_configuration_remembers_its_group_until_the_group_ends() {
     }
     group.0[0].ok(&["CONFIG", "REWRITE"]);
     assert!(fs::read_to_string(&file).unwrap().contains(&name));
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     group.0[0].kill();
     fs::remove_file(voter_file(&group.0[0])).unwrap();
     group.0[0].restart();
     assert_eq!([state(&group.0[0]), group.0[0].info("quorum_group")], ["joining", &name]);
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
     assert_eq!(group.settle(3), 1);
     group.0[1].ok(&["CONFIG", "SET", "quorum-voters", "0"]);
@@ -131,7 +131,7 @@ fn force_on_a_server_without_its_voter_file_overlooks_no_member() {
     group.0[2].restart();
     group.wait(|| preview(&group).iter().any(|line| line.contains("has the data")));
     group.wait(|| group.0[0].text(&force) == "OK");
-    group.wait(|| group.0[0].log().contains("FORCE waits"));
+    group.0[0].expect_log("FORCE waits");
     assert_ne!(group.0[0].info("role"), "master");
     group.0[1].restart();
     group.wait(|| group.0[0].client().try_call(&["EXISTS", "old", "new"]).ok() == Some(resp::Value::Int(2)));

@@ -96,7 +96,7 @@ fn a_promise_leaves_only_after_its_voter_file_is_synced() {
     let elect = |epoch: &str| {
         let mut candidate = shop.admin(voter);
         candidate.send(&["QUORUM", "ELECT", group, epoch, "00000000000000aa"]);
-        wait_until(PATIENCE, || shop.log(voter).contains(&format!("epoch {epoch} is promised")));
+        shop.expect_log(voter, &format!("epoch {epoch} is promised"));
         candidate
     };
     shop.disks[voter].set("hang", true);

@@ -100,7 +100,7 @@ fn the_claim_follows_the_append_only_file() {
     ];
     wait_for_claim(&group, 1, "synced");
     // Each write needs this voter.
-    group.0[2].signal("STOP");
+    group.0[2].freeze();
     for (option, value, claim) in steps {
         group.0[1].ok(&["CONFIG", "SET", option, value]);
         group.0[0].ok(&["SET", option, value]);
@@ -115,7 +115,8 @@ fn a_damaged_voter_file_keeps_a_server_without_the_option_from_serving_until_an_
     for _ in 0..2 {
         server.kill();
         server.restart();
-        assert!(server.text(&["SET", "k", "v"]).starts_with("MASTERDOWN") && server.log().contains("file is damaged"));
+        assert!(server.text(&["SET", "k", "v"]).starts_with("MASTERDOWN"));
+        server.expect_log("file is damaged");
     }
     server.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
     server.ok(&["SET", "k", "v"]);
@@ -129,6 +130,6 @@ fn a_start_believes_no_voter_file_whose_folder_it_cannot_sync() {
     group.0[2].shutdown(&["SAVE"]);
     group.0[2].env = system.with("NO_DIR_SYNC", "1");
     group.0[2].restart();
-    group.wait(|| group.0[2].log().contains(".voter cannot be used: Input/output error"));
+    group.0[2].expect_log(".voter cannot be used: Input/output error");
     assert_ne!(group.0[2].info("quorum_id"), id);
 }

@@ -27,7 +27,7 @@ fn a_malformed_foreign_or_unauthorized_message_changes_nothing_and_is_logged_onc
         for _ in 0..2 {
             assert!(client.text(words).starts_with(reply), "{words:?}: {}", client.text(words));
         }
-        assert_eq!(primary.log().matches(logged).count(), 1, "{words:?}:\n{}", primary.log());
+        assert_eq!(primary.expect_log(logged).matches(logged).count(), 1, "{words:?}:\n{}", primary.log());
         assert_eq!((state(primary).as_str(), primary.number("quorum_promised_epoch")), ("leading", 1), "{words:?}");
     }
 }

@@ -87,15 +87,13 @@ impl Voters {
         self.wait(|| state(&self.0[number]) == wanted);
     }
 
-    /// Freezes or thaws both replicas of the first server.
-    pub fn signal_replicas(&self, name: &str) {
-        self.0[1..].iter().for_each(|replica| replica.signal(name));
-        if name == "STOP" {
-            let is_stopped = |server: &Server| {
-                std::fs::read_to_string(format!("/proc/{}/stat", server.pid())).unwrap().contains(") T ")
-            };
-            self.wait(|| self.0[1..].iter().all(is_stopped));
-        }
+    /// Freezes the replicas of the first server.
+    pub fn freeze_replicas(&self) {
+        self.0[1..].iter().for_each(Server::freeze);
+    }
+
+    pub fn thaw_replicas(&self) {
+        self.0[1..].iter().for_each(Server::thaw);
     }
 }
 

@@ -98,9 +98,9 @@ fn a_frozen_primary_undoes_all_kinds_of_changes_that_only_it_has() {
         &[&["FLUSHALL"], &["FUNCTION", "LOAD", library], &["ACL", "SETUSER", "ghost", "on"], &["SELECT", "3"]],
     );
 
-    group.0[0].signal("STOP");
+    group.0[0].freeze();
     replace_primary(&mut group);
-    group.0[0].signal("CONT");
+    group.0[0].thaw();
 
     assert_returned(&group, 1, 0);
     assert_eq!(group.0[0].info("quorum_id"), id);

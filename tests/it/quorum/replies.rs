@@ -56,7 +56,7 @@ fn nothing_that_depends_on_data_leaves_before_a_majority_has_it() {
     let woken = begin(&group, primary, &["BLPOP", "list", "0"]);
     let mut named = primary.client();
     named.ok(&["CLIENT", "SETNAME", "sentinel-1-cmd"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
 
     let commands: [(&[&str], Value); 8] = [
         (&["SET", "k", "v"], Value::Simple(b"OK".into())),
@@ -79,7 +79,7 @@ fn nothing_that_depends_on_data_leaves_before_a_majority_has_it() {
     assert_eq!(payload(hellos.reply()), "hi");
     assert!(primary.number("quorum_held_bytes") > 0);
 
-    group.0[1].signal("CONT");
+    group.0[1].thaw();
     for (client, (words, reply)) in held.iter_mut().zip(commands) {
         assert_eq!(client.reply(), reply, "{words:?}");
     }
@@ -92,13 +92,13 @@ fn nothing_that_depends_on_data_leaves_before_a_majority_has_it() {
 fn a_read_waits_for_the_write_of_a_client_that_became_a_replica_in_the_same_batch() {
     for sync in ["SYNC", "PSYNC ? -1"] {
         let group = Voters::start(&[]);
-        group.signal_replicas("STOP");
+        group.freeze_replicas();
         let mut writer = group.0[0].client();
         writer.raw(format!("CLIENT REPLY OFF\r\nSET k v\r\n{sync}\r\n").as_bytes()).unwrap();
         group.wait(|| group.0[0].text(&["INFO", "commandstats"]).contains("cmdstat_set"));
         let mut reader = begin(&group, &group.0[0], &["GET", "k"]);
         assert!(is_silent(&mut reader), "{sync}");
-        group.0[2].signal("CONT");
+        group.0[2].thaw();
         assert_eq!(reader.reply(), bulk("v"));
     }
 }
@@ -107,10 +107,10 @@ fn a_read_waits_for_the_write_of_a_client_that_became_a_replica_in_the_same_batc
 fn under_confirm_a_read_of_committed_data_waits_for_a_majority() {
     let group = Voters::start(&["--quorum-reads", "confirm"]);
     group.0[0].ok(&["SET", "k", "v"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let mut reader = begin(&group, &group.0[0], &["GET", "k"]);
     assert!(is_silent(&mut reader));
-    group.0[2].signal("CONT");
+    group.0[2].thaw();
     assert_eq!(reader.reply(), bulk("v"));
 }
 
@@ -120,7 +120,7 @@ fn after_the_timeout_waiting_clients_are_closed_and_nothing_runs_until_a_majorit
     let primary = &group.0[0];
     primary.ok(&["SET", "kept", "v"]);
     let mut writer = primary.client();
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     writer.send(&["SET", "doubtful", "v"]);
     group.wait(|| primary.number("quorum_held_bytes") > 0);
     primary.ok(&["CONFIG", "SET", "quorum-timeout", "100"]);
@@ -135,7 +135,7 @@ fn after_the_timeout_waiting_clients_are_closed_and_nothing_runs_until_a_majorit
     assert!(sentinel.text(&["PING"]).starts_with("NOQUORUM"));
 
     primary.ok(&["CONFIG", "SET", "quorum-timeout", "60000"]);
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     group.wait_for(0, "leading");
     assert_eq!(primary.int(&["EXISTS", "kept", "doubtful", "refused"]), 2);
     assert_eq!(sentinel.text(&["PING"]), "PONG");
@@ -146,14 +146,14 @@ fn held_replies_have_a_memory_bound() {
     let group = Voters::start(&["--quorum-reads", "confirm"]);
     let primary = &group.0[0];
     primary.int(&["SETRANGE", "big", &(16 << 20).to_string(), "x"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let mut readers: Vec<_> = (0..16).map(|_| begin(&group, primary, &["GET", "big"])).collect();
     group.wait(|| {
         let mut client = begin(&group, primary, &["STRLEN", "big"]);
         !is_silent(&mut client) && primary.text(&["GET", "big"]).starts_with("MASTERDOWN")
     });
     assert!(primary.number("quorum_held_bytes") < 257 << 20);
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     assert_eq!(readers[0].reply().as_bytes().map(<[u8]>::len), Some((16 << 20) + 1));
     assert_eq!(primary.int(&["STRLEN", "big"]), (16 << 20) + 1);
 }
@@ -163,7 +163,7 @@ fn a_primary_that_steps_down_closes_its_clients_and_serves_nothing_until_it_foll
     let group = Voters::start(&[]);
     let primary = &group.0[0];
     let mut idle = primary.client();
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let mut writer = begin(&group, primary, &["SET", "doubtful", "v"]);
     // The write before the command is in the same batch, so the gate has not seen its reply when the role changes.
     let mut operator = primary.client();
@@ -179,7 +179,7 @@ fn a_script_that_outlasts_the_step_down_wakes_no_client() {
     let (name, candidate) = (primary.info("quorum_group"), group.0[1].info("quorum_id"));
     let mut blocked = begin(&group, primary, &["BLPOP", "list", "0"]);
     let (mut writer, mut peer) = (primary.client(), primary.client());
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     writer.ok(&["SCRIPT", "DEBUG", "SYNC"]);
     writer.call(&["EVAL", "return redis.call('RPUSH', 'list', 'uncommitted')", "0"]);
     // The script goes on when its client is closed.
@@ -195,22 +195,22 @@ fn a_read_waits_for_the_writes_of_a_script_whose_client_is_gone() {
     let mut writer = primary.client();
     writer.ok(&["SCRIPT", "DEBUG", "SYNC"]);
     writer.call(&["EVAL", "return redis.call('SET', 'k', 'v')", "0"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     drop(writer);
     group.wait(|| primary.text(&["INFO", "keyspace"]).contains("db0:keys=1"));
     let mut reader = begin(&group, primary, &["GET", "k"]);
     assert!(is_silent(&mut reader));
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     assert_eq!(reader.reply(), bulk("v"));
 }
 
 #[test]
 fn a_client_that_has_closed_its_side_still_gets_its_held_reply() {
     let group = Voters::start(&[]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let mut writer = begin(&group, &group.0[0], &["INCR", "n"]);
     writer.writer().shutdown(std::net::Shutdown::Write).unwrap();
     assert!(is_silent(&mut writer));
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     assert_eq!(writer.reply(), Value::Int(1));
 }

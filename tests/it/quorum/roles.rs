@@ -35,12 +35,12 @@ fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is
     assert!(series.len() >= 4 && series.iter().all(|name| metrics.contains(&format!("\n{name}"))), "{series:?}");
 
     // It comes back as somebody else, and the primary cannot commit the new list alone.
-    group.0[1].signal("STOP");
+    group.0[1].freeze();
     group.0[2].kill();
     group.0[2].restart();
     group.0[2].wait_for_link();
     assert_eq!(get(third_admin, "/readyz"), (503, "not ready: not in the committed list of voters\n".into()));
-    group.0[1].signal("CONT");
+    group.0[1].thaw();
     group.wait(|| get(third_admin, "/readyz").0 == 200);
     assert_eq!(group.0[2].info("quorum_is_voter"), "1");
 }
@@ -113,7 +113,7 @@ fn a_primary_that_cannot_log_in_at_its_replicas_goes_on_serving_and_founds_the_g
     let mut operator = group.0[2].client();
     operator.call(&["CONFIG", "SET", "requirepass", "secret"]);
     primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
-    group.wait(|| primary.log().contains("check masterauth"));
+    primary.expect_log("check masterauth");
     primary.ok(&["SET", "k", "v"]);
     assert_eq!(primary.number("quorum_epoch"), 0);
     group.0[1].ok(&["CONFIG", "SET", "requirepass", "secret"]);
@@ -236,7 +236,7 @@ fn without_a_majority_that_kept_its_memory_the_group_stops_until_force() {
     assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
     group.0[2].ok(&["REPLICAOF", "NO", "ONE"]);
     assert_eq!([state(&group.0[2]), group.0[2].info("role")], ["candidate", "slave"]);
-    group.wait(|| group.0[2].log().contains("REPLICAOF NO ONE FORCE founds the group again"));
+    group.0[2].expect_log("REPLICAOF NO ONE FORCE founds the group again");
     // Any server will do, since it fetches from the furthest.
     group.wait(|| group.0[1].text(&["REPLICAOF", "NO", "ONE", "FORCE"]) == "OK");
     assert_eq!(group.settle(3), 1);
@@ -250,7 +250,7 @@ fn a_member_takes_data_from_outside_its_group_only_by_force() {
     group.0[0].ok(&["SET", "k", "v"]);
     member.wait_for_offset_of(&group.0[0]);
     member.ok(&["REPLICAOF", "127.0.0.1", &port]);
-    group.wait(|| member.log().contains("it takes no data from there"));
+    member.expect_log("it takes no data from there");
     assert_eq!((member.text(&["GET", "k"]).as_str(), stranger.number("sync_full")), ("v", 0));
     member.ok(&["REPLICAOF", "127.0.0.1", &port, "FORCE"]);
     member.wait_for_link();

@@ -116,7 +116,7 @@ fn a_server_with_group_serves_nothing_until_the_operator_founds_it() {
         group.voters.wait(|| replica.client().text(&["INFO"]).contains("master_link_status:up"));
     }
     assert!(servers[0].text(&["SET", "k", "v"]).starts_with("MASTERDOWN"));
-    assert!(servers[0].log().contains("run `rekindle group found`"), "{}", servers[0].log());
+    servers[0].expect_log("run `rekindle group found`");
     assert_eq!(servers[0].info("quorum_group"), "-");
 }
 

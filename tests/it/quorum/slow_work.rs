@@ -94,14 +94,14 @@ fn a_slow_script_may_follow_a_reply_that_still_waits_for_its_commit() {
     let (primary, mut client) = (&group.0[0], group.0[0].client());
     let mut killer = primary.client();
     for replica in &group.0[1..] {
-        replica.signal("STOP");
+        replica.freeze();
     }
     client.send(&["SET", "key", "value"]);
     wait_until(PATIENCE, || primary.number("quorum_held_bytes") > 0);
     client.send(&["EVAL", "while true do end", "0"]);
-    wait_until(PATIENCE, || primary.log().contains("Slow script detected"));
+    primary.expect_log("Slow script detected");
     for replica in &group.0[1..] {
-        replica.signal("CONT");
+        replica.thaw();
     }
     killer.ok(&["SCRIPT", "KILL"]);
     assert_eq!(text(&client.reply()), "OK");

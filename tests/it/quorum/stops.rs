@@ -121,7 +121,7 @@ fn a_replica_whose_files_are_gone_remembers_sigterm_until_it_has_written_them_ag
     fs::remove_dir_all(shop.file(replica, "data/appendonlydir")).unwrap();
     wait_for_failure(&shop, replica);
     shop.terminate(replica);
-    wait_until(PATIENCE, || shop.log(replica).contains("shuts down as soon as"));
+    shop.expect_log(replica, "shuts down as soon as");
 
     shop.disks[replica].set("too-many-files", false);
     assert_eq!(shop.wait_for_exit(replica), Some(0));

@@ -33,7 +33,7 @@ fn a_clone_takes_a_new_id(makes_original_lead: bool) {
     let mut command = shop.command(&["server", &shop.file(original, "rekindle.conf")]);
     let clone = Running::start(command.args(options.split(' ')).arg(folder.file("data")), &folder);
     clone.wait_for(&format!(" as {id}"));
-    clone.signal("STOP");
+    clone.freeze();
     shop.start(&[0, 1, 2]);
     wait_until(PATIENCE, || shop.info(shop.primary(), "quorum_voters_up") == "3");
     if makes_original_lead {
@@ -42,7 +42,7 @@ fn a_clone_takes_a_new_id(makes_original_lead: bool) {
         });
     }
 
-    clone.signal("CONT");
+    clone.thaw();
     clone.wait_for(&format!("since the server at {} runs with the id {id}", shop.host(original)));
     let info = || shop.connect(port, "admin").unwrap().text(&["INFO", "replication"]);
     wait_until(PATIENCE, || info().contains("master_link_status:up") && info().contains("quorum_is_voter:0"));

@@ -180,13 +180,13 @@ fn a_stream_that_expands_a_thousandfold_is_decoded_only_as_it_runs() {
     client.ok(&["SET", "k", &value]);
     replica.wait_for_offset_of(&primary);
     let (before, snapshot) = (peak(), sizes(&primary, "output").0 - primary.number("master_repl_offset"));
-    replica.signal("STOP");
+    replica.freeze();
     (0..100).for_each(|_| client.ok(&["SET", "k", &value]));
     client.ok(&["SET", "last", "write"]);
     wait_until(PATIENCE, || sizes(&primary, "output").0 >= primary.number("master_repl_offset") + snapshot);
     // All of it fits in the socket, so the replica finds it there together with the end of the link.
     drop(primary);
-    replica.signal("CONT");
+    replica.thaw();
     wait_until(PATIENCE, || replica.call(&["GET", "last"]) == bulk("write"));
     assert!(peak() - before < 50 << 20, "{} MB more", (peak() - before) >> 20);
 }
@@ -216,7 +216,7 @@ fn standard_frames_are_read_and_damage_within_one_that_has_run_costs_a_full_sync
         replica.wait_for_link();
         wait_until(PATIENCE, || replica.int(&["EXISTS", "saved", "streamed"]) == 2);
         stream.write_all(&[0xFF; 20]).unwrap();
-        wait_until(PATIENCE, || replica.log().contains("the compressed stream is damaged: zstd refuses"));
+        replica.expect_log("the compressed stream is damaged: zstd refuses");
         assert_eq!(replica.number("master_stream_errors"), errors);
     }
 }

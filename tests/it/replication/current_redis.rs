@@ -208,10 +208,10 @@ fn full_syncs_the_stream_and_partial_syncs_carry_everything() {
         replica.wait_for_link();
         write_all(&primary, "streamed");
         replica.wait_for_offset_of(&primary);
-        replica.signal("STOP");
+        replica.freeze();
         run(&primary, "CLIENT KILL TYPE replica");
         write_all(&primary, "partial");
-        replica.signal("CONT");
+        replica.thaw();
         replica.wait_for_offset_of(&primary);
         assert_all_same(&primary, &replica, &["full", "streamed", "partial"]);
         assert_eq!((primary.number("sync_full"), primary.number("sync_partial_ok")), (1, 1), "{pair:?}");
@@ -290,10 +290,10 @@ fn valkey_is_not_synced_in_a_loop_with_streams_that_it_cannot_load() {
     replica.follow(&primary);
     replica.wait_for_link();
     run(&primary, "XADD s IDMP p a * f v");
-    wait_until(PATIENCE, || primary.log().contains(&format!("If replica 127.0.0.1:{} is Valkey", replica.port)));
+    primary.expect_log(&format!("If replica 127.0.0.1:{} is Valkey", replica.port));
     replica.ok(&["REPLICAOF", "NO", "ONE"]);
     replica.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
-    wait_until(PATIENCE, || replica.log().contains("need Redis 8.8"));
+    replica.expect_log("need Redis 8.8");
     assert_eq!(primary.number("sync_full"), 1 + 3);
     run(&primary, "DEL s");
     replica.wait_for_link();
@@ -352,7 +352,7 @@ fn refusals(file: &[u8], as_aof_base: bool) -> [String; 2] {
     }
     std::fs::write(&path, file).unwrap();
     server.launch();
-    wait_until(PATIENCE, || server.log().contains("Exiting"));
+    server.expect_log("Exiting");
     assert!(!server.launched() || !server.wait_for_end().success());
     let checked = Command::new(program()).args(["check-rdb", &path]).output().unwrap();
     assert!(!checked.status.success());

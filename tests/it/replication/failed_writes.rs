@@ -92,7 +92,7 @@ fn a_replica_that_may_skip_a_command_continues_and_starts_again() {
         let bytes = [commands("SET text v"), failing.collect(), commands("SET after 1")].concat();
         stream.write_all(&bytes).unwrap();
         wait_until(PATIENCE, || replica.int(&["EXISTS", "after"]) == 1);
-        assert!(replica.log().contains("== CRITICAL =="), "{lines}");
+        replica.expect_log("== CRITICAL ==");
         let offset = replica.number("master_repl_offset");
         // Only the options allow a write to be skipped, and local reads must know of that.
         let deviation = replica.info("data_deviation");
@@ -114,7 +114,7 @@ fn a_single_file_that_does_not_load_stays_where_redis_6_looks_for_it() {
     server.spawn_with(&["--appendonly", "yes"]);
     assert!(!server.wait_for_end().success());
     assert_eq!(fs::read(&path).unwrap(), bytes);
-    assert!(server.log().contains(&format!("check-aof --fix {path}\n")), "{}", server.log());
+    server.expect_log(&format!("check-aof --fix {path}\n"));
     server.restart_with(&["--appendonly", "yes", "--databases", "32"]);
     wait_until(PATIENCE, || server.call(&["GET", "k"]) == bulk("v"));
 }
@@ -167,6 +167,6 @@ fn an_append_only_file_with_other_line_ends_stops_the_start_and_stays_whole() {
     fs::write(&path, &converted).unwrap();
     server.spawn_with(&["--appendonly", "yes"]);
     assert!(!server.wait_for_end().success());
-    assert!(server.log().contains("changed the line ends"), "{}", server.log());
+    server.expect_log("changed the line ends");
     assert_eq!(fs::read_to_string(&path).unwrap(), converted);
 }

@@ -129,7 +129,7 @@ fn what_is_refused_is_refused_in_redis_words() {
 fn a_replica_that_never_catches_up_ends_it_and_writes_go_on() {
     let (primary, replica) = pair(Product::Ours, Product::Ours);
     let port = replica.port.to_string();
-    replica.signal("STOP");
+    replica.freeze();
     primary.ok(&["SET", "k", "1"]);
     primary.ok(&["FAILOVER", "TO", "127.0.0.1", &port, "TIMEOUT", "300"]);
     assert_eq!(primary.info("master_failover_state"), "waiting-for-sync");
@@ -144,14 +144,14 @@ fn a_replica_that_never_catches_up_ends_it_and_writes_go_on() {
     assert_eq!(text(&writer.reply()), "OK");
     assert_eq!(primary.info("master_failover_state"), "no-failover");
     assert_eq!(primary.info("role"), "master");
-    assert!(primary.log().contains("while waiting-for-sync: Replica never caught up before timeout"));
+    primary.expect_log("while waiting-for-sync: Replica never caught up before timeout");
 
     primary.ok(&["FAILOVER", "TO", "127.0.0.1", &port, "TIMEOUT", "60000"]);
     primary.ok(&["FAILOVER", "ABORT"]);
     assert_eq!(primary.info("master_failover_state"), "no-failover");
     assert!(primary.text(&["FAILOVER", "ABORT"]).starts_with("ERR No failover in progress"));
     primary.ok(&["SET", "k", "3"]);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
 }
@@ -159,16 +159,16 @@ fn a_replica_that_never_catches_up_ends_it_and_writes_go_on() {
 #[test]
 fn force_gives_the_role_away_when_the_time_is_over() {
     let (primary, replica) = pair(Product::Ours, Product::Ours);
-    replica.signal("STOP");
+    replica.freeze();
     primary.ok(&["SET", "k", "1"]);
     primary.ok(&["FAILOVER", "TO", "127.0.0.1", &replica.port.to_string(), "TIMEOUT", "100", "FORCE"]);
     wait_until(PATIENCE, || primary.info("master_failover_state") == "failover-in-progress");
     assert_eq!(primary.info("role"), "slave");
-    replica.signal("CONT");
+    replica.thaw();
     wait_for_end(&primary);
     primary.wait_for_link();
     assert_eq!(replica.info("role"), "master");
-    assert!(primary.log().contains("time out exceeded, failing over."));
+    primary.expect_log("time out exceeded, failing over.");
     // The kernel had the write for the replica: it has it, though it had not said so.
     assert_eq!(replica.call(&["GET", "k"]), bulk("1"));
     primary.wait_for_offset_of(&replica);
@@ -181,13 +181,13 @@ fn a_failover_to_any_replica_takes_one_that_has_everything() {
     let stopped = ours(&["--save", ""]);
     stopped.follow(&primary);
     wait_until(PATIENCE, || is_online(&primary, &stopped));
-    stopped.signal("STOP");
+    stopped.freeze();
     primary.ok(&["SET", "k", "1"]);
     primary.ok(&["FAILOVER"]);
     wait_for_end(&primary);
     assert_eq!(replica.info("role"), "master");
     assert_eq!(primary.info("master_port"), replica.port.to_string());
-    stopped.signal("CONT");
+    stopped.thaw();
     stopped.ok(&["REPLICAOF", "127.0.0.1", &replica.port.to_string()]);
     stopped.wait_for_offset_of(&replica);
     assert_eq!(replica.number("sync_full"), 0, "{}", replica.log());
@@ -216,17 +216,18 @@ fn priorities_choose_who_takes_over() {
     servers[0].ok(&["FAILOVER"]);
     wait_for_end(&servers[0]);
     // On a busy machine the best one may be late as well.
-    let log = servers[0].log();
-    assert!(servers[2].info("role") == "master" || log.contains("a better priority is late"), "{log}");
+    if servers[2].info("role") != "master" {
+        servers[0].expect_log("a better priority is late");
+    }
     // The next choice, where the best one is late.
     let servers = with_priorities(["50", "10", "0"]);
-    servers[2].signal("STOP");
+    servers[2].freeze();
     servers[0].ok(&["SET", "k", "1"]);
     servers[0].ok(&["FAILOVER", "TIMEOUT", "10000"]);
     wait_for_end(&servers[0]);
-    let log = servers[0].log();
-    assert!(servers[1].info("role") == "master" && log.contains("a better priority is late"), "{log}");
-    servers[2].signal("CONT");
+    servers[0].expect_log("a better priority is late");
+    assert_eq!(servers[1].info("role"), "master");
+    servers[2].thaw();
     // Nobody may take over.
     let servers = with_priorities(["0", "0", "0"]);
     let refusal = servers[0].text(&["FAILOVER"]);

@@ -106,7 +106,10 @@ fn a_replica_that_reads_neither_dialect_does_not_sync_in_a_loop() {
     run(&primary, "HSETEX h EX 5000 FIELDS 1 a 1");
     replica.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
     wait_until(PATIENCE, || replica.log().matches("need Redis 7.4 or Valkey 9").count() >= 2);
-    assert_eq!((primary.number("sync_full"), primary.log().matches("Upgrade the replica").count()), (3, 1));
+    assert_eq!(
+        (primary.number("sync_full"), primary.expect_log("Upgrade the replica").matches("Upgrade the replica").count()),
+        (3, 1)
+    );
     run(&primary, "HPERSIST h FIELDS 1 a");
     replica.wait_for_link();
     assert_eq!(replica.text(&["HGET", "h", "a"]), "1");
@@ -123,5 +126,5 @@ fn an_old_replica_that_is_in_sync_is_named_in_the_log_and_keeps_its_databases_ap
     }
     replica.wait_for_offset_of(&primary);
     assert_eq!(replica.text(&["GET", "k"]), "zero");
-    wait_until(PATIENCE, || primary.log().contains(&format!("If replica 127.0.0.1:{} is older", replica.port)));
+    primary.expect_log(&format!("If replica 127.0.0.1:{} is older", replica.port));
 }

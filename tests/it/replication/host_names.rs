@@ -60,7 +60,7 @@ fn a_replica_tries_the_next_address_when_the_first_stays_silent() {
     let replica = with_name(&system);
     replica.ok(&["REPLICAOF", "many.test", &primary.port.to_string()]);
     replica.wait_for_link();
-    assert!(replica.log().contains(&format!("The address {silent} of the MASTER does not answer")));
+    replica.expect_log(&format!("The address {silent} of the MASTER does not answer"));
 }
 
 /// Whether the ClientHello of the next connection has this name in its extension `server_name` (RFC 6066, section 3).

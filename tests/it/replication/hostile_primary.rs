@@ -128,6 +128,7 @@ fn a_stream_that_cannot_be_one_is_dropped_and_made_anew() {
     }
     stream.write_all(&encoded(&[b"SET", b"after", b"2"])).unwrap();
     wait_until(PATIENCE, || replica.call(&["GET", "after"]) == bulk("2"));
+    wait_until(PATIENCE, || replica.log().matches("== CRITICAL ==").count() >= broken.len());
     assert_eq!(replica.log().matches("== CRITICAL ==").count(), broken.len());
 }
 
@@ -173,13 +174,13 @@ fn a_transaction_without_an_end_does_not_fill_a_replica_or_a_primary() {
     let value = vec![b'x'; 10_000];
     let request = encoded(&[b"SET", b"k", &value]);
     assert!((0..100_000).any(|_| stream.write_all(&request).is_err()), "the replica takes a gigabyte");
-    assert!(replica.log().contains("a transaction that exceeds client-query-buffer-limit"));
+    replica.expect_log("a transaction that exceeds client-query-buffer-limit");
 
     replica.ok(&["REPLICAOF", "NO", "ONE"]);
     let mut client = replica.client();
     client.ok(&["MULTI"]);
     assert!((0..100_000).any(|_| client.raw(&request).is_err()), "the server takes a gigabyte");
-    wait_until(PATIENCE, || replica.log().contains("Closing client that reached max query buffer length"));
+    replica.expect_log("Closing client that reached max query buffer length");
     assert_eq!(replica.text(&["PING"]), "PONG");
 }
 
@@ -192,7 +193,7 @@ fn a_script_of_the_primary_that_does_not_end_leaves_the_server_to_its_operator()
     stream.write_all(&encoded(&[b"EVAL", b"while true do end", b"0"])).unwrap();
     wait_until(PATIENCE, || replica.text(&["GET", "k"]).starts_with("BUSY "));
     assert!(replica.text(&["SCRIPT", "KILL"]).starts_with("UNKILLABLE The busy script was sent by a master"));
-    assert!(replica.log().contains("Slow script detected"), "{}", replica.log());
+    replica.expect_log("Slow script detected");
     replica.client().raw(&encoded(&[b"SHUTDOWN", b"NOSAVE"])).unwrap();
     assert!(replica.wait_for_end().success());
 }
@@ -246,11 +247,11 @@ fn a_replica_that_must_not_diverge_ends_at_an_error_in_the_stream() {
         stream.write_all(&encoded(&[b"INCR", b"k"])).unwrap();
         if ends {
             assert!(!replica.wait_for_end().success(), "{behavior}");
-            assert!(replica.log().contains("This replica panicked sending an error to its master"), "{behavior}");
+            replica.expect_log("This replica panicked sending an error to its master");
         } else {
             stream.write_all(&encoded(&[b"SET", b"after", b"1"])).unwrap();
             wait_until(PATIENCE, || replica.call(&["GET", "after"]) == bulk("1"));
-            assert!(replica.log().contains("This replica is sending an error to its master"), "{behavior}");
+            replica.expect_log("This replica is sending an error to its master");
         }
     }
 }
@@ -296,7 +297,7 @@ fn nothing_that_a_primary_sends_spoils_the_append_only_file() {
         for line in ["SET k old"].into_iter().chain(lines.split(',')).chain(["SET k new"]) {
             let _ = stream.write_all(&encoded(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>()));
         }
-        wait_until(PATIENCE, || replica.log().contains("The link is dropped"));
+        replica.expect_log("The link is dropped");
         assert_eq!(replica.text(&["GET", "k"]), "old", "{lines}");
         replica.shutdown(&[]);
         replica.restart();
@@ -318,7 +319,7 @@ fn data_that_ends_before_its_announced_length_is_refused() {
         stream.write_all(format!("${}\r\n", data.len() - start + write.len()).as_bytes()).unwrap();
         stream.write_all(&data[start..]).unwrap();
         stream.write_all(&write).unwrap();
-        wait_until(PATIENCE, || replica.log().contains("the data ends before the place"));
+        replica.expect_log("the data ends before the place");
         assert_eq!(replica.info("master_link_status"), "down", "{load}");
     }
 }
@@ -332,7 +333,7 @@ fn offsets_that_no_stream_reaches_are_refused() {
     stream
         .write_all(format!("+PONG\r\n+OK\r\n+OK\r\n+OK\r\n+OK\r\n+FULLRESYNC {ID} {}\r\n", i64::MAX).as_bytes())
         .unwrap();
-    wait_until(PATIENCE, || replica.log().contains("the offset must be between 0 and"));
+    replica.expect_log("the offset must be between 0 and");
     assert_eq!(replica.text(&["PING"]), "PONG");
 }
 
@@ -344,7 +345,7 @@ fn a_data_set_that_cannot_fit_on_the_disk_is_refused_at_once() {
     impostor.be_followed_by(&replica);
     let mut stream = impostor.grant(ID);
     stream.write_all(b"$9000000000000000000\r\nREDIS0010").unwrap();
-    wait_until(PATIENCE, || replica.log().contains("announces 9000000000000000000 bytes"));
+    replica.expect_log("announces 9000000000000000000 bytes");
     assert_eq!(replica.text(&["GET", "old"]), "data");
 }
 
@@ -376,8 +377,8 @@ fn a_replica_can_be_given_another_primary_while_it_receives_everything() {
 #[test]
 fn a_refusal_that_stays_is_named_and_attempts_slow_down() {
     let slows_down = |replica: &Server, reason: &str| {
-        wait_until(PATIENCE, || replica.log().contains("The next attempt to follow the primary begins in 2 s"));
-        assert!(replica.log().contains(reason), "{}", replica.log());
+        replica.expect_log("The next attempt to follow the primary begins in 2 s");
+        replica.expect_log(reason);
     };
     // A wrong password, and at once the right one.
     let primary = ours(&["--requirepass", "secret"]);

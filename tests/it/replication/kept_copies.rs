@@ -32,7 +32,7 @@ fn wait_for_value(server: &Server, value: &str) {
 }
 
 fn wait_for_line(server: &Server, words: &str) {
-    wait_until(PATIENCE, || server.log().contains(words));
+    server.expect_log(words);
 }
 
 /// A primary whose file has `k` as "saved", and its replica, which has the later value "precious".

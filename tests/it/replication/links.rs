@@ -78,13 +78,13 @@ fn wait_counts_a_connections_first_transaction() {
     b.follow(&a);
     a.ok(&["SET", "k", "1"]);
     b.wait_for_offset_of(&a);
-    b.signal("STOP");
+    b.freeze();
     let mut client = a.client();
     client.ok(&["MULTI"]);
     assert_eq!(client.text(&["SET", "k", "2"]), "QUEUED");
     client.call(&["EXEC"]);
     assert_eq!(client.call(&["WAIT", "1", "100"]), Value::Int(0));
-    b.signal("CONT");
+    b.thaw();
     assert_eq!(client.call(&["WAIT", "1", "20000"]), Value::Int(1));
 }
 
@@ -95,7 +95,7 @@ fn a_primary_in_a_pause_asks_for_no_acknowledgement() {
     b.follow(&a);
     a.ok(&["SET", "k", "1"]);
     b.wait_for_offset_of(&a);
-    b.signal("STOP");
+    b.freeze();
     let mut client = a.client();
     client.ok(&["SET", "k", "2"]);
     client.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
@@ -103,7 +103,7 @@ fn a_primary_in_a_pause_asks_for_no_acknowledgement() {
     assert_eq!(client.call(&["WAIT", "1", "200"]), Value::Int(0));
     assert_eq!(a.number("master_repl_offset"), offset, "the stream does not grow");
     client.ok(&["CLIENT", "UNPAUSE"]);
-    b.signal("CONT");
+    b.thaw();
     assert_eq!(client.call(&["WAIT", "1", "20000"]), Value::Int(1));
     assert!(text(&client.call(&["WAIT", "1", "9223372036854775807"])).starts_with("ERR timeout is out of range"));
     assert!(text(&client.call(&["WAIT", "1", "9223372036854775808"])).contains("not an integer or out of range"));
@@ -204,14 +204,14 @@ fn a_back_log_survives_a_replica_that_leaves_in_the_first_second() {
     b.follow(&a);
     a.ok(&["SET", "k", "1"]);
     b.wait_for_offset_of(&a);
-    b.signal("STOP");
+    b.freeze();
     assert_eq!(a.call(&["CLIENT", "KILL", "TYPE", "replica"]), Value::Int(1));
     let id = a.info("master_replid");
     let uptime = || a.number("uptime_in_seconds");
     let start = uptime();
     wait_until(PATIENCE, || uptime() >= start + 3);
     assert_eq!(a.info("master_replid"), id);
-    b.signal("CONT");
+    b.thaw();
     b.wait_for_offset_of(&a);
     assert_eq!((a.number("sync_full"), a.number("sync_partial_ok")), (1, 1));
 }
@@ -227,8 +227,8 @@ fn a_replica_that_asks_for_an_answer_is_closed() {
         replica.send(&request);
         wait_until(PATIENCE, || a.number("connected_slaves") == 0);
     }
-    assert!(a.log().contains("Replica generated a reply to command 'get', disconnecting it"));
-    assert!(a.log().contains("Replica generated a reply to command 'client|id', disconnecting it"));
+    a.expect_log("Replica generated a reply to command 'get', disconnecting it");
+    a.expect_log("Replica generated a reply to command 'client|id', disconnecting it");
 }
 
 #[test]
@@ -236,7 +236,7 @@ fn every_client_that_asks_for_a_shutdown_waits_and_hears_of_its_end() {
     let (mut a, b) = (ours(&FAST), ours(&FAST));
     b.follow(&a);
     b.wait_for_offset_of(&a);
-    b.signal("STOP");
+    b.freeze();
     a.ok(&["SET", "k", "1"]);
     let mut askers = [a.client(), a.client()];
     askers.iter_mut().for_each(|client| client.send(&["SHUTDOWN"]));
@@ -250,12 +250,12 @@ fn every_client_that_asks_for_a_shutdown_waits_and_hears_of_its_end() {
         assert_eq!(text(&client.reply()), "ERR Errors trying to SHUTDOWN. Check logs.");
     }
     assert_eq!(text(&writer.reply()), "OK");
-    assert!(a.log().contains("Shutdown manually aborted"));
-    b.signal("CONT");
+    a.expect_log("Shutdown manually aborted");
+    b.thaw();
     b.wait_for_offset_of(&a);
     a.shutdown(&[]);
     assert_eq!(b.call(&["GET", "k"]), bulk("2"));
-    assert!(a.log().contains("1 of 1 replicas are in sync when shutting down"));
+    a.expect_log("1 of 1 replicas are in sync when shutting down");
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn an_error_on_the_link_is_told_to_the_operator() {
     assert_eq!(primary.int(&["INCR", "n"]), 1);
     replica.wait_for_offset_of(&primary);
     assert_eq!(replica.number("unexpected_error_replies"), 1);
-    let log = replica.log();
+    let log = replica.expect_log("== CRITICAL == This replica is sending an error");
     let told: Vec<&str> =
         log.lines().filter(|l| l.contains("== CRITICAL == This replica is sending an error")).collect();
     assert_eq!(told.len(), 1, "{log}");
@@ -281,7 +281,7 @@ fn a_replica_copies_everything_anew_after_a_command_that_it_does_not_have() {
     replica.follow(&primary);
     primary.ok(&["DEBUG", "REPLICATE", "no-such-command", "x"]);
     wait_until(PATIENCE, || primary.number("sync_full") == 2);
-    let log = replica.log();
+    let log = replica.expect_log("== CRITICAL ==");
     let told = log.lines().find(|line| line.contains("== CRITICAL ==")).unwrap();
     assert!(told.contains("unknown command 'no-such-command'") && told.contains("a full resync follows"), "{told}");
     replica.wait_for_link();
@@ -298,9 +298,9 @@ fn a_shorter_timeout_reaches_a_transfer_that_is_under_way() {
     let mut replica = primary.client();
     replica.ok(&["REPLCONF", "capa", "eof", "capa", "psync2"]);
     replica.send(&["PSYNC", "?", "-1"]);
-    wait_until(PATIENCE, || primary.log().contains("Background RDB transfer started"));
+    primary.expect_log("Background RDB transfer started");
     primary.ok(&["CONFIG", "SET", "repl-timeout", "1"]);
-    wait_until(PATIENCE, || primary.log().contains("Disconnecting timedout replica (full sync)"));
+    primary.expect_log("Disconnecting timedout replica (full sync)");
     wait_until(PATIENCE, || primary.number("connected_slaves") == 0);
 }
 

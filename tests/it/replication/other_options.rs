@@ -12,7 +12,7 @@ fn a_database_that_the_replica_lacks_breaks_the_link_and_no_data() {
     client.ok(&["SELECT", "20"]);
     client.ok(&["SET", "key", "wrong"]);
     client.ok(&["FLUSHDB"]);
-    wait_until(PATIENCE, || replica.log().contains("the command 'select' fails on this server"));
+    replica.expect_log("the command 'select' fails on this server");
     assert_eq!(replica.text(&["GET", "key"]), "right");
     // Without the database the replica follows again.
     wait_until(PATIENCE, || replica.info("master_link_status") == "up");

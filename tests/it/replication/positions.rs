@@ -60,16 +60,16 @@ fn a_replica_that_has_dropped_its_data_is_of_no_use_until_it_has_other_data() {
     let impostor = Impostor::new();
     impostor.be_followed_by(&replica);
     let link = impostor.grant(ID);
-    wait_until(PATIENCE, || replica.log().contains("Flushing old data"));
+    replica.expect_log("Flushing old data");
     assert!(text(&replica.call(&["REPLICAOF", "NO", "ONE"])).starts_with("LOADING"), "nobody wants an empty primary");
     drop(link);
-    wait_until(PATIENCE, || replica.log().contains("Failed trying to load"));
+    replica.expect_log("Failed trying to load");
     replica.ok(&["REPLICAOF", "127.0.0.1", "1"]);
     assert!(text(&replica.call(&["REPLICAOF", "NO", "ONE"])).contains("dropped its data"));
     assert!(text(&replica.call(&["GET", "k"])).starts_with("LOADING"));
     assert_eq!(replica.number("slave_repl_offset"), 0, "sentinels must not take it for the one with most data");
     sibling.ok(&["REPLICAOF", "127.0.0.1", &replica.port.to_string()]);
-    wait_until(PATIENCE, || sibling.log().contains("Error reply to PING from master: '-LOADING"));
+    sibling.expect_log("Error reply to PING from master: '-LOADING");
     assert_eq!(sibling.call(&["GET", "k"]), bulk("1"));
     // The file still has what the replica had.
     replica.shutdown(&["SAVE"]);

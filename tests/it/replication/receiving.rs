@@ -94,7 +94,7 @@ fn what_does_not_begin_like_data_is_not_received() {
     let mut stream = impostor.grant(ID);
     stream.write_all(format!("$EOF:{ID}\r\n").as_bytes()).unwrap();
     assert!((0..20_000).any(|_| stream.write_all(&[b'x'; 50_000]).is_err()), "the replica takes a gigabyte");
-    wait_until(PATIENCE, || replica.log().contains("does not begin like a data file"));
+    replica.expect_log("does not begin like a data file");
     assert_eq!((temporary_files(&replica), replica.text(&["GET", "old"])), (0, "data".into()));
 }
 
@@ -149,7 +149,7 @@ fn a_replica_that_would_refuse_its_promotion_reports_priority_0_until_it_has_dat
     let (impostor, replica) = (Impostor::new(), replica_with_data("flush-before-load"));
     impostor.be_followed_by(&replica);
     let stream = impostor.grant(ID);
-    wait_until(PATIENCE, || replica.log().contains("Flushing old data"));
+    replica.expect_log("Flushing old data");
     drop(stream);
     wait_until(PATIENCE, || replica.info("slave_priority") == "0");
     assert!(replica.text(&["REPLICAOF", "NO", "ONE"]).contains("dropped its data"));
@@ -167,7 +167,7 @@ fn a_replica_that_has_dropped_its_data_saves_no_emptiness() {
     replica.ok(&["SAVE"]);
     impostor.be_followed_by(&replica);
     let _link = impostor.grant(ID);
-    wait_until(PATIENCE, || replica.log().contains("Flushing old data"));
+    replica.expect_log("Flushing old data");
     replica.signal("TERM");
     replica.wait_for_end();
     replica.restart();
@@ -196,7 +196,7 @@ fn what_came_without_a_file_is_saved() {
     for mode in ["disabled", "swapdb"] {
         let mut replica = ours(&["--repl-diskless-load", mode, "--save", "3600 1"]);
         replica.follow(&primary);
-        wait_until(PATIENCE, || replica.log().contains("DB saved on disk"));
+        replica.expect_log("DB saved on disk");
         replica.kill();
         replica.restart();
         assert_eq!(replica.text(&["GET", "new"]), "data");
@@ -250,9 +250,9 @@ fn each_hop_of_a_chain_tells_how_old_its_data_is() {
         last.follow(&middle);
         wait_until(PATIENCE, || (0..1000).contains(&last.number("master_lag_ms")));
         // What stands still falls behind, and its replicas with it.
-        middle.signal("STOP");
+        middle.freeze();
         wait_until(PATIENCE, || last.number("master_lag_ms") > 1500);
-        middle.signal("CONT");
+        middle.thaw();
         wait_until(PATIENCE, || (0..1000).contains(&last.number("master_lag_ms")));
         for server in [&primary, &last] {
             let histogram = server.call(&["LATENCY", "HISTOGRAM", "replication-lag"]);

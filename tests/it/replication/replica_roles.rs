@@ -24,7 +24,7 @@ fn without_good_replicas_writes_are_refused() {
         wait_until(PATIENCE, accepted);
         assert_eq!(primary.info("min_slaves_good_slaves"), "1");
         // It is there and does not answer: after the limit it is no good replica.
-        replica.signal("STOP");
+        replica.freeze();
         let stopped = Instant::now();
         wait_until(PATIENCE, || primary.text(&["SET", "k", "2"]) == refused);
         let took = stopped.elapsed();
@@ -36,7 +36,7 @@ fn without_good_replicas_writes_are_refused() {
         client.ok(&["MULTI"]);
         assert_eq!(client.text(&["SET", "k", "3"]), refused);
         assert!(client.text(&["EXEC"]).starts_with("EXECABORT"));
-        replica.signal("CONT");
+        replica.thaw();
         wait_until(PATIENCE, accepted);
         // The settings hold from the next command on.
         primary.ok(&["CONFIG", "SET", "min-slaves-to-write", "2"]);
@@ -55,7 +55,7 @@ fn wait_counts_as_redis_counts() {
         let mut client = primary.client();
         client.ok(&["SET", "k", "1"]);
         assert_eq!(client.call(&["WAIT", "2", "10000"]), Value::Int(2));
-        replicas[1].signal("STOP");
+        replicas[1].freeze();
         // A client that has written nothing waits for nothing that others have written.
         client.ok(&["SET", "k", "2"]);
         assert_eq!(primary.client().call(&["WAIT", "1", "0"]), Value::Int(2));
@@ -73,7 +73,7 @@ fn wait_counts_as_redis_counts() {
         assert!([0, 1].map(|n| Value::Array(vec![Value::Int(n)])).contains(&counted), "{counted:?}");
         assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
         assert_eq!(client.text(&["WAIT", "1", "-1"]), "ERR timeout is negative");
-        replicas[1].signal("CONT");
+        replicas[1].thaw();
         assert_eq!(client.call(&["WAIT", "2", "10000"]), Value::Int(2));
     }
 }

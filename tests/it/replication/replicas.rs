@@ -433,16 +433,16 @@ fn heartbeats_detect_a_frozen_primary_or_replica() {
     });
     assert!((0..=1).contains(&lag(&primary)));
     // A frozen replica: the lag grows, then the primary drops it.
-    replica.signal("STOP");
+    replica.freeze();
     wait_until(PATIENCE, || lag(&primary) >= 2);
     wait_until(PATIENCE, || primary.info("connected_slaves") == "0");
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_link();
     wait_until(PATIENCE, || (0..=1).contains(&lag(&primary)));
     // A frozen primary: the replica drops the link, and finds it again.
-    primary.signal("STOP");
+    primary.freeze();
     wait_until(PATIENCE, || replica.info("master_link_status") == "down");
-    primary.signal("CONT");
+    primary.thaw();
     replica.wait_for_link();
     assert_eq!(primary.number("sync_full"), 1, "each time the rest was enough");
 }

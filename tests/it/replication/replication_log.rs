@@ -24,20 +24,20 @@ fn a_sleeping_replica(primary: Server, replica: Server) {
     write_much(&primary, 10);
     replica.wait_for_offset_of(&primary);
     let before = primary.number("used_memory");
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 600);
     // The replica's socket has taken some of the 60 MB, and the backlog keeps some.
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 40_000_000);
     wait_until(PATIENCE, || primary.number("used_memory") - before < 15_000_000);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") == 0);
     assert_same(&primary, &replica);
     // And again, now that the file has been given back. After catching up, the replica's socket may take 32 MB.
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 600);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 10_000_000);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
     assert_eq!(primary.number("sync_full"), 1, "{}", primary.log());
@@ -63,11 +63,11 @@ fn a_slow_replica_leaves_room_on_the_disk_for_saving() {
     primary.ok(&["CONFIG", "SET", "client-output-buffer-limit", "replica 0 0 0", "dir", &path]);
     (0..12).for_each(|i| primary.ok(&["SET", &format!("big:{i}"), &"x".repeat(1 << 20)]));
     replica.follow(&primary);
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 600);
-    wait_until(PATIENCE, || primary.log().contains("The replication log cannot be kept on the disk"));
+    primary.expect_log("The replication log cannot be kept on the disk");
     primary.ok(&["SAVE"]);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
     primary.ok(&["CONFIG", "SET", "dir", &primary.folder.path().display().to_string()]);
@@ -118,7 +118,7 @@ fn a_snapshot_is_finished_although_the_log_behind_it_outgrows_its_size_on_disk()
     let (primary, replica, _link) = sync_over_slow_link(&["--repl-backlog-disk-size", "1mb"]);
     write_until(&primary, || primary.log().contains("The replica gets the snapshot, and then needs another full sync"));
     wait_until(3 * PATIENCE, || primary.number("sync_full") >= 2);
-    assert!(replica.log().contains("Finished with success"), "{}", replica.log());
+    replica.expect_log("Finished with success");
     replica.wait_for_link();
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
@@ -138,7 +138,7 @@ fn the_log_of_a_reading_replica_gives_way_before_the_disk_fills() {
         assert!(primary.number("repl_log_spilled_bytes") <= 24 << 20, "the log takes more than half of the disk");
         primary.number("client_output_buffer_limit_disconnections") > 0
     });
-    assert!(primary.log().contains("The replication log cannot be kept on the disk"), "{}", primary.log());
+    primary.expect_log("The replication log cannot be kept on the disk");
     primary.ok(&["CONFIG", "SET", "dir", &primary.folder.path().display().to_string()]);
 }
 
@@ -158,7 +158,7 @@ fn old_append_only_files_give_way_before_the_disk_fills() {
             primary.number("aof_rewrites") > rewrites && primary.info("aof_rewrite_in_progress") == "0"
         });
     }
-    assert!(primary.log().contains("keeps for replicas are deleted"), "{}", primary.log());
+    primary.expect_log("keeps for replicas are deleted");
     assert_eq!(primary.info("aof_last_write_status"), "ok");
 }
 
@@ -169,19 +169,19 @@ fn a_link_that_broke_meanwhile_goes_on_from_the_disk() {
         of.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
         of.wait_for_link();
     }
-    slow.signal("STOP");
+    slow.freeze();
     write_much(&primary, 200);
     replica.wait_for_offset_of(&primary);
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 300);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 30_000_000);
     // While one replica holds the log, the other one can still continue where its link broke.
     primary.call(&["CLIENT", "KILL", "ID", &replica_id(&primary, replica.port)]);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
     assert_eq!((primary.number("sync_full"), primary.number("sync_partial_ok")), (2, 1), "{}", primary.log());
-    slow.signal("CONT");
+    slow.thaw();
     slow.wait_for_offset_of(&primary);
     assert_same(&primary, &slow);
 }
@@ -289,18 +289,18 @@ fn a_hard_limit_below_the_backlogs_size_cuts_nobody_off_within_it() {
     let options = ["--client-output-buffer-limit", "replica 1mb 0 0", "--repl-backlog-size", "30mb"];
     let (primary, replica) = (ours(&options), ours(&[]));
     replica.follow(&primary);
-    replica.signal("STOP");
+    replica.freeze();
     // More than the limit and what sockets take, less than the backlog.
     write_much(&primary, 200);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     assert_eq!(primary.number("client_output_buffer_limit_disconnections"), 0, "{}", primary.log());
     assert_eq!(primary.number("sync_full"), 1);
     // Beyond that the limit holds.
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 600);
     wait_until(PATIENCE, || primary.number("client_output_buffer_limit_disconnections") == 1);
-    replica.signal("CONT");
+    replica.thaw();
     replica.wait_for_offset_of(&primary);
     assert_same(&primary, &replica);
 }
@@ -310,7 +310,7 @@ fn the_log_shrinks_when_the_replica_that_held_it_goes() {
     let (primary, mut replica) = (ours(&[]), ours(&[]));
     replica.follow(&primary);
     let before = primary.number("mem_total_replication_buffers");
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 300);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 10_000_000);
     replica.kill();
@@ -388,7 +388,7 @@ fn a_replica_that_is_slow_again_and_again_needs_no_full_resync() {
 fn replication_buffers_count_what_a_slow_replica_holds_back_on_the_disk_and_memory_does_not() {
     let (primary, replica) = (ours(&["--maxmemory", "16mb", "--maxmemory-policy", "allkeys-lru"]), ours(&[]));
     replica.follow(&primary);
-    replica.signal("STOP");
+    replica.freeze();
     write_much(&primary, 400);
     wait_until(PATIENCE, || primary.number("repl_log_spilled_bytes") > 20_000_000);
     assert!(primary.number("mem_total_replication_buffers") > 20_000_000);

@@ -21,7 +21,7 @@ fn a_primary_without_psync_is_followed_with_sync() {
                 assert!(replica.number("master_repl_offset") <= primary.number("master_repl_offset"), "{product:?}");
                 primary.int(&["CLIENT", "KILL", "TYPE", "replica"]);
             }
-            assert!(replica.log().contains("refuses PSYNC: using SYNC"), "{product:?}");
+            replica.expect_log("refuses PSYNC: using SYNC");
         }
     }
 }

@@ -33,7 +33,12 @@ fn enough_replicas_end_the_delay_and_share_one_transfer() {
     wait_until(PATIENCE, || primary.text(&["INFO", "replication"]).contains("state=wait_bgsave"));
     ours(&[]).follow(&primary);
     first.wait_for_link();
-    assert_eq!(primary.log().matches("Starting BGSAVE for SYNC").count(), 1, "{}", primary.log());
+    assert_eq!(
+        primary.expect_log("Starting BGSAVE for SYNC").matches("Starting BGSAVE for SYNC").count(),
+        1,
+        "{}",
+        primary.log()
+    );
 }
 
 #[test]
@@ -44,11 +49,11 @@ fn the_backlog_decides_between_a_partial_and_a_full_resync() {
         primary.ok(&["SET", "k", "v"]);
         for (missed_kb, expected) in [(10, [1, 0, 0]), (500, [0, 1, 1])] {
             replica.wait_for_offset_of(&primary);
-            replica.signal("STOP");
+            replica.freeze();
             primary.int(&["CLIENT", "KILL", "TYPE", "replica"]);
             primary.ok(&["CONFIG", "RESETSTAT"]);
             (0..missed_kb).for_each(|_| primary.ok(&["SET", "k", &"x".repeat(1000)]));
-            replica.signal("CONT");
+            replica.thaw();
             replica.wait_for_offset_of(&primary);
             assert_eq!(
                 ["sync_partial_ok", "sync_partial_err", "sync_full"].map(|name| primary.number(name)),

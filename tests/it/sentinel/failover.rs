@@ -38,7 +38,7 @@ fn one_sentinel_finds_the_replicas_and_keeps_its_file() {
             sentinel.wait_to_know(2, 0);
             let id = sentinel.text(&["SENTINEL", "MYID"]);
             assert_eq!(id.len(), 40);
-            assert!(sentinel.log().contains(&format!(" Sentinel ID is {id}\n")), "{}", sentinel.log());
+            sentinel.expect_log(&format!(" Sentinel ID is {id}\n"));
             assert!(
                 sentinel
                     .logged_events()

@@ -8,11 +8,6 @@ use resp::Value;
 const SHOP: [&str; 2] = ["--group-name", "shop"];
 const MAIL: [&str; 2] = ["--group-name", "mail"];
 
-#[track_caller]
-fn wait_for_log(server: &Server, text: &str) {
-    assert!(holds_within(PATIENCE, || server.log().contains(text)), "no '{text}' in:\n{}", server.log());
-}
-
 /// Starts a server on a port that another one has had.
 fn start_at(port: u16, options: &[&str]) -> Server {
     let mut server = Server::prepare(Product::Ours, options);
@@ -36,8 +31,8 @@ fn a_replica_keeps_its_data_when_another_group_has_its_primarys_address() {
     group.0[1].wait_for_offset_of(&group.0[0]);
     group.0[0].kill();
     let stranger = start_at(group.0[0].port, &MAIL);
-    wait_for_log(&group.0[1], "its group-name is 'mail', not 'shop'");
-    wait_for_log(&stranger, "its group-name is 'shop', not 'mail'");
+    group.0[1].expect_log("its group-name is 'mail', not 'shop'");
+    stranger.expect_log("its group-name is 'shop', not 'mail'");
     assert_eq!([group.0[1].text(&["GET", "k"]), stranger.info("sync_full")], ["shop", "0"]);
     assert_eq!(stranger.info("group_name"), "mail");
 }
@@ -52,7 +47,10 @@ fn a_refused_connection_runs_nothing_more_and_is_logged_once() {
         assert!(matches!(client.reply(), Value::Error(text) if text.starts_with(b"WRONGGROUP ")));
         assert!(client.is_closed());
     }
-    assert_eq!((server.int(&["DBSIZE"]), server.log().matches("Refusing the server").count()), (0, 1));
+    assert_eq!(
+        (server.int(&["DBSIZE"]), server.expect_log("Refusing the server").matches("Refusing the server").count()),
+        (0, 1)
+    );
 }
 
 #[test]
@@ -76,7 +74,7 @@ fn primary_port_relays_no_write_to_another_group() {
     replica.ok(&["REPLICAOF", "127.0.0.1", &stranger.port.to_string()]);
     let reply = Client::tcp(port).unwrap().try_call(&["SET", "k", "v"]);
     assert!(!matches!(reply, Ok(Value::Simple(_))), "{reply:?}");
-    wait_for_log(&replica, "whose group-name is 'mail'");
+    replica.expect_log("whose group-name is 'mail'");
     assert_eq!(stranger.int(&["DBSIZE"]), 0);
 }
 
@@ -86,7 +84,7 @@ fn a_quorum_does_not_claim_an_empty_server_of_another_group() {
     group.0[2].kill();
     let waits = ["--quorum-voters", "3", "--quorum-bootstrap", "no"];
     let stranger = start_at(group.0[2].port, &[&MAIL[..], &waits].concat());
-    wait_for_log(&stranger, "its group-name is 'shop', not 'mail'");
+    stranger.expect_log("its group-name is 'shop', not 'mail'");
     group.0[0].ok(&["SET", "k", "v"]);
     assert_eq!([stranger.info("quorum_group"), stranger.info("role")], ["-", "master"]);
 }
@@ -107,9 +105,9 @@ fn two_sentinel_groups_stay_apart_when_one_reuses_an_address_of_the_other() {
         hellos.reply();
     }
     assert_eq!([&shop_sentinel, &mail_sentinel].map(|sentinel| sentinel.list("SENTINELS").len()), [0, 0]);
-    wait_for_log(&shop_sentinel, "its group-name is 'mail', not 'shop'");
+    shop_sentinel.expect_log("its group-name is 'mail', not 'shop'");
     assert_eq!([mail.info("role"), mail.text(&["GET", "k"])], ["master", "mail"]);
-    assert_eq!(shop_sentinel.log().matches("its group-name is").count(), 1);
+    assert_eq!(shop_sentinel.expect_log("its group-name is").matches("its group-name is").count(), 1);
     assert!(shop_sentinel.file().contains("group-name shop") && shop_sentinel.info("group_name") == "shop");
 }
 
@@ -117,7 +115,7 @@ fn two_sentinel_groups_stay_apart_when_one_reuses_an_address_of_the_other() {
 fn a_sentinel_sends_no_client_to_another_groups_server() {
     let stranger = ours(&MAIL);
     let sentinel = sentinel_of("shop", &stranger);
-    wait_for_log(&sentinel, "its group-name is 'mail', not 'shop'");
+    sentinel.expect_log("its group-name is 'mail', not 'shop'");
     assert_eq!(sentinel.call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME]), Value::Null);
 }
 
@@ -125,8 +123,8 @@ fn a_sentinel_sends_no_client_to_another_groups_server() {
 fn sentinels_that_share_an_unnamed_server_hear_only_their_own_group() {
     let server = ours(&[]);
     let [first, second, stranger] = ["shop", "shop", "mail"].map(|name| sentinel_of(name, &server));
-    wait_for_log(&first, "its group-name is 'mail', not 'shop'");
-    wait_for_log(&stranger, "its group-name is 'shop', not 'mail'");
+    first.expect_log("its group-name is 'mail', not 'shop'");
+    stranger.expect_log("its group-name is 'shop', not 'mail'");
     first.wait_to_know(0, 1);
     assert_eq!(first.list("SENTINELS")[0]["port"], second.port.to_string());
     assert!(stranger.list("SENTINELS").is_empty());
@@ -138,8 +136,8 @@ fn a_starting_primary_does_not_believe_a_sentinel_of_another_group() {
     let sentinel = sentinel_of("mail", &mail);
     let hint = format!("{NAME} 127.0.0.1:{}", sentinel.port);
     let [shop, own] = [SHOP, MAIL].map(|name| ours(&[&name[..], &["--sentinel-hint", &hint]].concat()));
-    wait_for_log(&shop, "names no primary: its group-name is 'mail', not 'shop'");
-    wait_for_log(&own, "becoming its replica");
+    shop.expect_log("names no primary: its group-name is 'mail', not 'shop'");
+    own.expect_log("becoming its replica");
     assert_eq!(shop.info("role"), "master");
 }
 

@@ -99,24 +99,19 @@ fn a_primary_that_comes_back_with_an_old_file_is_replaced_by_a_replica_that_has_
 fn a_frozen_primary_acknowledges_queued_writes_only_if_it_was_not_replaced() {
     let (group, sentinels) = watched();
     let mut client = group.0[0].client();
-    let stat = || std::fs::read_to_string(format!("/proc/{}/stat", group.0[0].pid())).unwrap();
-    let freeze = || {
-        group.0[0].signal("STOP");
-        wait_until(PATIENCE, || stat().contains(") T "));
-    };
-    freeze();
+    group.0[0].freeze();
     client.send(&["SET", "k", "kept"]);
     wait_until(PATIENCE, || sentinels[0].primary("last-ping-sent").parse::<u32>().unwrap() > 700);
-    group.0[0].signal("CONT");
+    group.0[0].thaw();
     assert_eq!(client.reply(), resp::Value::Simple(b"OK".to_vec()));
     wait_until(PATIENCE, || sentinels.iter().all(|sentinel| sentinel.primary("last-ping-sent") == "0"));
-    freeze();
+    group.0[0].freeze();
     for sentinel in &sentinels {
         sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "1000"]);
     }
     client.send(&["SET", "k", "lost"]);
     wait_for_switch(&group, &sentinels);
-    group.0[0].signal("CONT");
+    group.0[0].thaw();
     let reply = client.try_reply();
     assert!(matches!(reply, Err(_) | Ok(resp::Value::Error(_))), "{reply:?}");
 }

@@ -51,7 +51,11 @@ fn a_proper_stop_vouches_only_for_the_file_that_it_saved() {
         }
         primary.restart();
         wait_until(PATIENCE, || primary.info("loading") == "0");
-        assert_eq!(primary.log().contains("writes wait for its replicas"), is_replaced, "{}", primary.log());
+        if is_replaced {
+            primary.expect_log("writes wait for its replicas");
+        } else {
+            assert!(!primary.log().contains("writes wait for its replicas"), "{}", primary.log());
+        }
     }
 }
 
@@ -70,7 +74,7 @@ fn sentinels_with_a_password_are_asked_with_it_and_hold_writes_back_without_it()
         ] {
             let server = ours(&[&["--sentinel-hint", &hint], credentials].concat());
             assert!(first_write(&server).starts_with(refusal), "{product:?} {credentials:?}\n{}", server.log());
-            assert!(server.log().contains(logged) && !server.log().contains("secret"), "{}", server.log());
+            assert!(!server.expect_log(logged).contains("secret"), "{}", server.log());
         }
     }
 }
@@ -164,7 +168,7 @@ fn a_restored_file_is_kept_when_running_sentinels_undo_the_restore() {
         primary.wait_for_link();
         assert_eq!(primary.call(&["GET", "k"]), bulk("today"));
         primary.ok(&["SAVE"]);
-        let log = primary.log();
+        let log = primary.expect_log("is kept as ");
         let copy = log.lines().find_map(|line| line.split_once("is kept as ")).expect("no copy is named").1;
         assert_eq!(fs::read(primary.folder.path().join(copy)).unwrap(), fs::read(folder.file(name)).unwrap());
     }
@@ -179,6 +183,6 @@ fn a_former_primary_that_stopped_properly_keeps_no_copy() {
     wait_until(PATIENCE, || group.0[new].text(&["SET", "k", &"v".repeat(1 << 20)]) == "OK");
     group.0[0].restart();
     group.0[0].wait_for_link();
-    let log = group.0[0].log();
-    assert!(log.contains("Full resync from master") && !log.contains("is kept as"), "{log}");
+    let log = group.0[0].expect_log("Full resync from master");
+    assert!(!log.contains("is kept as"), "{log}");
 }

@@ -61,10 +61,10 @@ fn a_killed_primary(sentinels: Product) {
 
 fn a_stopped_primary(sentinels: Product) {
     let Some((servers, sentinels)) = watched(sentinels) else { return };
-    servers[0].signal("STOP");
+    servers[0].freeze();
     let new = wait_for_failover(&servers, &sentinels);
     assert_eq!(servers[new].number("sync_full"), 0, "the other replica goes on without a copy");
-    servers[0].signal("CONT");
+    servers[0].thaw();
     wait_for_return(&servers[0], &servers[new]);
 }
 
@@ -178,12 +178,12 @@ fn a_primary_that_comes_back_asks(sentinels: Product) {
     assert_eq!(servers[0].text(&["SET", "k", "2"]), "READONLY You can't write against a read only replica.");
     wait_for_return(&servers[0], &servers[new]);
     let told = format!("is 127.0.0.1:{} now (", servers[new].port);
-    assert!(servers[0].log().contains(&told), "{}", servers[0].log());
+    servers[0].expect_log(&told);
     // The present primary is told that it is one.
     let port = servers[new].port.to_string();
     servers[new].kill();
     servers[new].restart_with(&["--port", &port, "--save", "", "--sentinel-hint", &hint]);
-    assert!(servers[new].log().contains("this server is the primary of 'mymaster'"), "{}", servers[new].log());
+    servers[new].expect_log("this server is the primary of 'mymaster'");
 }
 
 #[test]
@@ -239,7 +239,7 @@ fn a_hint_that_nobody_answers_holds_the_start_up_for_its_limit_only() {
     assert!(info.contains("loading:1"), "{info}");
     assert!(Duration::from_secs(3) <= took && took < Duration::from_secs(8), "{took:?}");
     server.ok(&["SET", "k", "1"]);
-    assert!(server.log().contains("no sentinel named the primary of 'mymaster' within 3 s"), "{}", server.log());
+    server.expect_log("no sentinel named the primary of 'mymaster' within 3 s");
 }
 
 #[test]

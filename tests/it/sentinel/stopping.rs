@@ -102,18 +102,14 @@ fn without_a_replica_it_stops_at_once_and_says_why() {
     let mut primary = ours(&["--shutdown-on-sigterm", "nosave failover"]);
     primary.signal("TERM");
     assert!(primary.wait_for_end().success());
-    assert!(
-        primary.log().contains("Shutting down without handing over: no replica is online that may take over."),
-        "{}",
-        primary.log()
-    );
+    primary.expect_log("Shutting down without handing over: no replica is online that may take over.");
 
     let primary = ours(&[]);
     let mut replica = ours(&["--shutdown-on-sigterm", "failover"]);
     replica.follow(&primary);
     replica.signal("TERM");
     assert!(replica.wait_for_end().success());
-    assert!(replica.log().contains("without handing over: this server is a replica."), "{}", replica.log());
+    replica.expect_log("without handing over: this server is a replica.");
 }
 
 #[test]
@@ -122,7 +118,7 @@ fn a_replica_that_does_not_answer_is_waited_for_within_the_limit() {
     let replica = ours(&[]);
     replica.follow(&primary);
     wait_until(PATIENCE, || online(&primary) == 1);
-    replica.signal("STOP");
+    replica.freeze();
     let mut writer = primary.client();
     let began = Instant::now();
     primary.signal("TERM");
@@ -132,8 +128,8 @@ fn a_replica_that_does_not_answer_is_waited_for_within_the_limit() {
     assert!(primary.wait_for_end().success());
     assert!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
     assert!(writer.try_reply().is_err());
-    assert!(primary.log().contains("No replica has taken over: shutting down all the same."), "{}", primary.log());
-    replica.signal("CONT");
+    primary.expect_log("No replica has taken over: shutting down all the same.");
+    replica.thaw();
     assert_eq!(replica.int(&["EXISTS", "late"]), 0);
 }
 
@@ -143,7 +139,7 @@ fn an_aborted_stop_keeps_the_role() {
     let replica = ours(&[]);
     replica.follow(&primary);
     wait_until(PATIENCE, || online(&primary) == 1);
-    replica.signal("STOP");
+    replica.freeze();
     primary.signal("TERM");
     wait_until(PATIENCE, || primary.info("master_failover_state") == "waiting-for-sync");
     let mut writer = primary.client();
@@ -151,7 +147,7 @@ fn an_aborted_stop_keeps_the_role() {
     primary.ok(&["SHUTDOWN", "ABORT"]);
     assert_eq!(text(&writer.reply()), "OK");
     assert_eq!((primary.info("master_failover_state"), primary.info("role")), ("no-failover".into(), "master".into()));
-    replica.signal("CONT");
+    replica.thaw();
     wait_until(PATIENCE, || replica.call(&["GET", "k"]) == crate::support::client::bulk("1"));
 }
 

@@ -199,10 +199,10 @@ fn waiting_for_replicas() {
     server.ok(&["SET", "k", "2"]);
     assert_eq!(server.int(&["WAIT", "2", "10000"]), 2);
     replicas.iter().for_each(|r| assert_eq!(r.text(&["GET", "k"]), "2"));
-    replicas[1].signal("STOP");
+    replicas[1].freeze();
     server.ok(&["SET", "k", "3"]);
     assert_eq!(server.int(&["WAIT", "2", "300"]), 1);
-    replicas[1].signal("CONT");
+    replicas[1].thaw();
     assert_eq!(server.int(&["WAIT", "2", "10000"]), 2);
     assert!(replicas[0].text(&["WAIT", "1", "1"]).starts_with("ERR WAIT cannot be used with replica instances."));
 }

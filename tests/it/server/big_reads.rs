@@ -218,7 +218,7 @@ fn in_a_quorum_a_big_reply_waits_for_the_writes_that_it_shows_and_for_no_later_o
     busy.queue(primary, &mut early, &["LRANGE", "list", "0", "-1"]);
     // This read's reply shows that a majority has confirmed the primary since the admission.
     assert_eq!(primary.int(&["LLEN", "list"]), 200);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let offset = primary.number("master_repl_offset");
     writer.send(&["RPUSH", "list", "uncommitted"]);
     group.wait(|| primary.text(&["INFO", "commandstats"]).contains("cmdstat_rpush:calls=201,"));
@@ -231,6 +231,6 @@ fn in_a_quorum_a_big_reply_waits_for_the_writes_that_it_shows_and_for_no_later_o
     socket.set_nonblocking(true).unwrap();
     assert_eq!(socket.peek(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
     socket.set_nonblocking(false).unwrap();
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     assert_eq!(texts(&late.reply()).len(), 201);
 }

@@ -71,7 +71,7 @@ fn stacks_on_demand_do_no_harm() {
     other.set_limit(std::time::Duration::from_millis(300));
     wait_until(PATIENCE, || other.try_call(&["PING"]).is_err());
     server.signal("ALRM");
-    wait_until(PATIENCE, || server.log().contains(DONE));
+    server.expect_log(DONE);
     let log = server.log();
     assert!(log.contains("Received SIGALRM"), "{log}");
     assert!(log.contains("crates/server/src/commands/debug.rs"), "{log}");

@@ -229,7 +229,7 @@ fn changed_files_are_read_again_where_that_is_asked_for() {
     let server = start(Product::Ours, &options, &["--tls-auto-reload-interval", "1"]);
     let serial = server.info("tls_server_cert_serial");
     std::fs::write(certificates.file("all.crt"), "half a file").unwrap();
-    wait_until(PATIENCE, || server.log().contains("the old ones stay"));
+    server.expect_log("the old ones stay");
 
     // A check may have met the file while it was being written.
     let refused_at = server.number("uptime_in_seconds");
@@ -252,7 +252,7 @@ fn no_reload_replaces_a_good_certificate_by_one_that_peers_refuse() {
         certificates.issue_for("all", days.clone(), "");
         let warning =
             format!("the old ones stay: tls-cert-file {}: the certificate {cause}", certificates.file("all.crt"));
-        wait_until(PATIENCE, || server.log().contains(&warning));
+        server.expect_log(&warning);
         assert!(server.text(&["CONFIG", "SET", "tls-cert-file", &certificates.file("all.crt")]).contains(cause));
         assert_eq!(server.info("tls_server_cert_serial"), serial);
         assert_eq!(connect(port, &certificates.client("client")).unwrap().text(&["PING"]), "PONG");
@@ -378,7 +378,7 @@ fn turning_tls_replication_on_ends_a_link_in_plain_text() {
     replica.follow(&primary);
     replica.ok(&["CONFIG", "SET", "tls-replication", "yes"]);
     wait_until(PATIENCE, || primary.number("connected_slaves") == 0);
-    assert!(replica.log().contains("it is not encrypted, and tls-replication is on now"));
+    replica.expect_log("it is not encrypted, and tls-replication is on now");
     primary.ok(&["SET", "k", "v"]);
     replica.ok(&["REPLICAOF", "127.0.0.1", &tls_port.to_string()]);
     wait_until(PATIENCE, || replica.call(&["GET", "k"]) == bulk("v"));

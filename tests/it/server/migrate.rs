@@ -101,10 +101,10 @@ fn a_target_that_stands_still_is_waited_for_once() {
     let (a, b) = (ours(&["--rdbcompression", "no"]), ours(&[]));
     // More than the sockets hold.
     a.ok(&["SET", "a", &"x".repeat(40_000_000)]);
-    b.signal("STOP");
+    b.freeze();
     let began = Instant::now();
     let said = a.text(&["MIGRATE", "127.0.0.1", &b.port.to_string(), "a", "0", "3000"]);
     assert_eq!(said, "IOERR error or timeout writing to target instance");
     assert!(began.elapsed() < Duration::from_millis(5900), "{:?}", began.elapsed());
-    b.signal("CONT");
+    b.thaw();
 }

@@ -50,8 +50,8 @@ fn the_watchdog_reports_a_standstill_once() {
     let server = ours(&["--enable-debug-command", "yes"]);
     server.ok(&["CONFIG", "SET", "watchdog-period", "200"]);
     server.ok(&["DEBUG", "SLEEP", "1"]);
-    wait_until(PATIENCE, || server.log().contains("WATCHDOG TIMER EXPIRED"));
-    assert_eq!(server.log().matches("WATCHDOG TIMER EXPIRED").count(), 1);
+    server.expect_log("WATCHDOG TIMER EXPIRED");
+    assert_eq!(server.expect_log("WATCHDOG TIMER EXPIRED").matches("WATCHDOG TIMER EXPIRED").count(), 1);
     server.ok(&["CONFIG", "SET", "watchdog-period", "0"]);
 }
 

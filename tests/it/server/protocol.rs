@@ -278,11 +278,7 @@ fn subscribers_that_do_not_read_are_cut_off() {
         let gone = holds_within(PATIENCE, || publisher.call(&["PUBLISH", "c", &message]) == Value::Int(0));
         assert!(gone, "{limit}: {}", server.text(&["CLIENT", "LIST"]));
         assert!(slow.is_closed());
-        assert!(
-            server.log().contains("scheduled to be closed ASAP for overcoming of output buffer limits"),
-            "{}",
-            server.log()
-        );
+        server.expect_log("scheduled to be closed ASAP for overcoming of output buffer limits");
         assert_eq!(server.number("client_output_buffer_limit_disconnections"), 1);
     }
 }

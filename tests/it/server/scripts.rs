@@ -368,7 +368,7 @@ fn a_stop_that_waits_for_a_script_can_be_hastened() {
     runs.send(&["EVAL", "redis.call('set', 'a', 1) while true do redis.call('get', 'a') end", "0"]);
     wait_for_busy(&mut asks);
     server.signal("TERM");
-    wait_until(PATIENCE, || server.log().contains("User requested shutdown"));
+    server.expect_log("User requested shutdown");
     asks.send(&["SHUTDOWN", "NOSAVE"]);
     assert!(server.wait_for_end().success());
 }

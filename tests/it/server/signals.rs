@@ -82,7 +82,7 @@ fn check(server: &mut Server, signal: &str, expected: Does) {
         }
         Freezes => {
             wait_until(PATIENCE, || state(pid) == Some('T'));
-            server.signal("CONT");
+            server.thaw();
             wait_until(PATIENCE, || server.client().answers());
         }
         Stops => assert!(server.wait_for_end().success(), "{signal}: {}", server.log()),
@@ -116,7 +116,7 @@ fn no_signal_ends_a_server_unsaved_but_kill() {
     // What is ignored is not ignored in silence.
     let server = ours(&[]);
     server.signal("HUP");
-    wait_until(PATIENCE, || server.log().contains("Received SIGHUP. It changes nothing."));
+    server.expect_log("Received SIGHUP. It changes nothing.");
 }
 
 #[test]
@@ -175,7 +175,9 @@ fn a_daemon_without_a_name_for_its_pid_file_shows_the_usual_one_and_removes_it()
     assert_eq!(crate::support::client::texts(&server.call(&["CONFIG", "GET", "pidfile"]))[1], usual.to_str().unwrap());
     // Only some users may write there.
     let written = std::fs::read_to_string(usual).is_ok_and(|text| text.trim() == pid);
-    assert!(written || server.log().contains("Failed to write PID file /var/run/redis.pid"), "{}", server.log());
+    if !written {
+        server.expect_log("Failed to write PID file /var/run/redis.pid");
+    }
     server.client().send(&["SHUTDOWN", "NOSAVE"]);
     wait_until(PATIENCE, || !std::path::Path::new(&format!("/proc/{pid}")).exists());
     assert!(!usual.exists());
@@ -208,5 +210,5 @@ fn the_limit_of_a_file_is_logged_once_since_the_log_may_be_that_file() {
         server.signal("USR1");
         wait_until(PATIENCE, || server.log().matches("Received SIGUSR1").count() == round);
     }
-    assert_eq!(server.log().matches("Received SIGXFSZ").count(), 1);
+    assert_eq!(server.expect_log("Received SIGXFSZ").matches("Received SIGXFSZ").count(), 1);
 }

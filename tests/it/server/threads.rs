@@ -43,7 +43,7 @@ fn a_full_sync_whose_thread_fails_on_either_side_is_made_anew() {
             replica.follow(&primary);
             assert_eq!(replica.call(&["GET", "k"]), bulk("v"), "{diskless} {fault}");
             assert_same(&primary, &replica);
-            assert!(primary.log().contains("Background RDB transfer error"), "{diskless} {fault}");
+            primary.expect_log("Background RDB transfer error");
         }
     }
 }

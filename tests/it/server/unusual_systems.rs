@@ -24,7 +24,7 @@ fn a_server_daemonizes_when_the_named_supervisor_has_not_started_it() {
         wait_until(PATIENCE, || parent.0.try_wait().unwrap().is_some_and(|status| status.success()));
         wait_until(PATIENCE, || Client::tcp(server.port).is_ok_and(|mut client| client.answers()));
         assert_eq!(server.info("process_supervised"), "no");
-        assert!(server.log().contains(&format!("{variable} not found")));
+        server.expect_log(&format!("{variable} not found"));
     }
 }
 
@@ -61,7 +61,8 @@ fn a_file_system_without_locks_needs_the_option_that_the_message_names() {
     server.env = system.with("NO_LOCKS", "1");
     server.spawn_with(&["--appendonly", "yes"]);
     assert_eq!(server.wait_for_end().code(), Some(1));
-    assert!(server.log().contains("No locks available") && server.log().contains("`aof-require-lock no`"));
+    server.expect_log("No locks available");
+    server.expect_log("`aof-require-lock no`");
     server.restart_with(&["--appendonly", "yes", "--aof-require-lock", "no"]);
     server.ok(&["SET", "k", "v"]);
     server.shutdown(&[]);
@@ -79,7 +80,7 @@ fn a_lock_that_another_server_holds_counts_even_if_none_is_required() {
     let (first, mut second) = (ours(&["--appendonly", "yes"]), Server::prepare(Product::Ours, &[]));
     second.spawn_with(&["--appendonly", "yes", "--aof-require-lock", "no", "--dir", &first.folder.file("")]);
     assert_eq!(second.wait_for_end().code(), Some(1));
-    assert!(second.log().contains("another process uses this append only file"));
+    second.expect_log("another process uses this append only file");
 }
 
 #[test]
@@ -131,7 +132,13 @@ fn slow_full_syncs_wait_for_descriptors_and_leave_enough_for_saves_and_clients()
         wait_until(PATIENCE, || primary.number("rdb_changes_since_last_save") == 0);
         assert_eq!(primary.info("rdb_last_bgsave_status"), "ok");
         primary.ok(&["SET", "k", "v"]);
-        assert_eq!(primary.log().matches("Replicas wait for their full sync").count(), 1);
+        assert_eq!(
+            primary
+                .expect_log("Replicas wait for their full sync")
+                .matches("Replicas wait for their full sync")
+                .count(),
+            1
+        );
         drop(slow);
         replica.wait_for_offset_of(&primary);
         assert_eq!(primary.number("sync_full"), 41, "the replica that waited has not been dropped");

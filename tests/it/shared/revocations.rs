@@ -133,7 +133,7 @@ fn a_saved_revocation_outlasts_a_restart_from_an_older_snapshot() {
             let logins = [("app", "secret"), ("ops", "old"), ("ops", "new")];
             assert_eq!(logins.map(|(user, password)| server.accepts(user, password)), [false, false, true], "{save}");
         }
-        assert!(primary.server.log().contains("The data is older than the last ACL SAVE"));
+        primary.server.expect_log("The data is older than the last ACL SAVE");
 
         // A snapshot that is the newer of the two wins, even where it looks like the old one.
         primary.ok("ACL SETUSER app on >secret ~* +@all");
@@ -163,7 +163,7 @@ fn a_damaged_copy_of_the_saved_users_stops_the_start() {
     let path = server.server.folder.file("dump.rdb.users");
     fs::write(&path, &fs::read(&path).unwrap()[..50]).unwrap();
     assert!(!server.server.launch());
-    assert!(server.server.log().contains("dump.rdb.users: the record of shared users and settings is malformed"));
+    server.server.expect_log("dump.rdb.users: the record of shared users and settings is malformed");
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn a_user_that_was_removed_from_the_files_while_sharing_was_off_stays_away() {
         server.ok("ACL SETUSER later");
         let logins = [("app", "secret"), ("ops", "old"), ("ops", "new")];
         assert_eq!(logins.map(|(user, password)| server.accepts(user, password)), [false, false, true], "{lines}");
-        assert!(server.server.log().contains("disagree with this primary's own"), "{}", server.server.log());
+        server.server.expect_log("disagree with this primary's own");
     }
 }
 
@@ -373,7 +373,7 @@ fn in_a_quorum_replies_that_show_users_wait_only_for_uncommitted_changes_of_user
     let group = Voters::start(&SHARING);
     let leader = &group.0[0];
     leader.ok(&["ACL", "SETUSER", "app", "on", ">secret"]);
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     let (mut writer, mut deleter) = (leader.client(), leader.client());
     writer.send(&["SET", "key", "value"]);
     group.wait(|| leader.number("quorum_held_bytes") > 0);
@@ -393,7 +393,7 @@ fn in_a_quorum_replies_that_show_users_wait_only_for_uncommitted_changes_of_user
     leader.ok(&["CONFIG", "SET", "replicate-acl-local", "rescue"]);
     leader.ok(&["ACL", "SETUSER", "rescue", "on", ">rescue"]);
     assert!(logs_in(leader, "rescue", "rescue"));
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     readers[0].set_limit(PATIENCE);
     assert_eq!(readers[0].reply(), resp::Value::Null);
 }

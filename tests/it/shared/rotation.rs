@@ -48,11 +48,6 @@ fn group(replicas: usize, options: &[&str]) -> Group {
     group
 }
 
-#[track_caller]
-fn wait_for_log(server: &Server, part: &str) {
-    assert!(holds_within(PATIENCE, || server.log().contains(part)), "no '{part}' in:\n{}", server.log());
-}
-
 fn add_new(server: &Server) {
     server.ok(&["ACL", "SETUSER", "link", &format!(">{NEW}")]);
 }
@@ -151,7 +146,7 @@ fn a_rotation_under_sentinels_gives_no_error_and_a_failover_follows() {
     secret.swap(NEW);
     wait_to_remove_old(primary);
     for sentinel in &sentinels {
-        wait_for_log(sentinel, "Logged in to sentinel");
+        sentinel.expect_log("Logged in to sentinel");
         assert_eq!(remove_old(sentinel), "OK");
     }
     let count = load.finish();
@@ -224,8 +219,8 @@ fn a_link_keeps_its_login_until_the_new_password_works() {
     let (primary, replica, before) = (&group.0[0], &group.0[1], syncs(&group.0[0]));
 
     secret.swap(NEW);
-    wait_for_log(replica, "The new login does not work on the MASTER: WRONGPASS");
-    wait_for_log(&sentinel, "AUTH was refused by master");
+    replica.expect_log("The new login does not work on the MASTER: WRONGPASS");
+    sentinel.expect_log("AUTH was refused by master");
     primary.ok(&["SET", "key", "value"]);
     replica.wait_for_offset_of(primary);
     assert_eq!(sentinel.primary("flags"), "master");
@@ -276,7 +271,7 @@ fn an_unusable_file_is_logged_with_its_cause_and_the_last_password_stays() {
     let (primary, folder) = (ours(&["--requirepass", OLD]), Folder::new());
     let (path, next) = (folder.file("password"), folder.file("next"));
     let replica = ours(&["--masterauth-file", &path, "--replicaof", "127.0.0.1", &primary.port.to_string()]);
-    let expect = |cause: &str| wait_for_log(&replica, &format!("Can't use the password file {path}: {cause}"));
+    let expect = |cause: &str| replica.expect_log(&format!("Can't use the password file {path}: {cause}"));
     let put = |bytes: &[u8]| {
         fs::write(&next, bytes).unwrap();
         fs::rename(&next, &path).unwrap();
@@ -301,7 +296,7 @@ fn an_unusable_file_is_logged_with_its_cause_and_the_last_password_stays() {
 
     assert_eq!(primary.int(&["CLIENT", "KILL", "TYPE", "replica"]), 1);
     wait_until(PATIENCE, || primary.number("sync_partial_ok") == 1);
-    let log = replica.log();
+    let log = replica.expect_log("not a regular file");
     assert!(!log.contains("s3cret") && log.matches("not a regular file").count() == 1, "{log}");
 }
 

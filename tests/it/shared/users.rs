@@ -70,7 +70,7 @@ fn local_users_are_neither_sent_nor_overwritten_and_other_own_users_go() {
     catch_up(&replica, &primary);
     let logins = [("admin", "ours"), ("admin", "theirs"), ("mine", "primary"), ("stray", "stray")];
     assert_eq!(logins.map(|(user, password)| logs_in(&replica, user, password)), [true, false, false, false]);
-    assert!(replica.log().contains("are removed: 1 in all, such as \"stray\""), "{}", replica.log());
+    replica.expect_log("are removed: 1 in all, such as \"stray\"");
     replica.ok(&["ACL", "SETUSER", "admin", ">again"]);
 
     primary.ok(&["CONFIG", "SET", "replicate-acl-local", ""]);
@@ -294,14 +294,14 @@ fn in_a_quorum_a_deletion_is_acknowledged_only_when_it_is_committed() {
     let mut group = Voters::start(&SHARING);
     group.0[0].ok(&APP);
     let mut operator: Client = group.0[0].client();
-    group.signal_replicas("STOP");
+    group.freeze_replicas();
     operator.send(&["ACL", "DELUSER", "app"]);
     group.wait(|| !logs_in(&group.0[0], "app", "secret"));
     operator.set_limit(Duration::from_millis(300));
     assert!(operator.try_reply().is_err(), "the reply did not wait");
     // An option of one server needs no majority.
     group.0[0].ok(&["CONFIG", "SET", "loglevel", "verbose"]);
-    group.signal_replicas("CONT");
+    group.thaw_replicas();
     operator.set_limit(crate::support::PATIENCE);
     assert_eq!(operator.reply(), resp::Value::Int(1));
     group.0[0].kill();

@@ -57,7 +57,7 @@ fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
         });
         switch.finish().expect(1, &["called the switch off", "far has fallen behind"]);
     });
-    assert!(shop.log(primary).contains("the switch is called off and main stays active"));
+    shop.expect_log(primary, "the switch is called off and main stays active");
     wait_until(SILENCE_LIMIT, || MAIN.iter().all(|machine| sites.number(*machine, "quorum_is_voter") == 1));
     wait_until(SILENCE_LIMIT, || shop.info(primary, "site_switching") == "0");
     sites.await_standbys(FAR);
@@ -102,5 +102,5 @@ fn the_voters_gather_in_one_site_although_the_writes_keep_a_slow_link_full() {
         wait_until(SILENCE_LIMIT, || MAIN.iter().all(votes) && shop.info(primary, "site_switching") == "0");
         admin.ok(&["SET", "after", "1"]);
     });
-    assert!(shop.log(primary).contains("writes wait while the voters return"));
+    shop.expect_log(primary, "writes wait while the voters return");
 }
