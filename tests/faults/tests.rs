@@ -4,6 +4,7 @@ use crate::faults::world::{Plan, SENTINEL, SERVER, World};
 use crate::faults::writer::{Outcome, Writer};
 use crate::support::Product::{Ours, Redis};
 use crate::support::sentinel::NAME;
+use crate::support::time_bounds::expect_within;
 use crate::support::{PATIENCE, have};
 use std::time::{Duration, Instant};
 
@@ -165,7 +166,11 @@ fn an_old_primary_stops_within_a_second_of_hearing_of_the_new_one() {
             (last.max(healed) - healed).as_millis(),
             (heard - healed).as_millis()
         );
-        assert!(last < heard + Duration::from_secs(1), "{:?}", last - heard);
+        expect_within(
+            Duration::from_secs(1),
+            last.saturating_duration_since(heard),
+            "the end of the old primary's writes",
+        );
     });
 }
 
@@ -242,8 +247,7 @@ fn all_nodes_are_restarted_one_after_the_other() {
         let new = world.wait_until_settled();
         let outcome = writer.finish();
         assert_eq!(count(&format!("rolling restart, {name}"), &world, &outcome, new), 0);
-        let refused = outcome.longest_gap();
-        assert!(refused < Duration::from_secs(2), "{refused:?}");
+        expect_within(Duration::from_secs(2), outcome.longest_gap(), "the longest pause");
         assert_ne!(new, 0);
     });
 }

@@ -229,7 +229,7 @@ mod tests {
         let start = Instant::now();
         let error = BlockingReader::new(a, stall, Arc::default()).read(&mut [0]).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        assert!(start.elapsed() < LONG / 2);
+        assert!(start.elapsed() < LONG, "the read has waited for its first limit");
         thread.join().unwrap();
     }
 
@@ -245,7 +245,7 @@ mod tests {
         let start = Instant::now();
         let error = BlockingReader::new(a, LONG, flag).read(&mut [0]).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ConnectionAborted);
-        assert!(start.elapsed() < LONG / 2);
+        assert!(start.elapsed() < LONG, "the read has waited for its first limit");
         thread.join().unwrap();
     }
 

@@ -7,6 +7,8 @@ mod secure;
 mod skipping;
 mod support;
 mod threads;
+#[path = "../../../tests/support/time_bounds.rs"]
+mod time_bounds;
 mod trunks;
 #[path = "../../../tests/support/watchdog.rs"]
 mod watchdog;

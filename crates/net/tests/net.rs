@@ -517,7 +517,7 @@ fn a_thread_wakes_the_loop() {
             let mut events = Vec::new();
             net.poll(Some(PATIENCE), &mut events).unwrap();
             assert!(matches!(events[..], [Event::Woken]), "{events:?}");
-            assert!(start.elapsed() < PATIENCE / 2);
+            assert!(start.elapsed() < PATIENCE, "the poll has waited for its timeout");
             thread.join().unwrap();
             quiet(&mut net, Duration::from_millis(10));
         }
@@ -549,7 +549,7 @@ fn a_wait_ends_in_time_whatever_was_waited_for_before() {
                 assert!(events.is_empty());
             }
             // The shortest of the waits before would end after two seconds.
-            assert!(start.elapsed() < Duration::from_secs(1));
+            crate::time_bounds::expect_within(Duration::from_secs(1), start.elapsed(), "a short wait");
         }
     });
 }

@@ -3,6 +3,7 @@
 use super::site::{CLIENT_HOSTS, Site, wait_for};
 use crate::support::Client;
 use crate::support::client::{bulk, is_closing, text};
+use crate::support::time_bounds::expect_within;
 use resp::Value;
 use std::time::{Duration, Instant};
 
@@ -41,7 +42,7 @@ fn the_workers_of_a_replica_without_power_get_no_job() {
     let lost = Instant::now();
     wait_for("the end of the dead workers", || (blocked_clients(&site, primary) == 0).then_some(()));
     println!("the primary has dropped the workers after {:.1?}", lost.elapsed());
-    assert!(lost.elapsed() < LIMIT);
+    expect_within(LIMIT, lost.elapsed(), "dropping the workers");
     let mut producer = application(&site, primary);
     for job in 1..=10 {
         assert_eq!(producer.call(&["LPUSH", "jobs", "job"]), Value::Int(job));
@@ -74,7 +75,7 @@ fn a_replica_that_is_cut_off_closes_its_clients_and_their_writes_never_run() {
             assert!(reply.as_ref().is_err_and(|error| is_closing(error.kind())), "{reply:?}");
         }
         println!("the replica has closed its clients after {:.1?}", cut.elapsed());
-        assert!(cut.elapsed() < LIMIT);
+        expect_within(LIMIT, cut.elapsed(), "noticing the cut");
         application(&site, primary).ok(&["SET", "k", "newer"]);
 
         site.net.heal();

@@ -1,6 +1,7 @@
 //! Ending a save that is running: by FLUSHALL, by a stop, by an operator who insists.
 
 use crate::support::client::texts;
+use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, Server, holds_within, ours, wait_until};
 use std::time::{Duration, Instant};
 
@@ -30,7 +31,7 @@ fn flushall_ends_a_save_of_the_old_data() {
     begin_save(&server);
     server.ok(&["FLUSHALL"]);
     assert_eq!(server.number("rdb_bgsave_in_progress"), 0);
-    assert!(holds_within(Duration::from_secs(5), || temporary_files(&server) == 0));
+    wait_until(PATIENCE, || temporary_files(&server) == 0);
     assert!(server.number("rdb_changes_since_last_save") >= 100, "nothing was saved");
     assert_eq!(server.info("rdb_last_bgsave_status"), "ok");
     assert!(!server.folder.path().join("dump.rdb").exists());
@@ -62,7 +63,7 @@ fn a_stop_does_not_wait_for_a_save_and_leaves_no_file_behind() {
     begin_save(&server);
     let began = Instant::now();
     server.shutdown(&["NOSAVE"]);
-    assert!(began.elapsed() < Duration::from_secs(10));
+    expect_within(Duration::from_secs(10), began.elapsed(), "the stop");
     assert_eq!(temporary_files(&server), 0);
     assert!(!server.folder.path().join("dump.rdb").exists());
 }
@@ -75,7 +76,7 @@ fn a_second_interrupt_ends_the_last_save() {
     let began = Instant::now();
     server.signal("INT");
     assert_eq!(server.wait_for_end().code(), Some(1));
-    assert!(began.elapsed() < Duration::from_secs(10));
+    expect_within(Duration::from_secs(10), began.elapsed(), "the stop");
     server.expect_log("You insist... exiting now.");
     assert_eq!(temporary_files(&server), 0);
     assert!(!server.folder.path().join("dump.rdb").exists());

@@ -3,6 +3,7 @@
 use super::bad_disks::{ALL, ask, on_faulty_disks, roles, wait_for_copies, wait_for_disks, write};
 use crate::support::client::is_closing;
 use crate::support::shop::Shop;
+use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, holds_within, wait_until};
 use std::fs;
 use std::io::ErrorKind;
@@ -157,7 +158,8 @@ fn a_member_whose_appends_hang_closes_its_ports_until_the_disk_answers() {
     shop.disks[hung].set("hang-writes", true);
     let error = writer.try_call(&["SET", "k", "lost"]).unwrap_err();
     println!("the client was closed after {:.1?}", began.elapsed());
-    assert!(is_closing(error.kind()) && began.elapsed() < Duration::from_secs(15), "{error}");
+    assert!(is_closing(error.kind()), "{error}");
+    expect_within(Duration::from_secs(15), began.elapsed(), "closing the client");
     assert!(operator.is_closed());
     for port in [shop.port(hung), shop.port(hung) + 1] {
         wait_until(PATIENCE, || Client::tcp(port).is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused));

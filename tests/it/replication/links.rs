@@ -2,6 +2,7 @@
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::data::assert_same;
+use crate::support::time_bounds::expect_within;
 use crate::support::{PATIENCE, Server, holds_within, ours, redis, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
@@ -315,7 +316,7 @@ fn a_full_sync_begins_at_once_unless_a_delay_is_set() {
         start.elapsed()
     };
     let second = Duration::from_secs(1);
-    assert!((0..3).any(|_| took(&[]) < second), "in none of three attempts");
+    expect_within(second, took(&[]), "a full sync without a delay");
     assert!(took(&["--repl-diskless-sync-delay", "1"]) >= second);
 }
 

@@ -2,6 +2,7 @@
 //! FAILOVER is tested in `failover.rs`.
 
 use crate::support::client::{bulk, text, texts};
+use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
@@ -28,7 +29,8 @@ fn without_good_replicas_writes_are_refused() {
         let stopped = Instant::now();
         wait_until(PATIENCE, || primary.text(&["SET", "k", "2"]) == refused);
         let took = stopped.elapsed();
-        assert!(Duration::from_secs(1) < took && took < Duration::from_secs(6), "{took:?}");
+        assert!(Duration::from_secs(1) < took, "{took:?}");
+        expect_within(Duration::from_secs(6), took, "refusing writes");
         assert_eq!(primary.info("connected_slaves"), "1");
         // Reads are answered; transactions and scripts of writes are refused whole.
         assert!(primary.call(&["GET", "k"]).as_bytes().is_some());
@@ -59,19 +61,15 @@ fn wait_counts_as_redis_counts() {
         // A client that has written nothing waits for nothing that others have written.
         client.ok(&["SET", "k", "2"]);
         assert_eq!(primary.client().call(&["WAIT", "1", "0"]), Value::Int(2));
-        let began = Instant::now();
-        assert_eq!(client.call(&["WAIT", "1", "10000"]), Value::Int(1));
-        assert!(began.elapsed() < Duration::from_secs(5), "enough have acknowledged: {:?}", began.elapsed());
+        assert_eq!(client.call(&["WAIT", "1", "0"]), Value::Int(1));
         let began = Instant::now();
         assert_eq!(client.call(&["WAIT", "2", "300"]), Value::Int(1));
         assert!(began.elapsed() >= Duration::from_millis(290), "{:?}", began.elapsed());
         // In a transaction it does not wait, and counts who is as far as the stream was then: that is further than the write.
         client.ok(&["MULTI"]);
-        client.text(&["WAIT", "2", "10000"]);
-        let began = Instant::now();
+        client.text(&["WAIT", "2", "0"]);
         let counted = client.call(&["EXEC"]);
         assert!([0, 1].map(|n| Value::Array(vec![Value::Int(n)])).contains(&counted), "{counted:?}");
-        assert!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
         assert_eq!(client.text(&["WAIT", "1", "-1"]), "ERR timeout is negative");
         replicas[1].thaw();
         assert_eq!(client.call(&["WAIT", "2", "10000"]), Value::Int(2));

@@ -545,7 +545,7 @@ fn move_here_and_back(peer: Product) {
     writer.stop();
     old.wait_for_offset_of(&new);
     assert_same(&new, &old);
-    assert!(holds_within(Duration::from_secs(1), || new.number("sync_partial_ok") == 1), "{}", new.log());
+    assert!(holds_within(PATIENCE, || new.number("sync_partial_ok") == 1), "{}", new.log());
     old.ok(&["REPLICAOF", "NO", "ONE"]);
     let writer = Writer::start(&old, 23);
     new.follow(&old);

@@ -2,6 +2,7 @@
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, have, holds_within, ours, wait_until};
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -237,7 +238,8 @@ fn a_hint_that_nobody_answers_holds_the_start_up_for_its_limit_only() {
     let (write, info) = asking.join().unwrap();
     assert_eq!(write, "LOADING Redis is asking its sentinels which server is the primary (sentinel-hint)");
     assert!(info.contains("loading:1"), "{info}");
-    assert!(Duration::from_secs(3) <= took && took < Duration::from_secs(8), "{took:?}");
+    assert!(Duration::from_secs(3) <= took, "{took:?}");
+    expect_within(Duration::from_secs(8), took, "the start");
     server.ok(&["SET", "k", "1"]);
     server.expect_log("no sentinel named the primary of 'mymaster' within 3 s");
 }

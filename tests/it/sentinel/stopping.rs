@@ -2,6 +2,7 @@
 //! where nobody can take over it stops all the same and says why.
 
 use crate::support::client::text;
+use crate::support::time_bounds::expect_within;
 use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, ours, wait_until};
 use resp::Value;
@@ -77,7 +78,7 @@ fn hands_over(replica: Product, signal: &str, option: &str, words: &str) {
     println!("{} writes acknowledged, {lost} lost, at most {longest:?} between two", written.len());
     assert_eq!(lost, 0, "{}", primary.log());
     // Had nobody taken over, it would have been ten seconds, the default of shutdown-timeout.
-    assert!(longest < Duration::from_secs(8), "writes were refused for {longest:?}");
+    expect_within(Duration::from_secs(8), longest, "the pause of the writes");
     let log = primary.log();
     for line in ["Handing over to a replica before shutting down.", "has taken over: shutting down."] {
         assert!(log.contains(line), "{line}: {log}");

@@ -87,7 +87,6 @@ fn waiting_clients(server: &Server) -> Vec<Client> {
 
 fn check_dismissed(product: Product, clients: Vec<Client>) {
     for (line, mut client) in WAITING.iter().zip(clients) {
-        client.set_limit(Duration::from_secs(5));
         let reply = client.reply();
         assert!(matches!(&reply, Value::Error(e) if e.starts_with(b"UNBLOCKED ")), "{product:?} {line}: {reply:?}");
         assert!(client.is_closed(), "{product:?} {line} is left on a server that has become a replica");

@@ -2,6 +2,7 @@
 
 use crate::support::client::bulk;
 use crate::support::data::{fill, lasting};
+use crate::support::time_bounds::expect_within;
 use crate::support::{Product, Server, free_port, ours, products};
 use resp::Value;
 use std::collections::BTreeMap;
@@ -105,6 +106,6 @@ fn a_target_that_stands_still_is_waited_for_once() {
     let began = Instant::now();
     let said = a.text(&["MIGRATE", "127.0.0.1", &b.port.to_string(), "a", "0", "3000"]);
     assert_eq!(said, "IOERR error or timeout writing to target instance");
-    assert!(began.elapsed() < Duration::from_millis(5900), "{:?}", began.elapsed());
+    expect_within(Duration::from_millis(5900), began.elapsed(), "the timeout");
     b.thaw();
 }

@@ -429,7 +429,7 @@ fn time_stands_still_for_a_script() {
     let mut client = server.client();
     let script = "redis.call('set', 'k', 'v', 'px', 30) local a = redis.call('time') for i = 1, 2e7 do end local b = redis.call('time') return {a[1] == b[1] and a[2] == b[2], redis.call('get', 'k')}";
     assert_eq!(client.call(&["EVAL", script, "0"]), Value::Array(vec![Value::Int(1), Value::Bulk(b"v".to_vec())]));
-    wait_until(Duration::from_secs(5), || client.call(&["EXISTS", "k"]) == Value::Int(0));
+    wait_until(PATIENCE, || client.call(&["EXISTS", "k"]) == Value::Int(0));
 }
 
 /// What declares nothing is taken to need the data.

@@ -1,5 +1,6 @@
 //! The tools beside the server, as programs: `cli` against the stock client byte for byte, bulk loading, snapshots, `benchmark`, `check-rdb`.
 
+use crate::support::time_bounds::expect_within;
 use crate::support::waiting::{Ending, impatient};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -407,10 +408,8 @@ fn connecting_takes_no_longer_than_it_may() {
         String::from_utf8_lossy(&output.stderr),
         format!("Could not connect to Redis at {address}: Connection timed out\n")
     );
-    assert!(
-        !output.status.success() && took >= Duration::from_millis(200) && took < Duration::from_secs(5),
-        "{took:?}"
-    );
+    assert!(!output.status.success() && took >= Duration::from_millis(200), "{took:?}");
+    expect_within(Duration::from_secs(5), took, "the timeout");
 }
 
 #[test]
