@@ -52,6 +52,8 @@ pub struct Settings {
     pub group_name: Option<String>,
     /// `primary-port-timeout`.
     pub timeout_ms: i64,
+    /// `DEBUG SESSION-GRACE`: this is added to the short time that a session gets when its client or its server leaves.
+    pub grace_ms: i64,
     /// `masteruser`.
     pub user: String,
     /// `masterauth`.

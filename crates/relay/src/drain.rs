@@ -17,8 +17,8 @@ pub struct Drain {
 }
 
 impl Drain {
-    pub fn new(now_ms: i64, connected_ms: i64) -> Self {
-        Self { from_ms: now_ms.max(connected_ms + SHORT_CONNECTION_MS) }
+    pub fn new(now_ms: i64, connected_ms: i64, grace_ms: i64) -> Self {
+        Self { from_ms: now_ms.max(connected_ms + SHORT_CONNECTION_MS + grace_ms) }
     }
 
     /// Whether the session ends with a reply that leaves no request open.

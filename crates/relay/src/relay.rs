@@ -550,7 +550,7 @@ impl Relay {
 
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
-            let drain = *session.drain.get_or_insert(Drain::new(now_ms, session.connected_ms));
+            let drain = *session.drain.get_or_insert(Drain::new(now_ms, session.connected_ms, self.settings.grace_ms));
             let is_linked = matches!(session.phase, Phase::Framed(_) | Phase::Plain);
             if !drain.is_over(now_ms, !is_linked && !session.requests.is_empty()) {
                 continue;
@@ -744,6 +744,7 @@ impl Relay {
     /// The client sends nothing more.
     fn end(&mut self, now_ms: i64, id: SessionId) {
         let has_no_primary = self.view.place == Place::Unknown || self.route.as_ref().is_some_and(Route::is_failing);
+        let last_ms = now_ms + ENDED_MS + self.settings.grace_ms;
         let session = self.get_mut(id);
         session.has_ended = true;
 
@@ -751,8 +752,8 @@ impl Relay {
             Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
                 if !has_no_primary && !session.requests.is_empty() =>
             {
-                *deadline_ms = (*deadline_ms).min(now_ms + ENDED_MS);
-                self.wake_by(now_ms + ENDED_MS);
+                *deadline_ms = (*deadline_ms).min(last_ms);
+                self.wake_by(last_ms);
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
             Phase::Framed(_) | Phase::Plain | Phase::Closing => {}

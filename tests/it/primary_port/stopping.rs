@@ -84,17 +84,18 @@ fn a_stopping_server_refuses_new_clients_until_the_stop_is_cancelled() {
 
 #[test]
 fn a_stopping_relay_serves_the_connections_that_the_kernel_has_accepted() {
-    // A busy machine can use up the second that a new connection gets.
-    wait_until(PATIENCE, || {
-        let nodes = group(1, &[]);
-        nodes[1].freeze();
-        let mut sessions = [(); 5].map(|()| nodes[1].session());
-        nodes[1].signal("TERM");
-        nodes[1].thaw();
-        wait_until(PATIENCE, || Client::tcp(nodes[1].one).is_err());
+    let nodes = group(1, &["--enable-debug-command", "yes"]);
+    // A new connection would get only a second.
+    nodes[1].ok(&["DEBUG", "SESSION-GRACE", "10000"]);
 
-        let are_served = sessions.iter_mut().all(|session| session.answers() && session.answers());
-        sessions.iter_mut().for_each(assert_cut);
-        are_served
-    });
+    nodes[1].freeze();
+    let mut sessions = [(); 5].map(|()| nodes[1].session());
+    nodes[1].signal("TERM");
+    nodes[1].thaw();
+    wait_until(PATIENCE, || Client::tcp(nodes[1].one).is_err());
+
+    for session in &mut sessions {
+        assert_eq!([session.text(&["PING"]), session.text(&["PING"])], ["PONG", "PONG"]);
+    }
+    sessions.iter_mut().for_each(assert_cut);
 }

@@ -180,18 +180,17 @@ fn a_subscriber_moves_with_thousands_of_channels_but_gains_no_right() {
 
 #[test]
 fn no_key_expires_on_the_new_primary_before_the_subscribers_of_its_event_are_there() {
-    // A busy machine can use up the two seconds for which the new primary waits.
-    wait_until(PATIENCE, || {
-        let nodes = group(2, &["--notify-keyspace-events", "Ex", "--enable-debug-command", "yes"]);
-        let mut late = subscriber(nodes[2].one, "2", &["SUBSCRIBE", "__keyevent@0__:expired"]);
-        nodes[0].ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
-        nodes[0].ok(&["SET", "due", "v", "PX", "1"]);
+    let nodes = group(2, &["--notify-keyspace-events", "Ex", "--enable-debug-command", "yes"]);
+    let mut late = subscriber(nodes[2].one, "2", &["SUBSCRIBE", "__keyevent@0__:expired"]);
+    nodes[0].ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    nodes[0].ok(&["SET", "due", "v", "PX", "1"]);
+    // The new primary would wait only two seconds for the subscriber.
+    nodes[1].ok(&["DEBUG", "SESSION-GRACE", "60000"]);
 
-        nodes[2].freeze();
-        nodes[0].hand_over(&nodes[1]);
-        let has_expired = holds_within(Duration::from_millis(400), || nodes[1].number("expired_keys") > 0);
-        nodes[2].thaw();
+    nodes[2].freeze();
+    nodes[0].hand_over(&nodes[1]);
+    assert!(!holds_within(Duration::from_millis(400), || nodes[1].number("expired_keys") > 0));
+    nodes[2].thaw();
 
-        !has_expired && late.try_reply().is_ok_and(|message| texts(&message)[2] == "due")
-    });
+    assert_eq!(texts(&late.reply())[2], "due");
 }

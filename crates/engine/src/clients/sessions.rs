@@ -52,6 +52,8 @@ pub struct Sessions {
     pub moving: Vec<ClientKey>,
     /// The connections that this server relays.
     pub relayed: RelayedClients,
+    /// `DEBUG SESSION-GRACE`: this is added to the short waits for sessions, so that a test need not race them.
+    pub grace_ms: i64,
     /// Tells this server's cursors from those of the primary before it, whose order of keys is another.
     cursor_mark: u8,
     /// Any next primary can tell a small cursor of this server from its own.
@@ -69,6 +71,7 @@ impl Sessions {
         Self {
             moving: Vec::new(),
             relayed: RelayedClients::default(),
+            grace_ms: 0,
             cursor_mark: rng.below(CURSOR_MARKS.into()) as u8 + 1,
             has_small_cursors: true,
             has_warned: false,

@@ -216,7 +216,8 @@ impl Engine {
     /// Ends the wait for subscribers when its time is up. Call it with each tick.
     pub fn tick_subscribers(&mut self) {
         if self.clients.sessions.subscribers.are_expected() || self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) {
-            self.clients.sessions.subscribers.advance(self.clock.steady_ms);
+            let sessions = &mut self.clients.sessions;
+            sessions.subscribers.advance(self.clock.steady_ms - sessions.grace_ms);
             self.review_subscribers();
         }
     }

@@ -13,6 +13,8 @@ use engine::store::types::encoding_of;
 use options::values::Protected;
 use resp::Args;
 
+const SESSION_GRACE_MS_MAX: i64 = 3_600_000;
+
 /// DEBUG subcommand ….
 pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let allowed = match e.config().enable_debug_command {
@@ -64,6 +66,10 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         () if is(word, "pause-cron") && a.len() == 3 => {
             services.cron_paused = int(&a[2])? != 0;
+            e.out().ok();
+        }
+        () if is(word, "session-grace") && a.len() == 3 => {
+            e.sessions_mut().grace_ms = int(&a[2])?.clamp(0, SESSION_GRACE_MS_MAX);
             e.out().ok();
         }
         () if super::cluster::is_debug(a) => super::cluster::debug(services, e, a)?,

@@ -198,7 +198,8 @@ impl Relay {
             && (waited_ms < ACCEPT_MS || cx.engine.clients().iter().any(|(_, client)| is_new(client)));
 
         let has_sessions = self.core.has_sessions() || !cx.engine.sessions().moving.is_empty();
-        !expects_clients && !has_sessions && self.reports.are_sent(cx) || waited_ms >= STOP_MS
+        let is_late = waited_ms >= STOP_MS + cx.engine.sessions().grace_ms;
+        !expects_clients && !has_sessions && self.reports.are_sent(cx) || is_late
     }
 
     /// The server does not stop after all.
@@ -321,6 +322,7 @@ impl Relay {
         self.core.configure(Settings {
             group_name: config.group_name.is_set().then(|| config.group_name.to_string()),
             timeout_ms: config.primary_port_timeout.get(),
+            grace_ms: cx.engine.sessions().grace_ms,
             user: login.user,
             password: login.password,
             is_protected: config.protected_mode,
