@@ -19,7 +19,7 @@ mod clock;
 pub mod cut;
 mod cutter;
 mod framer;
-#[cfg(feature = "fuzz")]
+#[cfg(any(debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
 mod holding;
 pub mod lost_shard;

@@ -1,7 +1,6 @@
 //! Faults that are put into the rules on purpose, one at a time, to show that the simulator would find them.
 //!
-//! Each rule that can be broken calls [`breaks`]. That function is the constant `false` unless the feature `mutants` is on, which only the
-//! crate's own tests enable.
+//! Each rule that can be broken calls [`breaks`]. That function is the constant `false` without debug assertions.
 
 /// A rule that is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

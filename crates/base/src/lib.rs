@@ -8,7 +8,7 @@ pub mod config_file;
 pub mod election;
 pub mod elem;
 pub mod fields;
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
 pub mod glob;
 pub mod group_name;

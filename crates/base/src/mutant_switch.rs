@@ -2,29 +2,29 @@
 
 /// Defines `breaks`, `is_any_broken` and `with` for an enum of planted faults.
 ///
-/// The feature `mutants` of the *calling* crate selects the implementation. Without it the first two are the constant `false`, so a
-/// planted fault costs the server nothing, and `with` does not exist.
+/// Only a build with debug assertions has the switch, and only tests call `with`. In `release` and `dist` the first two are the constant
+/// `false`, so no planted fault is compiled, and `with` does not exist. A feature would make `cargo test` compile the program again.
 #[macro_export]
 macro_rules! mutant_switch {
     ($mutant:ident) => {
         /// Whether this rule is broken now.
-        #[cfg(not(feature = "mutants"))]
+        #[cfg(not(debug_assertions))]
         #[inline(always)]
         pub const fn breaks(_rule: $mutant) -> bool {
             false
         }
 
         /// Whether any rule is broken now.
-        #[cfg(not(feature = "mutants"))]
+        #[cfg(not(debug_assertions))]
         #[inline(always)]
         pub const fn is_any_broken() -> bool {
             false
         }
 
-        #[cfg(feature = "mutants")]
+        #[cfg(debug_assertions)]
         pub use chosen::{breaks, is_any_broken, with};
 
-        #[cfg(feature = "mutants")]
+        #[cfg(debug_assertions)]
         mod chosen {
             extern crate std;
 

@@ -1,6 +1,6 @@
 //! The parts of a stream that the store and the RDB codec share: ids, nodes of packed entries, counters, and groups as plain data.
 
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub(crate) mod fuzz;
 mod node;
 

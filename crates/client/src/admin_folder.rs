@@ -593,7 +593,7 @@ impl AdminFolder {
 ///
 /// # Panics
 /// If a file that was accepted does not read the same after it was written again.
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub fn fuzz_admin_folder(data: &[u8]) {
     _ = GroupFile::new(String::new(), Vec::new()).take_server_options(data);
     if let Ok(file) = GroupFile::parse(data) {

@@ -55,7 +55,7 @@ pub fn progress_bar(template: &str, length: u64) -> ProgressBar {
 }
 
 /// Gives each file of a fuzz target's corpus to the target's entry.
-#[cfg(feature = "fuzz")]
+#[cfg(any(debug_assertions, feature = "fuzz"))]
 pub fn run_corpus(target: &str, entry: fn(&[u8])) {
     let folder = format!("{}/../../fuzz/corpus/{target}", env!("CARGO_MANIFEST_DIR"));
     let files = std::fs::read_dir(&folder).unwrap().map(|file| entry(&std::fs::read(file.unwrap().path()).unwrap()));

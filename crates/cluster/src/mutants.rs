@@ -1,4 +1,4 @@
-//! Rules that a test can break on purpose, to show that the simulator notices. Without the feature `mutants` no rule can be broken.
+//! Rules that a test can break on purpose, to show that the simulator notices. Without debug assertions no rule can be broken.
 
 /// A broken rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

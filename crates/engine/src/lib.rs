@@ -17,7 +17,7 @@ pub mod stats;
 pub mod store;
 pub mod table;
 
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub use engine::fuzz;
 pub use spec::error;
 

@@ -1,7 +1,7 @@
 //! Random scripts to the engine and to a real `redis-server`: the same replies and errors, the same data, and a replica that is given the
 //! effects holds it, too.
 //!
-//! A share runs with the tests. More of it: `SCRIPTS=1000000 cargo test --release -p engine --test commands differential_scripts`; `SEED=n` begins elsewhere.
+//! A share runs with the tests. More of it: `SCRIPTS=1000000 cargo test --workspace --test commands differential_scripts`; `SEED=n` begins elsewhere.
 
 use crate::support::peer::Peer;
 use crate::support::{Server, show, values};

@@ -1,6 +1,6 @@
 //! Faults that are put into the rules of sharing on purpose, one at a time, to show that the simulator would find them.
 //!
-//! [`breaks`] is the constant `false` unless the feature `mutants` is on, which only the tests of `crates/sim` ask for.
+//! [`breaks`] is the constant `false` without debug assertions.
 
 /// A rule that is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

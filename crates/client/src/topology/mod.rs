@@ -13,7 +13,7 @@
 
 mod crawl;
 mod discovery;
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
 mod hostnames;
 mod hosts;

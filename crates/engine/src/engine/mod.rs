@@ -25,7 +25,7 @@ mod conditions;
 mod divergence;
 mod footprints;
 mod frame;
-#[cfg(any(test, feature = "fuzz"))]
+#[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
 mod handlers;
 pub mod host;

@@ -349,7 +349,6 @@ fn replies_are_fresh_committed_and_in_order_whatever_lags() {
     }
 }
 
-#[cfg(feature = "mutants")]
 #[test]
 fn those_worlds_find_each_planted_fault_of_one_history() {
     use crate::mutants::Mutant;

@@ -228,3 +228,15 @@ impl HmacContext for Hmac {
 pub fn is_url(text: &str) -> bool {
     url::Url::parse(text).is_ok() && text.parse::<http::Uri>().is_ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::is_url;
+
+    #[test]
+    fn an_international_host_is_accepted_in_its_ascii_form() {
+        assert!(is_url("https://xn--bcher-kva.example:9000"));
+        assert!(is_url("https://S3.Example.com"));
+        assert!(!is_url("https://bücher.example"));
+    }
+}

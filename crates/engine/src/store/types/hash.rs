@@ -47,7 +47,7 @@ impl DataType for HashRef<'_> {
         false
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self) {
         let earliest = self.expiries().map(|(_, at)| at).min();
         assert!(self.expiry_bound() <= earliest && self.expiry_bound().is_some() == earliest.is_some());
@@ -55,7 +55,7 @@ impl DataType for HashRef<'_> {
         assert!(self.iter().all(|(field, _)| self.contains(&field.to_vec())));
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &[
             "HGETALL K",

@@ -37,7 +37,7 @@ impl DataType for &List {
         true
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self) {
         let forwards: Vec<_> = self.iter().collect();
         assert_eq!(forwards.len(), self.len());
@@ -45,7 +45,7 @@ impl DataType for &List {
         assert!(backwards.eq(forwards.into_iter().rev()), "a list reads the same from both ends");
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &[
             "LRANGE K 0 -1",

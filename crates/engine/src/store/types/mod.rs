@@ -42,11 +42,11 @@ pub(crate) trait DataType: Copy {
     fn is_ordered(self) -> bool;
 
     /// For the fuzzers: reads the value in every way there is, and panics if the results disagree.
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self);
 
     /// For the fuzzers: requests that read and change a value of this type. `K` stands for the key, `L` for a long element.
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str];
 }
 

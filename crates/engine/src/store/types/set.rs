@@ -33,13 +33,13 @@ impl DataType for &Set {
         false
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self) {
         assert_eq!(self.iter().count(), self.len());
         assert!(self.iter().all(|member| self.contains(&member.to_vec())));
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &[
             "SMEMBERS K",

@@ -81,7 +81,7 @@ impl DataType for &Stream {
         true
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self) {
         let log = self.log();
         let ids: Vec<_> = log.iter().map(|entry| entry.id).collect();
@@ -105,7 +105,7 @@ impl DataType for &Stream {
         }
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &[
             "XINFO STREAM K FULL",

@@ -52,12 +52,12 @@ impl DataType for Text<'_> {
         true
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self) {
         assert!(self.0.string(&mut [0; 20]).is_some(), "a key holds no member or score");
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &["GETRANGE K 0 -1", "INCR K", "APPEND K 5", "SETRANGE K 3 a", "STRLEN K", "INCRBYFLOAT K 1.5"]
     }

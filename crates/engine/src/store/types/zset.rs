@@ -42,7 +42,7 @@ impl DataType for &ZSet {
         true
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn verify(self) {
         let forwards: Vec<_> = self.iter().collect();
         let backwards = self.iter_back_from(self.len().wrapping_sub(1));
@@ -52,7 +52,7 @@ impl DataType for &ZSet {
         }
     }
 
-    #[cfg(any(test, feature = "fuzz"))]
+    #[cfg(any(test, debug_assertions, feature = "fuzz"))]
     fn probes(self) -> &'static [&'static str] {
         &[
             "ZREVRANGE K 0 -1 WITHSCORES",
