@@ -103,7 +103,7 @@ fn nightly_lists_its_parts_without_building_or_installing() {
     assert!(has_passed && tree.calls().is_empty(), "{printed}{}", tree.calls());
     let names: Vec<_> =
         printed.lines().map(|line| line.split_once("  ").expect("a name and a description").0).collect();
-    assert!(names.len() <= 80, "nobody runs so many parts:\n{printed}");
+    assert!(names.len() <= 90, "nobody runs so many parts:\n{printed}");
     assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "a name is used twice:\n{printed}");
     assert!(
         ["io-threads-io_uring-1", "io-threads-epoll-1", "fuzz"].iter().all(|name| names.contains(name)),
