@@ -12,6 +12,7 @@ pub mod impostor;
 pub mod logs;
 pub mod long_link;
 mod ports;
+pub mod proxy;
 pub mod sentinel;
 pub mod session;
 pub mod shards;
