@@ -28,6 +28,7 @@ pub mod topology;
 mod unreached;
 pub mod uri;
 pub mod version;
+pub mod waiting;
 
 pub use access_error::AccessError;
 pub use admin_folder::AdminFolder;

@@ -4,7 +4,7 @@ use super::node::Node;
 use super::progress_bar;
 use client::Info;
 use client::reply::text;
-use std::thread::sleep;
+use client::waiting::{poll, poll_within};
 use std::time::{Duration, Instant};
 
 /// So many full syncs without a link mean that the next one will fail too.
@@ -14,10 +14,10 @@ const FULL_SYNCS_MAX: u64 = 3;
 pub fn await_link(from: &mut Node, to: &mut Node, patience: Duration) -> Result<(), String> {
     let bar = progress_bar("{msg} {wide_bar} {bytes}/{total_bytes} {bytes_per_sec}", 0);
     let (syncs_before, mut active_at) = (from.report()?.count("sync_full"), Instant::now());
-    loop {
+    poll(Duration::from_millis(50), || {
         let (source, target) = (from.report()?, to.report()?);
         if target.info.history().is_fed_by(source.info.history()) || target.info.is_primary() {
-            return Ok(());
+            return Ok(Some(()));
         }
         let (read, loaded) = (target.count("master_sync_read_bytes"), target.count("loading_loaded_bytes"));
         let is_loading = target.info.get("loading") == "1" || target.info.get("async_loading") == "1";
@@ -40,34 +40,30 @@ pub fn await_link(from: &mut Node, to: &mut Node, patience: Duration) -> Result<
         } else if active_at.elapsed() > patience {
             "gets no link"
         } else {
-            sleep(Duration::from_millis(50));
-            continue;
+            return Ok(None);
         };
         let cause = match target.info.get("master_stream_error") {
             "" => String::new(),
             error => format!(" ({error:.200})"),
         };
-        return Err(format!(
+        Err(format!(
             "{to} {trouble}{cause}. Its log has the cause. It keeps trying to follow {from} until REPLICAOF NO ONE"
-        ));
-    }
+        ))
+    })
 }
 
 /// Waits until the target has all that the source has written so far. Returns whether that took less than `limit`.
 pub fn catch_up(from: &mut Node, to: &mut Node, limit: Duration) -> Result<bool, String> {
-    let (deadline, source) = (Instant::now() + limit, from.report()?);
-    loop {
+    let began = Instant::now();
+    let source = from.report()?;
+
+    let caught_up = poll_within(limit.saturating_sub(began.elapsed()), Duration::from_millis(2), |_| {
         let target = to.report()?;
-        if target.info.history().is_fed_by(source.info.history())
-            && target.count("slave_repl_offset") >= source.count("master_repl_offset")
-        {
-            return Ok(true);
-        }
-        if Instant::now() >= deadline {
-            return Ok(false);
-        }
-        sleep(Duration::from_millis(2));
-    }
+        let has_all = target.info.history().is_fed_by(source.info.history())
+            && target.count("slave_repl_offset") >= source.count("master_repl_offset");
+        Ok::<_, String>(has_all.then_some(()))
+    })?;
+    Ok(caught_up.is_some())
 }
 
 /// Whether a primary's `INFO` has this replica online, as `FAILOVER TO` demands. Redis and Valkey say so only when the process of the

@@ -6,6 +6,7 @@ use super::load::Shared;
 use super::state::Event;
 use super::threads::Sender;
 use client::Info;
+use client::waiting::{holds_within, poll_within};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -75,10 +76,7 @@ impl Drop for Archiver {
     fn drop(&mut self) {
         // A process that has ended needs no signal.
         let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
-        let deadline = Instant::now() + PATIENCE;
-        while self.process.try_wait().is_ok_and(|end| end.is_none()) && Instant::now() < deadline {
-            std::thread::sleep(POLL_PERIOD);
-        }
+        holds_within(PATIENCE, POLL_PERIOD, || !matches!(self.process.try_wait(), Ok(None)));
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -95,9 +93,7 @@ pub struct Operator {
 impl Operator {
     pub fn run(&self, shared: &Shared, events: &Sender) {
         let say = |text: String| events.send(Event::Archive { text });
-        while seed(shared).is_err() {
-            std::thread::sleep(POLL_PERIOD);
-        }
+        holds_within(Duration::MAX, POLL_PERIOD, || seed(shared).is_ok());
         say(format!(
             "{KEYS} keys up:order:N are written and go to {}. x deletes all keys, and u undoes that",
             self.place.folder.display()
@@ -178,17 +174,15 @@ fn flush(shared: &Shared, say: &dyn Fn(String)) -> Result<(), Error> {
 
 /// Waits until the archive has all that is written by now.
 fn await_archive(shared: &Shared) -> Result<(), Error> {
-    let (deadline, mut wanted) = (Instant::now() + PATIENCE, None);
-    while Instant::now() < deadline {
+    let mut wanted = None;
+    let caught_up = poll_within(PATIENCE, POLL_PERIOD, |_| {
         let info = Info::of(&call(shared, &[b"INFO", b"replication"])?);
         let end = info.number("master_repl_offset");
         let wanted = *wanted.get_or_insert(end);
-        if info.get("archive_lag_bytes").parse::<u32>().is_ok_and(|lag| end - i64::from(lag) >= wanted) {
-            return Ok(());
-        }
-        std::thread::sleep(POLL_PERIOD);
-    }
-    Err(Error::ArchiveStalls)
+        let has_all = info.get("archive_lag_bytes").parse::<u32>().is_ok_and(|lag| end - i64::from(lag) >= wanted);
+        Ok::<_, Error>(has_all.then_some(()))
+    })?;
+    caught_up.ok_or(Error::ArchiveStalls)
 }
 
 #[cfg(test)]

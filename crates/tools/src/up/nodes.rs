@@ -15,6 +15,7 @@ use super::certificates::Certificates;
 use super::error::Error;
 use super::{NAME, Options, cluster, relay};
 use client::uri::Target;
+use client::waiting::holds_within;
 use client::{Connection, Link};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
@@ -25,6 +26,8 @@ use std::time::{Duration, Instant};
 
 /// How long a process may take to start or stop.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between two looks at a process that starts or stops.
+const POLL_PERIOD: Duration = Duration::from_millis(10);
 /// How long connecting may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long a command may take.
@@ -294,25 +297,20 @@ impl Node {
     }
 
     fn wait_until_ready(&mut self, deadline: Instant) -> Result<(), Error> {
-        loop {
+        let mut is_up = false;
+        holds_within(deadline.saturating_duration_since(Instant::now()), POLL_PERIOD, || {
             let info = self.endpoint().call(&[b"INFO", b"replication"]).ok();
-            let is_up = info.is_some();
-            let is_linked = info.and_then(|info| {
-                info.as_bytes().map(|text| !String::from_utf8_lossy(text).contains("link_status:down"))
-            });
-            if is_linked == Some(true) {
-                return Ok(());
-            }
-            let late = Instant::now() > deadline;
-            if self.has_ended() || (late && !is_up) {
-                return Err(Error::NotStarted { port: self.port, log: self.last_words() });
-            }
-            if late {
-                // The server answers, so the user can see why it is not linked to its primary.
-                return Ok(());
-            }
-            std::thread::sleep(Duration::from_millis(20));
+            is_up = info.is_some();
+
+            let text = info.as_ref().and_then(|info| info.as_bytes()).map(String::from_utf8_lossy);
+            text.is_some_and(|text| !text.contains("link_status:down")) || self.has_ended()
+        });
+
+        // A server that answers without a link counts as started, so that the user can see why the link is down.
+        if !is_up || self.has_ended() {
+            return Err(Error::NotStarted { port: self.port, log: self.last_words() });
         }
+        Ok(())
     }
 
     /// Whether the process has ended.
@@ -383,13 +381,8 @@ impl Node {
         // A frozen process would not act on the signal to stop. A process that has just exited needs neither signal.
         let _ = self.thaw();
         let _ = self.endpoint().call(&[b"SHUTDOWN", b"NOW"]);
-        let deadline = Instant::now() + TIMEOUT;
-        while !self.has_ended() {
-            if Instant::now() > deadline {
-                self.kill();
-                break;
-            }
-            std::thread::sleep(Duration::from_millis(10));
+        if !holds_within(TIMEOUT, POLL_PERIOD, || self.has_ended()) {
+            self.kill();
         }
     }
 }

@@ -6,6 +6,7 @@ use super::{Options, TICK};
 use crate::init::folders::{SERVER_FILE, name_of};
 use base::machine::Machine;
 use client::Connection;
+use client::waiting::poll_within;
 use resp::Value;
 use std::io::{self, BufRead, BufReader};
 use std::ops::Range;
@@ -101,7 +102,7 @@ impl Stage<'_> {
     /// Tells the next step, after a pause.
     fn tell(&self, text: &str) -> Result<(), Error> {
         let end = Instant::now() + PAUSE;
-        self.wait("the end of a pause", end + PATIENCE, || Ok(Instant::now() >= end))?;
+        self.wait("the end of a pause", || Ok(Instant::now() >= end))?;
         print(&format!("\n# {text}"))
     }
 
@@ -109,20 +110,21 @@ impl Stage<'_> {
         self.stop.load(Ordering::Relaxed)
     }
 
-    fn wait(&self, what: &str, deadline: Instant, mut is_so: impl FnMut() -> Result<bool, Error>) -> Result<(), Error> {
-        while !is_so()? {
-            if self.is_stopped() || Instant::now() >= deadline {
-                return Err(Error::Step(format!("it waited in vain for {what}")));
+    fn wait(&self, what: &str, mut is_so: impl FnMut() -> Result<bool, Error>) -> Result<(), Error> {
+        let in_vain = || Error::Step(format!("it waited in vain for {what}"));
+        let outcome = poll_within(PATIENCE, TICK, |_| {
+            if is_so()? {
+                return Ok(Some(()));
             }
-            std::thread::sleep(TICK);
-        }
-        Ok(())
+            if self.is_stopped() { Err(in_vain()) } else { Ok(None) }
+        })?;
+        outcome.ok_or_else(in_vain)
     }
 
     /// Shows the table as soon as the group is healthy and has a standby site.
     fn show_group(&self) -> Result<(), Error> {
         let mut table = Vec::new();
-        self.wait("a healthy group", Instant::now() + PATIENCE, || {
+        self.wait("a healthy group", || {
             table = vec!["$ rekindle group".to_owned()];
             let is_healthy = self.run("group", |line| {
                 table.push(line.to_owned());
@@ -140,9 +142,7 @@ impl Stage<'_> {
     /// Says what has become of the application's writes, once it has written again.
     fn show_writes(&self, ledger: &Ledger) -> Result<(), Error> {
         let before = ledger.acknowledged.load(Ordering::Relaxed);
-        self.wait("a write", Instant::now() + PATIENCE, || {
-            Ok(ledger.acknowledged.load(Ordering::Relaxed) > before + 1)
-        })?;
+        self.wait("a write", || Ok(ledger.acknowledged.load(Ordering::Relaxed) > before + 1))?;
         let (acknowledged, lost) =
             (ledger.acknowledged.load(Ordering::Relaxed), ledger.lost.swap(0, Ordering::Relaxed));
         print(&format!(

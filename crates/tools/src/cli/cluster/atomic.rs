@@ -5,6 +5,7 @@ use super::node::Node;
 use super::{Failure, Result};
 use crate::jobs::Job;
 use base::slots::SlotSet;
+use client::waiting::poll;
 use std::time::Duration;
 
 const POLL: Duration = Duration::from_millis(50);
@@ -46,13 +47,13 @@ pub fn require_none_stuck(group: &mut Group) -> Result {
 
 /// Waits until a job has ended on a node, and returns it, unless the node keeps no record. The nodes end a job that is stuck.
 fn await_end(node: &mut Node, is_it: impl Fn(&Job) -> bool, show: impl Fn(&str)) -> Result<Option<Job>> {
-    loop {
-        match jobs(node)?.into_iter().find(&is_it) {
-            Some(job) if job.is_running() => show(&job.state),
-            ended => return Ok(ended),
+    poll(POLL, || match jobs(node)?.into_iter().find(&is_it) {
+        Some(job) if job.is_running() => {
+            show(&job.state);
+            Ok(None)
         }
-        std::thread::sleep(POLL);
-    }
+        ended => Ok(Some(ended)),
+    })
 }
 
 /// Moves the slots if both nodes can. `show` is told the job's states.

@@ -4,7 +4,8 @@ use super::node::Node;
 use super::{Failure, Result, joined, show_progress};
 use crate::cli::options::Options;
 use client::listing::{Address, Line};
-use std::time::{Duration, Instant};
+use client::waiting::poll_within;
+use std::time::Duration;
 
 /// How long the nodes may take to agree.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -136,22 +137,25 @@ impl<'a> Group<'a> {
 
     /// Prints a dot for each second, and soon the hint.
     pub fn wait(&mut self, what: &str, hint: &str, mut holds: impl FnMut(&mut Self) -> Result<bool>) -> Result {
-        let (began, mut dots) = (Instant::now(), 0);
-        while !holds(self)? {
-            if began.elapsed() > PATIENCE {
-                return Err(Failure::Finding(format!(
-                    "\n[ERR] The nodes do not {what} after {} seconds. {hint}",
-                    PATIENCE.as_secs()
-                )));
+        let mut dots = 0;
+        let has_held = poll_within(PATIENCE, POLL, |waited| -> Result<_> {
+            if holds(self)? {
+                return Ok(Some(()));
             }
-            if began.elapsed().as_secs() > dots {
+
+            if waited.elapsed().as_secs() > dots {
                 show_progress(".");
                 dots += 1;
                 if dots == DOTS_BEFORE_HINT {
                     println!("\n*** The nodes do not {what} yet. {hint}");
                 }
             }
-            std::thread::sleep(POLL);
+            Ok(None)
+        })?;
+
+        if has_held.is_none() {
+            let seconds = PATIENCE.as_secs();
+            return Err(Failure::Finding(format!("\n[ERR] The nodes do not {what} after {seconds} seconds. {hint}")));
         }
         if dots > 0 {
             println!();

@@ -5,11 +5,12 @@ use crate::cli::options::Options;
 use base::slots::{SLOTS, Slot, SlotSet};
 use client::listing::{Address, Line};
 use client::uri::Target;
+use client::waiting::poll_within;
 use client::{Connection, Pipeline, Prefer, reason};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// Requests that are sent before their replies are read. So few replies fit into the socket's buffers.
 const PIPELINED: usize = 512;
@@ -66,14 +67,12 @@ impl Link {
 
     /// Asks again while the node loads its data, as a replica does just after it was given another primary.
     pub fn call(&mut self, words: &[&[u8]]) -> Result<Value> {
-        let end = Instant::now() + LOADING_PATIENCE;
-        loop {
-            let reply = self.call_raw(words)?;
-            if !is_loading(&reply) || Instant::now() >= end {
-                return self.checked(reply);
-            }
-            std::thread::sleep(LOADING_POLL);
-        }
+        let mut reply = Value::Null;
+        poll_within(LOADING_PATIENCE, LOADING_POLL, |_| -> Result<_> {
+            reply = self.call_raw(words)?;
+            Ok((!is_loading(&reply)).then_some(()))
+        })?;
+        self.checked(reply)
     }
 
     /// Sends a request whose words are separated by spaces.

@@ -3,6 +3,7 @@
 use super::events::Events;
 use crate::migrate::node::Node;
 use client::feed::{self, Answer, Snapshot};
+use client::waiting::poll_within;
 use client::{Connection, Failure, Refusal};
 use resp::{Args, Limits, RequestParser, Status};
 use spec::request_keys::KeyCache;
@@ -136,16 +137,17 @@ impl Stream {
     /// Waits until all writes that the source has made so far have been noted.
     pub fn catch_up(&self, from: &mut Node, patience: Duration) -> Result<(), String> {
         let end = from.report()?.info.history().offset.unsigned_abs();
-        let (mut reached, mut since) = (self.offset()?, Instant::now());
-        while reached < end {
-            std::thread::sleep(Duration::from_millis(2));
-            match self.offset()? {
-                offset if offset > reached => (reached, since) = (offset, Instant::now()),
-                _ if since.elapsed() > patience => return Err(format!("the replication stream of {from} stalls")),
-                _ => {}
+        let mut reached = 0;
+
+        let caught_up = poll_within(patience, Duration::from_millis(2), |standstill| {
+            let offset = self.offset()?;
+            if offset > reached {
+                reached = offset;
+                standstill.note_progress();
             }
-        }
-        Ok(())
+            Ok::<_, String>((offset >= end).then_some(()))
+        })?;
+        caught_up.ok_or_else(|| format!("the replication stream of {from} stalls"))
     }
 }
 
