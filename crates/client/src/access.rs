@@ -119,7 +119,12 @@ impl Access {
 
     /// The server that an argument names, with its credentials. As in `redis-cli`, the options take precedence over a URI.
     pub fn target(&self, server: Option<&str>) -> Result<Target, AccessError> {
-        let group = KnownGroup::from_env(Role::Admin)?;
+        self.target_within(server, Duration::ZERO)
+    }
+
+    /// The same as [`Access::target`], for a tool whose `--timeout` gives the group of `REKINDLE_GROUP` more time to answer.
+    pub fn target_within(&self, server: Option<&str>, patience: Duration) -> Result<Target, AccessError> {
+        let group = KnownGroup::from_env(Role::Admin)?.map(|group| group.with_patience(patience));
         let (named, mut target) = (Named::by(server, group.as_ref()), Target::default());
         if let Named::Server(server, _) = named {
             target.apply_uri(&as_uri(server)).map_err(AccessError::Uri)?;

@@ -40,17 +40,25 @@ pub fn has_group() -> bool {
 pub struct KnownGroup {
     folder: AdminFolder,
     role: Role,
+    /// The least time that the machines get for an answer, beside the constants above.
+    patience: Duration,
 }
 
 impl KnownGroup {
     /// Opens the admin folder, if `REKINDLE_GROUP` names one.
     pub fn from_env(role: Role) -> Result<Option<Self>, AccessError> {
-        Ok(AdminFolder::from_env()?.map(|folder| Self { folder, role }))
+        Ok(AdminFolder::from_env()?.map(|folder| Self { folder, role, patience: Duration::ZERO }))
     }
 
     /// Opens a server's folder, if `path` is one. Its only login is that of the servers, which may run `INFO`.
     pub fn of_server(path: &Path) -> Result<Option<Self>, FolderError> {
-        Ok(AdminFolder::of_server(path)?.map(|folder| Self { folder, role: Role::Server }))
+        Ok(AdminFolder::of_server(path)?.map(|folder| Self { folder, role: Role::Server, patience: Duration::ZERO }))
+    }
+
+    /// Waits at least this long for an answer that decides which machine is the primary, or whether a host belongs to the group.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// The archive that an argument names, or else the group's archive.
@@ -105,7 +113,7 @@ impl KnownGroup {
             }
 
             let secure = Target { is_secure: true, tls, ..Target::default() };
-            Connection::target(&secure.at(&target.address()), MEMBERSHIP_WAIT).is_ok()
+            Connection::target(&secure.at(&target.address()), MEMBERSHIP_WAIT.max(self.patience)).is_ok()
         })
     }
 
@@ -190,13 +198,15 @@ impl KnownGroup {
     ) -> Survey<T> {
         let mut survey = Survey { machines: self.folder.machines().to_vec(), answers: Vec::new(), decision: None };
         crate::names::prepare(survey.machines.iter().map(|machine| machine.host.as_str()));
-        let (deadline, (sender, news)) = (Instant::now() + limit, mpsc::channel());
+        let deadline = Instant::now() + limit.max(self.patience);
+        let answer_wait = ANSWER_WAIT.max(self.patience);
+        let (sender, news) = mpsc::channel();
         let mut nodes = BTreeSet::new();
         loop {
             while let Some(machine) = survey.machines.get(survey.answers.len()) {
                 let (at, mut link, sender) = (survey.answers.len(), Link::new(endpoint.at(machine)), sender.clone());
                 let ask = move || {
-                    while sender.send((at, link.retry(ANSWER_WAIT, ask_server))).is_ok() {
+                    while sender.send((at, link.retry(answer_wait, ask_server))).is_ok() {
                         std::thread::sleep(POLL);
                     }
                 };

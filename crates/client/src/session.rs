@@ -3,7 +3,7 @@
 use crate::reply::{self, Page, Redirection};
 use crate::topology::{Answer, Report};
 use crate::uri::Target;
-use crate::{Connection, Info, Pipeline, Prefer, Unreached};
+use crate::{Cause, Connection, Info, Pipeline, Prefer, Unreached};
 use resp::Value;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -118,6 +118,13 @@ pub enum Failure {
     NotAsked,
     /// No trusted source shows that the server belongs to the group. A server's own survey does not connect to such a server.
     Stranger,
+}
+
+impl Failure {
+    /// Whether the server has not answered at all, and so may only be slow. A port that refuses connections has answered.
+    pub fn is_silence(&self) -> bool {
+        matches!(self, Self::Unreachable(why) if why.cause == Cause::Silent)
+    }
 }
 
 impl From<io::Error> for Failure {

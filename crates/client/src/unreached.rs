@@ -62,7 +62,12 @@ impl From<io::Error> for Unreached {
 
 impl From<HandshakeError> for Unreached {
     fn from(error: HandshakeError) -> Self {
-        let cause = if let HandshakeError::Refused(_, Some(why)) = error { Cause::Distrusted(why) } else { Cause::Tls };
+        let cause = match &error {
+            HandshakeError::Refused(_, Some(why)) => Cause::Distrusted(*why),
+            // The kernel accepts connections for a frozen server, which then sends no handshake.
+            HandshakeError::TimedOut => Cause::Silent,
+            HandshakeError::Refused(_, None) | HandshakeError::Settings(_) | HandshakeError::Io(_) => Cause::Tls,
+        };
         Self::new(cause, error.to_string())
     }
 }
@@ -99,5 +104,6 @@ mod tests {
         ] {
             assert_eq!(Unreached::from(error).cause, cause);
         }
+        assert_eq!(Unreached::from(HandshakeError::TimedOut).cause, Cause::Silent);
     }
 }

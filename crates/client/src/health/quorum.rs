@@ -83,7 +83,9 @@ fn not_founded(topology: &Topology, servers: &[Member], found: &mut Findings) {
         let reason = "No server that answers has the data of the commit quorum, so it serves no data.";
         let cure = "Start the machines that are down. If all have damaged files, restore the archive, \
             or repair the files that one server has set aside: docs/reference/quorum.md has the steps under Bad disks.";
-        return found.add(Critical, "quorum-lost", &nodes, reason, cure).summarize("No server has the data");
+        return found
+            .add(Critical, "quorum-lost", &nodes, reason, cure)
+            .summarize("No server that answers has the data");
     }
     let Some(founder) = founders.max_by_key(|server| topology.replicas_of(server.at).len()) else { return };
     let (name, wanted) = (machine_name(founder.node), founder.quorum.voters_wanted);

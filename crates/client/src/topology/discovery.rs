@@ -114,7 +114,7 @@ struct Turn {
 }
 
 impl Turn {
-    fn run<T>(self, visit: &Visit<T>) -> Result<T, Failure> {
+    fn run<T>(self, visit: &dyn Fn(&mut Session) -> Result<T, Failure>) -> Result<T, Failure> {
         let kept = self.sessions.lock().remove(&self.question);
         // The node may have closed a session that was kept.
         let again = kept.and_then(|mut session| {
@@ -219,6 +219,34 @@ impl Discovery {
 
     /// Asks the first address and the remembered nodes in `seeds`. `name` is the group's name among sentinels. Does not listen for hellos.
     pub fn revisit(&self, seeds: &[Question], name: Option<&str>) -> Topology {
+        let mut crawl = self.begin_revisit(seeds, name);
+        self.ask_all(&mut crawl, &mut (Instant::now() + self.timeout * TIMEOUTS_MAX));
+        self.finish_revisit(crawl)
+    }
+
+    /// Revisits the group for a caller with time limits of its own. `ask` gets questions and the group's name among sentinels, and
+    /// returns the outcome of [`Discovery::examine`] for each question.
+    pub fn revisit_by(
+        &self,
+        seeds: &[Question],
+        mut ask: impl FnMut(&[Question], Option<&str>) -> Vec<Result<Answer, Failure>>,
+    ) -> Topology {
+        let mut crawl = self.begin_revisit(seeds, None);
+        loop {
+            let questions = crawl.poll_questions();
+            if questions.is_empty() {
+                return self.finish_revisit(crawl);
+            }
+
+            self.look_up_names(&questions);
+            let outcomes = ask(&questions, crawl.name());
+            for (question, outcome) in questions.iter().zip(outcomes) {
+                crawl.handle_answer(question, outcome);
+            }
+        }
+    }
+
+    fn begin_revisit(&self, seeds: &[Question], name: Option<&str>) -> Crawl {
         let mut crawl = Crawl::new(self.first.clone(), self.name.as_deref().or(name).map(str::to_owned));
         for machine in &self.machines {
             crawl.add(machine.clone(), Standing::Member);
@@ -226,11 +254,27 @@ impl Discovery {
         for seed in seeds {
             crawl.add_seed(seed.clone());
         }
-        self.ask_all(&mut crawl, &mut (Instant::now() + self.timeout * TIMEOUTS_MAX));
+        crawl
+    }
+
+    fn finish_revisit(&self, mut crawl: Crawl) -> Topology {
         crawl.handle_lookups(crate::names::last_found);
         let topology = crawl.finish();
         self.sessions.keep_only(&topology);
         topology
+    }
+
+    /// Asks one node for its state, on the calling thread. `name` is the group's name among sentinels.
+    pub fn examine(&self, question: &Question, name: Option<&str>) -> Result<Answer, Failure> {
+        let visit = asking(name, self.asker());
+        let (answer, _) = self.turn(question, Instant::now() + self.timeout).run(&*visit)?;
+        Ok(answer)
+    }
+
+    /// Sends one node commands, on the calling thread. If a kept session fails, they are sent again on a new one.
+    pub fn call(&self, node: &Node, commands: &Pipeline) -> Result<Vec<Value>, Failure> {
+        let turn = self.turn(&node.question(), Instant::now() + self.timeout);
+        turn.run(&|session: &mut Session| session.pipeline(commands))
     }
 
     /// Sends these nodes the same commands, each with the password that it got in the discovery. Returns each node's replies.
@@ -318,7 +362,7 @@ impl Discovery {
             {
                 let limit = deadline.min(Instant::now() + self.timeout);
                 let (sender, visit, turn) = (sender.clone(), visit.clone(), self.turn(question, limit));
-                match spawn(Box::new(move || _ = sender.send((at, turn.run(&visit))))) {
+                match spawn(Box::new(move || _ = sender.send((at, turn.run(&*visit))))) {
                     Ok(()) => running.push_back((at, limit)),
                     Err(error) => take(at, Err(error.into())),
                 }

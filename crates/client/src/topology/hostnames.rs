@@ -18,7 +18,7 @@ pub(super) fn join(nodes: &mut Vec<Node>, teller: &Address, lines: &[Line], host
 
         let is_twin = |other: &Node| {
             let is_announced = announced.as_ref().is_some_and(|name| other.has_address(name));
-            let is_same = match (is_silent(&nodes[at]), is_silent(other)) {
+            let is_same = match (is_unreachable(&nodes[at]), is_unreachable(other)) {
                 (true, true) => {
                     is_announced || other.address.port == address.port && hosts.are_same(&other.address, &address)
                 }
@@ -30,7 +30,7 @@ pub(super) fn join(nodes: &mut Vec<Node>, teller: &Address, lines: &[Line], host
             is_same && !listed.iter().any(|address| other.has_address(address))
         };
         match nodes.iter().position(is_twin) {
-            Some(twin) if is_silent(&nodes[twin]) => absorb(nodes, at, twin),
+            Some(twin) if is_unreachable(&nodes[twin]) => absorb(nodes, at, twin),
             Some(twin) => absorb(nodes, twin, at),
             None => {}
         }
@@ -45,7 +45,7 @@ fn own_name(line: &Line, lines: &[Line]) -> Option<Address> {
     if holders.count() == 1 { Some(name) } else { None }
 }
 
-fn is_silent(node: &Node) -> bool {
+fn is_unreachable(node: &Node) -> bool {
     matches!(node.report, Err(Failure::Unreachable(_)))
 }
 

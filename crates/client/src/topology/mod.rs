@@ -174,6 +174,11 @@ impl Node {
         }
     }
 
+    /// Whether the node has not answered at all, and so may only be slow.
+    pub fn is_silent(&self) -> bool {
+        self.report.as_ref().is_err_and(Failure::is_silence)
+    }
+
     /// The question that asks this node again, with the same password.
     pub fn question(&self) -> Question {
         Question { address: self.asked_at.clone(), standing: self.standing }
@@ -194,6 +199,17 @@ impl Topology {
     /// The node that has this address.
     pub fn find(&self, address: &Address) -> Option<usize> {
         self.nodes.iter().position(|node| node.has_address(address))
+    }
+
+    /// The addresses of the [silent](Node::is_silent) nodes.
+    pub fn silent(&self) -> Vec<Address> {
+        self.nodes.iter().filter(|node| node.is_silent()).map(|node| node.address.clone()).collect()
+    }
+
+    /// Those of [`Topology::silent`] whose nodes have one of these addresses.
+    pub fn silent_among(&self, addresses: &[Address]) -> Vec<Address> {
+        let is_meant = |node: &&Node| node.is_silent() && addresses.iter().any(|address| node.has_address(address));
+        self.nodes.iter().filter(is_meant).map(|node| node.address.clone()).collect()
     }
 
     /// The nodes that have answered, except the one at the first address. The next survey asks them too, in case that address is gone.

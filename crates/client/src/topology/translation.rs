@@ -20,7 +20,7 @@ fn find(nodes: &[Node], teller: &Node, named: &Address) -> Option<usize> {
     nodes.iter().position(|node| node.address == address || node.aliases.contains(&address))
 }
 
-fn is_silent(node: &Node) -> bool {
+fn is_unreachable(node: &Node) -> bool {
     matches!(node.report, Err(Failure::Unreachable(_)))
 }
 
@@ -34,7 +34,9 @@ fn primary_of(nodes: &[Node], replica: &Node) -> Option<usize> {
 /// that replica as online. Returns the indices of the silent node and the answering node.
 fn primary_twice(nodes: &[Node]) -> Option<(usize, usize)> {
     for (at, replica) in nodes.iter().enumerate() {
-        let Some(silent) = primary_of(nodes, replica).filter(|primary| is_silent(&nodes[*primary])) else { continue };
+        let Some(silent) = primary_of(nodes, replica).filter(|primary| is_unreachable(&nodes[*primary])) else {
+            continue;
+        };
         let feeds = |node: &Node| {
             let Some((primary, own)) = node.server().zip(replica.server()) else { return false };
             let mut listed = primary.replication.replicas.iter();
@@ -66,7 +68,7 @@ fn replica_twice(nodes: &[Node]) -> Option<(usize, usize)> {
             known.retain(|other| Some(nodes[*other].address.port) == own.port);
         }
         if let [silent] = known[..]
-            && is_silent(&nodes[silent])
+            && is_unreachable(&nodes[silent])
         {
             return Some((silent, at));
         }
