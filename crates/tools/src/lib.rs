@@ -9,6 +9,7 @@ pub mod doctor;
 mod findings;
 pub mod group;
 pub mod init;
+mod inquiry;
 mod jobs;
 pub mod links;
 pub mod migrate;

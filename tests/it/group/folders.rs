@@ -56,7 +56,7 @@ fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_i
     wait_until(PATIENCE, || shop.admin(far).call(&["GET", "k"]).as_bytes() == Some(b"v"));
     (0..3).for_each(|machine| shop.kill(machine));
     // Without an answer, no configuration file is written that would lack a site or a zone.
-    run_from(&shop, "older", &["init", "--renew"]).expect(0, &["is unchecked", "no rekindle.conf was written"]);
+    run_from(&shop, "older", &["init", "--renew"]).expect(1, &["is unchecked", "no rekindle.conf was written"]);
     assert!(!fs::exists(shop.folder.file(&format!("older/127.0.0.1-{}/rekindle.conf", shop.port(0)))).unwrap());
     run_from(&shop, "older", &["group", "recover", "--yes", "--timeout", "1"])
         .expect(1, &["name a machine that it lacks"]);
@@ -74,18 +74,11 @@ fn a_copy_from_before_the_founding_writes_no_file_without_its_zone() {
     copy_admin(&shop, "backup");
     let file = shop.folder.file(&format!("backup/127.0.0.1-{}/rekindle.conf", shop.port(1)));
 
-    run_from(&shop, "backup", &["init", "--renew"]).expect(0, &["is unchecked", "no rekindle.conf was written"]);
+    run_from(&shop, "backup", &["init", "--renew"]).expect(1, &["is unchecked", "no rekindle.conf was written"]);
     assert!(!fs::exists(&file).unwrap());
 
     shop.found();
-    // A busy server may not answer in time, so each attempt begins with the admin folder alone.
-    wait_until(PATIENCE, || {
-        for machine in 0..3 {
-            fs::remove_dir_all(shop.folder.file(&format!("backup/127.0.0.1-{}", shop.port(machine)))).unwrap();
-        }
-        run_from(&shop, "backup", &["init", "--renew"]).expect(0, &[]);
-        fs::exists(&file).unwrap()
-    });
+    run_from(&shop, "backup", &["init", "--renew"]).expect(0, &[]);
     assert!(fs::read_to_string(&file).unwrap().contains("\navailability-zone b\n"));
 }
 

@@ -3,6 +3,7 @@
 use super::decision::{Decision, Order, Request, wait};
 use super::error::{Error, Misplacement};
 use super::pending::Pending;
+use super::silence;
 use super::words::{cause, name};
 use crate::init::machines;
 use client::admin_folder::address_of;
@@ -19,7 +20,7 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
     let failure = |node: &Node| Some(cause(&node.address, node.report.as_ref().err()?));
     let failures: Vec<String> = nodes.iter().filter_map(failure).collect();
     let lacks_data = |text: &str| {
-        // The operator must not give up data that a silent or loading server may still have.
+        // The operator must not give up data that a stopped or loading server may still have.
         let loading = group.topology().servers().filter(|seen| seen.server.is_starting());
         let mut doubts = failures.clone();
         doubts.extend(loading.map(|seen| format!("{} is loading its data", name(&seen.node.address))));
@@ -29,12 +30,19 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
         wait(format!("{text}. These servers may still have it:\n  {}", doubts.join(".\n  ")))
     };
 
+    if group.topology().is_cluster() && group.shard().is_none() {
+        return Err(Error::Cluster.into());
+    }
+    if group.id().is_some() {
+        return Ok(());
+    }
+    if failures.len() == nodes.len() {
+        let pending = Pending::new(failures.join(".\n  ")).awaiting(group.topology().silent());
+        return Err(pending.because("no server answers").into());
+    }
+    hear_holders(group, named)?;
+
     match named {
-        _ if group.topology().is_cluster() && group.shard().is_none() => Err(Error::Cluster.into()),
-        _ if group.id().is_some() => Ok(()),
-        _ if failures.len() == nodes.len() => {
-            Err(Pending::new(failures.join(".\n  ")).because("no server answers").into())
-        }
         Named::Folder(_) if Release::of(group.topology()).is_some() => {
             wait("no running pod has a group. rekindle group shows what the pods wait for")
         }
@@ -51,6 +59,21 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
         )),
         Named::Member(address) => wait(format!("{} is in no commit quorum", name(address))),
     }
+}
+
+/// Waits for the silent servers that may have the data of a group of which no answering server has any.
+pub fn hear_holders(group: &Picture, named: &Named) -> Decision<()> {
+    let topology = group.topology();
+    let silent = match named {
+        Named::Folder(file) if file.founded.is_none() && Release::of(topology).is_none() => Vec::new(),
+        Named::Shard(_, line) if line.id.is_none() => Vec::new(),
+        Named::Folder(_) | Named::Shard(..) => silence::possible_holders(group),
+        Named::Member(address) => topology.silent_among(std::slice::from_ref(address)),
+    };
+    let Some(pending) = Pending::silence(topology, silent) else { return Ok(()) };
+
+    let whole = group.shard().map_or("the group".into(), |shard| format!("shard {shard}"));
+    Err(pending.because(&format!("it is unknown whether {whole} still has its data")).into())
 }
 
 /// What the operator can do about a group without a primary. `recover` is named only where it would not refuse.

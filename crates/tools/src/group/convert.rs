@@ -56,7 +56,10 @@ pub fn run(options: &Options) -> Result<(), Error> {
     let mut line = first_shard(admin.file())?;
     let mut remote =
         Remote::of_folder(admin.clone(), &Access::default(), options.timeout.for_servers())?.of_shard(&line);
-    if Release::of(&remote.topology()).is_some() {
+    // Any server can tell whether it runs in a pod.
+    let topology =
+        remote.hear_out(|topology| if topology.servers().next().is_none() { topology.silent() } else { Vec::new() });
+    if Release::of(&topology).is_some() {
         return Err(ShardError::InKubernetes.into());
     }
     remote.require_group()?;

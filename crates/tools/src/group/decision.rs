@@ -57,8 +57,10 @@ pub struct Order {
 pub struct Replies {
     /// The replies to the questions of the present look.
     answers: BTreeMap<Request, Result<Value, Failure>>,
-    /// The names of the commands that were accepted during the present wait.
-    accepted: Vec<&'static str>,
+    /// The commands that were accepted during the present wait, and how often.
+    accepted: BTreeMap<Request, usize>,
+    /// The servers of the present look that have been silent for the whole of `--timeout`.
+    overdue: Vec<Address>,
 }
 
 impl From<Pending> for Next {
@@ -99,7 +101,10 @@ impl Request {
 
     /// What the failure of this request means. Only a missing permission is final: any other failure may pass, as after a failover.
     pub fn judge(&self, failure: &Failure) -> Next {
-        let Failure::Refused(refusal) = failure else { return Pending::new(cause(&self.to, failure)).into() };
+        let Failure::Refused(refusal) = failure else {
+            let silent = if failure.is_silence() { vec![self.to.clone()] } else { Vec::new() };
+            return Pending::new(cause(&self.to, failure)).awaiting(silent).into();
+        };
         if refusal.denies_command() {
             return Error::Denied(self.to.clone(), refusal.clone()).into();
         }
@@ -148,7 +153,12 @@ impl Replies {
 
     /// How often a command of this name has been accepted during the present wait.
     pub fn times_accepted(&self, name: &str) -> usize {
-        self.accepted.iter().filter(|own| **own == name).count()
+        self.accepted.iter().filter(|(request, _)| request.name == name).map(|(_, times)| times).sum()
+    }
+
+    /// How many different commands have been accepted during the present wait. A repeated one is no progress.
+    pub fn accepted_requests(&self) -> usize {
+        self.accepted.len()
     }
 
     /// Runs `decide`, and gets it the replies that it asks for from `ask`.
@@ -169,12 +179,18 @@ impl Replies {
     }
 
     pub fn note_accepted(&mut self, request: &Request) {
-        self.accepted.push(request.name);
+        *self.accepted.entry(request.clone()).or_default() += 1;
     }
 
-    /// Drops the replies of the last look.
-    pub fn begin_look(&mut self) {
+    /// Those of these silent servers that have not been silent for the whole of `--timeout` yet.
+    pub fn still_expected(&self, silent: &[Address]) -> Vec<Address> {
+        silent.iter().filter(|address| !self.overdue.contains(address)).cloned().collect()
+    }
+
+    /// Drops the replies of the last look, and takes the servers that are `overdue` in the new one.
+    pub fn begin_look(&mut self, overdue: Vec<Address>) {
         self.answers.clear();
+        self.overdue = overdue;
     }
 }
 

@@ -80,7 +80,9 @@ pub(super) fn check(group: &Picture, file: &GroupFile, outdated: &[Address]) -> 
     let mut problems = Vec::new();
     for address in group.listed() {
         match (group.stage(address), group.server(address)) {
-            (Stage::Down(_), _) if outdated.contains(address) => problems.push(expired(&name(address))),
+            (Stage::Down(failure), _) if outdated.contains(address) && !failure.is_silence() => {
+                problems.push(expired(&name(address)));
+            }
             (Stage::Loading(_), _) => decision::caught_up(group, std::slice::from_ref(address))?,
             (stage, Some(server)) if stage.is_running() => {
                 problems.extend(check_folder(address, server, true).err().map(|error| error.to_string()));
@@ -90,7 +92,8 @@ pub(super) fn check(group: &Picture, file: &GroupFile, outdated: &[Address]) -> 
     }
     if !problems.is_empty() {
         let text = format!("{} cannot be founded yet", file.name);
-        return Err(Pending::new(problems.join(".\n  ")).because(&text).into());
+        let silent = group.topology().silent_among(group.listed());
+        return Err(Pending::new(problems.join(".\n  ")).awaiting(silent).because(&text).into());
     }
     Ok(choose_first(group)?)
 }

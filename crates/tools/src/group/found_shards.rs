@@ -167,7 +167,8 @@ fn await_servers(group: &Picture, line: &ShardLine) -> Decision<()> {
     }
 
     let text = format!("it is unknown whether shard {} still has its data", line.number());
-    Err(Pending::new(problems.join(".\n  ")).because(&text).into())
+    let silent = group.topology().silent_among(&line.addresses());
+    Err(Pending::new(problems.join(".\n  ")).awaiting(silent).because(&text).into())
 }
 
 /// Checks that the servers of a new shard answer as themselves, and are empty. Returns the first primary.

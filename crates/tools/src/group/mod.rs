@@ -10,6 +10,7 @@
 //! | `remote.rs` | the loop that looks at the group and carries decisions out |
 //! | `pending.rs`, `words.rs`, `error.rs`, `shard_error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
 //! | `choice.rs`, `voters.rs` | the decisions that several commands share |
+//! | `silence.rs` | which silent servers could change a decision |
 //! | `newcomers.rs` | the machines that need a folder |
 //! | `parts.rs` | which shards a command concerns. It makes the same decisions in each |
 //! | `bus.rs`, `primaries.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, and the primaries' places |
@@ -42,6 +43,7 @@ mod remove_shard;
 mod restart;
 mod room;
 mod shard_error;
+mod silence;
 mod spread;
 mod status;
 mod switch;
@@ -51,12 +53,13 @@ mod tests;
 mod voters;
 mod words;
 
+use crate::inquiry::{self, PATIENCE};
 use base::shard::ShardNumber;
 use clap::{CommandFactory, Subcommand};
 use client::{AdminFolder, tool};
 use error::Error;
 use parts::{Hosts, Scope};
-use remote::{PATIENCE, PATIENCE_OF_ADD, Reach, Remote, Timeout};
+use remote::{PATIENCE_OF_ADD, Reach, Remote, Timeout};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -72,7 +75,8 @@ give a member's address: as the argument, or to a command as --member.
 On a server's own machine, status needs neither: it reads /etc/rekindle.
 
 Exit status of status: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
-Any other command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.")]
+Any other command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.
+It waits until --timeout for a silent server whose answer it needs. After that, recover goes on without that server.")]
 pub struct Options {
     // For the help and the completions. `main` parses a subcommand by itself, since its exit statuses differ.
     #[command(subcommand)]
@@ -91,8 +95,8 @@ enum Command {
         /// Build these shards again without data, because all their disks are lost.
         #[arg(long, value_name = "N,…", value_delimiter = ',')]
         empty_shard: Vec<ShardNumber>,
-        /// Give up after this many seconds without progress. The default is 60.
-        #[arg(long, value_name = "SECONDS", value_parser = remote::seconds())]
+        /// Give up after this many seconds without progress, or without an answer. The default is 60.
+        #[arg(long, value_name = "SECONDS", value_parser = inquiry::seconds())]
         timeout: Option<u64>,
     },
     /// Writes the directories of new machines, and waits until their servers have caught up.

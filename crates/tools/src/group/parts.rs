@@ -3,6 +3,7 @@
 use super::error::Error;
 use super::remote::{self, Reach, Remote};
 use super::shard_error::ShardError;
+use super::silence;
 use super::words::machine_of;
 use crate::init::{self, machines, updates};
 use base::machine::Machine;
@@ -61,7 +62,7 @@ impl Shards {
         }
 
         let whole = Remote::of_folder(admin.clone(), access, patience)?;
-        let topology = whole.topology();
+        let topology = whole.hear_out(|topology| silence::of_unseen_shards(admin.file(), topology));
         let mut file = with_running_shards(admin.file(), &topology);
 
         for line in file.shards.clone() {

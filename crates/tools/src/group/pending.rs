@@ -1,8 +1,10 @@
 //! What a wait is waiting for, and whether it makes progress. No I/O.
 
-use super::words::{describe, name};
+use super::words::{cause, describe, name};
 use client::group::{Picture, Stage};
 use client::listing::Address;
+use client::topology::Topology;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// A wait is reported after this time.
@@ -21,17 +23,28 @@ pub struct Pending {
     stage: u64,
     /// The wait has also made progress if this has grown within a stage.
     amount: u64,
+    /// The silent servers whose answer could end the wait.
+    awaited: Vec<Address>,
 }
 
 impl Pending {
     /// Something that has no measure of progress.
     pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), stage: 0, amount: 0 }
+        Self { text: text.into(), stage: 0, amount: 0, awaited: Vec::new() }
+    }
+
+    /// The wait for an answer from these silent servers, if there are any.
+    pub fn silence(topology: &Topology, silent: Vec<Address>) -> Option<Self> {
+        let failure =
+            |address: &Address| Some(cause(address, topology.nodes[topology.find(address)?].report.as_ref().err()?));
+        let causes: Vec<String> = silent.iter().filter_map(failure).collect();
+        (!causes.is_empty()).then(|| Self::new(causes.join(".\n  ")).awaiting(silent))
     }
 
     /// The wait for one machine, which has no measure of progress.
     pub fn machine(group: &Picture, address: &Address) -> Self {
-        Self::new(describe(address, &group.stage(address)))
+        let silent = group.topology().silent_among(std::slice::from_ref(address));
+        Self::new(describe(address, &group.stage(address))).awaiting(silent)
     }
 
     /// The machines among these that have not caught up, if there are any.
@@ -43,7 +56,9 @@ impl Pending {
             (stage, amount) = (stage + progress.0, amount.saturating_add(progress.1));
             texts.extend((own != Stage::Ready).then(|| describe(address, &own)));
         }
-        (!texts.is_empty()).then(|| Self { text: texts.join(".\n  "), stage, amount })
+
+        let awaited = group.topology().silent_among(machines);
+        (!texts.is_empty()).then(|| Self { text: texts.join(".\n  "), stage, amount, awaited })
     }
 
     /// The wait for what `text` says, with those of these machines as its cause that have not caught up.
@@ -73,6 +88,10 @@ impl Pending {
             return Self::machine(group, &hidden.address).because(&text);
         }
         let mut voters: Vec<Address> = group.voters().into_iter().map(|voter| voter.address).collect();
+        if voters.is_empty() {
+            // No server with a list of voters has answered this look.
+            voters = super::silence::possible_holders(group);
+        }
         voters.retain(|voter| matches!(group.stage(voter), Stage::Down(_) | Stage::Loading(_) | Stage::Stranger));
         let whole = group.shard().map_or("the group".into(), |shard| format!("shard {shard}"));
         Self::with_machines(&format!("{whole} has no primary"), group, &voters)
@@ -81,6 +100,16 @@ impl Pending {
     /// The sentence, without a full stop.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// The silent servers whose answer could end the wait.
+    pub fn awaited(&self) -> &[Address] {
+        &self.awaited
+    }
+
+    /// The same wait, which an answer from one of these silent servers could end.
+    pub fn awaiting(self, awaited: Vec<Address>) -> Self {
+        Self { awaited, ..self }
     }
 
     /// Whether bytes or seconds of work are being counted.
@@ -113,24 +142,40 @@ pub struct Watch {
     best_stage: u64,
     /// The stage and the amount of the last step.
     last: (u64, u64),
+    /// The servers that have answered a look of this wait.
+    heard: BTreeSet<Address>,
     /// When the wait began or was last reported, and the stage and the text of that report.
     reported: (Instant, Option<(u64, String)>),
 }
 
 impl Watch {
     pub fn new(now: Instant) -> Self {
-        Self { moved: None, best_stage: 0, last: (0, 0), reported: (now, None) }
+        Self { moved: None, best_stage: 0, last: (0, 0), heard: BTreeSet::new(), reported: (now, None) }
     }
 
     /// Takes the outcome of a step, and returns the time since the last progress. A server that keeps falling back and reaching the same
     /// stage again makes no progress.
     pub fn note(&mut self, now: Instant, pending: &Pending) -> Duration {
         if pending.stage > self.best_stage || pending.stage == self.last.0 && pending.amount > self.last.1 {
-            self.moved = None;
+            self.note_progress(now);
         }
         self.best_stage = self.best_stage.max(pending.stage);
         self.last = (pending.stage, pending.amount);
         now - *self.moved.get_or_insert(now)
+    }
+
+    /// Takes progress that the outcome of a step does not show.
+    pub fn note_progress(&mut self, now: Instant) {
+        self.moved = self.moved.max(Some(now));
+    }
+
+    /// Takes the servers that have answered a look. The first answer of each is progress, since it may have taken most of `--timeout`.
+    pub fn note_answers<'a>(&mut self, now: Instant, servers: impl IntoIterator<Item = &'a Address>) {
+        let known = self.heard.len();
+        self.heard.extend(servers.into_iter().cloned());
+        if self.heard.len() > known {
+            self.note_progress(now);
+        }
     }
 
     /// Whether to report this step. If so, it counts as reported.
@@ -157,7 +202,7 @@ mod tests {
         let began = Instant::now();
         let mut watch = Watch::new(began);
         let times = steps.iter().zip(0..).map(|(&(stage, amount), minute)| {
-            watch.note(began + Duration::from_secs(60 * minute), &Pending { text: String::new(), stage, amount })
+            watch.note(began + Duration::from_secs(60 * minute), &Pending { stage, amount, ..Pending::new("") })
         });
         times.collect::<Vec<_>>().pop().unwrap().as_secs()
     }
@@ -168,5 +213,18 @@ mod tests {
         assert_eq!(standstill(&[(3, 900), (0, 0), (3, 1), (3, 2)]), 0, "a second copy begins at zero");
         assert_eq!(standstill(&[(3, 1), (3, 2), (3, 2), (3, 2)]), 120);
         assert_eq!(standstill(&[(2, 0), (0, 0), (2, 0), (0, 0), (2, 0)]), 240);
+    }
+
+    #[test]
+    fn only_the_first_answer_of_a_server_is_progress() {
+        let began = Instant::now();
+        let servers = [1, 2].map(|port| Address { host: "db".into(), port });
+        let mut watch = Watch::new(began);
+
+        for (minute, answering, standstill) in [(0, 0, 0), (1, 1, 0), (2, 1, 60), (3, 2, 0), (4, 0, 60), (5, 2, 120)] {
+            let now = began + Duration::from_secs(60 * minute);
+            watch.note_answers(now, &servers[..answering]);
+            assert_eq!(watch.note(now, &Pending::new("")).as_secs(), standstill, "minute {minute}");
+        }
     }
 }

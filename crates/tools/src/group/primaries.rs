@@ -1,9 +1,9 @@
 //! The primaries of several shards in one look: their slots, their moves, and whether they agree. No I/O.
 
-use super::bus;
 use super::decision::{Decision, Order, Replies, Request, wait};
 use super::pending::Pending;
 use super::words::name;
+use super::{bus, silence};
 use crate::jobs::Job;
 use base::rights::Role;
 use base::shard::ShardNumber;
@@ -29,6 +29,14 @@ pub struct Primary<'a> {
 /// The primaries of some shards, in the order of their numbers.
 pub struct Primaries<'a>(Vec<Primary<'a>>);
 
+/// The wait for a shard that is none of the `running` commit quorums.
+fn unseen(topology: &Topology, running: &[Picture], number: ShardNumber) -> Pending {
+    match Pending::silence(topology, silence::outside(topology, running)) {
+        Some(pending) => pending.because(&format!("it is unknown whether shard {number} is running")),
+        None => Pending::new(format!("no running server has shard {number}")),
+    }
+}
+
 impl<'a> Primaries<'a> {
     /// Waits until each of these shards has a primary.
     pub fn of(topology: &'a Topology, numbers: &[ShardNumber]) -> Decision<Self> {
@@ -40,7 +48,7 @@ impl<'a> Primaries<'a> {
             let (shard, at) = match (&led[..], own().next()) {
                 ([only], _) => *only,
                 ([], Some(shard)) => return Err(Pending::primary(shard).into()),
-                ([], None) => return wait(format!("no running server has shard {number}")),
+                ([], None) => return Err(unseen(topology, &all, number).into()),
                 ([..], _) => {
                     return wait(format!(
                         "two commit quorums run as shard {number}. Stop the one that does not belong here"

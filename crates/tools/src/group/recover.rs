@@ -6,6 +6,7 @@ use super::error::Error;
 use super::parts::Part;
 use super::pending::Pending;
 use super::remote::Remote;
+use super::silence;
 use super::words::{add_command, arguments_in, name, names};
 use crate::init::updates;
 use crate::wording::{confirm, count, progress, say, warn};
@@ -88,7 +89,8 @@ pub fn run(parts: Vec<Part>, is_confirmed: bool) -> Result<(), Error> {
 
 /// Says what a recovery would lose, or that none is needed.
 fn explain(remote: &mut Remote, host: Option<&str>) -> Result<Option<Recovery>, Error> {
-    let survivor = choose_survivor(&remote.look()?, host)?;
+    let first = remote.expect(UNCHANGED, |group, replies| hear_out(group, replies).map(|()| group.clone()))?;
+    let survivor = choose_survivor(&first, host)?;
     let (diagnosis, group) =
         remote.expect(UNCHANGED, |group, replies| Ok((diagnose(group, replies, &survivor)?, group.clone())))?;
     let (plan, sightings) = match diagnosis {
@@ -106,6 +108,11 @@ fn explain(remote: &mut Remote, host: Option<&str>) -> Result<Option<Recovery>, 
         }
         Diagnosis::Lost(plan, sightings) => (plan, sightings),
     };
+
+    let silent = group.topology().silent_among(&group.machines());
+    if !silent.is_empty() {
+        warn(format_args!("no answer from {} within --timeout. A silent server may still be running", names(&silent)));
+    }
 
     let complete_until = completeness(&group);
     let findings: Vec<String> = sightings.iter().map(|sighting| finding(&group, sighting)).collect();
@@ -164,7 +171,7 @@ fn completeness(group: &Picture) -> String {
     let until_ms = group.members().filter_map(|member| member.quorum.sites.complete_until_ms).max();
     let lacking = group.members().filter_map(|member| member.quorum.sites.missing_bytes).min();
     let Some(time) = until_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms.try_into().ok()?).ok()) else {
-        return "No running server knows up to which time it has all writes. A restart, a full sync or a switch erases that time.".into();
+        return "No server that answers knows up to which time it has all writes. A restart, a full sync or a switch erases that time.".into();
     };
     let more = lacking
         .filter(|bytes| *bytes > 0)
@@ -172,8 +179,25 @@ fn completeness(group: &Picture) -> String {
     format!("It has all writes that were acknowledged before {time:.3}, by the old primary's clock.{more}")
 }
 
+/// Waits until `--timeout` for the silent servers that may have the group's data, unless the group serves without them.
+fn hear_out(group: &Picture, replies: &Replies) -> Decision<()> {
+    let voters = group.voters();
+    let running = voters.iter().filter(|voter| voter.is_running()).count();
+    if group.primary().is_some() && 2 * running > voters.len() {
+        return Ok(());
+    }
+
+    let expected = replies.still_expected(&silence::possible_holders(group));
+    match Pending::silence(group.topology(), expected) {
+        Some(pending) => Err(pending.because("a recovery gives up what only the silent servers have").into()),
+        None => Ok(()),
+    }
+}
+
 /// Decides whether the majority is lost, and what `FORCE` on the survivor would keep and lose.
 pub(super) fn diagnose(group: &Picture, replies: &Replies, survivor: &Address) -> Decision<Diagnosis> {
+    hear_out(group, replies)?;
+
     let voters = group.voters();
     let running: Vec<&Address> = voters.iter().filter(|voter| voter.is_running()).map(|voter| &voter.address).collect();
     if let Some(primary) = group.primary().map(|primary| group.announced(&primary.node.address)) {
@@ -312,10 +336,12 @@ pub(super) fn explanation(
     let mut text = format!("A majority of the voters of {title} is lost:\n  {}\n", findings.join("\n  "));
     text += &match (plan.has_data, plan.silent.is_empty()) {
         (false, _) if plan.own_keys > 0 => format!(
-            "No running server has the group's record. {survivor} continues with the {} that it has, and all other writes are lost.\n",
+            "No server that answers has the group's record. {survivor} continues with the {} that it has, and all other writes are lost.\n",
             count(plan.own_keys as usize, "key")
         ),
-        (false, _) => "No running server has any data, so ALL DATA IS LOST and the group begins empty.\n".to_owned(),
+        (false, _) => {
+            "No server that answers has any data, so ALL DATA IS LOST and the group begins empty.\n".to_owned()
+        }
         (true, true) => format!(
             "{survivor} continues with the newest of this data. Acknowledged writes that were only on lost disks are lost.\n"
         ),

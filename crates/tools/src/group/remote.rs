@@ -3,7 +3,8 @@
 use super::choice;
 use super::decision::{self, Decision, Next, Order, Replies, Request};
 use super::error::Error;
-use super::pending::Watch;
+use super::pending::{Pending, Watch};
+use crate::inquiry::{self, ANSWER_TIME, Inquiry, PATIENCE, PAUSE, Paces, seconds};
 use crate::wording::progress;
 use base::shard::ShardNumber;
 use client::access::Access;
@@ -12,24 +13,20 @@ use client::group::{Named, Picture, Tracker};
 use client::health::{Health, SetUp};
 use client::listing::Address;
 use client::shard_line::ShardLine;
-use client::topology::{Discovery, Question, Sessions, Standing, Topology};
+use client::topology::{Discovery, Sessions, Topology};
+use client::waiting::{poll, poll_within};
 use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
 use indicatif::ProgressBar;
 use resp::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// How long a command waits without progress by default.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 /// `add` also waits for the operator, who has to copy a folder and start a server.
 pub const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
-/// How long one server may take to answer. Each look takes this long while a machine is off.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// The pause between two looks.
-const PAUSE: Duration = Duration::from_millis(100);
 /// A look asks all servers of all shards, so the pause grows with the shards, up to this factor.
 const PAUSE_FACTOR_MAX: usize = 10;
-/// How long a refusal waits for its reason to pass. A server that was just started needs a moment.
+/// How long a refusal waits for its reason to pass. A server that was just started needs a moment. A refusal that
+/// rests on a silent server waits until `--timeout` instead.
 const GRACE: Duration = Duration::from_secs(5);
 /// How long an election, or a supervisor's restart of a server, may take.
 const LONG_GRACE: Duration = Duration::from_secs(15);
@@ -40,11 +37,6 @@ const RESEND_AFTER: Duration = Duration::from_secs(1);
 /// Most waits end by themselves, so their hints are shown only after this time without progress.
 const HINT_AFTER: Duration = Duration::from_secs(10);
 
-/// The parser of `--timeout`.
-pub fn seconds() -> clap::builder::RangedU64ValueParser {
-    clap::value_parser!(u64).range(1..=1_000_000)
-}
-
 /// How a subcommand finds the group, and how long it waits.
 #[derive(clap::Args, Debug)]
 pub struct Reach {
@@ -53,7 +45,7 @@ pub struct Reach {
     pub member: Option<String>,
     #[command(flatten)]
     pub access: Access,
-    /// Give up after this many seconds without progress. The default is 60, and 900 for add.
+    /// Give up after this many seconds without progress, or without an answer that is needed. The default is 60, and 900 for add.
     #[arg(long, value_name = "SECONDS", value_parser = seconds())]
     timeout: Option<u64>,
 }
@@ -61,7 +53,7 @@ pub struct Reach {
 /// How long a subcommand waits that works only with the admin folder.
 #[derive(clap::Args, Debug)]
 pub struct Timeout {
-    /// Give up after this many seconds without progress. The default is 60, and 900 while you copy files.
+    /// Give up after this many seconds without progress, or without an answer that is needed. The default is 60, and 900 while you copy files.
     #[arg(long, value_name = "SECONDS", value_parser = seconds())]
     timeout: Option<u64>,
 }
@@ -89,15 +81,12 @@ impl Reach {
 pub struct Remote {
     /// The admin folder, unless the operator has named a member.
     pub admin: Option<AdminFolder>,
-    discovery: Discovery,
+    inquiry: Inquiry,
     tracker: Tracker,
     /// The addresses at which each look begins. Members stay in it, so the group is still found after the first address has stopped.
     seeds: BTreeSet<Address>,
     /// The machines that belong directly under the primary: those of the admin folder, and those that this command has seen there.
     direct: BTreeSet<Address>,
-    patience: Duration,
-    /// The bar that the lines about a wait must not overwrite.
-    bar: ProgressBar,
 }
 
 /// When each command of a wait was last sent, and why it has failed, if it has.
@@ -142,11 +131,9 @@ impl Remote {
         Self {
             tracker: Tracker::new(Named::Shard(admin.name().to_owned(), line.clone())),
             admin: Some(admin),
-            discovery: self.discovery.clone(),
+            inquiry: Inquiry { bar: ProgressBar::hidden(), ..self.inquiry.clone() },
             seeds: self.seeds.iter().cloned().chain(line.addresses()).collect(),
             direct: BTreeSet::new(),
-            patience: self.patience,
-            bar: ProgressBar::hidden(),
         }
     }
 
@@ -159,7 +146,9 @@ impl Remote {
 
     /// The group of one server. For a machine of `REKINDLE_GROUP`, the admin folder supplies what the options leave out.
     fn at(server: &str, access: &Access, patience: Duration) -> Result<Self, Error> {
-        let target = access.target(Some(server)).map_err(Error::Access)?;
+        let tell = || inquiry::say_waiting(patience, "the machines of the admin directory");
+        let target = inquiry::telling_if_slow(tell, || access.target_within(Some(server), patience));
+        let target = target.map_err(Error::Access)?;
         if !target.is_secure && target.tls != tls::ClientSettings::default() {
             return Err(Error::CertificatesWithoutTls);
         }
@@ -175,7 +164,7 @@ impl Remote {
             sessions: Sessions::default(),
         };
         let (seeds, direct) = Default::default();
-        Ok(Self { admin: None, discovery, tracker, seeds, direct, patience, bar: ProgressBar::hidden() })
+        Ok(Self { admin: None, inquiry: Inquiry::new(discovery, patience), tracker, seeds, direct })
     }
 
     /// The group's name for a sentence.
@@ -191,12 +180,17 @@ impl Remote {
 
     /// Gives later waits so much time without progress.
     pub fn set_patience(&mut self, patience: Duration) {
-        self.patience = patience;
+        self.inquiry.patience = patience;
+    }
+
+    /// Uses and adds to what other looks have shown of the servers' speed.
+    pub fn share_paces(&mut self, paces: &Paces) {
+        self.inquiry.paces = paces.clone();
     }
 
     /// Prints the lines about a wait above this bar.
     pub fn print_above(&mut self, bar: &ProgressBar) {
-        self.bar = bar.clone();
+        self.inquiry.bar = bar.clone();
     }
 
     /// Does some work, and has its error name the shard.
@@ -214,7 +208,7 @@ impl Remote {
 
     /// The login with which the servers are asked.
     pub fn login(&self) -> Option<&Login> {
-        self.discovery.login.as_ref()
+        self.inquiry.discovery.login.as_ref()
     }
 
     /// Also asks these new machines in each look. They get the password, so the operator must have named them.
@@ -223,15 +217,14 @@ impl Remote {
         self.direct.extend(machines.iter().cloned());
     }
 
-    /// Asks all servers for their state.
-    pub fn topology(&self) -> Topology {
-        let seed = |address: &Address| Question { address: address.clone(), standing: Standing::Member };
-        self.discovery.revisit(&self.seeds.iter().map(seed).collect::<Vec<_>>(), None)
+    /// Asks all servers for their state, and waits until `--timeout` for the silent ones that `awaited` names.
+    pub fn hear_out(&self, awaited: impl Fn(&Topology) -> Vec<Address>) -> Topology {
+        self.inquiry.hear_out(&Vec::from_iter(self.seeds.iter().cloned()), awaited)
     }
 
     /// Asks all servers for their state, and finds the group or the shard among them.
     pub fn look(&mut self) -> Result<Picture<'static>, Error> {
-        let topology = self.topology();
+        let topology = self.inquiry.look(&self.seeds);
         let group = self.tracker.picture(topology).map_err(Error::SeveralGroups)?;
         self.seeds.extend(group.members().map(|member| member.node.asked_at.clone()));
         let is_direct =
@@ -243,8 +236,7 @@ impl Remote {
     /// Sends a request once, on a new connection. Of a transaction, the first error counts.
     pub fn send(&self, group: &Picture, request: &Request) -> Result<Value, Failure> {
         let node = group.node(&request.to).expect("a request is for a node of its picture");
-        let mut session = self.discovery.endpoint(&node.asked_at, node.standing).open()?;
-        let mut replies = session.pipeline(&Pipeline::of(&request.commands))?;
+        let mut replies = self.inquiry.send(node, &Pipeline::of(&request.commands))?;
         let last = replies.pop().expect("a request has a command");
         let executed = if replies.is_empty() { &[] } else { last.elements() };
         for reply in replies.iter().chain(executed) {
@@ -256,7 +248,7 @@ impl Remote {
     /// Asks a question on the connection of the look. That may repeat it, which an order could not bear.
     fn ask(&self, group: &Picture, request: &Request) -> Result<Value, Failure> {
         let node = group.node(&request.to).expect("a request is for a node of its picture");
-        let mut replies = self.discovery.call_all(&[node], request.commands.clone()).remove(0)?;
+        let mut replies = self.inquiry.ask(node, &Pipeline::of(&request.commands))?;
         Ok(Refusal::check(request.name, replies.pop().expect("a request has a command"))?)
     }
 
@@ -276,7 +268,8 @@ impl Remote {
         self.repeat(Manner::Work, advice, decide)
     }
 
-    /// Checks a condition of a command. The refusal comes only if the condition stays unmet for a few seconds.
+    /// Checks a condition of a command. The refusal comes only if the condition stays unmet for a few seconds, or until
+    /// `--timeout` while a silent server could meet it.
     pub fn require<T>(&mut self, advice: &str, decide: impl Decide<T>) -> Result<T, Error> {
         self.repeat(Manner::Check, advice, decide)
     }
@@ -310,61 +303,85 @@ impl Remote {
             health.level > wanted || health.findings.iter().any(|finding| finding.check == "settling")
         };
 
-        let began = Instant::now();
-        while is_behind(&self.look()?) && began.elapsed() < SETTLING_TIME {
-            self.pause();
-        }
-        Ok(())
+        let pause = self.pause();
+        poll_within(SETTLING_TIME, pause, |_| Ok((!is_behind(&self.look()?)).then_some(()))).map(drop)
     }
 
-    fn pause(&self) {
+    fn pause(&self) -> Duration {
         let shards = self.admin.as_ref().map_or(0, |admin| admin.file().shards.len());
-        std::thread::sleep(PAUSE * shards.clamp(1, PAUSE_FACTOR_MAX) as u32);
+        PAUSE * shards.clamp(1, PAUSE_FACTOR_MAX) as u32
     }
 
     fn repeat<T>(&mut self, manner: Manner, advice: &str, mut decide: impl Decide<T>) -> Result<T, Error> {
-        let patience = match manner {
-            Manner::Work => self.patience,
-            Manner::Check => self.patience.min(GRACE),
-            Manner::PatientCheck => self.patience.min(LONG_GRACE),
-        };
-        let (mut watch, mut replies, mut sent) = (Watch::new(Instant::now()), Replies::default(), Sent::new());
-        loop {
+        let mut watch = Watch::new(Instant::now());
+        let mut replies = Replies::default();
+        let mut sent = Sent::new();
+
+        poll(self.pause(), || {
             let group = self.look()?;
-            replies.begin_look();
-            let mut decide = |replies: &mut Replies| {
-                if manner == Manner::Work {
-                    choice::unchain(&group, &self.direct)?;
-                }
-                replies.supply(|request| self.ask(&group, request), |replies| decide(&group, replies))
+            // A request can take long, so the command gives up only on what a later look shows.
+            let looked_at = Instant::now();
+            replies.begin_look(self.inquiry.overdue(group.topology()));
+            watch.note_answers(looked_at, group.topology().servers().map(|seen| &seen.node.address));
+
+            let accepted_before = replies.accepted_requests();
+            let pending = match self.advance(manner, &group, &mut replies, &mut sent, &mut decide) {
+                Ok(result) => return Ok(Some(result)),
+                Err(Next::Wait(pending)) => pending,
+                Err(Next::Refuse(error)) => return Err(*error),
+                Err(Next::Ask(_) | Next::Send(_)) => unreachable!("questions and orders have been carried out"),
             };
-            let mut next = match decide(&mut replies) {
-                Ok(result) => return Ok(result),
-                Err(next) => next,
-            };
-            if let Next::Send(order) = next {
-                next = self.carry_out(&group, *order, &mut replies, &mut sent);
-                // The acceptance of a command may be all that the task needs.
-                if let Ok(result) = decide(&mut replies) {
-                    return Ok(result);
-                }
+            if replies.accepted_requests() > accepted_before {
+                watch.note_progress(Instant::now());
             }
-            let pending = match next {
-                Next::Wait(pending) => pending,
-                Next::Refuse(error) => return Err(*error),
-                Next::Ask(_) | Next::Send(_) => unreachable!("questions and orders have been carried out"),
-            };
-            let now = Instant::now();
-            let standstill = watch.note(now, &pending);
+
+            let standstill = watch.note(looked_at, &pending);
+            let expected = replies.still_expected(pending.awaited());
+            let patience = manner.patience(self.inquiry.patience, &expected);
             if standstill >= patience {
                 let stalled = (manner == Manner::Work).then_some(patience);
                 return Err(Error::Unmet { pending, stalled, advice: advice.to_owned() });
             }
-            let pending = if standstill < HINT_AFTER { pending.without_hints() } else { pending };
-            if (manner != Manner::Check || pending.is_measured()) && watch.take_report(now, &pending) {
-                self.bar.suspend(|| progress(format_args!("Waiting: {}.", pending.text())));
+
+            // The reports of work name the silent servers anyway.
+            if manner != Manner::Work {
+                self.inquiry.announce(&expected);
             }
-            self.pause();
+            self.report(manner, &mut watch, if standstill < HINT_AFTER { pending.without_hints() } else { pending });
+            Ok(None)
+        })
+    }
+
+    /// Makes the decision for one look, and carries it out. What is left is a result, a wait or a refusal.
+    fn advance<T>(
+        &self,
+        manner: Manner,
+        group: &Picture<'static>,
+        replies: &mut Replies,
+        sent: &mut Sent,
+        decide: &mut impl Decide<T>,
+    ) -> Decision<T> {
+        let mut decide = |replies: &mut Replies| {
+            if manner == Manner::Work {
+                choice::unchain(group, &self.direct)?;
+            }
+            replies.supply(|request| self.ask(group, request), |replies| decide(group, replies))
+        };
+
+        match decide(replies) {
+            Err(Next::Send(order)) => {
+                let next = self.carry_out(group, *order, replies, sent);
+                // The acceptance of a command may be all that the task needs.
+                decide(replies).map_err(|_| next)
+            }
+            decision => decision,
+        }
+    }
+
+    fn report(&self, manner: Manner, watch: &mut Watch, pending: Pending) {
+        let is_shown = manner != Manner::Check || pending.is_measured();
+        if is_shown && watch.take_report(Instant::now(), &pending) {
+            self.inquiry.bar.suspend(|| progress(format_args!("Waiting: {}.", pending.text())));
         }
     }
 
@@ -400,4 +417,15 @@ enum Manner {
     Work,
     Check,
     PatientCheck,
+}
+
+impl Manner {
+    /// How long the wait may be without progress, while an answer from the `expected` servers could end it.
+    fn patience(self, timeout: Duration, expected: &[Address]) -> Duration {
+        match self {
+            Self::Check if expected.is_empty() => timeout.min(GRACE),
+            Self::PatientCheck if expected.is_empty() => timeout.min(LONG_GRACE),
+            Self::Work | Self::Check | Self::PatientCheck => timeout,
+        }
+    }
 }

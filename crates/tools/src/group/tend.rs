@@ -13,6 +13,7 @@
 //!
 //! It never sends `FORCE`. Unlike `found`, it cannot tell from the users that no application has written yet.
 
+use super::choice;
 use super::decision::{self, Decision, Next, Order, Replies, Request, wait};
 use super::error::Error;
 use super::found;
@@ -22,11 +23,12 @@ use super::shard_error::ShardError;
 use super::voters::{self, Change};
 use super::words::name;
 use crate::init::machines;
+use crate::inquiry::{PATIENCE, Paces};
 use crate::wording::progress;
 use client::Login;
 use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
-use client::group::{Picture, Stage};
+use client::group::{Named, Picture, Stage};
 use client::listing::Address;
 use client::server::{Doubt, Role};
 use client::topology::Seen;
@@ -74,9 +76,10 @@ pub fn run(options: &Options) -> Result<(), Error> {
         return Err(Error::Unknown { machine, known: file.machines.iter().map(address_of).collect() });
     }
 
+    let paces = Paces::default();
     let mut last_line = String::new();
     loop {
-        let (line, pause) = match round(options, &own) {
+        let (line, pause) = match round(options, &own, &paces) {
             Ok(()) => ("The group is founded, and has the right number of voters.".to_owned(), IDLE_PAUSE),
             Err(Next::Wait(pending)) => (format!("Waiting: {}.", pending.text()), BUSY_PAUSE),
             Err(Next::Refuse(error)) => (format!("Waiting for an operator: {error}"), IDLE_PAUSE),
@@ -104,11 +107,12 @@ fn open(options: &Options) -> Result<(Remote, GroupFile), Error> {
         let text = std::fs::read_to_string(path).map_err(|error| Error::PasswordFile(path.clone(), error))?;
         access.set_password(text.strip_suffix('\n').unwrap_or(&text));
     }
-    Ok((Remote::of_folder(admin, &access, Duration::ZERO)?, file))
+    Ok((Remote::of_folder(admin, &access, PATIENCE)?, file))
 }
 
-fn round(options: &Options, own: &Address) -> Decision<()> {
+fn round(options: &Options, own: &Address, paces: &Paces) -> Decision<()> {
     let (mut remote, file) = open(options)?;
+    remote.share_paces(paces);
     let login = remote.login().cloned();
 
     let tender = Tender { own, file: &file, login: login.as_ref() };
@@ -140,6 +144,7 @@ impl Tender<'_> {
 
     fn found(&self, group: &Picture) -> Decision<()> {
         if self.file.founded.is_some() {
+            choice::hear_holders(group, &Named::Folder(self.file.clone()))?;
             return wait("the group has existed, and no running server has its data. rekindle group shows what to do");
         }
 

@@ -1,6 +1,6 @@
 //! The number of voters that a group should have, and the wait until its primary has completed the list.
 
-use super::decision::{self, Decision, Order, Replies, Request};
+use super::decision::{self, Decision, Next, Order, Replies, Request};
 use super::error::Error;
 use super::pending::Pending;
 use super::remote::Remote;
@@ -126,6 +126,12 @@ pub fn counted(group: &Picture) -> Decision<()> {
 pub fn await_reports(remote: &mut Remote) -> Result<Picture<'static>, Error> {
     let began = Instant::now();
     remote.wait("", |group, _| {
+        // The callers take the list of machines from this look, so a silent primary must not leave it empty.
+        if let Err(Next::Wait(pending)) = decision::primary(group)
+            && !pending.awaited().is_empty()
+        {
+            return Err(pending.into());
+        }
         if expects_reports(group) && began.elapsed() < REPORTS_WAIT {
             return Err(Pending::voters(group).into());
         }

@@ -1,6 +1,6 @@
 //! Why `rekindle init` has written nothing, or why `rekindle group` cannot update the folders.
 
-use super::folders::ADMIN;
+use super::folders::{ADMIN, SERVER_FILE};
 use super::issuer::{AUTHORITY_KEY, PASSPHRASE};
 use super::kit::SIGNED;
 use crate::wording::{count, list};
@@ -79,6 +79,8 @@ pub enum Error {
     NothingToRenew(String),
     /// The group refuses the `server.password` of the admin folder.
     OldServerPassword,
+    /// `--renew` has written everything but the configuration of these machines, whose servers have not answered.
+    UnknownPlaces(Vec<Machine>),
     Folder(FolderError),
     BadAuthorityKey(PathBuf),
     /// No certificate of the CAs has the key in this file.
@@ -273,6 +275,12 @@ impl fmt::Display for Error {
             Self::OldServerPassword => f.write_str(
                 "the group refuses the server.password of this admin directory, so a machine with a new directory could not join. \
                  Copy the present one from a machine into the admin directory. Nothing was changed",
+            ),
+            Self::UnknownPlaces(machines) => write!(
+                f,
+                "the zone and the site of {} are unknown, so no {SERVER_FILE} was written. All other files are ready. \
+                 Keep the one on the machine, or repeat the command when its server answers",
+                list(machines)
             ),
             Self::Folder(error) => error.fmt(f),
             Self::BadAuthorityKey(path) => write!(

@@ -30,6 +30,7 @@ pub(crate) mod shards;
 pub(crate) mod updates;
 pub(crate) mod zones;
 
+use crate::inquiry::{self, PATIENCE};
 use crate::wording::{count, list, say, warn};
 use base::group_name::GroupName;
 use base::machine::Machine;
@@ -44,6 +45,7 @@ use issuer::Issuer;
 use kit::{REQUEST, SIGNED};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 use zones::Zones;
 
 /// How long a machine's certificate is valid by default.
@@ -105,6 +107,10 @@ pub struct Options {
     /// Write new certificates for all machines of an existing group. Keys and passwords stay.
     #[arg(long)]
     renew: bool,
+    /// With --renew, wait this many seconds for a silent server whose answer is needed. The default is 60. If a file then
+    /// stays unwritten, the exit status is 1.
+    #[arg(long, value_name = "SECONDS", requires = "renew", value_parser = inquiry::seconds())]
+    timeout: Option<u64>,
     /// How long the machines' certificates are valid.
     #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=i64::from(DAYS_MAX)))]
     days: u32,
@@ -116,7 +122,8 @@ pub fn main(args: &[String]) -> ExitCode {
         if options.renew {
             let address = options.address.as_deref().map(checked_address).transpose()?;
             let named = machines::parse(&options.hosts)?;
-            renew::run(options.name.as_deref(), &named, address, named_issuer(options)?, options.days)?;
+            let patience = options.timeout.map_or(PATIENCE, Duration::from_secs);
+            renew::run(options.name.as_deref(), &named, address, named_issuer(options)?, options.days, patience)?;
         } else {
             create(options)?;
         }

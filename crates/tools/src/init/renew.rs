@@ -1,28 +1,27 @@
 //! `rekindle init --renew`: new certificates for the machines' existing keys, so that one file changes on each machine.
 
 use super::files::{self, Entry};
-use super::folders::{self, ADMIN, APP_URL, ARCHIVER, SERVER_FILE, ServerFile};
+use super::folders::{self, ADMIN, APP_URL, ARCHIVER, ServerFile};
 use super::issuer::Issuer;
 use super::kit::{Kit, Place, Refresh, Site};
 use super::shards::{self, USUAL_PRIORITY};
 use super::{Error, updates};
-use crate::set_up;
+use crate::inquiry::{ANSWER_TIME, Inquiry};
+use crate::set_up::{self, Passwords};
 use crate::wording::{Notes, count, list, say, warn};
 use base::config_file::Text;
 use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
-use client::AdminFolder;
 use client::admin_folder::{FORMER_ADDRESSES, GroupFile, address_of};
 use client::group::{Named, Picture, Tracker, with_running_shards};
-use client::health::SetUp;
+use client::health::name_of;
+use client::listing::Address;
 use client::server::Server;
-use client::topology::{Discovery, Sessions};
+use client::topology::{Discovery, Sessions, Topology};
+use client::{AdminFolder, Pipeline};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-/// How long one server may take to answer.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
 
 /// The admin folder of the named group: the one below the present folder, or else the one in `REKINDLE_GROUP`.
 fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
@@ -62,10 +61,25 @@ fn has_no_places(admin: &AdminFolder) -> bool {
     !may_be_founded(admin) && !server_files(admin).iter().any(names_place)
 }
 
-/// The running group or its shards, if a server of it answers. It does not when its certificates have expired, and `--renew` has to work then.
-fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Vec<Picture<'static>>, SetUp)> {
+/// Whether the configuration of one of a machine's servers is missing beside the admin folder.
+fn lacks_server_file(admin: &AdminFolder, machine: &Machine) -> bool {
+    !server_paths(&folders::root_of(admin), admin.file(), machine).iter().all(|path| path.exists())
+}
+
+fn lacks_password(admin: &AdminFolder, machine: &Machine) -> bool {
+    !folders::root_of(admin).join(folders::name_of(machine)).join(SERVER_PASSWORD).exists()
+}
+
+/// The group or each of its shards, whether a server of it answers or not.
+fn quorums_in(file: &GroupFile, topology: &Topology) -> Vec<Picture<'static>> {
+    let quorums = Named::all_in(&with_running_shards(file, topology));
+    quorums.into_iter().filter_map(|named| Tracker::new(named).picture(topology.clone()).ok()).collect()
+}
+
+/// The running group or its shards. No server answers when the certificates have expired, and `--renew` has to work then.
+fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Result<Vec<Picture<'static>>, Error> {
     if !may_be_founded(admin) {
-        return None;
+        return Ok(Vec::new());
     }
 
     let discovery = Discovery {
@@ -78,14 +92,81 @@ fn ask_group(admin: &AdminFolder, named: &[Machine]) -> Option<(Vec<Picture<'sta
         timeout: ANSWER_TIME,
         sessions: Sessions::default(),
     };
-    let topology = discovery.revisit(&[], None);
-    let quorums = Named::all_in(&with_running_shards(admin.file(), &topology));
-    let pictures = quorums.into_iter().filter_map(|named| Tracker::new(named).picture(topology.clone()).ok());
-    let running: Vec<Picture> = pictures.filter(|group| group.id().is_some()).collect();
-    if running.is_empty() {
-        return None;
+    let inquiry = Inquiry::new(discovery, patience);
+
+    // Without TLS, the command writes nothing into the machines' folders.
+    let is_incomplete = |machine: &Machine| {
+        admin.file().has_tls && (lacks_server_file(admin, machine) || lacks_password(admin, machine))
+    };
+    let topology = inquiry.hear_out(&[], |topology| awaited(admin.file(), topology, named, is_incomplete));
+    let silent = topology.silent();
+    if !silent.is_empty() {
+        warn(format_args!("no answer from {}", list(silent.iter().map(name_of))));
     }
-    Some((running, set_up::read(Some(admin), &discovery, &topology)))
+
+    let mut running = quorums_in(admin.file(), &topology);
+    running.retain(|group| group.id().is_some());
+
+    let needs_password = plan(admin.file(), &running, named).iter().any(|(machine, _)| lacks_password(admin, machine));
+    if needs_password && is_password_withdrawn(admin, &inquiry, &running) {
+        return Err(Error::OldServerPassword);
+    }
+    Ok(running)
+}
+
+/// Whether a primary says that it refuses the `server.password` of the admin folder.
+fn is_password_withdrawn(admin: &AdminFolder, inquiry: &Inquiry, running: &[Picture]) -> bool {
+    let Some(primary) = running.iter().find_map(Picture::primary) else { return false };
+    let Ok(login) = admin.login(Role::Server) else { return false };
+    let Ok(replies) = inquiry.ask(primary.node, &Pipeline::of([["ACL", "LIST"]])) else { return false };
+
+    set_up::compare(&replies[0], Role::Server, &set_up::hash(&login.password)) == Passwords::Other
+}
+
+/// The silent servers whose answer could change a file. `is_incomplete` says whether a machine's folder lacks files.
+pub(crate) fn awaited(
+    file: &GroupFile,
+    topology: &Topology,
+    named: &[Machine],
+    is_incomplete: impl Fn(&Machine) -> bool,
+) -> Vec<Address> {
+    let quorums = quorums_in(file, topology);
+    let running: Vec<Picture> = quorums.iter().filter(|group| group.id().is_some()).cloned().collect();
+    if running.is_empty() {
+        return topology.silent();
+    }
+
+    let mut incomplete: Vec<Machine> = plan(file, &running, named).into_iter().map(|(machine, _)| machine).collect();
+    incomplete.retain(is_incomplete);
+
+    let mut needed = Vec::new();
+    let mut known: Vec<Address> = named.iter().map(address_of).collect();
+    for group in &quorums {
+        // Only a machine's own server knows its zone and its site.
+        needed.extend(incomplete.iter().filter_map(|machine| server_of(group, machine)));
+
+        // Any majority has the list of machines, but only the primary vouches for the password of a new folder.
+        let machines = group.machines();
+        let answering = machines.iter().filter(|address| group.is_running(address)).count();
+        let can_do_without_primary = 2 * answering > machines.len() && incomplete.is_empty();
+        if group.primary().is_none() && !can_do_without_primary {
+            needed.extend(machines.iter().cloned());
+        }
+
+        known.extend(machines);
+        known.extend_from_slice(group.removed());
+    }
+
+    // Any other server may be a machine that the admin folder lacks.
+    let known = topology.silent_among(&known);
+    needed.extend(topology.silent().into_iter().filter(|address| !known.contains(address)));
+    topology.silent_among(&needed)
+}
+
+/// The address of a machine's server in this group or shard.
+fn server_of(group: &Picture, machine: &Machine) -> Option<Address> {
+    let server = group.shard().map_or(Some(machine.clone()), |shard| shard.server_on(machine))?;
+    Some(address_of(&server))
 }
 
 /// The machines that get a certificate, each with its place if that is known. The admin folder does not record
@@ -103,8 +184,7 @@ pub(crate) fn plan(file: &GroupFile, running: &[Picture], named: &[Machine]) -> 
 pub(crate) fn place_of(machine: &Machine, running: &[Picture]) -> Option<Place> {
     let mut found: Option<Place> = None;
     for group in running {
-        let Some(own) = group.shard().map_or(Some(machine.clone()), |shard| shard.server_on(machine)) else { continue };
-        let address = address_of(&own);
+        let Some(address) = server_of(group, machine) else { continue };
         let Some(server) = group.server(&address) else { continue };
         if !group.is_running(&address) {
             continue;
@@ -196,7 +276,7 @@ fn certify(
              By then, give the new {AUTHORITY} to the machines, the applications, the archiver and Prometheus."
         ));
     }
-    mention_leftovers(admin, kit, placed);
+    mention_former_addresses(admin, kit);
     Ok(())
 }
 
@@ -213,23 +293,13 @@ fn adopt(admin: &AdminFolder, issuer: &Issuer) -> Result<(), Error> {
     Ok(())
 }
 
-/// Says which old names the certificates keep, and which folders are incomplete.
-fn mention_leftovers(admin: &AdminFolder, kit: &Kit, placed: &[(Machine, Option<Place>)]) {
+/// Says which old names the certificates keep.
+fn mention_former_addresses(admin: &AdminFolder, kit: &Kit) {
     if !kit.former_addresses.is_empty() {
         say(format_args!(
             "The certificates still name {}. When no application connects there any more, delete that from {}.",
             list(kit.former_addresses.iter().map(Machine::host)),
             admin.path().join(FORMER_ADDRESSES).display()
-        ));
-    }
-
-    let lacks_file =
-        |machine: &&Machine| !server_paths(&kit.root, &kit.group, machine).iter().all(|path| path.exists());
-    let unknown = Vec::from_iter(placed.iter().map(|(machine, _)| machine).filter(lacks_file));
-    if !unknown.is_empty() {
-        say(format_args!(
-            "The zone and the site of {} are unknown, so no {SERVER_FILE} was written. Keep the one on the machine.",
-            list(unknown)
         ));
     }
 }
@@ -241,6 +311,7 @@ pub(super) fn run(
     address: Option<String>,
     issuer: Option<Issuer>,
     days: u32,
+    patience: Duration,
 ) -> Result<(), Error> {
     let admin = find(name)?;
     let is_issuer_new = issuer.is_some();
@@ -253,16 +324,7 @@ pub(super) fn run(
         Kit::read(&admin, None)?;
     }
 
-    let (running, set_up) = ask_group(&admin, named).unzip();
-    let running = running.unwrap_or_default();
-    let lacks_password = |(machine, _): &(Machine, _)| {
-        !folders::root_of(&admin).join(folders::name_of(machine)).join(SERVER_PASSWORD).exists()
-    };
-    let is_withdrawn = set_up.is_some_and(|set_up| set_up.locked_out.contains(&Role::Server));
-    if is_withdrawn && plan(admin.file(), &running, named).iter().any(lacks_password) {
-        return Err(Error::OldServerPassword);
-    }
-
+    let running = ask_group(&admin, named, patience)?;
     let mut notes = Notes::default();
     for group in &running {
         notes.add(updates::record_machines(&admin, group, &[])?);
@@ -299,6 +361,12 @@ pub(super) fn run(
             admin.path().join(APP_URL).display()
         ));
         say(super::how_to_balance(admin.path(), &kit.group));
+    }
+
+    let mut unplaced: Vec<Machine> = placed.into_iter().map(|(machine, _)| machine).collect();
+    unplaced.retain(|machine| lacks_server_file(&admin, machine));
+    if admin.file().has_tls && !unplaced.is_empty() {
+        return Err(Error::UnknownPlaces(unplaced));
     }
     Ok(())
 }

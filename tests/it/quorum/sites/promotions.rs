@@ -35,7 +35,7 @@ fn the_old_site_is_recovered_with_its_data_if_the_promoted_one_is_lost_during_th
 /// Runs `recover` for an operator who does not reach these machines.
 fn recover(sites: &Sites, survivor: usize, unseen: [usize; 3]) -> Outcome {
     let (system, ports) = (System::new(), unseen.map(|machine| sites.shop.port(machine).to_string()).join(" "));
-    let mut command = sites.shop.command(&["group", "recover", &sites.shop.host(survivor), "--yes"]);
+    let mut command = sites.shop.command(&["group", "recover", &sites.shop.host(survivor), "--yes", "--timeout", "15"]);
     Running::start(command.envs(system.with("BLOCKED_PORTS", &ports)), &sites.shop.folder).finish()
 }
 

@@ -5,4 +5,5 @@ mod commands;
 mod progress;
 mod shards;
 mod shop;
+mod silence;
 mod tend;

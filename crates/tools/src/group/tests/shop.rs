@@ -32,6 +32,8 @@ fn expand(word: &str) -> Option<String> {
         ),
         ("unlinked", _) => "master_link_status:down".into(),
         ("deposed", _) => "role:master master_host: quorum_state:no-quorum group_writes:MASTERDOWN".into(),
+        // The machine has been silent for the whole of `--timeout`.
+        ("overdue", _) => "hidden is_overdue:1".into(),
         ("spare", _) => "quorum_is_voter:0".into(),
         ("full", _) => "aof_last_write_status:err aof_disk_is_full:1".into(),
         ("starting", _) => "empty loading:1 group_writes:LOADING".into(),
@@ -180,6 +182,8 @@ impl Shop {
         mut decide: impl FnMut(&Picture<'static>, &Replies) -> Decision<T>,
     ) -> Decision<T> {
         let (group, mut replies) = (self.picture(), Replies::default());
+        let overdue = self.machines.iter().filter(|(_, fields)| fields.contains_key("is_overdue"));
+        replies.begin_look(overdue.map(|(host, _)| address(host)).collect());
         for name in accepted {
             replies.note_accepted(&Request { to: address("db1"), name, commands: Vec::new() });
         }

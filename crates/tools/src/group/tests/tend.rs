@@ -44,7 +44,11 @@ fn the_first_machine_founds_the_group_once_all_answer_and_none_has_one() {
     ];
     tend("db1", THREE, &rows);
     tend("db2", THREE, &[("all empty", "wait db1 is founding")]);
-    tend("db1", &format!("{THREE}\nfounded g"), &[("all empty", "wait the group has existed")]);
+    tend(
+        "db1",
+        &format!("{THREE}\nfounded g"),
+        &[("all empty", "wait the group has existed"), ("all empty; db3 hidden", "wait it is unknown whether…db3")],
+    );
 }
 
 #[test]
