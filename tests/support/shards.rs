@@ -3,7 +3,7 @@
 //! Machines and shards are numbered from 1. Machine N is 127.0.0.N, and all machines have the same ports.
 
 use super::ports::free_node_range;
-use super::shop::{Outcome, Running, has_timed_out_before_founding};
+use super::shop::{Outcome, Running};
 use super::{Folder, Killed, PATIENCE, holds_within, program};
 use ::client::uri::Target;
 use ::client::{AdminFolder, Endpoint, Failure, Session};
@@ -111,13 +111,7 @@ impl Shards {
     #[track_caller]
     pub fn found(&mut self) {
         self.start();
-
-        let mut last = Outcome { status: None, printed: String::new() };
-        holds_within(PATIENCE, || {
-            last = self.run("group found");
-            !has_timed_out_before_founding(&last.printed)
-        });
-        last.expect(0, &["Founded shop"]);
+        self.run("group found").expect(0, &["Founded shop"]);
     }
 
     /// The port of a shard's servers.

@@ -31,11 +31,6 @@ impl Outcome {
     }
 }
 
-/// Whether `group found` has done nothing because a server was slow to answer, as happens on a busy machine.
-pub fn has_timed_out_before_founding(printed: &str) -> bool {
-    printed.contains("Connection timed out") && printed.contains("Nothing was changed")
-}
-
 /// A tool that is running. It is killed at the end.
 pub struct Running {
     process: Killed,
@@ -135,13 +130,7 @@ impl Shop {
     pub fn found(&mut self) {
         let stopped: Vec<usize> = (0..self.ports.len()).filter(|machine| self.servers[*machine].is_none()).collect();
         self.start(&stopped);
-
-        let mut last = Outcome { status: None, printed: String::new() };
-        holds_within(PATIENCE, || {
-            last = self.run(&["group", "found"]);
-            !has_timed_out_before_founding(&last.printed)
-        });
-        last.expect(0, &["Founded shop"]);
+        self.run(&["group", "found"]).expect(0, &["Founded shop"]);
     }
 
     /// Reserves the ports of one more machine. Returns its number, and its host as the tools take it.

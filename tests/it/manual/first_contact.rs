@@ -2,8 +2,7 @@
 
 use crate::support::session::{Terminal, document, expect};
 use crate::support::shell::Shell;
-use crate::support::shop::has_timed_out_before_founding;
-use crate::support::{PATIENCE, have, program, wait_until};
+use crate::support::{have, program};
 use std::collections::BTreeSet;
 
 #[track_caller]
@@ -81,11 +80,8 @@ fn shell_with_group() -> Option<Shell> {
            rekindle server $machine/rekindle.conf --quorum-failover-after 20000 --quorum-timeout 20000 >$machine.log &
          done",
     );
-    wait_until(PATIENCE, || {
-        let (has_succeeded, printed) = shell.enter_lines("export REKINDLE_GROUP=$PWD/shop/admin; rekindle group found");
-        assert!(has_succeeded || has_timed_out_before_founding(&printed), "{printed}");
-        has_succeeded
-    });
+    expect(&shell, "grep -l 'Ready to accept' shop/127.*.log | wc -l", "3");
+    enter(&shell, "export REKINDLE_GROUP=$PWD/shop/admin; rekindle group found");
     Some(shell)
 }
 

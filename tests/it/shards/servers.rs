@@ -1,7 +1,7 @@
 //! Servers with the option `group-shard`.
 
 use crate::support::shards::Shards;
-use crate::support::shop::{Running, has_timed_out_before_founding};
+use crate::support::shop::Running;
 use crate::support::system::System;
 use crate::support::{PATIENCE, have, wait_until};
 use std::fs;
@@ -130,7 +130,7 @@ fn shards_with_long_names_and_a_companys_ca_admit_only_servers_with_their_passwo
     for server in &servers {
         server.wait_for("Ready to accept");
     }
-    wait_until(PATIENCE, || !has_timed_out_before_founding(&run("group found").printed));
+    run("group found").expect(0, &["Founded shop"]);
 
     let first = format!("cli -h {} -p {}", hosts[0], ports[0]);
     wait_until(PATIENCE, || run(&format!("{first} CLUSTER NODES")).printed.matches(".group.test:").count() == 6);
