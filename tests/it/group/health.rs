@@ -172,8 +172,7 @@ fn only_a_group_from_an_earlier_release_has_save_points_and_keeps_them_when_its_
 
         let file = shop.file(0, "rekindle.conf");
         fs::remove_file(&file).unwrap();
-        // The tool writes this file only for a server that names its zone within two seconds.
-        wait_until(PATIENCE, || !shop.run(&["init", "--renew"]).expect(0, &[]).printed.contains("are unknown"));
+        shop.run(&["init", "--renew"]).expect(0, &[]);
         assert_eq!(fs::read_to_string(&file).unwrap().contains("save \"\""), is_new);
     }
 }

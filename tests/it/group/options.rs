@@ -98,7 +98,7 @@ fn check_clock(shop: &mut Shop) {
         (7199..=7201).any(|seconds| metrics.contains(&format!("\nrekindle_quorum_clock_offset_seconds {seconds}\n")))
     });
     wait_until(PATIENCE, || page(shop, "/readyz").0 == 200);
-    shop.run_until(&["group", "failover", &shop.host(ODD)], 1, &["its clock is wrong"]);
+    shop.run(&["group", "failover", &shop.host(ODD)]).expect(1, &["its clock is wrong"]);
 
     fs::remove_file(shop.folder.file("clock")).unwrap();
     wait_until(PATIENCE, || shop.info(ODD, "quorum_unfit") == "no");

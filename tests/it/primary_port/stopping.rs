@@ -56,8 +56,9 @@ fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
     let emptied = (shop.primary() + 1) % 3;
     shop.lose_disk(emptied);
     shop.start(&[emptied]);
+    wait_until(PATIENCE, || shop.info(emptied, "quorum_state") == "following");
     for successor in (0..3).map(|step| (emptied + step) % 3) {
-        shop.run_until(&["group", "failover", &shop.host(successor)], 0, &[]);
+        shop.run(&["group", "failover", &shop.host(successor)]).expect(0, &[]);
         assert_eq!(shop.app(successor).call(&["EVALSHA", &sha, "0"]), Value::Int(7));
     }
 }

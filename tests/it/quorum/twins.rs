@@ -37,9 +37,7 @@ fn a_clone_takes_a_new_id(makes_original_lead: bool) {
     shop.start(&[0, 1, 2]);
     wait_until(PATIENCE, || shop.info(shop.primary(), "quorum_voters_up") == "3");
     if makes_original_lead {
-        wait_until(PATIENCE, || {
-            shop.primary() == original || shop.run(&["group", "failover", &shop.host(original)]).status == Some(0)
-        });
+        shop.run(&["group", "failover", &shop.host(original)]).expect(0, &[]);
     }
 
     clone.thaw();
