@@ -6,6 +6,7 @@
  *   CLOCK_ERROR   a file with the seconds by which the time of day is wrong
  *   THREADS_MAX   so many threads can be started
  *   BLOCKED_PORTS a connection to one of these IPv4 ports, separated by spaces, fails as behind a firewall that drops it
+ *   DETOURS       pairs of IPv4 ports, separated by spaces: a connection to the first of a pair goes to the second
  *   LOOKUP_MS     each lookup of a name takes so long, as when the first name server is dead
  *   ADDRESSES     the IPv4 addresses of the name `many.test`, separated by spaces
  *   HOSTS         a folder with a file for each name that ends in `.group.test`: its address, or `hang`; without a file it is not found
@@ -74,6 +75,15 @@ int connect(int fd, const struct sockaddr *to, socklen_t len) {
         if (strtol(ports, &ports, 10) != ntohs(((const struct sockaddr_in *)to)->sin_port)) continue;
         errno = ETIMEDOUT;
         return -1;
+    }
+    char *detours = to->sa_family == AF_INET ? getenv("DETOURS") : NULL;
+    while (detours && *detours) {
+        struct sockaddr_in other = *(const struct sockaddr_in *)to;
+        long from = strtol(detours, &detours, 10);
+        long via = strtol(detours, &detours, 10);
+        if (from != ntohs(other.sin_port)) continue;
+        other.sin_port = htons(via);
+        return syscall(SYS_connect, fd, &other, sizeof other);
     }
     return syscall(SYS_connect, fd, to, len);
 }

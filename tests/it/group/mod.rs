@@ -9,5 +9,6 @@ mod load_balancers;
 mod options;
 mod progress;
 mod rights;
+mod slow_servers;
 mod tasks;
 mod tending;
