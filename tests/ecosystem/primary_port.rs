@@ -9,11 +9,11 @@
 use super::group::{Change, Group, Layout};
 use super::{JOBS, Language};
 use crate::support::client::texts;
+use crate::support::proxy::{Proxy, Route, Shape, loopback};
 use crate::support::waiting::Ending;
-use crate::support::{Killed, PATIENCE, Server, free_port, have, missing, wait_until};
+use crate::support::{Killed, PATIENCE, Server, have, missing, wait_until};
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -25,42 +25,24 @@ const LIMIT: &str = "900";
 
 /// Does what a Service does: it joins each connection to the first of some ports that accepts it, and never moves or repeats anything.
 struct Tap {
-    port: u16,
+    proxy: Proxy,
     /// What the client has sent on each of its connections.
     sent: Arc<Mutex<Vec<Vec<u8>>>>,
 }
 
-/// Copies until either side ends, and then closes both.
-fn copy(mut from: &TcpStream, mut to: &TcpStream, note: impl Fn(&[u8])) {
-    let mut buffer = [0; 4096];
-    to.set_nodelay(true).ok();
-    while let Ok(length @ 1..) = from.read(&mut buffer) {
-        note(&buffer[..length]);
-        if to.write_all(&buffer[..length]).is_err() {
-            break;
-        }
-    }
-    from.shutdown(Shutdown::Both).ok();
-    to.shutdown(Shutdown::Both).ok();
-}
-
 impl Tap {
     fn start(ports: [u16; 3]) -> Self {
-        let tap = Self { port: free_port(), sent: Arc::default() };
-        let (listener, sent) = (TcpListener::bind(("127.0.0.1", tap.port)).unwrap(), Arc::downgrade(&tap.sent));
-        std::thread::spawn(move || {
-            for (number, client) in listener.incoming().map(Result::unwrap).enumerate() {
-                let Some(sent) = sent.upgrade() else { return };
-                sent.lock().unwrap().push(Vec::new());
-                let Some(server) = ports.iter().find_map(|port| TcpStream::connect(("127.0.0.1", *port)).ok()) else {
-                    continue;
-                };
-                let (from, to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
-                std::thread::spawn(move || copy(&from, &to, |_| ()));
-                std::thread::spawn(move || copy(&client, &server, |bytes| sent.lock().unwrap()[number].extend(bytes)));
-            }
+        let sent = Arc::<Mutex<Vec<Vec<u8>>>>::default();
+        let shared = sent.clone();
+        let proxy = Proxy::start(move |_| {
+            let sent = shared.clone();
+            let number = sent.lock().unwrap().len();
+            sent.lock().unwrap().push(Vec::new());
+
+            let requests = Shape::new().filter(move |piece| sent.lock().unwrap()[number].extend(&piece.bytes));
+            Route::to_first_of(&ports.map(loopback)).requests(requests)
         });
-        tap
+        Self { proxy, sent }
     }
 
     /// How often each field was sent.
@@ -72,14 +54,6 @@ impl Tap {
             }
         }
         counts
-    }
-}
-
-impl Drop for Tap {
-    fn drop(&mut self) {
-        // The thread ends at its next connection.
-        self.sent = Arc::default();
-        TcpStream::connect(("127.0.0.1", self.port)).ok();
     }
 }
 
@@ -121,7 +95,7 @@ impl Writer {
     fn start(library: &str, server: usize, group: &Group) -> Option<Self> {
         let (key, tap) =
             (format!("{library}@{server}"), Tap::start([0, 1, 2].map(|i| group.extra_ports[(server + i) % 3])));
-        let mut command = command(library, tap.port)?;
+        let mut command = command(library, tap.proxy.port)?;
         let mut process =
             Killed(command.env("KEY", &key).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
         let (output, printed) = (BufReader::new(process.0.stdout.take().unwrap()), Arc::<Mutex<Printed>>::default());

@@ -1,49 +1,40 @@
 //! A proxy that can forget connections as a firewall does: nothing passes any more, and neither end is told.
 
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use super::proxy::{Proxy, Route, Shape};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 
+#[derive(Default)]
 struct Flow {
-    /// The client's and the server's.
-    sockets: [TcpStream; 2],
     first_bytes: OnceLock<String>,
     reads: AtomicUsize,
     is_dropped: AtomicBool,
 }
 
-/// A proxy before one port. It ends its connections when it is dropped.
+/// A proxy before one port, which tells its connections apart by their first request.
 pub struct Firewall {
-    pub port: u16,
+    pub proxy: Proxy,
     flows: Arc<Mutex<Vec<Arc<Flow>>>>,
+}
+
+fn shape(flow: Arc<Flow>) -> Shape {
+    Shape::new().filter(move |piece| {
+        flow.first_bytes.get_or_init(|| String::from_utf8_lossy(&piece.bytes).into_owned());
+        piece.hold_while(|| flow.is_dropped.load(Relaxed));
+        flow.reads.fetch_add(usize::from(!piece.bytes.is_empty()), Relaxed);
+    })
 }
 
 impl Firewall {
     pub fn before(port: u16) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let firewall = Self { port: listener.local_addr().unwrap().port(), flows: Arc::default() };
-        let flows = Arc::downgrade(&firewall.flows);
-
-        std::thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let Some(flows) = flows.upgrade() else { return };
-                let Ok(server) = TcpStream::connect(("127.0.0.1", port)) else { continue };
-                let flow = Arc::new(Flow {
-                    sockets: [client, server],
-                    first_bytes: OnceLock::new(),
-                    reads: AtomicUsize::new(0),
-                    is_dropped: AtomicBool::new(false),
-                });
-
-                flows.lock().unwrap().push(flow.clone());
-                for side in [0, 1] {
-                    let flow = flow.clone();
-                    std::thread::spawn(move || flow.pass_from(side));
-                }
-            }
+        let flows = Arc::<Mutex<Vec<Arc<Flow>>>>::default();
+        let known = flows.clone();
+        let proxy = Proxy::start(move |_| {
+            let flow = Arc::<Flow>::default();
+            known.lock().unwrap().push(flow.clone());
+            Route::to(port).requests(shape(flow.clone())).replies(shape(flow))
         });
-        firewall
+        Self { proxy, flows }
     }
 
     fn flows_with(&self, word: &str) -> Vec<Arc<Flow>> {
@@ -60,44 +51,6 @@ impl Firewall {
     pub fn drop_flows(&self, word: &str) {
         for flow in self.flows_with(word) {
             flow.is_dropped.store(true, Relaxed);
-        }
-    }
-}
-
-impl Drop for Firewall {
-    fn drop(&mut self) {
-        for flow in std::mem::take(&mut self.flows).lock().unwrap().iter() {
-            flow.end();
-        }
-
-        // The listener notices the end only when somebody connects.
-        _ = TcpStream::connect(("127.0.0.1", self.port));
-    }
-}
-
-impl Flow {
-    fn pass_from(&self, side: usize) {
-        let mut from = &self.sockets[side];
-        let mut to = &self.sockets[1 - side];
-        _ = to.set_nodelay(true);
-
-        let mut chunk = [0; 16 << 10];
-        while let Ok(len @ 1..) = from.read(&mut chunk) {
-            self.first_bytes.get_or_init(|| String::from_utf8_lossy(&chunk[..len]).into_owned());
-            if self.is_dropped.load(Relaxed) || to.write_all(&chunk[..len]).is_err() {
-                break;
-            }
-            self.reads.fetch_add(1, Relaxed);
-        }
-
-        if !self.is_dropped.load(Relaxed) {
-            self.end();
-        }
-    }
-
-    fn end(&self) {
-        for socket in &self.sockets {
-            _ = socket.shutdown(Shutdown::Both);
         }
     }
 }

@@ -4,7 +4,6 @@
 pub mod admission;
 pub mod certificates;
 pub mod client;
-pub mod cutter;
 pub mod data;
 pub mod faulty_disk;
 pub mod firewall;
@@ -22,7 +21,6 @@ pub mod signals;
 mod skipping;
 pub mod small_disk;
 pub mod system;
-pub mod throttle;
 pub mod time_bounds;
 pub mod waiting;
 pub mod watchdog;
@@ -249,7 +247,7 @@ pub struct Server {
     child: Option<Child>,
     client: Mutex<Option<Client>>,
     /// What clients go through where `CUT_STREAMS` is set.
-    cutter: OnceLock<cutter::Cutter>,
+    cutter: OnceLock<proxy::Proxy>,
     /// How to log in, if that is needed.
     password: Option<String>,
     /// The options of the last start.
@@ -467,8 +465,8 @@ impl Server {
 
     fn connect(&self) -> std::io::Result<Client> {
         let cut = std::env::var_os("CUT_STREAMS").is_some();
-        let before = || cutter::Cutter::before(self.port, u64::from(self.port));
-        let port = if cut { self.cutter.get_or_init(before).port() } else { self.port };
+        let before = || proxy::Proxy::cutting(self.port, u64::from(self.port));
+        let port = if cut { self.cutter.get_or_init(before).port } else { self.port };
         let mut client = Client::tcp(port)?;
         if let Some(password) = &self.password {
             client.try_call(&["AUTH", password])?;

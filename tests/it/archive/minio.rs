@@ -5,10 +5,10 @@ use super::sources::{Size, commit_quorum, resharded_cluster, sentinel_group};
 use super::{Archive, address, signal};
 use crate::support::certificates::Certificates;
 use crate::support::data::Random;
+use crate::support::proxy::{Proxy, Route};
 use crate::support::{Folder, Killed, PATIENCE, Product, free_port, holds_within, newest, newest_peers, ours};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 
 const RATE: u64 = 5000;
@@ -183,20 +183,15 @@ fn store_takes_a_base_of_several_parts_and_a_long_value_over_https() {
     crate::support::wait_until(PATIENCE, || archive.ok("archive log", &trust).contains("\"long\""));
     archive.stop();
     // The tunnel of a proxy carries the same requests.
-    let (proxy, port) = (TcpListener::bind(("127.0.0.1", free_port())).unwrap(), minio.port);
-    archive.env.push(("HTTPS_PROXY", format!("http://{}", proxy.local_addr().unwrap())));
+    let port = minio.port;
     let (tunnels, opened) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        for mut client in proxy.incoming().flatten() {
-            BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
-            let store = TcpStream::connect(("127.0.0.1", port)).unwrap();
-            client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
-            tunnels.send(()).unwrap();
-            for (mut from, mut to) in [(client.try_clone().unwrap(), store.try_clone().unwrap()), (store, client)] {
-                std::thread::spawn(move || std::io::copy(&mut from, &mut to));
-            }
-        }
+    let proxy = Proxy::start(move |mut client| {
+        BufReader::new(client).lines().map_while(Result::ok).find(String::is_empty);
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").unwrap();
+        tunnels.send(()).unwrap();
+        Route::to(port)
     });
+    archive.env.push(("HTTPS_PROXY", format!("http://127.0.0.1:{}", proxy.port)));
     archive.ok("archive verify", &trust);
     assert!(opened.try_recv().is_ok());
     let restored = archive.restored(&trust);

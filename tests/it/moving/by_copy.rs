@@ -4,12 +4,10 @@ use super::{Tool, address};
 use crate::it::cluster::Nodes;
 use crate::it::cluster::nodes::run;
 use crate::support::data::{assert_same, fill};
+use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::session::document;
 use crate::support::{PATIENCE, Product, Server, newest, ours, program, wait_until};
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
-use std::thread;
 
 const FORBIDDEN: &str =
     "PSYNC SYNC REPLCONF CONFIG REPLICAOF SLAVEOF FAILOVER MIGRATE ACL DEBUG SAVE BGSAVE MODULE SHUTDOWN";
@@ -218,39 +216,27 @@ fn a_copy_keeps_the_data_that_its_source_has_lost_in_a_restart() {
     copy(&from, &to, "--yes").ends(0, "Keys compared: 4.");
 }
 
-/// The address of a proxy before this server, behind which `INFO` lists no database.
-fn hiding_databases(server: &Server) -> String {
-    let (listener, port) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.port);
-    let own = listener.local_addr().unwrap().to_string();
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let Ok(server) = TcpStream::connect(("127.0.0.1", port)) else { return };
-            let (mut requests, mut forwarded) = (client.try_clone().unwrap(), server.try_clone().unwrap());
-            thread::spawn(move || {
-                _ = io::copy(&mut requests, &mut forwarded);
-                _ = forwarded.shutdown(Shutdown::Both);
-            });
-            thread::spawn(move || pass_without_databases(server, client));
-        }
-    });
-    own
+/// A proxy before this server, behind which `INFO` lists no database, and its address.
+fn hiding_databases(server: &Server) -> (Proxy, String) {
+    let port = server.port;
+    let proxy = Proxy::start(move |_| Route::to(port).replies(without_databases()));
+    let address = format!("127.0.0.1:{}", proxy.port);
+    (proxy, address)
 }
 
-fn pass_without_databases(mut server: TcpStream, mut client: TcpStream) -> io::Result<()> {
-    client.set_nodelay(true)?;
-    let (mut input, mut chunk) = (Vec::new(), [0; 4096]);
-    while let count @ 1.. = server.read(&mut chunk)? {
-        input.extend_from_slice(&chunk[..count]);
+fn without_databases() -> Shape {
+    let mut input = Vec::new();
+    Shape::new().filter(move |piece| {
+        input.append(&mut piece.bytes);
         while let Ok(Some((_, len))) = resp::parse_value(&input) {
             let reply: Vec<u8> = input.drain(..len).collect();
             match std::str::from_utf8(&reply) {
                 // Another name of the same length leaves the reply's header right.
-                Ok(info) if info.contains("# Keyspace") => client.write_all(info.replace("\ndb", "\nxx").as_bytes())?,
-                Ok(_) | Err(_) => client.write_all(&reply)?,
+                Ok(info) if info.contains("# Keyspace") => piece.bytes.extend(info.replace("\ndb", "\nxx").bytes()),
+                Ok(_) | Err(_) => piece.bytes.extend(&reply),
             }
         }
-    }
-    Ok(())
+    })
 }
 
 #[test]
@@ -259,7 +245,8 @@ fn a_source_whose_info_lists_no_database_is_copied_whole() {
     for line in ["SELECT 9", "SET elsewhere 1", "SELECT 0", "MSET a 1 b 2"] {
         run(&from, line);
     }
-    Tool::with_args(&[&hiding_databases(&from), &address(&to), "--by-copy", "--yes"]).ends(0, "Keys compared: 3.");
+    let (_proxy, hiding) = hiding_databases(&from);
+    Tool::with_args(&[&hiding, &address(&to), "--by-copy", "--yes"]).ends(0, "Keys compared: 3.");
     assert_same(&from, &to);
 }
 
@@ -269,7 +256,8 @@ fn diff_finds_a_key_in_a_database_that_info_does_not_list() {
     for line in ["SELECT 9", "SET elsewhere 1"] {
         run(&a, line);
     }
-    let output = Command::new(program()).args(["diff", &hiding_databases(&a), &address(&b)]).output().unwrap();
+    let (_proxy, hiding) = hiding_databases(&a);
+    let output = Command::new(program()).args(["diff", &hiding, &address(&b)]).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(String::from_utf8_lossy(&output.stdout).contains("db9 \"elsewhere\""), "{output:?}");
 }
@@ -279,7 +267,8 @@ fn a_target_whose_info_lists_no_database_keeps_its_own_keys() {
     let (from, to) = (ours(&[]), ours(&[]));
     from.ok(&["SET", "a", "1"]);
     to.ok(&["SET", "own", "precious"]);
-    Tool::with_args(&[&address(&from), &hiding_databases(&to), "--by-copy", "--yes"]).ends(1, "TO holds data");
+    let (_proxy, hiding) = hiding_databases(&to);
+    Tool::with_args(&[&address(&from), &hiding, "--by-copy", "--yes"]).ends(1, "TO holds data");
     assert_eq!(to.text(&["GET", "own"]), "precious");
 }
 

@@ -2,37 +2,27 @@
 
 use super::{Counter, Tool, assert_follows, migrate, old_product};
 use crate::support::data::{assert_same, fill};
+use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
-use std::thread;
-use std::time::Duration;
 
 /// A relay before the target, which announces it as its own port, so that the source connects there in its `FAILOVER`. It holds a
 /// replica's handshake until it is opened, and then closes the connection in place of the answer to `PSYNC`.
 struct Detour {
-    port: u16,
+    proxy: Proxy,
     is_open: Arc<AtomicBool>,
 }
 
 impl Detour {
     fn before(to: &Server) -> Self {
-        let (listener, onward) = (TcpListener::bind("127.0.0.1:0").unwrap(), to.port);
-        let detour = Self { port: listener.local_addr().unwrap().port(), is_open: Arc::default() };
-        let gate = Arc::downgrade(&detour.is_open);
-        thread::spawn(move || {
-            for near in listener.incoming().flatten().take_while(|_| gate.strong_count() > 0) {
-                let Ok(far) = TcpStream::connect(("127.0.0.1", onward)) else { return };
-                for (from, to) in [(&near, &far), (&far, &near)] {
-                    let (from, to, gate) = (from.try_clone().unwrap(), to.try_clone().unwrap(), gate.clone());
-                    thread::spawn(move || relay(from, to, &gate));
-                }
-            }
-        });
-        to.ok(&["CONFIG", "SET", "replica-announce-port", &detour.port.to_string()]);
-        detour
+        let port = to.port;
+        let is_open = Arc::<AtomicBool>::default();
+        let gate = is_open.clone();
+        let proxy = Proxy::start(move |_| Route::to(port).requests(shape(gate.clone())).replies(shape(gate.clone())));
+
+        to.ok(&["CONFIG", "SET", "replica-announce-port", &proxy.port.to_string()]);
+        Self { proxy, is_open }
     }
 
     fn open(&self) {
@@ -40,27 +30,20 @@ impl Detour {
     }
 
     fn end(self, to: &Server) {
-        let port = self.port;
-        drop(self);
-        // The listener notices the end when somebody comes.
-        let _ = TcpStream::connect(("127.0.0.1", port));
+        drop(self.proxy);
         to.ok(&["CONFIG", "SET", "replica-announce-port", "0"]);
         to.call(&["CLIENT", "KILL", "TYPE", "master"]);
     }
 }
 
-fn relay(mut from: TcpStream, mut to: TcpStream, gate: &Weak<AtomicBool>) {
-    let mut bytes = [0; 1024];
-    while let Ok(len @ 1..) = from.read(&mut bytes) {
-        let text = String::from_utf8_lossy(&bytes[..len]);
-        while text.contains("REPLCONF") && gate.upgrade().is_some_and(|is_open| !is_open.load(Relaxed)) {
-            thread::sleep(Duration::from_millis(5));
+fn shape(is_open: Arc<AtomicBool>) -> Shape {
+    Shape::new().filter(move |piece| {
+        let text = String::from_utf8_lossy(&piece.bytes);
+        piece.hold_while(|| text.contains("REPLCONF") && !is_open.load(Relaxed));
+        if text.contains("+CONTINUE") {
+            piece.close();
         }
-        if gate.strong_count() == 0 || text.contains("+CONTINUE") || to.write_all(&bytes[..len]).is_err() {
-            break;
-        }
-    }
-    let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
+    })
 }
 
 #[track_caller]

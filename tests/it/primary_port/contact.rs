@@ -4,7 +4,7 @@ use super::{Node, assert_cut, group};
 use crate::it::quorum::Voters;
 use crate::support::client::{bulk, texts};
 use crate::support::firewall::Firewall;
-use crate::support::throttle::Throttle;
+use crate::support::proxy::Proxy;
 use crate::support::{Client, PATIENCE, free_port, holds_within, ours, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
@@ -152,7 +152,7 @@ fn a_slow_link_a_pause_and_a_killed_contact_link_close_no_session() {
     const BYTES_PER_S: usize = 200_000;
     let mut link = None;
     let (group, ports) =
-        members(&[], |group| announce(group, link.insert(Throttle::before(group.0[0].port, BYTES_PER_S)).port()));
+        members(&[], |group| announce(group, link.insert(Proxy::throttling(group.0[0].port, BYTES_PER_S)).port));
     let (mut sessions, mut writer) = (subscribers(&ports[1..]), session(ports[1]));
     // The request takes that long to reach the primary, and as long again to reach the voters.
     writer.ok(&["SET", "big", &"x".repeat(BYTES_PER_S * LAPSE.as_secs() as usize)]);
@@ -178,7 +178,8 @@ fn without_a_commit_quorum_a_frozen_relay_keeps_its_links() {
 #[test]
 fn a_trunk_is_never_idle_and_the_workers_of_one_that_a_firewall_drops_get_no_job() {
     let mut firewall = None;
-    let (group, ports) = members(&[], |group| announce(group, firewall.insert(Firewall::before(group.0[0].port)).port));
+    let (group, ports) =
+        members(&[], |group| announce(group, firewall.insert(Firewall::before(group.0[0].port)).proxy.port));
     let firewall = firewall.unwrap();
 
     for dropped in [&["relay-trunk"][..], &["relay-trunk", "relay-contact"]] {

@@ -131,7 +131,7 @@ impl Sites {
     fn measure_copies(&self) -> f64 {
         let mark = || {
             self.await_standbys(FAR);
-            (self.link.state.sent_bytes[0].load(Relaxed), self.number(0, "master_repl_offset"))
+            (self.link.state.out_of[0].sent_bytes.load(Relaxed), self.number(0, "master_repl_offset"))
         };
         let before = mark();
         self.under_load(0, || wait_until(PATIENCE, || self.number(0, "master_repl_offset") > before.1 + 1_000_000));

@@ -2,7 +2,7 @@
 
 use super::Voters;
 use crate::support::client::text;
-use crate::support::throttle::Throttle;
+use crate::support::proxy::Proxy;
 use crate::support::{PATIENCE, Product, Server, wait_until};
 use resp::Value;
 
@@ -30,8 +30,8 @@ fn assert_undisturbed(group: &Voters) {
 fn a_write_that_takes_long_to_cross_the_link_commits() {
     const BYTES_PER_S: usize = 500_000;
     let mut group = Voters(vec![Server::start(Product::Ours, &Voters::options(&[]))]);
-    let link = Throttle::before(group.0[0].port, BYTES_PER_S);
-    let port = link.port().to_string();
+    let link = Proxy::throttling(group.0[0].port, BYTES_PER_S);
+    let port = link.port.to_string();
     group.0[0].ok(&["CONFIG", "SET", "replica-announce-ip", "127.0.0.1", "replica-announce-port", &port]);
     for _ in 0..2 {
         group.0.push(Server::start(Product::Ours, &Voters::options(&["--replicaof", "127.0.0.1", &port])));

@@ -3,11 +3,11 @@
 use crate::support::client::{bulk, encoded};
 use crate::support::data::{assert_same, fill};
 use crate::support::impostor::{ID, Impostor};
+use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::{PATIENCE, Server, ours, peer_products, wait_until};
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::Write;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 
 const ON: [&str; 4] = ["--save", "", "--repl-compression", "zstd"];
 
@@ -94,52 +94,18 @@ fn other_products_get_and_give_plain_bytes() {
     }
 }
 
-/// A proxy that changes one byte from its server, once it is told which.
-struct Garbler {
-    port: u16,
-    /// How many bytes pass before the changed one. It is negative once that has passed.
-    countdown: Arc<AtomicI64>,
-    has_ended: Arc<AtomicBool>,
-}
-
-impl Garbler {
-    fn before(server: &Server) -> Self {
-        let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.port);
-        let port = listener.local_addr().unwrap().port();
-        let proxy = Self { port, countdown: Arc::new(AtomicI64::new(-1)), has_ended: Arc::default() };
-        let (countdown, has_ended) = (proxy.countdown.clone(), proxy.has_ended.clone());
-        std::thread::spawn(move || {
-            for client in listener.incoming().flatten().take_while(|_| !has_ended.load(Ordering::Relaxed)) {
-                let Ok(server) = TcpStream::connect(("127.0.0.1", target)) else { continue };
-                for (from, to, countdown) in [(&client, &server, None), (&server, &client, Some(countdown.clone()))] {
-                    let (from, to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-                    std::thread::spawn(move || Self::pass(from, to, countdown));
-                }
+/// A proxy that changes one byte from its server, after `countdown` bytes. A negative countdown changes none.
+fn garbling(port: u16, countdown: Arc<AtomicI64>) -> Proxy {
+    Proxy::start(move |_| {
+        let countdown = countdown.clone();
+        Route::to(port).replies(Shape::new().filter(move |piece| {
+            let len = piece.bytes.len() as i64;
+            let at = countdown.fetch_sub(len, Ordering::SeqCst);
+            if (0..len).contains(&at) {
+                piece.bytes[at as usize] ^= 0x10;
             }
-        });
-        proxy
-    }
-
-    fn pass(mut from: TcpStream, mut to: TcpStream, countdown: Option<Arc<AtomicI64>>) {
-        let mut chunk = [0; 4096];
-        while let Ok(len @ 1..) = from.read(&mut chunk) {
-            let at = countdown.as_ref().map_or(-1, |countdown| countdown.fetch_sub(len as i64, Ordering::SeqCst));
-            if (0..len as i64).contains(&at) {
-                chunk[at as usize] ^= 0x10;
-            }
-            if to.write_all(&chunk[..len]).is_err() {
-                break;
-            }
-        }
-        let _ = to.shutdown(Shutdown::Both);
-    }
-}
-
-impl Drop for Garbler {
-    fn drop(&mut self) {
-        self.has_ended.store(true, Ordering::Relaxed);
-        let _ = TcpStream::connect(("127.0.0.1", self.port));
-    }
+        }))
+    })
 }
 
 #[test]
@@ -147,8 +113,8 @@ fn a_damaged_snapshot_is_fetched_again_and_after_a_damaged_stream_the_replica_re
     let (primary, replica) = (ours(&ON), ours(&ON));
     write_sessions(&primary, 0..3000);
     replica.ok(&["SET", "old", "data"]);
-    let proxy = Garbler::before(&primary);
-    proxy.countdown.store(3000, Ordering::SeqCst);
+    let countdown = Arc::new(AtomicI64::new(3000));
+    let proxy = garbling(primary.port, countdown.clone());
     replica.ok(&["REPLICAOF", "127.0.0.1", &proxy.port.to_string()]);
     replica.wait_for_link();
     assert_eq!(primary.number("sync_full"), 2, "{}", replica.log());
@@ -157,7 +123,7 @@ fn a_damaged_snapshot_is_fetched_again_and_after_a_damaged_stream_the_replica_re
     for (round, at) in [0, 4, 40].into_iter().enumerate() {
         write_sessions(&primary, 0..1);
         replica.wait_for_offset_of(&primary);
-        proxy.countdown.store(at, Ordering::SeqCst);
+        countdown.store(at, Ordering::SeqCst);
         write_sessions(&primary, 3000 + 100 * round..3100 + 100 * round);
         replica.wait_for_offset_of(&primary);
         wait_until(PATIENCE, || replica.log().matches("lost: the compressed stream is damaged").count() == round + 1);

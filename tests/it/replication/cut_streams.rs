@@ -2,16 +2,16 @@
 //! replication stream, what sentinels hear.
 
 use crate::support::client::Client;
-use crate::support::cutter::Cutter;
 use crate::support::data::{Writer, assert_same, fill};
+use crate::support::proxy::Proxy;
 use crate::support::sentinel::Sentinel;
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
 use resp::Value;
 
 const FAST: [&str; 4] = ["--save", "", "--repl-diskless-sync-delay", "0"];
 
-fn client_through(cutter: &Cutter) -> Client {
-    Client::tcp(cutter.port()).unwrap()
+fn client_through(cutter: &Proxy) -> Client {
+    Client::tcp(cutter.port).unwrap()
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn client_through(cutter: &Cutter) -> Client {
 fn requests_in_pieces_are_answered_as_whole_ones_are() {
     for backend in ["io_uring", "epoll"] {
         let (cut, whole) = (ours(&["--io-backend", backend]), ours(&["--io-backend", backend]));
-        let cutter = Cutter::before(cut.port, 1);
+        let cutter = Proxy::cutting(cut.port, 1);
         let (mut through, mut direct) = (client_through(&cutter), whole.client());
         let word = |text: &str, n: usize| format!("{text}{n}").into_bytes();
         let mut requests: Vec<Vec<Vec<u8>>> = Vec::new();
@@ -56,9 +56,9 @@ fn a_replica_receives_everything_in_pieces() {
         primary.ok(&["CONFIG", "SET", "repl-diskless-sync", diskless]);
         let replica = ours(&["--save", "", "--repl-diskless-load", load]);
         replica.ok(&["SET", "old", "data"]);
-        let cutter = Cutter::before(primary.port, n as u64);
+        let cutter = Proxy::cutting(primary.port, n as u64);
         let writer = Writer::start(&primary, n as u64);
-        replica.ok(&["REPLICAOF", "127.0.0.1", &cutter.port().to_string()]);
+        replica.ok(&["REPLICAOF", "127.0.0.1", &cutter.port.to_string()]);
         replica.wait_for_link();
         writer.wait_for_more(2000);
         writer.stop();
@@ -71,11 +71,11 @@ fn a_replica_receives_everything_in_pieces() {
 #[test]
 fn sentinels_hear_of_everybody_in_pieces() {
     let primary = ours(&FAST);
-    let cutter = Cutter::before(primary.port, 3);
+    let cutter = Proxy::cutting(primary.port, 3);
     let replica: Server = ours(&FAST);
-    replica.ok(&["REPLICAOF", "127.0.0.1", &cutter.port().to_string()]);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &cutter.port.to_string()]);
     replica.wait_for_link();
-    let lines = format!("sentinel monitor mymaster 127.0.0.1 {} 2\n", cutter.port());
+    let lines = format!("sentinel monitor mymaster 127.0.0.1 {} 2\n", cutter.port);
     let sentinels: Vec<Sentinel> = (0..2).map(|_| Sentinel::start(Product::Ours, &lines)).collect();
     for sentinel in &sentinels {
         sentinel.hurry();

@@ -2,8 +2,8 @@
 
 use crate::support::client::{Client, texts};
 use crate::support::data::assert_same;
+use crate::support::proxy::Proxy;
 use crate::support::small_disk::SmallDisk;
-use crate::support::throttle::Throttle;
 use crate::support::{PATIENCE, Server, ours, redis, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
@@ -74,14 +74,14 @@ fn a_slow_replica_leaves_room_on_the_disk_for_saving() {
 }
 
 /// A primary with 15 MB of data that does not compress and an output limit of 1 MB, and an empty replica behind a link of 5 MB/s.
-fn sync_over_slow_link(options: &[&str]) -> (Server, Server, Throttle) {
+fn sync_over_slow_link(options: &[&str]) -> (Server, Server, Proxy) {
     let limits = ["--client-output-buffer-limit", "replica 1mb 0 0", "--repl-backlog-size", "1mb"];
     let (primary, replica) = (ours(&[&limits, options, &["--rdbcompression", "no"]].concat()), ours(&[]));
     for number in 0..15 {
         primary.ok(&["SET", &format!("big:{number}"), &"x".repeat(1_000_000)]);
     }
-    let link = Throttle::before(primary.port, 5_000_000);
-    replica.ok(&["REPLICAOF", "127.0.0.1", &link.port().to_string()]);
+    let link = Proxy::throttling(primary.port, 5_000_000);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &link.port.to_string()]);
     (primary, replica, link)
 }
 
@@ -130,8 +130,8 @@ fn the_log_of_a_reading_replica_gives_way_before_the_disk_fills() {
     let (primary, replica) = (ours(&["--enable-protected-configs", "yes", "--repl-backlog-size", "1mb"]), ours(&[]));
     let path = disk.0.path().display().to_string();
     primary.ok(&["CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0", "dir", &path]);
-    let link = Throttle::before(primary.port, 1_000_000);
-    replica.ok(&["REPLICAOF", "127.0.0.1", &link.port().to_string()]);
+    let link = Proxy::throttling(primary.port, 1_000_000);
+    replica.ok(&["REPLICAOF", "127.0.0.1", &link.port.to_string()]);
     replica.wait_for_link();
     wait_until(3 * PATIENCE, || {
         write_much(&primary, 10);

@@ -70,7 +70,9 @@ fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
 fn the_voters_gather_in_one_site_although_the_writes_keep_a_slow_link_full() {
     let sites = Sites::found_with("");
     sites.await_standbys(FAR);
-    sites.link.state.bytes_per_s.set(1_000_000).unwrap();
+    for direction in &sites.link.state.out_of {
+        direction.bytes_per_s.store(1_000_000, Relaxed);
+    }
     let shop = &sites.shop;
     let primary = shop.primary();
 
