@@ -46,8 +46,8 @@ fn count(name: &str, world: &World, outcome: &Outcome, primary: usize) -> usize 
     let lost = outcome.lost(world, primary).len();
     println!(
         "{name}: {} acknowledged, {lost} lost, refused for {} ms at most",
-        outcome.writes.len(),
-        outcome.longest_gap().as_millis()
+        outcome.record.writes,
+        outcome.record.longest_pause().as_millis()
     );
     lost
 }
@@ -132,10 +132,14 @@ fn the_primary_is_on_the_minority_side_for_fifteen_seconds() {
         let bound = Duration::from_millis(2500);
         for outcome in [&near, &far] {
             for write in outcome.lost(&world, new) {
-                assert!(write.host == 0 && write.at <= cut + bound, "lost {:?} after the cut", write.at - cut);
+                assert!(
+                    outcome.host_of(&write) == 0 && write.at <= cut + bound,
+                    "lost {:?} after the cut",
+                    write.at - cut
+                );
             }
         }
-        let late: Vec<_> = near.writes[before_healing..].iter().filter(|w| w.host == 0).collect();
+        let late: Vec<_> = near.record.acknowledged[before_healing..].iter().filter(|w| near.host_of(w) == 0).collect();
         assert!(late.is_empty(), "the old primary took {} writes after healing", late.len());
     });
 }
@@ -160,7 +164,7 @@ fn an_old_primary_stops_within_a_second_of_hearing_of_the_new_one() {
         let (near, far) = (near.finish(), far.finish());
         assert!(count(&format!("heal, far side, {name}"), &world, &far, new) <= SUDDEN_LOSS);
         count(&format!("heal, near side, {name}"), &world, &near, new);
-        let last = near.writes.iter().rfind(|w| w.host == 0).expect("it wrote there").at;
+        let last = near.record.acknowledged.iter().rfind(|w| near.host_of(w) == 0).expect("it wrote there").at;
         println!(
             "heal, {name}: the old primary's last write {} ms after healing, its sentinel heard after {} ms",
             (last.max(healed) - healed).as_millis(),
@@ -247,7 +251,7 @@ fn all_nodes_are_restarted_one_after_the_other() {
         let new = world.wait_until_settled();
         let outcome = writer.finish();
         assert_eq!(count(&format!("rolling restart, {name}"), &world, &outcome, new), 0);
-        expect_within(Duration::from_secs(2), outcome.longest_gap(), "the longest pause");
+        expect_within(Duration::from_secs(2), outcome.record.longest_pause(), "the longest pause");
         assert_ne!(new, 0);
     });
 }

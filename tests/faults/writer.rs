@@ -3,44 +3,32 @@
 
 use crate::faults::net::ip;
 use crate::faults::world::{SENTINEL, SERVER, World};
+use crate::support::load::{Load, Pace, Reconnecting, Record, Step};
 use crate::support::sentinel::NAME;
-use crate::support::{Client, PATIENCE, client, wait_until};
-use resp::Value;
+use crate::support::{Client, client};
 use std::io;
 use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// The time between two writes.
-const PACE: Duration = Duration::from_millis(2);
 /// How long it waits for anything before it looks for the primary again.
 const PATIENT: Duration = Duration::from_millis(300);
 
-/// A write that was acknowledged.
-#[derive(Clone, Copy, Debug)]
-pub struct Write {
-    pub number: u64,
-    pub at: Instant,
-    /// The host that acknowledged it.
-    pub host: usize,
-}
+/// When the client has connected, and to which host.
+type Connections = Vec<(Instant, usize)>;
 
 /// The client, which runs until it is told to stop.
-#[derive(Debug)]
 pub struct Writer {
-    name: String,
-    stop: Arc<AtomicBool>,
-    acknowledged: Arc<Mutex<Vec<Write>>>,
-    thread: Option<JoinHandle<()>>,
+    prefix: String,
+    load: Load,
+    connections: Arc<Mutex<Connections>>,
 }
 
 /// What came of a client's writes.
-#[derive(Debug)]
 pub struct Outcome {
-    name: String,
-    pub writes: Vec<Write>,
+    prefix: String,
+    pub record: Record,
+    connections: Connections,
 }
 
 /// A connection from the calling thread's host, with short timeouts.
@@ -61,94 +49,53 @@ pub fn find_primary(first: usize) -> Option<usize> {
     })
 }
 
-fn run(name: &str, stop: &AtomicBool, acknowledged: &Mutex<Vec<Write>>) {
-    let mut connection: Option<(usize, Client)> = None;
-    let mut first = 0;
-    for number in 0.. {
-        if stop.load(Ordering::Relaxed) {
-            return;
-        }
-        if connection.is_none() {
-            first += 1;
-            connection = find_primary(first).and_then(|host| Some((host, reach(host, SERVER).ok()?)));
-        }
-        if let Some((host, client)) = &mut connection {
-            let reply = client.try_call(&["SET", &format!("{name}:{number}"), "1"]);
-            if matches!(&reply, Ok(Value::Simple(ok)) if ok == b"OK") {
-                acknowledged.lock().unwrap().push(Write { number, at: Instant::now(), host: *host });
-            } else {
-                // Refused or silent: perhaps it is not the primary any more.
-                connection = None;
-            }
-        }
-        std::thread::sleep(PACE);
-    }
-}
-
 impl Writer {
     /// Begins to write from a host; its keys begin with `name`.
     pub fn start(world: &World, host: usize, name: &str) -> Self {
-        let (stop, acknowledged) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (stop_too, acknowledged_too, name_too) = (stop.clone(), acknowledged.clone(), name.to_owned());
-        // The thread stays on its host; it is born there, since the test's own thread must not move.
-        let thread = std::thread::scope(|scope| {
-            let moving = scope.spawn(|| {
-                world.net.enter(host);
-                std::thread::spawn(move || run(&name_too, &stop_too, &acknowledged_too))
-            });
-            moving.join().unwrap()
+        let prefix = format!("{name}:");
+        let connections = Arc::<Mutex<Connections>>::default();
+        let noted = connections.clone();
+        let client = Reconnecting::new(move |attempt| {
+            let primary = find_primary(attempt + 1)?;
+            noted.lock().unwrap().push((Instant::now(), primary));
+            reach(primary, SERVER).ok()
         });
-        Self { name: name.to_owned(), stop, acknowledged, thread: Some(thread) }
+
+        // The load's thread inherits its host, and the test's own thread must not move.
+        let start = || {
+            world.net.enter(host);
+            Load::of_keys(Pace::PauseMs(2), &prefix, client)
+        };
+        let load = std::thread::scope(|scope| scope.spawn(start).join().unwrap());
+        Self { prefix, load, connections }
     }
 
     /// How many writes have been acknowledged.
     pub fn count(&self) -> usize {
-        self.acknowledged.lock().unwrap().len()
+        self.load.writes() as usize
     }
 
     /// Waits until more have been.
     #[track_caller]
-    pub fn wait_for_more(&self, more: usize) {
-        let enough = self.count() + more;
-        wait_until(PATIENCE, || self.count() >= enough);
+    pub fn wait_for_more(&self, more: u64) {
+        self.load.wait_for_more(more);
     }
 
     /// Stops it.
-    pub fn finish(mut self) -> Outcome {
-        self.stop.store(true, Ordering::Relaxed);
-        self.thread.take().expect("it runs").join().unwrap();
-        let writes = std::mem::take(&mut *self.acknowledged.lock().unwrap());
-        Outcome { name: self.name.clone(), writes }
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
+    pub fn finish(self) -> Outcome {
+        let record = self.load.stop();
+        Outcome { prefix: self.prefix, record, connections: self.connections.lock().unwrap().clone() }
     }
 }
 
 impl Outcome {
-    /// Those that the primary on this host does not have.
-    pub fn lost(&self, world: &World, primary: usize) -> Vec<Write> {
-        let mut client = Client::over(world.net.connect(primary, SERVER).unwrap());
-        let mut lost = Vec::new();
-        for part in self.writes.chunks(500) {
-            let commands: Vec<Vec<Vec<u8>>> = part
-                .iter()
-                .map(|w| vec![b"EXISTS".to_vec(), format!("{}:{}", self.name, w.number).into_bytes()])
-                .collect();
-            let replies = client.pipeline(&commands);
-            lost.extend(part.iter().zip(replies).filter(|(_, reply)| *reply == Value::Int(0)).map(|(w, _)| *w));
-        }
-        lost
+    /// The acknowledged writes that the primary on this host does not have.
+    pub fn lost(&self, world: &World, primary: usize) -> Vec<Step> {
+        self.record.lost_keys(&self.prefix, Client::over(world.net.connect(primary, SERVER).unwrap()))
     }
 
-    /// The longest time without an acknowledged write.
-    pub fn longest_gap(&self) -> Duration {
-        self.writes.windows(2).map(|pair| pair[1].at - pair[0].at).max().unwrap_or_default()
+    /// The host that has acknowledged a write.
+    pub fn host_of(&self, write: &Step) -> usize {
+        self.connections.iter().rfind(|(at, _)| *at < write.at).unwrap().1
     }
 }

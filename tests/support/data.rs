@@ -1,12 +1,10 @@
 //! Data of all types to write, and comparing what two servers hold.
 
 use super::client::text;
+use super::load::{Load, Pace};
 use super::{Client, PATIENCE, Server, holds_within};
 use resp::Value;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The databases that are written to and compared.
@@ -283,58 +281,14 @@ fn write_batch(client: &mut Client, random: &mut Random, count: usize) -> Result
     Ok(())
 }
 
-/// A thread that writes until it is stopped.
-#[derive(Debug)]
-pub struct Writer {
-    stop: Arc<AtomicBool>,
-    written: Arc<AtomicU64>,
-    thread: Option<JoinHandle<Result<(), String>>>,
-}
+/// A load of random commands, which all must be accepted.
+pub fn random_writes(server: &Server, seed: u64) -> Load {
+    const BATCH: usize = 20;
+    let mut client = server.client();
+    let mut random = Random::new(seed);
 
-impl Writer {
-    /// Begins to write.
-    pub fn start(server: &Server, seed: u64) -> Self {
-        let mut client = server.client();
-        let stop = Arc::new(AtomicBool::new(false));
-        let written = Arc::new(AtomicU64::new(0));
-        let thread = {
-            let (stop, written) = (stop.clone(), written.clone());
-            std::thread::spawn(move || {
-                let mut random = Random::new(seed);
-                while !stop.load(Ordering::Relaxed) {
-                    write_batch(&mut client, &mut random, 20)?;
-                    written.fetch_add(20, Ordering::Relaxed);
-                    // Leaves the other processes of a small machine some time.
-                    std::thread::sleep(std::time::Duration::from_millis(1));
-                }
-                Ok(())
-            })
-        };
-        Self { stop, written, thread: Some(thread) }
-    }
-
-    /// Waits until it has written `count` more commands.
-    #[track_caller]
-    pub fn wait_for_more(&self, count: u64) {
-        let before = self.written.load(Ordering::Relaxed);
-        let enough = holds_within(PATIENCE, || {
-            self.written.load(Ordering::Relaxed) >= before + count || self.thread.as_ref().unwrap().is_finished()
-        });
-        assert!(enough && !self.thread.as_ref().unwrap().is_finished(), "the writer is stuck");
-    }
-
-    /// Stops it; all its writes must have been accepted.
-    #[track_caller]
-    pub fn stop(mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-        if let Err(error) = self.thread.take().unwrap().join().unwrap() {
-            panic!("the writer was refused: {error}");
-        }
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-    }
+    Load::start(Pace::PauseMs(1), move |_| {
+        write_batch(&mut client, &mut random, BATCH).expect("the server accepts each write");
+        Ok(BATCH as u64)
+    })
 }

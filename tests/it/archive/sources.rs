@@ -1,10 +1,11 @@
 //! Groups and clusters under a writer, through failovers and moves of slots. `minio.rs` runs the same at full size.
 
-use super::ledger::{Router, TAGS, Writer, key};
+use super::ledger::{TAGS, Writer, key, read};
 use super::{Archive, address, now_ms};
 use crate::it::cluster::nodes::{self, Nodes, ok, run};
 use crate::it::quorum::Voters;
 use crate::support::client::texts;
+use crate::support::router::Router;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, wait_until};
 use base::slots::slot_of;
@@ -22,7 +23,7 @@ pub struct Size<'a> {
 
 fn restored_counts(archive: &Archive, options: &[&str]) -> Vec<u64> {
     let server = archive.restored(options);
-    Router::new(vec![server.port], false).read()
+    read(&mut Router::new(vec![server.port], false))
 }
 
 /// Waits until the archive offers the present, while writes go on.
@@ -201,7 +202,7 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
     target.settle();
     let restore = |options: &[&str]| {
         archive.ok("restore", &[&["--into", &format!("redis://{}", target.address(0)), "--replace"], options].concat());
-        Router::new(vec![target[0].port], true).read()
+        read(&mut Router::new(vec![target[0].port], true))
     };
     ledger.check(archive, size.moments, restore);
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::client::{bulk, texts};
-use crate::support::data::{Writer, fill, lasting};
+use crate::support::data::{fill, lasting, random_writes};
 use crate::support::{peers, products};
 use resp::Value;
 
@@ -79,7 +79,7 @@ fn rewrites_run_beside_writes_a_save_and_a_full_sync() {
         "--rdb-key-save-delay",
         "200",
     ]);
-    let writer = Writer::start(&server, 1);
+    let writer = random_writes(&server, 1);
     writer.wait_for_more(200);
     server.ok(&["CONFIG", "SET", "appendonly", "yes"]);
     assert_eq!(server.text(&["BGSAVE"]), "Background saving started");

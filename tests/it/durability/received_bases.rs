@@ -2,7 +2,7 @@
 
 use super::{aof_dir, appending, on_faulty_disk, replica_of};
 use crate::it::replication::kept_copies::open_first_copy;
-use crate::support::data::{Writer, assert_same, fill};
+use crate::support::data::{assert_same, fill, random_writes};
 use crate::support::shop::Shop;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{PATIENCE, Product, Server, ours, peer_products, wait_until};
@@ -70,7 +70,7 @@ fn a_full_sync_under_writes_is_stored_once_and_survives_a_power_loss() {
             replica.ok(&["SET", "old", "data"]);
         }
 
-        let writer = Writer::start(&primary, 2);
+        let writer = random_writes(&primary, 2);
         replica.follow(&primary);
         writer.wait_for_more(20);
         writer.stop();

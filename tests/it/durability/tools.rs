@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::client::texts;
-use crate::support::data::{Writer, fill};
+use crate::support::data::{fill, random_writes};
 use crate::support::impostor::Impostor;
 use crate::support::waiting::Ending;
 use crate::support::{peers, program};
@@ -101,7 +101,7 @@ fn a_backup_under_load_holds_the_data_of_its_moment() {
                 )
             });
             wait_until(PATIENCE, || server.log().matches("Starting BGSAVE for SYNC").count() == 2);
-            let writer = Writer::start(&server, 2);
+            let writer = random_writes(&server, 2);
             backup.join().unwrap();
             writer.stop();
         });

@@ -9,17 +9,12 @@ mod sentinels;
 use crate::support::certificates::Certificates;
 use crate::support::client::texts;
 use crate::support::data::{assert_same, fill};
-use crate::support::sentinel::NAME;
+use crate::support::load::{Load, Pace, Reconnecting};
 use crate::support::waiting::Ending;
 use crate::support::{Client, Killed, PATIENCE, Product, Server, have, peer_products, program, wait_until};
 use resp::Value;
-use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
 fn address(server: &Server) -> String {
     format!("127.0.0.1:{}", server.port)
@@ -118,71 +113,36 @@ fn assert_follows(replica: &Server, primary: &Server) {
 }
 
 /// A client that adds numbers to a set, and keeps to a server for as long as that takes them.
-struct Counter {
-    stops: Arc<AtomicBool>,
-    count: Arc<AtomicUsize>,
-    thread: Option<JoinHandle<Vec<String>>>,
-}
+struct Counter(Load);
 
 impl Counter {
     /// After an error it tries the next of these servers.
     fn among(servers: &[&Server]) -> Self {
-        let mut ports = servers.iter().map(|server| server.port).collect::<Vec<_>>().into_iter().cycle();
-        Self::start(Box::new(move || ports.next()))
+        Self::start(Reconnecting::among(servers.iter().map(|server| server.port).collect()))
     }
 
     /// After an error it asks this sentinel.
     fn by_sentinel(port: u16) -> Self {
-        Self::start(Box::new(move || {
-            let named = Client::tcp(port).ok()?.try_call(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME]).ok()?;
-            texts(&named)[1].parse().ok()
-        }))
+        Self::start(Reconnecting::by_sentinel(port))
     }
 
-    fn start(mut next_port: Box<dyn FnMut() -> Option<u16> + Send>) -> Self {
-        let (stops, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
-        let (stopped, counted) = (stops.clone(), count.clone());
-        let thread = thread::spawn(move || {
-            let (mut client, mut acknowledged): (Option<Client>, _) = (None, Vec::new());
-            for number in (0u64..).map(|number| number.to_string()).take_while(|_| !stopped.load(Relaxed)) {
-                client = client.or_else(|| Client::tcp(next_port()?).ok());
-                match client.as_mut().map(|client| client.try_call(&["SADD", "counted", &number])) {
-                    Some(Ok(Value::Int(1))) => acknowledged.push(number),
-                    _ => client = None,
-                }
-                counted.store(acknowledged.len(), Relaxed);
-                // Leaves the other processes of a small machine some time.
-                thread::sleep(Duration::from_millis(if client.is_some() { 1 } else { 10 }));
-            }
-            acknowledged
-        });
-        let counter = Self { stops, count, thread: Some(thread) };
+    fn start(client: Reconnecting) -> Self {
+        let counter = Self(Load::of_members(Pace::PauseMs(1), "counted", client));
         counter.wait_for_more();
         counter
     }
 
     #[track_caller]
     fn wait_for_more(&self) {
-        let before = self.count.load(Relaxed);
-        wait_until(PATIENCE, || self.count.load(Relaxed) > before + 20);
+        self.0.wait_for_more(20);
     }
 
     /// Stops once writes flow, and finds each acknowledged one on the primary.
     #[track_caller]
-    fn assert_none_lost(mut self, primary: &Server) {
+    fn assert_none_lost(self, primary: &Server) {
         self.wait_for_more();
-        self.stops.store(true, Relaxed);
-        let acknowledged = self.thread.take().unwrap().join().unwrap();
-        let kept: BTreeSet<String> = texts(&primary.call(&["SMEMBERS", "counted"])).into_iter().collect();
-        let lost = acknowledged.iter().filter(|number| !kept.contains(*number)).count();
-        println!("{} writes were acknowledged, and {lost} lost", acknowledged.len());
-        assert_eq!(lost, 0, "of {}", acknowledged.len());
-    }
-}
-
-impl Drop for Counter {
-    fn drop(&mut self) {
-        self.stops.store(true, Relaxed);
+        let record = self.0.stop();
+        assert_eq!(record.lost("", texts(&primary.call(&["SMEMBERS", "counted"]))).len(), 0);
     }
 }
 
@@ -213,7 +173,7 @@ fn all_types_move_there_and_back_with_each_peer_and_the_roles_outlast_restarts()
         let has_field_expiry = matches!(old.call(&["HEXPIRE", "fields", "5000", "FIELDS", "1", "a"]), Value::Array(_));
         assert_eq!(has_field_expiry, product != Product::Redis);
         let counter = Counter::among(&[&old, &new]);
-        let busy = crate::support::data::Writer::start(&old, 2);
+        let busy = crate::support::data::random_writes(&old, 2);
         Tool::start(&old, &new, &["--no-switch"]).ends(0, "Verified");
         busy.stop();
         assert_follows(&new, &old);

@@ -2,7 +2,7 @@
 //! replication stream, what sentinels hear.
 
 use crate::support::client::Client;
-use crate::support::data::{Writer, assert_same, fill};
+use crate::support::data::{assert_same, fill, random_writes};
 use crate::support::proxy::Proxy;
 use crate::support::sentinel::Sentinel;
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
@@ -57,7 +57,7 @@ fn a_replica_receives_everything_in_pieces() {
         let replica = ours(&["--save", "", "--repl-diskless-load", load]);
         replica.ok(&["SET", "old", "data"]);
         let cutter = Proxy::cutting(primary.port, n as u64);
-        let writer = Writer::start(&primary, n as u64);
+        let writer = random_writes(&primary, n as u64);
         replica.ok(&["REPLICAOF", "127.0.0.1", &cutter.port.to_string()]);
         replica.wait_for_link();
         writer.wait_for_more(2000);

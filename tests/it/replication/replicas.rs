@@ -1,7 +1,7 @@
 //! Walkthroughs of one primary and its replicas.
 
 use crate::support::client::{bulk, text, texts};
-use crate::support::data::{Writer, assert_same, fill};
+use crate::support::data::{assert_same, fill, random_writes};
 use crate::support::{
     Client, Folder, PATIENCE, Product, Server, free_port, have, holds_within, missing, newest_products, ours,
     peer_products, program, redis, wait_until,
@@ -361,7 +361,7 @@ fn replicas_resume_only_if_the_restarted_primary_has_its_data() {
 fn writes_reach_the_end_of_a_replica_chain() {
     let chain = [ours(&[]), ours(&[]), ours(&[]), ours(&[])];
     fill(&chain[0], 500, 9);
-    let writer = Writer::start(&chain[0], 90);
+    let writer = random_writes(&chain[0], 90);
     for pair in chain.windows(2) {
         pair[1].follow(&pair[0]);
     }
@@ -450,7 +450,7 @@ fn heartbeats_detect_a_frozen_primary_or_replica() {
 /// Full sync of a chain in which a writer writes at the top, and then comparing all.
 fn replicate_under_writes(chain: &[Server], seed: u64) {
     fill(&chain[0], 4000, seed);
-    let writer = Writer::start(&chain[0], seed + 1);
+    let writer = random_writes(&chain[0], seed + 1);
     writer.wait_for_more(100);
     for pair in chain.windows(2) {
         pair[1].ok(&["REPLICAOF", "127.0.0.1", &pair[0].port.to_string()]);
@@ -530,7 +530,7 @@ fn move_here_and_back(peer: Product) {
     let old = Server::start(peer, &["--repl-ping-replica-period", "3600"]);
     fill(&old, 2000, 20);
     let new = ours(&[]);
-    let writer = Writer::start(&old, 21);
+    let writer = random_writes(&old, 21);
     new.follow(&old);
     writer.wait_for_more(300);
     writer.stop();
@@ -538,7 +538,7 @@ fn move_here_and_back(peer: Product) {
     new.wait_for_offset_of(&old);
     new.ok(&["REPLICAOF", "NO", "ONE"]);
     // The clients have moved; the old one follows without a copy.
-    let writer = Writer::start(&new, 22);
+    let writer = random_writes(&new, 22);
     old.follow(&new);
     old.ok(&["CLIENT", "UNPAUSE"]);
     writer.wait_for_more(300);
@@ -547,7 +547,7 @@ fn move_here_and_back(peer: Product) {
     assert_same(&new, &old);
     assert!(holds_within(PATIENCE, || new.number("sync_partial_ok") == 1), "{}", new.log());
     old.ok(&["REPLICAOF", "NO", "ONE"]);
-    let writer = Writer::start(&old, 23);
+    let writer = random_writes(&old, 23);
     new.follow(&old);
     writer.wait_for_more(300);
     writer.stop();

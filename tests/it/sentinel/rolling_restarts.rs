@@ -1,62 +1,10 @@
 //! Servers and sentinels are stopped and started again one after another, as an update does it, while clients write: no
 //! acknowledged write is lost, with no option set.
 
+use crate::support::load::{Load, Pace, Reconnecting};
 use crate::support::sentinel::{Group, Sentinel};
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, Server, have, wait_until};
 use resp::Value;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
-
-/// Writes key after key at a steady rate to whichever of the servers takes writes.
-struct Writer {
-    stop: StopAtEnd<Arc<AtomicBool>>,
-    written: Arc<Mutex<Vec<(u32, Instant)>>>,
-    thread: JoinHandle<()>,
-}
-
-impl Writer {
-    fn start(ports: Vec<u16>, per_second: u32) -> Self {
-        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (stop_too, written_too) = (stop.clone(), written.clone());
-        let thread = std::thread::spawn(move || {
-            let turn = AtomicUsize::new(0);
-            let next = || Client::tcp(ports[turn.fetch_add(1, Ordering::Relaxed) % ports.len()]).ok();
-            let (begin, mut client) = (Instant::now(), next());
-            for n in 0.. {
-                if stop_too.load(Ordering::Relaxed) {
-                    return;
-                }
-                let due = begin + Duration::from_secs(1) * n / per_second;
-                std::thread::sleep(due.saturating_duration_since(Instant::now()).max(Duration::from_micros(50)));
-                let reply = client.as_mut().and_then(|c| c.try_call(&["SET", &format!("key:{n}"), "1"]).ok());
-                if reply == Some(Value::Simple(b"OK".to_vec())) {
-                    written_too.lock().unwrap().push((n, Instant::now()));
-                } else {
-                    client = next();
-                }
-            }
-        });
-        Self { stop: StopAtEnd(stop), written, thread }
-    }
-
-    fn count(&self) -> usize {
-        self.written.lock().unwrap().len()
-    }
-
-    fn wait_for_more(&self, more: usize) {
-        let until = self.count() + more;
-        wait_until(PATIENCE, || self.count() >= until);
-    }
-
-    fn finish(self) -> Vec<(u32, Instant)> {
-        drop(self.stop);
-        self.thread.join().unwrap();
-        std::mem::take(&mut *self.written.lock().unwrap())
-    }
-}
 
 /// Three servers with files of their own that say nothing.
 pub fn servers() -> Group {
@@ -113,7 +61,8 @@ fn restart_in_turn(products: [Product; 3]) {
         group.0[0].call(&["EVAL", fill, "0", &thousand.to_string()]);
     }
     let mut sentinels = Sentinel::group(&products, &group.0[0], 2);
-    let writer = Writer::start(group.0.iter().map(|s| s.port).collect(), from_environment("RESTART_RATE", 1200));
+    let pace = Pace::PerSecond(from_environment("RESTART_RATE", 1200).into());
+    let writer = Load::of_keys(pace, "key:", Reconnecting::among(group.0.iter().map(|s| s.port).collect()));
     writer.wait_for_more(2000);
     for host in 0..3 {
         again(&mut group.0[host]);
@@ -125,14 +74,7 @@ fn restart_in_turn(products: [Product; 3]) {
     }
     let number = group.number_of(sentinels[0].primary_port());
     let primary = &group.0[number];
-    let written = writer.finish();
-    let lost = written.iter().filter(|(n, _)| primary.int(&["EXISTS", &format!("key:{n}")]) == 0).count();
-    let refused = written.windows(2).map(|pair| pair[1].1 - pair[0].1).max().unwrap_or_default();
-    println!(
-        "{} writes acknowledged, {lost} lost, refused for {} ms at most, server {number} is the primary",
-        written.len(),
-        refused.as_millis()
-    );
+    let lost = writer.stop().lost_keys("key:", primary.client()).len();
     assert_eq!(lost, 0, "{}\n{}", primary.log(), sentinels[0].log());
 }
 

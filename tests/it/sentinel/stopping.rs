@@ -2,61 +2,10 @@
 //! where nobody can take over it stops all the same and says why.
 
 use crate::support::client::text;
+use crate::support::load::{Load, Pace, Reconnecting};
 use crate::support::time_bounds::expect_within;
-use crate::support::waiting::StopAtEnd;
-use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, ours, wait_until};
-use resp::Value;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::support::{PATIENCE, Product, Server, have, holds_within, ours, wait_until};
 use std::time::{Duration, Instant};
-
-/// Writes key after key to whichever of the servers takes writes. Gives the keys that were acknowledged and the longest time
-/// between two of them.
-struct Keys {
-    stop: StopAtEnd<Arc<AtomicBool>>,
-    count: Arc<AtomicU64>,
-    thread: std::thread::JoinHandle<(Vec<u64>, Duration)>,
-}
-
-impl Keys {
-    fn start(ports: Vec<u16>) -> Self {
-        let (stop, count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (stop_too, count_too) = (stop.clone(), count.clone());
-        let thread = std::thread::spawn(move || {
-            let (mut written, mut longest, mut last) = (Vec::new(), Duration::ZERO, Instant::now());
-            let (mut at, mut client) = (0, Client::tcp(ports[0]).ok());
-            for n in 0.. {
-                if stop_too.load(Ordering::Relaxed) {
-                    break;
-                }
-                let key = format!("key:{n}");
-                let reply = client.as_mut().and_then(|c| c.try_call(&["SET", &key, "1"]).ok());
-                if reply == Some(Value::Simple(b"OK".to_vec())) {
-                    written.push(n);
-                    count_too.fetch_add(1, Ordering::Relaxed);
-                    longest = longest.max(last.elapsed());
-                    last = Instant::now();
-                } else {
-                    at = (at + 1) % ports.len();
-                    client = Client::tcp(ports[at]).ok();
-                    std::thread::sleep(Duration::from_millis(1));
-                }
-            }
-            (written, longest)
-        });
-        Self { stop: StopAtEnd(stop), count, thread }
-    }
-
-    fn wait_for_more(&self, more: u64) {
-        let until = self.count.load(Ordering::Relaxed) + more;
-        wait_until(PATIENCE, || self.count.load(Ordering::Relaxed) >= until);
-    }
-
-    fn finish(self) -> (Vec<u64>, Duration) {
-        drop(self.stop);
-        self.thread.join().unwrap()
-    }
-}
 
 fn online(primary: &Server) -> usize {
     primary.info_lines("replication").iter().filter(|(_, v)| v.contains("state=online")).count()
@@ -67,15 +16,16 @@ fn hands_over(replica: Product, signal: &str, option: &str, words: &str) {
     let replicas = [Server::start(replica, &[]), Server::start(replica, &[])];
     replicas.iter().for_each(|r| r.follow(&primary));
     wait_until(PATIENCE, || online(&primary) == 2);
-    let keys = Keys::start(vec![primary.port, replicas[0].port, replicas[1].port]);
+    let client = Reconnecting::among(vec![primary.port, replicas[0].port, replicas[1].port]);
+    let keys = Load::of_keys(Pace::PauseMs(0), "key:", client);
     keys.wait_for_more(500);
     primary.signal(signal);
     assert!(primary.wait_for_end().success(), "{}", primary.log());
     keys.wait_for_more(500);
-    let (written, longest) = keys.finish();
+    let record = keys.stop();
+    let longest = record.longest_pause();
     let new = replicas.iter().find(|r| r.info("role") == "master").expect("one has taken over");
-    let lost = written.iter().filter(|n| new.int(&["EXISTS", &format!("key:{n}")]) == 0).count();
-    println!("{} writes acknowledged, {lost} lost, at most {longest:?} between two", written.len());
+    let lost = record.lost_keys("key:", new.client()).len();
     assert_eq!(lost, 0, "{}", primary.log());
     // Had nobody taken over, it would have been ten seconds, the default of shutdown-timeout.
     expect_within(Duration::from_secs(8), longest, "the pause of the writes");

@@ -2,12 +2,10 @@
 
 use crate::it::quorum::Voters;
 use crate::support::client::text;
+use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, Folder, PATIENCE, Product, Server, free_port, holds_within, ours, redis, wait_until};
 use std::fs;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread::JoinHandle;
 
 const OLD: &str = "first-s3cret";
 const NEW: &str = "second-s3cret";
@@ -72,54 +70,28 @@ fn client(port: u16) -> Client {
 }
 
 /// Counts up through some ports, on lasting connections and on new ones. Any other reply than the next number ends it.
-struct Load {
-    count: Arc<AtomicU64>,
-    stops: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl Load {
-    fn start(ports: Vec<u16>) -> Self {
-        let (count, stops) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-        let (counted, stopped) = (count.clone(), stops.clone());
-        let thread = std::thread::spawn(move || {
-            let mut lasting: Vec<Client> = ports.iter().map(|port| client(*port)).collect();
-            while !stopped.load(Ordering::Relaxed) {
-                for (old, port) in lasting.iter_mut().zip(&ports) {
-                    for client in [old, &mut client(*port)] {
-                        let next = counted.load(Ordering::Relaxed) + 1;
-                        assert_eq!(client.call(&["INCR", "count"]), resp::Value::Int(next as i64));
-                        assert_eq!(text(&client.call(&["GET", "count"])), next.to_string());
-                        counted.store(next, Ordering::Relaxed);
-                    }
-                }
-                std::thread::sleep(std::time::Duration::from_millis(5));
+fn count_up(ports: Vec<u16>) -> Load {
+    let mut lasting: Vec<Client> = ports.iter().map(|port| client(*port)).collect();
+    let mut count = 0;
+    let load = Load::start(Pace::PauseMs(5), move |_| {
+        for (old, port) in lasting.iter_mut().zip(&ports) {
+            for client in [old, &mut client(*port)] {
+                count += 1;
+                assert_eq!(client.call(&["INCR", "count"]), resp::Value::Int(count));
+                assert_eq!(text(&client.call(&["GET", "count"])), count.to_string());
             }
-        });
-        let load = Self { count, stops, thread: Some(thread) };
-        load.wait_for_more();
-        load
-    }
+        }
+        Ok(2 * ports.len() as u64)
+    });
 
-    fn wait_for_more(&self) {
-        let before = self.count.load(Ordering::Relaxed);
-        let has_failed = || self.thread.as_ref().is_some_and(JoinHandle::is_finished);
-        wait_until(PATIENCE, || has_failed() || self.count.load(Ordering::Relaxed) > before + 20);
-    }
-
-    /// Returns the last number.
-    fn finish(mut self) -> String {
-        self.wait_for_more();
-        self.stops.store(true, Ordering::Relaxed);
-        self.thread.take().unwrap().join().expect("a client got an error");
-        self.count.load(Ordering::Relaxed).to_string()
-    }
+    load.wait_for_more(20);
+    load
 }
 
-impl Drop for Load {
-    fn drop(&mut self) {
-        self.stops.store(true, Ordering::Relaxed);
-    }
+/// Stops [`count_up`] after some more writes, and returns its last number.
+fn last_count(load: Load) -> String {
+    load.wait_for_more(20);
+    load.stop().writes.to_string()
 }
 
 #[test]
@@ -138,7 +110,7 @@ fn a_rotation_under_sentinels_gives_no_error_and_a_failover_follows() {
     let primary = &group.0[0];
     // Now even the shortest loss of a link is an error for the clients.
     primary.ok(&["CONFIG", "SET", "min-replicas-to-write", "2", "min-replicas-max-lag", "60"]);
-    let (load, before) = (Load::start(vec![primary.port]), syncs(primary));
+    let (load, before) = (count_up(vec![primary.port]), syncs(primary));
 
     add_new(primary);
     sentinels.iter().for_each(|sentinel| add_new(sentinel));
@@ -149,7 +121,7 @@ fn a_rotation_under_sentinels_gives_no_error_and_a_failover_follows() {
         sentinel.expect_log("Logged in to sentinel");
         assert_eq!(remove_old(sentinel), "OK");
     }
-    let count = load.finish();
+    let count = last_count(load);
     assert_eq!(syncs(primary), before);
 
     group.0[1..].iter().for_each(|replica| replica.wait_for_offset_of(primary));
@@ -185,13 +157,13 @@ fn a_rotation_in_a_quorum_gives_no_error_through_primary_port_and_a_failover_fol
         voters.0.push(member(&options));
     }
     let primary = &voters.0[voters.settle(3)];
-    let (load, before) = (Load::start(ports.into()), syncs(primary));
+    let (load, before) = (count_up(ports.into()), syncs(primary));
 
     add_new(primary);
     assert!(remove_old(primary).contains("would lock out"));
     secret.swap(NEW);
     wait_to_remove_old(primary);
-    let count = load.finish();
+    let count = last_count(load);
     assert_eq!(syncs(primary), before);
 
     voters.0[0].kill();
