@@ -4,11 +4,9 @@ use super::nodes::{Nodes, flat, ok, run, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
 use crate::support::certificates::Certificates;
 use crate::support::client::{encoded, text, texts};
+use crate::support::load::{Load, Pace};
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
 use resp::Value;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{TryRecvError, channel};
-use std::thread;
 
 /// The slot of the keys with the tag `{b}`, which node 0 has at first.
 pub const SLOT: &str = "3300 3300";
@@ -270,36 +268,26 @@ fn a_stream_that_is_cut_or_out_of_order_leaves_nothing_behind() {
 fn a_move_finishes_under_a_writer_at_full_speed() {
     let options = [&PATIENT[..], &["--cluster-slot-migration-handoff-max-lag-bytes", "64kb"]].concat();
     let nodes = Nodes::form(Product::Ours, &[0, 1], &options);
-    let acknowledged = AtomicU64::new(0);
     let batch: Vec<_> = (0..50)
         .flat_map(|n| [format!("SET {{b}}{n} {}", "v".repeat(10_000)), "INCR {b}count".into()])
         .map(|line| line.split(' ').map(|word| word.as_bytes().to_vec()).collect())
         .collect();
-    thread::scope(|scope| {
-        // A failed assertion drops the sender too.
-        let (stop, stopped) = channel::<()>();
-        let writer = scope.spawn(|| {
-            let stopped = stopped;
-            let mut clients = [nodes[0].client(), nodes[1].client()];
-            while stopped.try_recv() == Err(TryRecvError::Empty) {
-                let replies = clients[0].pipeline(&batch);
-                let counted = replies.iter().filter(|reply| matches!(reply, Value::Int(_))).count();
-                acknowledged.fetch_add(counted as u64, Ordering::Relaxed);
-                if let Some(error @ Value::Error(_)) = replies.last() {
-                    assert!(flat(error).starts_with("MOVED"), "{}", flat(error));
-                    clients.swap(0, 1);
-                }
-            }
-        });
+    let mut clients = [nodes[0].client(), nodes[1].client()];
+    let load = Load::start(Pace::PauseMs(0), move |_| {
+        let replies = clients[0].pipeline(&batch);
+        if let Some(error @ Value::Error(_)) = replies.last() {
+            assert!(flat(error).starts_with("MOVED"), "{}", flat(error));
+            clients.swap(0, 1);
+        }
+        Ok(replies.iter().filter(|reply| matches!(reply, Value::Int(_))).count() as u64)
+    });
+    let record = load.during(|load| {
         for round in 0..10 {
-            let wanted = acknowledged.load(Ordering::Relaxed) + 100;
-            wait_until(PATIENCE, || acknowledged.load(Ordering::Relaxed) >= wanted);
+            load.wait_for_more(100);
             move_slots(&nodes, round % 2, 1 - round % 2, SLOT);
         }
-        drop(stop);
-        writer.join().unwrap();
     });
-    assert_eq!(run(&nodes[0], "GET {b}count"), acknowledged.into_inner().to_string());
+    assert_eq!(run(&nodes[0], "GET {b}count"), record.writes.to_string());
     [1, 4].into_iter().for_each(|at| wait_for_keys(&nodes[at], 0));
     wait_for_keys(&nodes[3], 51);
 }

@@ -5,9 +5,9 @@ use super::own_tools::expect;
 use super::quorum::{fail_over, members, shards, wait_for_voters};
 use super::tools::cli;
 use crate::support::certificates::Certificates;
+use crate::support::load::{Load, Pace};
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, have, wait_until};
-use std::sync::RwLock;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, RwLock};
 use std::thread;
 
 pub(super) const ON: [&str; 6] =
@@ -336,24 +336,20 @@ fn a_shard_with_a_commit_quorum_confirms_only_what_it_has_committed() {
 #[test]
 fn a_password_is_rotated_under_load_without_an_error() {
     let nodes = cluster(&[0], &["--requirepass", "old", "--masterauth", "old"]);
-    let (password, stops, logins) = (RwLock::new("old"), AtomicBool::new(false), AtomicU64::new(0));
+    let password = Arc::new(RwLock::new("old"));
     let ports = [0, 1, 2].map(|at| nodes[at].port);
-    let load = || {
-        while !stops.load(Ordering::Relaxed) {
-            for (port, key) in ports.into_iter().zip(KEYS) {
-                let (password, mut client) = (password.read().unwrap(), Client::tcp(port).unwrap());
-                client.ok(&["AUTH", *password]);
-                client.ok(&["SET", key, "value"]);
-                logins.fetch_add(1, Ordering::Relaxed);
-            }
-            thread::sleep(std::time::Duration::from_millis(2));
+    let current = password.clone();
+    let load = Load::start(Pace::PauseMs(2), move |_| {
+        for (port, key) in ports.into_iter().zip(KEYS) {
+            let password = current.read().unwrap();
+            let mut client = Client::tcp(port).unwrap();
+            client.ok(&["AUTH", *password]);
+            client.ok(&["SET", key, "value"]);
         }
-    };
-    let rotate = || {
-        let wait_for_logins = || {
-            let wanted = logins.load(Ordering::Relaxed) + 30;
-            wait_until(PATIENCE, || logins.load(Ordering::Relaxed) >= wanted);
-        };
+        Ok(ports.len() as u64)
+    });
+    load.during(|load| {
+        let wait_for_logins = || load.wait_for_more(30);
         wait_for_logins();
         ok(&nodes[1], "ACL SETUSER default >new");
         *password.write().unwrap() = "new";
@@ -362,13 +358,6 @@ fn a_password_is_rotated_under_load_without_an_error() {
         ok(&nodes[0], "SHARED FORCE");
         ok(&nodes[0], "ACL SETUSER default <old");
         wait_for_logins();
-    };
-    thread::scope(|scope| {
-        scope.spawn(load);
-        // The load has to end even if the rotation fails.
-        let outcome = scope.spawn(rotate).join();
-        stops.store(true, Ordering::Relaxed);
-        outcome.unwrap();
     });
     assert_eq!(run(&nodes[0], "CLIENT KILL TYPE replica"), "1");
     ok(&nodes[2], "ACL SETUSER app");

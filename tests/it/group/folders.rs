@@ -1,14 +1,12 @@
 //! The group is the truth about its machines, and an admin folder is a copy that may be old, lost or leaked.
 
-use crate::support::client::{self, Client, texts};
+use crate::support::client::{Client, texts};
+use crate::support::load::{Failure, Load, Pace, acknowledgement};
 use crate::support::shop::{Outcome, Running, Shop};
-use crate::support::waiting::StopAtEnd;
 use crate::support::{PATIENCE, have, ours, wait_until};
 use std::fs;
 use std::process::Command;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
 
 /// Copies the admin folder alone to `NAME/admin`, as a colleague would have it.
 fn copy_admin(shop: &Shop, name: &str) {
@@ -207,21 +205,19 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
     let new_ca = shop.read("ca.crt");
     fs::write(&bundle, format!("{new_ca}\n{old_ca}\n")).unwrap();
     fs::copy(&bundle, shop.admin_file("ca.crt")).unwrap();
-    let (password, is_over) = (Mutex::new(old_logins[1].1.clone()), AtomicBool::new(false));
-    let write = |number: usize| {
-        let authority = tls::Authority { file: bundle.clone(), folder: String::new() };
-        let mut client =
-            Client::secure(ports[number % 3], &tls::ClientSettings { authority, ..Default::default() }).ok()?;
-        let password = password.lock().unwrap().clone();
-        client.try_call(&["AUTH", "app", &password]).ok()?;
-        (client::text(&client.try_call(&["SET", &number.to_string(), "v"]).ok()?) == "OK").then_some(number)
-    };
-    let acknowledged = std::thread::scope(|scope| {
-        let stop = StopAtEnd(&is_over);
-        let writer = scope.spawn(|| {
-            let numbers = (0..).take_while(|_| !is_over.load(Ordering::Relaxed));
-            numbers.inspect(|_| std::thread::sleep(Duration::from_millis(50))).filter_map(write).collect::<Vec<usize>>()
-        });
+    let password = Arc::new(Mutex::new(old_logins[1].1.clone()));
+    let current = password.clone();
+    let trusted = bundle.clone();
+    let load = Load::start(Pace::PauseMs(50), move |number| {
+        let authority = tls::Authority { file: trusted.clone(), folder: String::new() };
+        let settings = tls::ClientSettings { authority, ..Default::default() };
+        let mut client = Client::secure(ports[number as usize % 3], &settings).map_err(|_| Failure::Refused)?;
+
+        let password = current.lock().unwrap().clone();
+        client.try_call(&["AUTH", "app", &password]).map_err(|_| Failure::Refused)?;
+        acknowledgement(client.try_call(&["SET", &number.to_string(), "v"])).map(|_| 1)
+    });
+    let record = load.during(|_| {
         // Step 2.
         fs::copy(&bundle, shop.folder.file("shop/archiver/ca.crt")).unwrap();
         for machine in 0..3 {
@@ -260,9 +256,8 @@ fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
         fs::write(shop.admin_file("ca.crt"), &new_ca).unwrap();
         shop.run_supervised(&["group", "restart"]).0.expect(0, &["Restarted"]);
         shop.run(&["group", "found"]).expect(0, &["Founded shop"]);
-        drop(stop);
-        writer.join().unwrap()
     });
+    let acknowledged: Vec<u64> = record.acknowledged.iter().map(|step| step.number).collect();
     // Three attempts in a row try each machine. The longest pause is that of a handover on a busy machine.
     let longest_gap = acknowledged.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
     assert!(longest_gap <= 40, "{longest_gap} writes in a row have failed");

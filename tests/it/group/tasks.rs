@@ -1,11 +1,11 @@
 //! The tasks of `rekindle group`: `add`, `remove`, `failover`, `restart` and `recover`.
 
+use crate::support::load::{Load, Pace, acknowledgement};
 use crate::support::shop::{Outcome, Running, Shop};
-use crate::support::waiting::{SILENCE_LIMIT, StopAtEnd};
+use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{Folder, PATIENCE, Server, client, free_port, holds_within, ours, program, wait_until};
 use std::fs;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const PLAIN: &[&str] = &["--no-tls"];
@@ -128,22 +128,16 @@ fn what_would_end_the_majority_or_lose_data_is_refused() {
 #[test]
 fn failovers_and_restarts_lose_no_write_and_take_the_primary_last() {
     let mut shop = Shop::steady(3, PLAIN);
-    let (is_over, password, ports) =
-        (AtomicBool::new(false), shop.read("app.password"), [0, 1, 2].map(|m| shop.port(m) + 1));
-    let acknowledged = std::thread::scope(|scope| {
-        let stop = StopAtEnd(&is_over);
-        let writer = scope.spawn(|| {
-            let mut acknowledged = Vec::new();
-            for (number, port) in (0..).zip(ports.iter().cycle()).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                let key = format!("k{number}");
-                let reply = client::Client::tcp(*port).and_then(|mut client| {
-                    client.try_call(&["AUTH", "app", &password]).and_then(|_| client.try_call(&["SET", &key, "v"]))
-                });
-                acknowledged.extend(reply.is_ok_and(|reply| client::text(&reply) == "OK").then_some(key));
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            acknowledged
+    let password = shop.read("app.password");
+    let ports = [0, 1, 2].map(|m| shop.port(m) + 1);
+    let load = Load::start(Pace::PauseMs(20), move |number| {
+        let reply = client::Client::tcp(ports[number as usize % 3]).and_then(|mut client| {
+            client.try_call(&["AUTH", "app", &password])?;
+            client.try_call(&["SET", &format!("k{number}"), "v"])
         });
+        acknowledgement(reply).map(|_| 1)
+    });
+    let record = load.during(|_| {
         shop.run(&["group", "failover"]).expect(0, &["is the primary now"]);
         assert_ne!(shop.primary(), 0);
         for text in ["is the primary now", "is the primary already"] {
@@ -153,12 +147,10 @@ fn failovers_and_restarts_lose_no_write_and_take_the_primary_last() {
         let (outcome, exits) = shop.run_supervised(&["group", "restart"]);
         outcome.expect(0, &["Handing over", &format!("is back, with version {}", env!("CARGO_PKG_VERSION"))]);
         assert_eq!(exits, [1, 2, 0]);
-        drop(stop);
-        writer.join().unwrap()
     });
-    assert!(!acknowledged.is_empty());
+    assert!(record.writes > 0);
     let mut app = shop.app(0);
-    assert!(acknowledged.iter().all(|key| app.text(&["GET", key]) == "v"));
+    assert!(record.acknowledged.iter().all(|step| app.text(&["GET", &format!("k{}", step.number)]) == "v"));
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Ordinary heavy clients beside a full cache: they cost no more keys than on Valkey, and none of them is closed.
 
 use crate::support::client::{encoded, text};
+use crate::support::load::{self, Pace};
 use crate::support::shop::Shop;
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Server, newest, ours, wait_until};
 use resp::Value;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -128,19 +127,14 @@ impl Cache<'_> {
     fn cost_of(&mut self, load: Load) -> Cost {
         self.fill();
         let Value::Int(keys) = self.admin.call(&["DBSIZE"]) else { panic!("a size is a number") };
-        let (before, is_over, mut bystander) =
-            (number(&mut self.admin, "evicted_keys"), AtomicBool::new(false), (self.connect)());
-        thread::scope(|scope| {
-            // It must get no `OOM`. Valkey also evicts only when a command runs.
-            scope.spawn(|| {
-                while !is_over.load(Ordering::Relaxed) {
-                    bystander.ok(&["SET", "bystander", "1"]);
-                    thread::sleep(Duration::from_millis(50));
-                }
-            });
-            let _over = StopAtEnd(&is_over);
-            self.run(load, &format!("bulk{before}"));
+        let before = number(&mut self.admin, "evicted_keys");
+        let mut bystander = (self.connect)();
+        // It must get no `OOM`. Valkey also evicts only when a command runs.
+        let writes = load::Load::start(Pace::PauseMs(50), move |_| {
+            bystander.ok(&["SET", "bystander", "1"]);
+            Ok(1)
         });
+        writes.during(|_| self.run(load, &format!("bulk{before}")));
         Cost { keys, evicted: number(&mut self.admin, "evicted_keys") - before }
     }
 

@@ -1,12 +1,10 @@
 //! `/metrics` beside redis_exporter. `REDIS_EXPORTER` names another build of it than Debian's.
 
 use super::{Labels, Page, busy_group, get};
-use crate::support::waiting::StopAtEnd;
+use crate::support::load::{Load, Pace, acknowledgement};
 use crate::support::{Killed, PATIENCE, Server, free_port, have, holds_within, wait_until};
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 /// Name, type, labels, and why we lack it.
 fn listed() -> impl Iterator<Item = [&'static str; 4]> {
@@ -95,17 +93,9 @@ fn primary_replica_and_sentinel_report_what_the_exporter_does() {
         return;
     }
     let (group, sentinel, ports) = busy_group();
-    static DONE: AtomicBool = AtomicBool::new(false);
-    let stop = StopAtEnd(&DONE);
     let mut client = group.0[0].client();
-    let load = std::thread::spawn(move || {
-        while !DONE.load(Ordering::Relaxed) && client.try_call(&["INCR", "load"]).is_ok() {
-            std::thread::sleep(Duration::from_millis(2));
-        }
-    });
+    let _load = Load::start(Pace::PauseMs(2), move |_| acknowledgement(client.try_call(&["INCR", "load"])).map(|_| 1));
     compare(&group.0[0], ports[0]);
     compare(&group.0[1], ports[1]);
     compare(&sentinel, ports[3]);
-    drop(stop);
-    load.join().unwrap();
 }

@@ -11,7 +11,7 @@ use crate::support::client::texts;
 use crate::support::data::{assert_same, fill};
 use crate::support::load::{Load, Pace, Reconnecting};
 use crate::support::waiting::Ending;
-use crate::support::{Client, Killed, PATIENCE, Product, Server, have, peer_products, program, wait_until};
+use crate::support::{Killed, Product, Server, have, peer_products, program};
 use resp::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};

@@ -3,46 +3,41 @@
 use super::{Node, assert_cut, group, runs_on};
 use crate::it::quorum::{Voters, state};
 use crate::support::client::{bulk, encoded, text, texts};
+use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{NAME, Sentinel};
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
 use resp::Value;
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// Runs two writers through each port while `change` is called `rounds` times. Each increments a counter, one of them in pipelines, and
 /// each reply must be the next number.
 fn count_through(ports: &[u16], rounds: usize, mut change: impl FnMut(usize)) {
-    let (stops, counts) = (AtomicBool::new(false), [(); 6].map(|()| AtomicUsize::new(0)));
-    std::thread::scope(|scope| {
-        let _stop = StopAtEnd(&stops);
-        let writers = ports.iter().flat_map(|port| [(*port, 1), (*port, 20)]).zip(&counts);
-        let writers = writers.map(|((port, depth), count)| {
-            let (stops, key) = (&stops, format!("{port}:{depth}"));
-            scope.spawn(move || {
-                let mut session = Client::tcp(port).unwrap();
-                session.ok(&["SELECT", "3"]);
-                while !stops.load(Relaxed) {
-                    session.raw(&encoded(&[b"INCR", key.as_bytes()]).repeat(depth)).unwrap();
-                    for _ in 0..depth {
-                        assert_eq!(session.reply(), Value::Int(count.fetch_add(1, Relaxed) as i64 + 1), "{key}");
-                    }
-                    assert_eq!(session.text(&["GET", &key]), count.load(Relaxed).to_string());
-                    std::thread::sleep(std::time::Duration::from_millis(1));
-                }
-            })
-        });
-        let writers: Vec<_> = writers.collect();
-        for round in 0..=rounds {
-            for (writer, count) in writers.iter().zip(&counts) {
-                let before = count.load(Relaxed);
-                wait_until(PATIENCE, || count.load(Relaxed) > before + 20 || writer.is_finished());
+    let start = |port: u16, depth: usize| {
+        let key = format!("{port}:{depth}");
+        let mut session = Client::tcp(port).unwrap();
+        session.ok(&["SELECT", "3"]);
+
+        let mut count = 0;
+        Load::start(Pace::PauseMs(1), move |_| {
+            session.raw(&encoded(&[b"INCR", key.as_bytes()]).repeat(depth)).unwrap();
+            for _ in 0..depth {
+                count += 1;
+                assert_eq!(session.reply(), Value::Int(count), "{key}");
             }
-            if round < rounds {
-                change(round);
-            }
+            assert_eq!(session.text(&["GET", &key]), count.to_string());
+            Ok(depth as u64)
+        })
+    };
+
+    let writers: Vec<Load> = ports.iter().flat_map(|port| [start(*port, 1), start(*port, 20)]).collect();
+    for round in 0..=rounds {
+        for writer in &writers {
+            writer.wait_for_more(21);
         }
-    });
+        if round < rounds {
+            change(round);
+        }
+    }
 }
 
 fn ports(nodes: &[Node]) -> Vec<u16> {

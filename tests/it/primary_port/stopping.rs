@@ -2,11 +2,11 @@
 
 use super::{assert_cut, group};
 use crate::support::client::texts;
+use crate::support::load::{Load, Pace};
 use crate::support::shop::Shop;
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, wait_until};
 use resp::Value;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 const WORKERS: usize = 10;
@@ -18,7 +18,8 @@ fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
     for (queue, distance_from_primary) in [("on a replica", 1), ("on the primary", 0)] {
         let primary = shop.primary();
         let (machine, other) = ((primary + distance_from_primary) % 3, (primary + 2) % 3);
-        let (mut producer, taken, is_over) = (shop.app(other), AtomicUsize::new(0), AtomicBool::new(false));
+        let mut producer = shop.app(other);
+        let taken = AtomicUsize::new(0);
         let pushed = thread::scope(|scope| {
             for _ in 0..WORKERS {
                 let (mut worker, taken) = (shop.app(machine), &taken);
@@ -29,15 +30,10 @@ fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
                     }
                 });
             }
-            let pushing = scope.spawn(|| {
-                let mut pushed = 0;
-                while !is_over.load(Ordering::Relaxed) {
-                    assert!(matches!(producer.call(&["LPUSH", queue, "job"]), Value::Int(_)));
-                    pushed += 1;
-                }
-                pushed
+            let pushing = Load::start(Pace::PauseMs(0), move |_| {
+                assert!(matches!(producer.call(&["LPUSH", queue, "job"]), Value::Int(_)));
+                Ok(1)
             });
-            let over = StopAtEnd(&is_over);
             wait_until(PATIENCE, || taken.load(Ordering::Relaxed) > 3 * WORKERS);
             let mut restart = shop.spawn(&["group", "restart", &shop.host(machine)]);
             wait_until(PATIENCE, || {
@@ -45,11 +41,11 @@ fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
                 restart.has_ended()
             });
             restart.finish().expect(0, &[]);
-            drop(over);
-            pushing.join().unwrap()
+            pushing.wait_for_more(1);
+            pushing.stop().writes as i64
         });
         let left = pushed - taken.into_inner() as i64;
-        assert_eq!(producer.call(&["LLEN", queue]), Value::Int(left), "{queue}");
+        assert_eq!(shop.app(other).call(&["LLEN", queue]), Value::Int(left), "{queue}");
     }
 
     // The script belongs to the group, also on a member that has restarted or has had a full sync.

@@ -4,11 +4,10 @@ use super::failovers::voters;
 use super::{assert_cut, group};
 use crate::it::quorum::state;
 use crate::support::client::{text, texts};
+use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{NAME, Sentinel};
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, Product, holds_within, wait_until};
 use resp::Value;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// A subscription, and the request that sends it the number `N`. Keyspace events need `notify-keyspace-events`.
@@ -44,35 +43,27 @@ fn publish_through(ports: &[u16], feeds: &[Feed], rounds: usize, mut change: imp
     for (port, (words, _)) in ports.iter().flat_map(|port| feeds.iter().map(move |feed| (*port, feed))) {
         subscribers.extend(["2", "3"].map(|protocol| subscriber(port, protocol, words)));
     }
-    let (stops, published) = (AtomicBool::new(false), AtomicUsize::new(0));
-    std::thread::scope(|scope| {
-        let _stop = StopAtEnd(&stops);
-        let publisher = scope.spawn(|| {
-            let mut session = Client::tcp(*ports.last().unwrap()).unwrap();
-            while !stops.load(Relaxed) {
-                let number = published.load(Relaxed).to_string();
-                for (_, words) in feeds {
-                    let words: Vec<&str> =
-                        words.iter().map(|word| if *word == "N" { &number } else { *word }).collect();
-                    let reply = session.call(&words);
-                    assert!(
-                        [Value::Int(2 * ports.len() as i64), Value::Simple("OK".into()), Value::Null].contains(&reply),
-                        "{reply:?}"
-                    );
-                }
-                published.fetch_add(1, Relaxed);
-                std::thread::sleep(Duration::from_millis(2));
-            }
-        });
-        for round in 0..=rounds {
-            let before = published.load(Relaxed);
-            wait_until(PATIENCE, || published.load(Relaxed) > before + 5 || publisher.is_finished());
-            if round < rounds {
-                change(round);
-            }
+
+    let mut session = Client::tcp(*ports.last().unwrap()).unwrap();
+    let feeds = feeds.to_vec();
+    let expected = [Value::Int(2 * ports.len() as i64), Value::Simple("OK".into()), Value::Null];
+    let publisher = Load::start(Pace::PauseMs(2), move |number| {
+        let number = number.to_string();
+        for (_, words) in &feeds {
+            let words: Vec<&str> = words.iter().map(|word| if *word == "N" { &number } else { *word }).collect();
+            let reply = session.call(&words);
+            assert!(expected.contains(&reply), "{reply:?}");
         }
+        Ok(1)
     });
-    let published = published.into_inner();
+    for round in 0..=rounds {
+        publisher.wait_for_more(6);
+        if round < rounds {
+            change(round);
+        }
+    }
+
+    let published = publisher.stop().writes;
     for session in &mut subscribers {
         for number in 0..published {
             assert_eq!(payload(session), number.to_string());

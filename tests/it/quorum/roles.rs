@@ -3,12 +3,11 @@
 use super::{Voters, state, voter_file};
 use crate::it::monitoring::{get, monitored};
 use crate::support::client::{bulk, texts};
+use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::session::document;
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Product, Server, have, holds_within, ours, redis};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
 fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is_in_the_committed_list() {
@@ -50,16 +49,13 @@ fn the_option_is_switched_on_and_off_under_a_writer_that_notices_nothing() {
     let mut group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);
     group.0.extend(redis(&[]));
     group.0[3..].iter().for_each(|other| other.follow(&group.0[0]));
-    let (primary, is_done) = (&group.0[0], AtomicBool::new(false));
-    let count = std::thread::scope(|scope| {
-        let (stop, mut client) = (StopAtEnd(&is_done), primary.client());
-        let is_running = || !is_done.load(Ordering::Relaxed);
-        let writer = scope.spawn(move || {
-            (1..)
-                .take_while(|_| is_running())
-                .inspect(|n| assert_eq!(client.call(&["INCR", "n"]), resp::Value::Int(*n)))
-                .count()
-        });
+    let primary = &group.0[0];
+    let mut client = primary.client();
+    let load = Load::start(Pace::PauseMs(0), move |number| {
+        assert_eq!(client.call(&["INCR", "n"]), resp::Value::Int(number as i64 + 1));
+        Ok(1)
+    });
+    let record = load.during(|_| {
         for _ in 0..2 {
             primary.ok(&["CONFIG", "SET", "quorum-voters", "3"]);
             group.wait_for(0, "leading");
@@ -68,12 +64,10 @@ fn the_option_is_switched_on_and_off_under_a_writer_that_notices_nothing() {
             primary.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
             (0..3).for_each(|number| group.wait_for(number, "off"));
         }
-        drop(stop);
-        writer.join().unwrap()
     });
     for replica in &group.0[1..] {
         replica.wait_for_offset_of(primary);
-        assert_eq!(replica.text(&["GET", "n"]), count.to_string());
+        assert_eq!(replica.text(&["GET", "n"]), record.writes.to_string());
         assert!(!Path::new(&voter_file(replica)).exists());
     }
     assert_eq!(primary.number("sync_full"), group.0.len() as i64 - 1);

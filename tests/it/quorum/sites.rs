@@ -7,13 +7,13 @@ mod promotions;
 use crate::it::monitoring::get_with;
 use crate::support::client::{encoded, text};
 use crate::support::data::Random;
+use crate::support::load::{Load, Pace, Reconnecting};
 use crate::support::long_link::{LongLink, source_of};
 use crate::support::shop::Shop;
-use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, PATIENCE, free_port, ours, program, wait_until};
 use resp::Value;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, SystemTime};
 
 const MAIN: [usize; 3] = [0, 1, 2];
 const FAR: [usize; 3] = [3, 4, 5];
@@ -93,38 +93,33 @@ impl Sites {
     /// Runs `work` while an application writes about 600 kB/s that do not compress, through a machine.
     /// Returns the longest time between two of its acknowledged writes, none of which may be lost.
     fn under_load(&self, machine: usize, work: impl FnOnce()) -> Duration {
-        let (is_over, port, password) =
-            (AtomicBool::new(false), self.shop.port(machine) + 1, self.shop.read("app.password"));
-        let write = || {
-            let (mut random, mut client) = (Random::new(1), None::<Client>);
-            let (mut highest, mut last, mut longest) = (0, None::<Instant>, Duration::ZERO);
-            while !is_over.load(Relaxed) {
-                let connection = client.get_or_insert_with(|| {
-                    let mut connection = Client::tcp(port).unwrap();
-                    connection.ok(&["AUTH", "app", &password]);
-                    connection
-                });
-                let value: Vec<u8> = (0..16_000).map(|_| random.below(256) as u8).collect();
-                let written =
-                    connection.raw(&encoded(&[b"SET", b"filler", &value])).and_then(|()| connection.try_reply());
-                match written.and_then(|_| connection.try_call(&["INCR", "count"])) {
-                    Ok(Value::Int(count)) => {
-                        assert!(count > std::mem::replace(&mut highest, count), "an acknowledged write is lost");
-                        longest = longest.max(last.replace(Instant::now()).map_or(Duration::ZERO, |at| at.elapsed()));
-                    }
-                    Ok(_) | Err(_) => client = None,
-                }
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            assert!(highest > 0, "no write was acknowledged");
-            longest
-        };
-        std::thread::scope(|scope| {
-            let (stop, writer) = (StopAtEnd(&is_over), scope.spawn(write));
-            work();
-            drop(stop);
-            writer.join().unwrap()
-        })
+        let port = self.shop.port(machine) + 1;
+        let password = self.shop.read("app.password");
+        let mut client = Reconnecting::new(move |_| {
+            let mut connection = Client::tcp(port).unwrap();
+            connection.ok(&["AUTH", "app", &password]);
+            Some(connection)
+        });
+
+        let mut random = Random::new(1);
+        let mut highest = 0;
+        let load = Load::start(Pace::PauseMs(20), move |_| {
+            let value: Vec<u8> = (0..16_000).map(|_| random.below(256) as u8).collect();
+            let reply = client.exchange(|connection| {
+                connection.raw(&encoded(&[b"SET", b"filler", &value]))?;
+                connection.try_reply()?;
+                connection.try_call(&["INCR", "count"])
+            })?;
+
+            let Value::Int(count) = reply else { panic!("INCR gave {reply:?}") };
+            assert!(count > highest, "an acknowledged write is lost");
+            highest = count;
+            Ok(1)
+        });
+
+        let record = load.during(|_| work());
+        assert!(record.writes > 0, "no write was acknowledged");
+        record.longest_pause()
     }
 
     /// The bytes that leave the site main while its stream grows by 1 MB, as a multiple of that stream.

@@ -2,12 +2,11 @@
 
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};
-use crate::support::waiting::StopAtEnd;
-use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, ours, wait_until};
+use crate::support::load::{Load, Pace, Reconnecting};
+use crate::support::{PATIENCE, Product, Server, have, holds_within, ours, wait_until};
 use resp::Value;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 fn wait_for_end(server: &Server) {
     let ended = holds_within(PATIENCE, || server.info("master_failover_state") == "no-failover");
@@ -32,21 +31,15 @@ fn pair(primary: Product, replica: Product) -> (Server, Server) {
 }
 
 /// Counts up as fast as it can, going to the other server when it is told that this one is a replica now.
-/// Gives the last number that was acknowledged.
-fn count_up(ports: [u16; 2], stop: &AtomicBool) -> i64 {
-    let (mut at, mut last) = (0, 0);
-    let mut client = Client::tcp(ports[0]).unwrap();
-    while !stop.load(Ordering::Relaxed) {
-        match client.try_call(&["INCR", "counter"]) {
-            Ok(resp::Value::Int(n)) => last = n,
-            _ => {
-                at = 1 - at;
-                client = Client::tcp(ports[at]).unwrap();
-                std::thread::sleep(Duration::from_millis(2));
-            }
-        }
-    }
-    last
+/// Stores the last number that was acknowledged.
+fn count_up(ports: [u16; 2], last: Arc<AtomicI64>) -> Load {
+    let mut client = Reconnecting::among(ports.into());
+    Load::start(Pace::PauseMs(0), move |_| {
+        let reply = client.exchange(|client| client.try_call(&["INCR", "counter"]))?;
+        let Value::Int(number) = reply else { panic!("INCR gave {reply:?}") };
+        last.store(number, Ordering::Relaxed);
+        Ok(1)
+    })
 }
 
 fn counter(server: &Server) -> i64 {
@@ -58,9 +51,8 @@ fn no_acknowledged_write_is_lost(first: Product, second: Product) {
         return;
     }
     let (a, b) = pair(first, second);
-    let stop = StopAtEnd(Arc::new(AtomicBool::new(false)));
-    let (ports, stop_too) = ([a.port, b.port], stop.0.clone());
-    let writer = std::thread::spawn(move || count_up(ports, &stop_too));
+    let last = Arc::<AtomicI64>::default();
+    let writer = count_up([a.port, b.port], last.clone());
     wait_until(PATIENCE, || counter(&a) > 100);
     let syncs = b.number("sync_full");
     a.ok(&["FAILOVER", "TO", "127.0.0.1", &b.port.to_string(), "TIMEOUT", "10000"]);
@@ -70,8 +62,9 @@ fn no_acknowledged_write_is_lost(first: Product, second: Product) {
     a.wait_for_link();
     let seen = counter(&b);
     wait_until(PATIENCE, || counter(&b) > seen);
-    drop(stop);
-    let last = writer.join().unwrap();
+    let writes = writer.stop().writes as i64;
+    let last = last.load(Ordering::Relaxed);
+    assert!(last >= writes, "{writes} increments were acknowledged, and the last one gave {last}");
     assert_eq!(b.call(&["GET", "counter"]), bulk(&last.to_string()), "a number that was acknowledged is lost");
     assert_eq!(b.number("sync_full"), syncs, "the old primary needs no copy");
     assert!(b.number("sync_partial_ok") >= 1);

@@ -4,42 +4,39 @@ use super::{FAR, MAIN, Sites};
 use crate::it::monitoring::get_with;
 use crate::support::client::encoded;
 use crate::support::data::Random;
-use crate::support::waiting::{SILENCE_LIMIT, StopAtEnd};
+use crate::support::load::{Failure, Load, Pace};
+use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{PATIENCE, wait_until};
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 const WRITES_PER_S: usize = 35;
 /// Compression finds no repetition that is this far back.
 const RANDOM_BYTES: usize = 20_000_000;
 
 /// Writes at a steady rate without waiting for the replies, as many independent clients do.
-fn write(sites: &Sites, primary: usize, bytes_per_s: usize, is_over: &AtomicBool) {
+fn write(sites: &Sites, primary: usize, bytes_per_s: usize) -> Load {
     let (mut client, mut random) = (sites.shop.admin(primary), Random::new(1));
     let bytes: Vec<u8> = (0..RANDOM_BYTES).map(|_| random.below(256) as u8).collect();
-    let values = bytes.chunks_exact(bytes_per_s / WRITES_PER_S);
+    let len = bytes_per_s / WRITES_PER_S;
 
-    let began = Instant::now();
-    for (count, value) in values.cycle().enumerate().take_while(|_| !is_over.load(Relaxed)) {
-        let due = began + Duration::from_secs_f64(count as f64 / WRITES_PER_S as f64);
-        std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        if client.raw(&encoded(&[b"SET", b"filler", value])).is_err() {
-            return;
-        }
-    }
+    Load::start(Pace::PerSecond(WRITES_PER_S as u64), move |number| {
+        let value = &bytes[number as usize % (RANDOM_BYTES / len) * len..][..len];
+        _ = client.raw(&encoded(&[b"SET", b"filler", value]));
+        Err(Failure::Unknown)
+    })
 }
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
-    let (sites, is_over) = (Sites::found_with(""), AtomicBool::new(false));
+    let sites = Sites::found_with("");
     sites.await_standbys(FAR);
     let (shop, primary) = (&sites.shop, sites.shop.primary());
     let header = format!("Authorization: Bearer {}\r\n", shop.read("admin.token"));
-    std::thread::scope(|scope| {
-        let (_stop, offset) = (StopAtEnd(&is_over), sites.number(primary, "master_repl_offset"));
-        // The link carries 5 MB/s.
-        scope.spawn(|| write(&sites, primary, 3_500_000, &is_over));
+    let offset = sites.number(primary, "master_repl_offset");
+    // The link carries 5 MB/s.
+    write(&sites, primary, 3_500_000).during(|_| {
         wait_until(PATIENCE, || sites.number(primary, "master_repl_offset") > offset + 5_000_000);
         let mut switch = shop.spawn(&["group", "switch", "far"]);
         wait_until(PATIENCE, || {
@@ -81,10 +78,7 @@ fn the_voters_gather_in_one_site_although_the_writes_keep_a_slow_link_full() {
     admin.ok(&["CLIENT", "PAUSE", "60000", "WRITE"]);
     let votes = |machine: &usize| sites.number(*machine, "quorum_is_voter") == 1;
 
-    let is_over = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let _stop = StopAtEnd(&is_over);
-        scope.spawn(|| write(&sites, primary, 600_000, &is_over));
+    write(&sites, primary, 600_000).during(|_| {
         wait_until(PATIENCE, || sites.number(primary, "blocked_clients") > 0);
 
         let switch = shop.spawn(&["group", "switch", "far"]);
