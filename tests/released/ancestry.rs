@@ -1,7 +1,7 @@
 //! The files of a voter name the replication IDs of its group's earlier primaries.
 
 use super::{FIXTURES, copy_folder, fixtures};
-use crate::it::quorum::Voters;
+use crate::support::groups::voters::Voters;
 use crate::support::{Product, Server, free_port};
 use std::fs;
 use std::path::Path;

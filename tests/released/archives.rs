@@ -1,8 +1,9 @@
 //! Archives that released builds wrote.
 
 use super::{FIXTURES, assert_holds, fixtures, run_file};
-use crate::it::archive::{Archive, address, clocks, promotions};
-use crate::it::cluster::nodes::{Nodes, ok};
+use crate::support::archive::disaster::{Disaster, KEYS, assert_warns};
+use crate::support::archive::{Archive, address, join_an_earlier_save};
+use crate::support::groups::nodes::{Nodes, ok};
 use crate::support::sentinel::Group;
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
 use std::path::Path;
@@ -75,9 +76,9 @@ fn archives_that_have_stayed_with_an_abandoned_site_restore_it_with_a_warning() 
         let archive = open(&fixture);
         let log = archive.ok("archive log", &["--keys", "discarded"]);
         let moment = log.lines().find(|line| line.contains("discarded")).unwrap().split(' ').next().unwrap();
-        assert_eq!(archive.keys_among(&promotions::KEYS, &["--to", moment]), ["shared", "cut-off", "discarded"]);
-        promotions::assert_warns(&archive, moment);
-        assert_eq!(archive.keys_among(&promotions::KEYS, &[]), ["shared", "real"]);
+        assert_eq!(archive.keys_among(&KEYS, &["--to", moment]), ["shared", "cut-off", "discarded"]);
+        assert_warns(&archive, moment);
+        assert_eq!(archive.keys_among(&KEYS, &[]), ["shared", "real"]);
     }
 }
 
@@ -88,7 +89,7 @@ fn record_the_abandoned_archive_of_a_release() {
     let into = Path::new(FIXTURES).join(std::env::var("RELEASE").expect("RELEASE names the folder"));
     let mut archive = Archive::new();
     archive.dest = into.join("archive-abandoned").display().to_string();
-    let disaster = promotions::Disaster::strike(&mut archive);
+    let disaster = Disaster::strike(&mut archive);
     archive.wait_for_key("discarded");
     disaster.repair_the_link();
     crate::support::wait_until(2 * crate::support::PATIENCE, || archive.objects("base").len() > 1);
@@ -116,7 +117,7 @@ fn record_the_stopped_and_late_archives_of_a_release() {
     record_a_stopped_archive(&into);
     let mut archive = Archive::new();
     archive.dest = into.join("archive-late").display().to_string();
-    assert!(clocks::join_an_earlier_save(&mut archive));
+    assert!(join_an_earlier_save(&mut archive));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod record;
 
 use crate::support::client::texts;
 use crate::support::data::assert_same;
+use crate::support::groups::nodes::node;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{
     BUS_OFFSET, Client, PATIENCE, Product, Server, free_port, holds_within, newest, ours, wait_until,
@@ -268,7 +269,7 @@ fn a_voter_comes_back_with_its_id_and_its_group() {
 #[test]
 fn the_file_of_a_cluster_node_opens_whole() {
     for fixture in fixtures("nodes.conf") {
-        let mut server = crate::it::cluster::node(Product::Ours, &["--cluster-announce-hostname", "own.example"]);
+        let mut server = node(Product::Ours, &["--cluster-announce-hostname", "own.example"]);
         let others = ["replica", "replica-bus", "other", "other-bus"].map(|role| (role, free_port()));
         let ports = [&[("own", server.port), ("own-bus", server.port + BUS_OFFSET)][..], &others].concat();
         let path = install(&fixture, &server, &ports);

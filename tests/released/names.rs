@@ -1,7 +1,7 @@
 //! The names that a running build offers to programs, one on a line with its kind.
 
-use crate::it::monitoring::{busy_group, get};
 use crate::support::client::texts;
+use crate::support::monitoring::{busy_group, get};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{Server, program};
 use std::collections::BTreeSet;

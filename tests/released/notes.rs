@@ -2,7 +2,7 @@
 
 use super::ancestry::{FILES, copy_each_kind_of_file, start_from};
 use super::{FIXTURES, fixtures};
-use crate::it::quorum::Voters;
+use crate::support::groups::voters::Voters;
 use crate::support::{Server, free_port, ours};
 use std::path::Path;
 

@@ -2,23 +2,24 @@
 //! way to compare two servers key by key.
 
 pub mod admission;
+pub mod archive;
 pub mod certificates;
 pub mod client;
 pub mod data;
 pub mod faulty_disk;
 pub mod firewall;
+pub mod groups;
 pub mod impostor;
 pub mod load;
 pub mod logs;
 pub mod long_link;
+pub mod monitoring;
 mod ports;
 pub mod proxy;
 pub mod router;
 pub mod sentinel;
 pub mod session;
-pub mod shards;
 pub mod shell;
-pub mod shop;
 pub mod signals;
 mod skipping;
 pub mod small_disk;
@@ -28,6 +29,7 @@ pub mod waiting;
 pub mod watchdog;
 
 pub use client::Client;
+pub use groups::{shards, shop};
 pub use ports::{BUS_OFFSET, free_node_port, free_node_range, free_port, free_range};
 use resp::Value;
 pub use skipping::missing;

@@ -1,6 +1,7 @@
 //! Time zones, and an archiver whose clock is set while it runs.
 
 use super::{Archive, address, now_ms};
+use crate::support::archive::join_an_earlier_save;
 use crate::support::data::assert_same;
 use crate::support::system::System;
 use crate::support::{PATIENCE, ours, wait_until};
@@ -20,24 +21,6 @@ fn an_unknown_time_zone_is_refused_and_utc_and_durations_need_none() {
     assert_eq!(archive.restored(&["--to", &format!("{civil} UTC")]).int(&["DBSIZE"]), 0);
     assert!(archive.ok("archive log", &["--from", "10 minutes ago"]).contains("\"key\""));
     assert_eq!(archive.ok("archive log", &["--to", "10 minutes ago"]), "");
-}
-
-/// Archives a Redis that gives the archiver a save from before the key `new`. Returns whether there is a Redis.
-pub fn join_an_earlier_save(archive: &mut Archive) -> bool {
-    let Some(server) = crate::support::redis(&["--repl-diskless-sync", "no", "--rdb-key-save-delay", "500000"]) else {
-        return false;
-    };
-    (0..10).for_each(|number| server.ok(&["SET", &format!("old:{number}"), "1"]));
-    // Another reader starts the save, and the archiver joins it.
-    let mut reader = server.client();
-    reader.ok(&["REPLCONF", "capa", "eof", "capa", "psync2"]);
-    reader.send(&["PSYNC", "?", "-1"]);
-    wait_until(PATIENCE, || server.info("rdb_bgsave_in_progress") == "1");
-    server.ok(&["SET", "new", "1"]);
-    archive.start(&address(&server), &[]);
-    archive.expect_log("Following");
-    archive.stop();
-    true
 }
 
 #[test]

@@ -47,7 +47,6 @@ mod imports;
 mod maintenance;
 mod moves;
 mod names;
-pub mod nodes;
 mod operators;
 mod own_tools;
 mod partial_jobs;
@@ -67,5 +66,6 @@ mod up;
 mod upgrades;
 mod verdict;
 
-pub use nodes::{Nodes, node, ok};
+pub use crate::support::groups::nodes;
+pub use nodes::{Nodes, ok};
 pub use own_tools::{expect, reshard};

@@ -2,9 +2,9 @@
 //!
 //! The machines are numbered from 0. All are on 127.0.0.1, each with three ports of its own.
 
-use super::faulty_disk::FaultyDisk;
-use super::waiting::{Ending, SILENCE_LIMIT};
-use super::{Client, Folder, Killed, PATIENCE, client, free_range, holds_within, program};
+use crate::support::faulty_disk::FaultyDisk;
+use crate::support::waiting::{Ending, SILENCE_LIMIT};
+use crate::support::{Client, Folder, Killed, PATIENCE, client, free_range, holds_within, program};
 use std::fs;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -269,7 +269,7 @@ impl Shop {
     /// Waits until a machine's server has logged this text. Returns the log.
     #[track_caller]
     pub fn expect_log(&self, machine: usize, text: &str) -> String {
-        super::logs::expect_log(|| self.log(machine), text)
+        crate::support::logs::expect_log(|| self.log(machine), text)
     }
 
     /// A connection to a port, logged in as a user whose password the admin folder has.

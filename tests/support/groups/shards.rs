@@ -2,9 +2,9 @@
 //!
 //! Machines and shards are numbered from 1. Machine N is 127.0.0.N, and all machines have the same ports.
 
-use super::ports::free_node_range;
 use super::shop::{Outcome, Running};
-use super::{Folder, Killed, PATIENCE, holds_within, program};
+use crate::support::ports::free_node_range;
+use crate::support::{Folder, Killed, PATIENCE, holds_within, program};
 use ::client::uri::Target;
 use ::client::{AdminFolder, Endpoint, Failure, Session};
 use base::rights::Role;
@@ -240,7 +240,7 @@ impl Shards {
     /// Stops all servers of a machine without closing their connections, as the loss of its power does.
     pub fn freeze_machine(&self, machine: u16) {
         for (_, server) in self.servers.range((machine, 1)..=(machine, SHARDS_MAX)) {
-            super::signals::freeze(server.0.id());
+            crate::support::signals::freeze(server.0.id());
         }
     }
 
@@ -314,7 +314,7 @@ fn as_text(reply: &Value) -> String {
     match reply {
         Value::Int(number) => number.to_string(),
         Value::Array(elements) => elements.iter().map(as_text).collect::<Vec<_>>().join(" "),
-        other => super::client::text(other),
+        other => crate::support::client::text(other),
     }
 }
 

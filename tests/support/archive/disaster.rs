@@ -1,0 +1,76 @@
+//! A group whose far site is promoted while the old one keeps taking writes. Its archiver reaches both.
+
+use super::{Archive, now_ms, set_key};
+use crate::support::long_link::{LongLink, source_of};
+use crate::support::shop::Shop;
+use crate::support::{PATIENCE, free_port, wait_until};
+use std::sync::atomic::Ordering::Relaxed;
+
+pub const FAR: [usize; 3] = [3, 4, 5];
+/// Written before the link is cut, then in the old site before and after the promotion, and in the promoted site.
+pub const KEYS: [&str; 4] = ["shared", "cut-off", "discarded", "real"];
+
+pub struct Disaster {
+    pub shop: Shop,
+    link: LongLink,
+    /// A moment with the key `shared` that both sites have, and one with `cut-off`.
+    pub shared_ms: i64,
+    pub cut_off_ms: i64,
+}
+
+impl Disaster {
+    /// Writes all [`KEYS`] while the archiver runs. The link stays cut.
+    pub fn strike(archive: &mut Archive) -> Self {
+        let (mut shop, mut link) = (Shop::init(3, &["--no-tls"]), LongLink::default());
+        let hosts = FAR.map(|_| shop.reserve().1);
+        let mut start = |shop: &mut Shop, machine: usize| {
+            let (port, announced, source) = (free_port(), shop.port(machine), source_of(machine / 3));
+            link.add(announced, port, machine / 3);
+            let options = format!(
+                "--port {port} --replica-announce-port {announced} --primary-port {} --admin-port {} --bind-source-addr {source}",
+                announced + 1,
+                announced + 2,
+            );
+            shop.options = options.split(' ').map(String::from).collect();
+            shop.start(&[machine]);
+        };
+        (0..3).for_each(|machine| start(&mut shop, machine));
+        shop.run(&["group", "found"]).expect(0, &["Founded"]);
+        let adding = shop.spawn(&["group", "add", "--site", "far", &hosts[0], &hosts[1], &hosts[2]]);
+        adding.wait_for("Prepared");
+        FAR.into_iter().for_each(|machine| start(&mut shop, machine));
+        adding.finish().expect(0, &["is a standby in far"]);
+        archive.follow(&shop);
+        let shared_ms = archive.store_key(&shop, 0, "shared");
+        let has_it = |machine| shop.info(machine, "site_complete_until_ms").parse().is_ok_and(|ms: i64| ms > shared_ms);
+        wait_until(PATIENCE, || FAR.into_iter().all(has_it));
+
+        link.state.is_cut.store(true, Relaxed);
+        let cut_off_ms = archive.store_key(&shop, 0, "cut-off");
+        // `rekindle group recover` would reach the old voters from here, and refuse.
+        wait_until(PATIENCE, || {
+            std::thread::sleep(std::time::Duration::from_millis(200));
+            let is_promoted = shop.info(3, "site_active") == "far";
+            if !is_promoted {
+                shop.admin(3).call(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]);
+            }
+            is_promoted
+        });
+        set_key(&shop, 3, "real");
+        set_key(&shop, 0, "discarded");
+        Self { shop, link, shared_ms, cut_off_ms }
+    }
+
+    pub fn repair_the_link(&self) {
+        self.link.state.is_cut.store(false, Relaxed);
+    }
+}
+
+/// Checks that a moment of the old site is restored with a warning, which leads to the data that both sites had.
+pub fn assert_warns(archive: &Archive, moment: &str) {
+    let plan = archive.ok("restore", &["--to", moment, "--dry-run"]);
+    assert!(plan.contains("Warning: this data is from an abandoned history"), "{plan}");
+    let fork = plan.split("--before ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
+    assert_eq!(archive.keys_among(&KEYS, &["--before", fork]), ["shared"]);
+    assert!(!archive.ok("restore", &["--before", fork, "--dry-run"]).contains("abandoned"));
+}

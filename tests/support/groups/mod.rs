@@ -1,0 +1,7 @@
+//! The harnesses that start groups of servers.
+
+pub mod nodes;
+pub mod replicas;
+pub mod shards;
+pub mod shop;
+pub mod voters;
