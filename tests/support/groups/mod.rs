@@ -4,4 +4,5 @@ pub mod nodes;
 pub mod replicas;
 pub mod shards;
 pub mod shop;
+mod tools;
 pub mod voters;

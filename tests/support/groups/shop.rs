@@ -2,80 +2,12 @@
 //!
 //! The machines are numbered from 0. All are on 127.0.0.1, each with three ports of its own.
 
+pub use super::tools::{Outcome, Running, has_timed_out_before_founding};
 use crate::support::faulty_disk::FaultyDisk;
 use crate::support::waiting::{Ending, SILENCE_LIMIT};
 use crate::support::{Client, Folder, Killed, PATIENCE, client, free_range, holds_within, program};
 use std::fs;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-
-/// How a tool has ended.
-#[derive(Debug)]
-pub struct Outcome {
-    pub status: Option<i32>,
-    /// The standard output and the standard error.
-    pub printed: String,
-}
-
-impl Outcome {
-    /// Asserts the exit status, and that each of these texts was printed.
-    #[track_caller]
-    pub fn expect(self, status: i32, texts: &[&str]) -> Self {
-        let is_right = self.status == Some(status) && texts.iter().all(|text| self.printed.contains(text));
-        assert!(
-            is_right,
-            "expected the status {status} and {texts:?}, but got {:?} and:\n{}",
-            self.status, self.printed
-        );
-        self
-    }
-}
-
-/// A tool that is running. It is killed at the end.
-pub struct Running {
-    process: Killed,
-    output: String,
-}
-
-impl Running {
-    /// Starts a command, which writes its output into a new file of the folder.
-    pub fn start(command: &mut Command, folder: &Folder) -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let output = folder.file(&format!("{}.out", NEXT.fetch_add(1, Ordering::Relaxed)));
-        let file = fs::File::create(&output).unwrap();
-        Self { process: Killed(command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap()), output }
-    }
-
-    pub fn printed(&self) -> String {
-        fs::read_to_string(&self.output).unwrap()
-    }
-
-    /// Sends a signal such as `STOP`.
-    pub fn signal(&self, name: &str) {
-        assert!(
-            Command::new("kill")
-                .args([format!("-{name}"), self.process.0.id().to_string()])
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
-
-    pub fn has_ended(&mut self) -> bool {
-        self.process.0.try_wait().unwrap().is_some()
-    }
-
-    #[track_caller]
-    pub fn wait_for(&self, text: &str) {
-        assert!(holds_within(PATIENCE, || self.printed().contains(text)), "no '{text}' in:\n{}", self.printed());
-    }
-
-    #[track_caller]
-    pub fn finish(mut self) -> Outcome {
-        assert!(holds_within(SILENCE_LIMIT, || self.has_ended()), "the tool does not end:\n{}", self.printed());
-        Outcome { status: self.process.0.wait_for_end().code(), printed: self.printed() }
-    }
-}
 
 pub struct Shop {
     /// The processes come first, so that they are killed before their folder is removed.
