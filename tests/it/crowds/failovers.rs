@@ -35,7 +35,7 @@ fn a_primary_is_elected_while_thousands_of_handshakes_wait() {
     if !has_files_for(CROWD) {
         return;
     }
-    let mut shop = Shop::founded(3, &[]);
+    let mut shop = Shop::with_default_timers(3, &[]);
     let primary = shop.primary();
     let survivors = [(primary + 1) % 3, (primary + 2) % 3];
     let mut operators = survivors.map(|machine| shop.admin(machine));
@@ -132,7 +132,7 @@ fn four_thousand_clients_that_connect_during_a_failover_are_all_served() {
     if !has_files_for(2 * CROWD) {
         return;
     }
-    let mut shop = Shop::founded(3, &[]);
+    let mut shop = Shop::with_default_timers(3, &[]);
     let primary = shop.primary();
     let survivors = [(primary + 1) % 3, (primary + 2) % 3];
     let mut operators = survivors.map(|machine| shop.admin(machine));

@@ -9,7 +9,6 @@ use std::fs;
 #[test]
 fn a_new_group_is_told_to_be_founded_and_then_has_no_finding_but_its_one_host() {
     let mut shop = Shop::init(3, &[]);
-    shop.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
     shop.start(&[0, 1, 2]);
     let text =
         shop.run_until(&["group"], 2, &["shop is in a critical state: not founded.", "run rekindle group found"]);

@@ -42,7 +42,7 @@ impl Company {
 
     #[track_caller]
     fn init(&self, flags: &str) -> Shop {
-        steady(Shop::init(3, &Vec::from_iter(self.words(flags).iter().map(String::as_str))))
+        reloading(Shop::init(3, &Vec::from_iter(self.words(flags).iter().map(String::as_str))))
     }
 
     fn run(&self, shop: &Shop, line: &str) -> Outcome {
@@ -63,8 +63,8 @@ impl Company {
     }
 }
 
-fn steady(mut shop: Shop) -> Shop {
-    let options = "--quorum-failover-after 20000 --quorum-timeout 20000 --tls-auto-reload-interval 1";
+fn reloading(mut shop: Shop) -> Shop {
+    let options = "--tls-auto-reload-interval 1";
     shop.options = options.split(' ').map(String::from).collect();
     shop
 }
@@ -81,7 +81,7 @@ fn wait_for_other_serials(shop: &Shop, old: &[String; 3]) {
 #[test]
 fn a_running_group_moves_to_an_intermediate_and_keeps_its_certificates_at_each_wrong_step() {
     let Some(company) = Company::new() else { return };
-    let mut shop = steady(Shop::init(3, &[]));
+    let mut shop = reloading(Shop::init(3, &[]));
     shop.found();
     let first_key = shop.read("ca.key");
     let first_serials = serials(&shop);

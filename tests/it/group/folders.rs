@@ -175,7 +175,7 @@ fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
         shop.kill(machine);
         install(&shop, machine, &["server.password", "admin.sha256", "admin.token"]);
     }
-    shop.options.clear();
+    shop.use_default_timers();
     shop.start(&[0, 1, 2]);
     shop.run_until(&["group"], 1, &["the password of app.url is refused"]);
     shop.run(&["group", "found"]).expect(1, &["still work for app, archiver and monitor", "admin-folder.md"]);
@@ -186,7 +186,7 @@ fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {
-    let mut shop = Shop::founded(3, &["--archive", "archive"]);
+    let mut shop = Shop::with_default_timers(3, &["--archive", "archive"]);
     let start_archiver = |shop: &Shop| {
         let mut archiver = shop.command(&["archive", "run", "--spool", "spool"]);
         let archiver = Running::start(archiver.env("REKINDLE_GROUP", "shop/archiver"), &shop.folder);

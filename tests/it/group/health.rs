@@ -31,6 +31,7 @@ fn a_group_without_its_archiver_is_not_healthy_however_it_came_to_that() {
     // A group that an earlier release has founded lacks the option, and its folder still says that it has an archive.
     shop.admin(shop.primary()).ok(&["CONFIG", "SET", "archive-expected", "no"]);
     (0..3).for_each(|machine| shop.kill(machine));
+    shop.use_default_timers();
     shop.start(&[0, 1, 2]);
     shop.run_until(&["group"], 1, &[NO_BACKUP]);
 }
@@ -141,7 +142,7 @@ fn a_slow_name_server_is_not_blamed_on_the_servers() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_group_is_healthy_as_soon_as_a_restart_or_a_failover_has_ended() {
-    let mut shop = Shop::founded(3, &["--archive", "archive"]);
+    let mut shop = Shop::with_default_timers(3, &["--archive", "archive"]);
     let _archiver = start_archiver(&shop, "shop/archiver", &[]);
     shop.run_until(&["group"], 0, &["The archive is"]);
     for command in ["restart", "failover"].repeat(4) {

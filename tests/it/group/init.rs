@@ -258,7 +258,7 @@ fn found_names_each_machine_that_is_not_right_and_changes_nothing() {
 #[test]
 fn found_finishes_an_interrupted_founding_and_never_brings_a_deleted_user_back() {
     let mut shop = Shop::init(3, &["--no-tls", "--address", "db.group.test:7000"]);
-    shop.options = ["--quorum-failover-after", "20000", "--admin-port", "0"].map(String::from).into();
+    shop.options = ["--admin-port", "0"].map(String::from).into();
     let unfounded = shop.read("group.conf");
     shop.start(&[0, 1, 2]);
     shop.run(&["group", "failover"]).expect(1, &["shop is not founded yet. Run rekindle group found"]);

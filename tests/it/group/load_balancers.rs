@@ -32,7 +32,6 @@ fn add(shop: &mut Shop, flags: &[&str]) -> (usize, String) {
 #[test]
 fn a_machine_takes_no_clients_before_the_founding_while_it_saves_to_stop_and_while_it_loads() {
     let mut shop = Shop::init(3, &["--no-tls"]);
-    shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
     shop.start(&[0]);
     assert_eq!(probe(&shop, 0, FOR_CLIENTS), (503, "not ready: no commit quorum\n".into()));
     shop.found();

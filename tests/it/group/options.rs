@@ -31,7 +31,6 @@ fn wait_for_no_finding(shop: &Shop) {
 fn odd_options_and_a_wrong_clock_are_reported_until_the_advice_is_followed() {
     let system = System::new();
     let mut shop = Shop::init(3, &["--no-tls"]);
-    shop.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
     shop.start(&[0, 1]);
     write_local(&shop, ODD, "appendonly no\n");
     shop.env = system.with("CLOCK_ERROR", &shop.folder.file("clock"));

@@ -183,7 +183,6 @@ fn interrupt_until_done(shop: &mut Shop, args: &[&str]) -> Outcome {
 #[ignore = "runs in .ci/nightly"]
 fn commands_that_are_killed_at_any_point_can_be_repeated() {
     let mut shop = Shop::init(3, PLAIN);
-    shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
     shop.start(&[0, 1, 2]);
     // A run that is killed after its last write has done its job, and the next one says so.
     let founding = interrupt_until_done(&mut shop, &["group", "found"]);

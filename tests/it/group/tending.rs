@@ -7,13 +7,6 @@ use std::fs;
 
 const SETTLED: &str = "The group is founded";
 
-fn init(machines: usize, flags: &[&str]) -> Shop {
-    let mut shop = Shop::init(machines, flags);
-    // A busy machine must cause no failover.
-    shop.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
-    shop
-}
-
 fn tend(shop: &Shop, machine: usize) -> Running {
     shop.spawn(&["group", "tend", &shop.host(machine)])
 }
@@ -41,7 +34,7 @@ fn a_group_is_founded_on_a_dump_once_all_answer_and_expects_its_archive() {
     old.ok(&["SET", "moved", "in"]);
     old.ok(&["SAVE"]);
 
-    let mut shop = init(3, &["--archive", "/backups"]);
+    let mut shop = Shop::init(3, &["--archive", "/backups"]);
     put_dump(&shop, 1, &fs::read(old.folder.file("dump.rdb")).unwrap());
     shop.start(&[0, 1]);
     let tender = tend(&shop, 0);
@@ -63,7 +56,7 @@ fn a_group_is_founded_on_a_dump_once_all_answer_and_expects_its_archive() {
 
 #[test]
 fn wrong_input_ends_the_command_with_its_cause() {
-    let shop = init(3, &[]);
+    let shop = Shop::init(3, &[]);
     shop.run(&["group", "tend", "127.0.0.1:1"]).expect(1, &["127.0.0.1:1", &shop.host(2)]);
 
     let without_file = ["group", "tend", &shop.host(0), "--user", "admin", "--pass-file", "absent"];
@@ -73,7 +66,7 @@ fn wrong_input_ends_the_command_with_its_cause() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_voters_follow_the_list_from_five_or_four_to_three() {
-    let mut shop = init(5, &[]);
+    let mut shop = Shop::init(5, &[]);
     list(&shop, 3);
     shop.start(&[0, 1, 2]);
     let tender = tend(&shop, 0);
@@ -103,7 +96,7 @@ fn the_voters_follow_the_list_from_five_or_four_to_three() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_dump_of_a_group_waits_for_recover() {
-    let mut shop = init(3, &[]);
+    let mut shop = Shop::init(3, &[]);
     shop.start(&[0, 1, 2]);
     tend(&shop, 0).wait_for(SETTLED);
     shop.run_until(&["cli", "set", "moved", "in"], 0, &["OK"]);

@@ -81,7 +81,7 @@ fn a_slow_restart_fires_nothing_critical_and_each_fault_fires_an_alert_whose_adv
         return;
     }
     let system = System::new();
-    let mut shop = Shop::founded(3, &["--archive", "archive"]);
+    let mut shop = Shop::with_default_timers(3, &["--archive", "archive"]);
     let mut archiver = Some(start_archiver(&shop));
     shop.run_until(&["group"], 0, &["The archive is"]);
     let prometheus = Prometheus::start(&shop);

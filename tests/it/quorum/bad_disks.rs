@@ -100,7 +100,7 @@ pub(super) fn roles(shop: &Shop) -> [usize; 3] {
 #[test]
 fn a_flipped_bit_in_the_file_of_the_primary_reaches_no_voter() {
     let mut shop = Shop::init(3, &[]);
-    shop.options = ["--repl-backlog-size", "64kb", "--quorum-failover-after", "20000"].map(String::from).into();
+    shop.options = ["--repl-backlog-size", "64kb"].map(String::from).into();
     shop.found();
     let ([primary, lagging, _], value) = (roles(&shop), "abcdefghij".repeat(30_000));
     wait_for_disks(&shop, &ALL);
@@ -128,6 +128,7 @@ fn a_voter_that_has_lost_its_end_elects_nobody_with_one_that_lags() {
         (0..50).for_each(|number| write(&shop, first, "k", &format!("value-{number}")));
         [torn, first].into_iter().for_each(|machine| shop.kill(machine));
         damage(&last_file(&shop, torn));
+        shop.use_default_timers();
         // The doubt outlasts a second start, which finds nothing to cut.
         shop.start(&[torn]);
         shop.kill(torn);
@@ -150,6 +151,7 @@ fn recover_continues_a_group_with_a_torn_end_and_a_dead_machine() {
     }
     let file = fs::File::options().write(true).open(last_file(&shop, 1)).unwrap();
     file.write_all_at(b"*3\r\n$3\r\nSE", file.metadata().unwrap().len()).unwrap();
+    shop.use_default_timers();
     shop.start(&[1, 2]);
     assert_eq!(shop.info(1, "quorum_doubt"), "end");
     shop.run(&["group", "recover", &shop.host(2), "--yes"]).expect(0, &[]);
@@ -167,6 +169,7 @@ fn restart_with_flipped_bit_and_torn_end(shop: &mut Shop, flipped: usize, torn: 
     let path = last_file(shop, torn);
     let at = fs::read(&path).unwrap().windows(10).position(|window| window == b"last-value").unwrap();
     fs::File::options().write(true).open(path).unwrap().set_len(at as u64).unwrap();
+    shop.use_default_timers();
     shop.start(&ALL);
 }
 
@@ -217,6 +220,7 @@ fn voters_with_damaged_files_copy_the_data_from_the_one_good_copy() {
     damaged.iter().for_each(|(_, path, part)| flip(path, part));
     let logged = ALL.map(|machine| shop.log(machine).len());
     let contents = damaged.each_ref().map(|(_, path, _)| fs::read(path).unwrap());
+    shop.use_default_timers();
     shop.start(&[0, 1]);
     assert!(!holds_within(NO_ELECTION, || anyone_leads(&shop)), "a server leads with the remains");
     shop.run(&["group"]).expect(2, &["No server", "damaged"]);
@@ -289,6 +293,7 @@ fn the_steps_of_the_manual_keep_the_base_when_all_members_are_damaged() {
     }
     damage_first_mark(&last_file(&shop, 0));
     (1..3).for_each(|machine| fs::write(&listed_files(&shop, machine)[0], "").unwrap());
+    shop.use_default_timers();
     shop.start(&ALL);
     assert_eq!(ALL.map(|machine| shop.info(machine, "quorum_doubt")), ["files"; 3]);
     let aside = aof_dir(&shop, 0).join("damaged-1");
@@ -318,6 +323,7 @@ fn running_members_rewrite_their_damaged_files() {
     for machine in ALL {
         shop.kill(machine);
     }
+    shop.use_default_timers();
     shop.start(&ALL);
     wait_for_copies(&shop, &ALL, "k", "first-value");
     assert_eq!(ids(&shop), before);
@@ -328,6 +334,7 @@ fn running_members_rewrite_their_damaged_files() {
 fn writes_resume_on_slow_disks() {
     for (sync_ms, kills) in [(500, false), (700, false), (500, true), (700, true)] {
         let mut shop = on_faulty_disks();
+        shop.use_default_timers();
         shop.found();
         wait_for_disks(&shop, &ALL);
         shop.disks.iter().for_each(|disk| disk.slow_down(sync_ms));
@@ -352,7 +359,6 @@ fn writes_resume_on_slow_disks() {
 #[test]
 fn a_spare_replaces_a_voter_whose_disk_hangs() {
     let mut shop = on_faulty_disks();
-    shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
     shop.found();
     wait_for_disks(&shop, &ALL);
     let [primary, hung, _] = roles(&shop);
@@ -375,8 +381,6 @@ fn a_spare_replaces_a_voter_whose_disk_hangs() {
 #[test]
 fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
     let mut shop = on_faulty_disks();
-    // A full voter that has to give a promise loses its ID, so a stall of the machine must not start an election.
-    shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
     shop.found();
     write(&shop, 0, "k", "v");
     wait_for_disks(&shop, &ALL);
@@ -392,7 +396,7 @@ fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
         shop.kill(machine);
     }
     shop.disks.iter().for_each(|disk| disk.set("full", false));
-    shop.options.clear();
+    shop.use_default_timers();
     shop.start(&ALL);
     wait_for_copies(&shop, &ALL, "k", "v");
     assert_eq!(ids(&shop), before);
@@ -401,7 +405,6 @@ fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
 #[test]
 fn a_machine_is_added_while_all_disks_are_full() {
     let mut shop = on_faulty_disks();
-    shop.options = ["--quorum-failover-after", "20000"].map(String::from).into();
     shop.found();
     write(&shop, 0, "k", "v");
     wait_for_disks(&shop, &ALL);
@@ -432,6 +435,7 @@ fn interrupt_founding(mut is_time: impl FnMut(&Shop) -> bool) {
         disk.lose_power(&aof_dir(&shop, machine));
         disk.slow_down(0);
     }
+    shop.use_default_timers();
     shop.start(&ALL);
     let repeated = shop.run(&["group", "found"]);
     // The first command may have finished.

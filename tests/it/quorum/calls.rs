@@ -74,6 +74,7 @@ fn a_replaced_machine_that_starts_again_does_not_take_its_seat_back() {
     assert!(is_listed(&shop, machine));
 
     shop.kill(shop.primary());
+    shop.use_default_timers();
     wait_until(PATIENCE, || shop.admin(shop.primary()).try_call(&["INCR", "k"]).is_ok_and(|n| n.as_int().is_some()));
 }
 

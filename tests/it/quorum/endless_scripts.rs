@@ -19,6 +19,7 @@ const EXCEEDED: &str = "ERR Script exceeded script-time-limit";
 fn limited(limit_ms: &str, flags: &[&str]) -> Shop {
     let mut shop = Shop::init(3, flags);
     shop.options = ["--script-time-limit", limit_ms, "--busy-reply-threshold", "100"].map(String::from).into();
+    shop.use_default_timers();
     shop.found();
     write(&shop, 0, "k", "acknowledged");
     shop
@@ -83,7 +84,7 @@ fn assert_recovers(shop: &Shop) {
 #[test]
 #[ignore = "waits for the limit of 30 s; runs in .ci/nightly"]
 fn with_the_defaults_of_init_an_endless_script_costs_half_a_minute() {
-    let shop = Shop::founded(3, &[]);
+    let shop = Shop::with_default_timers(3, &[]);
     write(&shop, 0, "k", "acknowledged");
     let primary = shop.primary();
 

@@ -15,6 +15,7 @@ const WATCH: Duration = Duration::from_secs(20);
 fn healthy_on_faulty_disks() -> Shop {
     let mut shop = Shop::init(3, &[]);
     shop.disks = ALL.map(|_| FaultyDisk::new()).into();
+    shop.use_default_timers();
     shop.found();
     shop.run_until(&["group"], 0, &[]);
     shop
@@ -83,7 +84,7 @@ fn equally_slow_disks_cause_no_failover() {
 #[test]
 #[ignore = "takes both cores for five minutes"]
 fn full_load_with_rewrites_causes_no_failover() {
-    let shop = Shop::founded(3, &[]);
+    let shop = Shop::with_default_timers(3, &[]);
     let port = shop.port(shop.primary()).to_string();
     let login =
         ["--tls", "--cacert", &shop.admin_file("ca.crt"), "--user", "admin", "-a", &shop.read("admin.password")];
@@ -104,6 +105,7 @@ fn full_load_with_rewrites_causes_no_failover() {
 fn a_primary_that_is_told_to_refuse_writes_after_a_failed_snapshot_hands_over() {
     let mut shop = Shop::init(3, &[]);
     shop.options = ["--stop-writes-on-bgsave-error", "yes", "--save", "3600 1"].map(String::from).into();
+    shop.use_default_timers();
     shop.found();
     let ill = shop.primary();
 

@@ -50,7 +50,8 @@ fn assert_serves(shop: &Shop, machine: usize) {
 
 #[test]
 fn a_primary_whose_syncs_hang_relays_to_its_successor() {
-    let shop = founded(&[]);
+    let mut shop = founded(&[]);
+    shop.use_default_timers();
     let [hung, ..] = roles(&shop);
 
     let began = Instant::now();
@@ -88,6 +89,7 @@ fn a_voter_relays_through_an_election_while_its_data_its_secrets_and_its_log_han
 #[test]
 fn a_promise_leaves_only_after_its_voter_file_is_synced() {
     let mut shop = founded(&[]);
+    shop.use_default_timers();
     let [primary, voter, other] = roles(&shop);
     shop.kill(other);
     shop.kill(primary);
@@ -116,6 +118,7 @@ fn a_promise_leaves_only_after_its_voter_file_is_synced() {
 #[test]
 fn a_voter_acknowledges_nothing_in_an_epoch_that_it_has_not_stored() {
     let mut shop = founded(&[]);
+    shop.use_default_timers();
     let [primary, hung, successor] = roles(&shop);
     shop.disks[hung].set("hang-voter-file", true);
     shop.admin(successor).call(&["REPLICAOF", "NO", "ONE"]);
@@ -149,7 +152,8 @@ fn a_stop_waits_for_the_voter_file() {
 
 #[test]
 fn a_member_whose_appends_hang_closes_its_ports_until_the_disk_answers() {
-    let shop = founded(&[]);
+    let mut shop = founded(&[]);
+    shop.use_default_timers();
     let [hung, other, _] = roles(&shop);
     let mut writer = shop.app(hung);
     let mut operator = shop.admin(hung);

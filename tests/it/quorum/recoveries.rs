@@ -171,7 +171,7 @@ fn a_tail_that_a_rewrite_has_put_into_the_base_takes_a_full_sync() {
 #[ignore = "runs in .ci/nightly"]
 fn twenty_restarts_of_all_machines_make_no_full_sync_kept_copy_or_gap() {
     let store = Folder::new();
-    let mut shop = Shop::founded(3, &["--archive", &store.file("shop")]);
+    let mut shop = Shop::with_default_timers(3, &["--archive", &store.file("shop")]);
     let start_archiver = |shop: &Shop| {
         let archiver = shop.spawn(&["archive", "run", "--spool", "spool"]);
         archiver.wait_for("Following");

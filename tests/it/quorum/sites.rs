@@ -23,19 +23,22 @@ struct Sites {
     shop: Shop,
     link: LongLink,
     real_ports: Vec<u16>,
-    /// Further options for each server.
-    timers: &'static str,
 }
 
 impl Sites {
     /// A group in which a busy machine causes no failover.
     fn found() -> Self {
-        Self::found_with("--quorum-failover-after 20000 --quorum-timeout 20000")
+        Self::found_from(Shop::init(3, &["--no-tls"]))
     }
 
-    fn found_with(timers: &'static str) -> Self {
-        let mut sites =
-            Self { shop: Shop::init(3, &["--no-tls"]), link: LongLink::default(), real_ports: Vec::new(), timers };
+    fn with_default_timers() -> Self {
+        let mut shop = Shop::init(3, &["--no-tls"]);
+        shop.use_default_timers();
+        Self::found_from(shop)
+    }
+
+    fn found_from(shop: Shop) -> Self {
+        let mut sites = Self { shop, link: LongLink::default(), real_ports: Vec::new() };
         let hosts = FAR.map(|_| sites.shop.reserve().1);
         for machine in 0..6 {
             sites.real_ports.push(free_port());
@@ -59,7 +62,7 @@ impl Sites {
                 announced + 1,
                 announced + 2,
             );
-            self.shop.options = options.split(' ').chain(self.timers.split_whitespace()).map(String::from).collect();
+            self.shop.options = options.split(' ').map(String::from).collect();
             self.shop.start(&[machine]);
         }
     }

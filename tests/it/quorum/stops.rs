@@ -95,6 +95,7 @@ fn a_replica_obeys_sigterm_whatever_keeps_it_from_appending() {
 #[test]
 fn a_primary_with_a_full_disk_gives_way_and_obeys_sigterm() {
     let mut shop = on_faulty_disks();
+    shop.use_default_timers();
     write(&shop, 0, "k", "v");
     let primary = shop.primary();
     let other = (primary + 1) % 3;

@@ -34,6 +34,7 @@ fn a_clone_takes_a_new_id(makes_original_lead: bool) {
     let clone = Running::start(command.args(options.split(' ')).arg(folder.file("data")), &folder);
     clone.wait_for(&format!(" as {id}"));
     clone.freeze();
+    shop.use_default_timers();
     shop.start(&[0, 1, 2]);
     wait_until(PATIENCE, || shop.info(shop.primary(), "quorum_voters_up") == "3");
     if makes_original_lead {

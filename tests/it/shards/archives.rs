@@ -81,7 +81,7 @@ fn run_archived(shop: &mut Shards, line: &str, keys: usize) {
 #[ignore = "runs in .ci/nightly"]
 fn a_running_archiver_follows_the_conversion_and_a_new_shard() {
     let store = Folder::new();
-    let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));
+    let mut shop = Shards::founded(3, &format!("--archive {}", store.file("archive")));
     let running = archiver(&shop);
     write(&mut shop, "first");
     let before = await_keys(&mut shop, &running, 2);
@@ -103,7 +103,7 @@ fn a_running_archiver_follows_the_conversion_and_a_new_shard() {
 #[ignore = "runs in .ci/nightly"]
 fn the_archive_outlasts_the_way_back_and_restarts_of_the_archiver() {
     let store = Folder::new();
-    let mut shop = Shards::steady(3, &format!("--archive {}", store.file("archive")));
+    let mut shop = Shards::founded(3, &format!("--archive {}", store.file("archive")));
     let mut running = archiver(&shop);
     write(&mut shop, "first");
     let mut moments = vec![await_keys(&mut shop, &running, 2)];
@@ -140,14 +140,14 @@ fn the_archive_outlasts_the_way_back_and_restarts_of_the_archiver() {
 #[ignore = "runs in .ci/nightly"]
 fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
     let store = Folder::new();
-    let mut shop = Shards::steady(9, &format!("--shards 3 --archive {}", store.file("archive")));
+    let mut shop = Shards::founded(9, &format!("--shards 3 --archive {}", store.file("archive")));
     let running = archiver(&shop);
     write(&mut shop, "first");
     await_keys(&mut shop, &running, 2);
 
     // While the second shard is down, the archive has no moment of all slots.
     for machine in 4..=6 {
-        shop.kill(machine, 2);
+        shop.kill((machine, 2));
     }
     let await_restore = |shop: &mut Shards, options: &str, text: &str| {
         let mut printed = String::new();
@@ -166,7 +166,7 @@ fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
     for machine in 1..=3 {
         shop.lose_disk(machine);
     }
-    shop.start();
+    shop.start_all();
     shop.run_until("group", 2, &["shard 1 is down", "rekindle group found --empty-shard 1"]);
     shop.run("group found --empty-shard 1").expect(0, &[]);
 

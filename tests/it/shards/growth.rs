@@ -15,7 +15,7 @@ fn filled(keys: usize) -> impl Iterator<Item = String> {
 fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_room() {
     const KEYS: usize = 2000;
     const ADD: &str = "group add-shard db1 db2 db3";
-    let mut shop = Shards::steady(3, "--no-tls --archive backups");
+    let mut shop = Shards::founded(3, "--no-tls --archive backups");
     load::fill(&shop, KEYS);
     let library = "#!lua name=old\nredis.register_function('answer', function() return 42 end)";
     shop.admin(1, 1).unwrap().call(&["FUNCTION", "LOAD", library]).unwrap();
@@ -27,7 +27,7 @@ fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_r
     shop.run("group convert").expect(1, &["CROSSSLOT", &port, "not confirmed"]);
     assert_eq!([shop.read("group.conf"), fs::read_to_string(shop.file(1, "rekindle.conf")).unwrap()], before);
     shop.run("group convert --yes").expect(0, &["shop is converted"]);
-    assert_eq!(shop.info(shop.primary(1), 1, "sync_full"), "0");
+    assert_eq!(shop.info((shop.primary(1), 1), "sync_full"), "0");
 
     let mut running = shop.spawn(ADD);
     assert!(shop.await_output(&mut running, "has no archiver"), "{}", running.printed());
@@ -48,7 +48,7 @@ fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_r
         let script = "return(redis.call('append',KEYS[1],string.rep('x',6e6)))";
         shop.run(&format!("cli eval {script} 1 {key}")).expect(0, &["6000000"]);
     }
-    let used: u64 = shop.info(shop.primary(1), 1, "used_memory").parse().unwrap();
+    let used: u64 = shop.info((shop.primary(1), 1), "used_memory").parse().unwrap();
     assert_eq!(shop.call(second, 2, &format!("CONFIG SET maxmemory {}", used + 1_000_000)), "OK");
     shop.run("group remove-shard 2").expect(1, &["would not fit", "maxmemory", "has moved no slot"]);
 
@@ -71,14 +71,14 @@ impl Journey {
     /// Kills a shard's primary, and starts it again when another has taken over.
     fn kill_primary(&mut self, shard: u16) {
         let machine = self.shop.primary(shard);
-        self.shop.kill(machine, shard);
+        self.shop.kill((machine, shard));
         self.shop.supervise();
         // In a conversion, the tool may have just stopped a second voter.
         wait_until(3 * PATIENCE, || {
             self.shop.supervise();
-            (1..=6).any(|other| self.shop.info(other, shard, "quorum_state") == "leading")
+            (1..=6).any(|other| self.shop.info((other, shard), "quorum_state") == "leading")
         });
-        self.shop.start();
+        self.shop.start_all();
     }
 
     /// Runs a command. With kills, each of the `stages` ends the tool at a text, and a shard's primary with it. The last
@@ -138,6 +138,7 @@ fn grow_and_shrink(has_kills: bool) {
     let pause_max = if has_kills { OUTAGE_MAX } else { Duration::from_secs(2) };
 
     let mut shop = Shards::new();
+    shop.use_default_timers();
     shop.program = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM names a build of 884a0ff6").into();
     shop.init(3, &format!("--address 127.0.0.1:{} --archive backups", free_port())).expect(0, &[]);
     shop.found();
@@ -186,7 +187,7 @@ fn a_released_group_grows_and_shrinks_although_the_tool_and_primaries_are_killed
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_conversion_is_finished_or_undone_after_a_kill_of_the_tool_and_the_primary_at_any_stage() {
-    let mut shop = Shards::founded(3, "--no-tls");
+    let mut shop = Shards::with_default_timers(3, "--no-tls");
     load::fill(&shop, 1000);
     for ending in ["", "--undo"] {
         for (text, times) in [("Restarting", 1), ("Restarting", 2), ("Restarting", 3), ("Handing over", 1)] {
@@ -196,8 +197,8 @@ fn a_conversion_is_finished_or_undone_after_a_kill_of_the_tool_and_the_primary_a
                 running.printed().matches(text).count() >= times
             });
             drop(running);
-            shop.kill(shop.primary(1), 1);
-            shop.start();
+            shop.kill((shop.primary(1), 1));
+            shop.start_all();
 
             shop.run(&format!("group convert --yes {ending}")).expect(0, &[]);
             load::assert_present(&load::all_keys(&shop, &[1]), filled(1000));
@@ -209,9 +210,9 @@ fn a_conversion_is_finished_or_undone_after_a_kill_of_the_tool_and_the_primary_a
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_removed_machine_stays_out_through_a_conversion_and_the_way_back() {
-    let mut shop = Shards::steady(3, "--no-tls");
+    let mut shop = Shards::founded(3, "--no-tls");
     shop.run("group add db4").expect(0, &[]);
-    shop.kill(3, 1);
+    shop.kill((3, 1));
     shop.run("group remove db3").expect(0, &[]);
     let own_file = fs::read(shop.file(3, "rekindle.conf")).unwrap();
 
@@ -219,19 +220,19 @@ fn a_removed_machine_stays_out_through_a_conversion_and_the_way_back() {
         shop.run(command).expect(0, &[]);
         shop.run("cli set later secret").expect(0, &["OK"]);
 
-        let logged = shop.log(3, 1).len();
+        let logged = shop.log((3, 1)).len();
         fs::write(shop.file(3, "rekindle.conf"), &own_file).unwrap();
-        shop.start();
-        wait_until(PATIENCE, || shop.log(3, 1)[logged..].contains(refusal));
-        assert_eq!([shop.info(3, 1, "db0"), shop.info(shop.primary(1), 1, "connected_slaves")], ["", "2"]);
-        shop.kill(3, 1);
+        shop.start_all();
+        wait_until(PATIENCE, || shop.log((3, 1))[logged..].contains(refusal));
+        assert_eq!([shop.info((3, 1), "db0"), shop.info((shop.primary(1), 1), "connected_slaves")], ["", "2"]);
+        shop.kill((3, 1));
     }
 }
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_running_servers_of_a_removed_shard_get_their_files_again() {
-    let mut shop = Shards::steady(3, "--no-tls --shards 2");
+    let mut shop = Shards::founded(3, "--no-tls --shards 2");
     shop.run("cli set a kept").expect(0, &["OK"]);
     shop.run("group remove-shard 2").expect(0, &[]);
     assert!(!fs::exists(shop.file(1, "shard-2.conf")).unwrap());

@@ -1,5 +1,7 @@
 //! Servers with the option `group-shard`.
 
+use crate::support::admission::admit;
+use crate::support::groups::deployment::PATIENT_TIMERS;
 use crate::support::shards::Shards;
 use crate::support::shop::Running;
 use crate::support::system::System;
@@ -28,7 +30,7 @@ fn group_info(shop: &Shards, machine: u16) -> String {
 
 #[test]
 fn a_second_conversion_shares_what_the_group_has_and_a_member_with_old_files_stands_back() {
-    let mut shop = Shards::steady(3, "");
+    let mut shop = Shards::founded(3, "");
     let old_files = [1, 2, 3].map(|machine| fs::read_to_string(shop.file(machine, "rekindle.conf")).unwrap());
     for name in ["kept", "changed", "deleted"] {
         on_primary(&shop, &["ACL", "SETUSER", name, "on", ">secret", "~first"]);
@@ -71,17 +73,17 @@ fn a_second_conversion_shares_what_the_group_has_and_a_member_with_old_files_sta
     }
 
     let laggard = shop.primary(1) % 3 + 1;
-    shop.kill(laggard, 1);
+    shop.kill((laggard, 1));
     fs::write(shop.file(laggard, "rekindle.conf"), &old_files[usize::from(laggard) - 1]).unwrap();
-    shop.start();
-    wait_until(PATIENCE, || shop.log(laggard, 1).contains(MISSED));
+    shop.start_all();
+    wait_until(PATIENCE, || shop.log((laggard, 1)).contains(MISSED));
     for line in ["GET key", "DBSIZE", "REPLICAOF NO ONE", "REPLICAOF NO ONE FORCE ALONE"] {
         let printed = printed_by(&shop, laggard, 1, line);
         assert!(printed.contains(MISSED), "{line}: {printed}");
     }
 
     // The primary commits with the laggard's vote.
-    shop.kill(laggard % 3 + 1, 1);
+    shop.kill((laggard % 3 + 1, 1));
     wait_until(PATIENCE, || printed_by(&shop, shop.primary(1), 1, "ACL SETUSER late reset") == "OK");
 }
 
@@ -119,7 +121,8 @@ fn shards_with_long_names_and_a_companys_ca_admit_only_servers_with_their_passwo
         ));
     }
 
-    let options = "--bind 127.0.0.1 --quorum-failover-after 20000 --quorum-timeout 20000";
+    admit(7);
+    let options = format!("--bind 127.0.0.1 {PATIENT_TIMERS}");
     let mut servers = Vec::new();
     for folder in &folders {
         for file in ["rekindle", "shard-2"] {
@@ -164,7 +167,7 @@ fn shards_with_long_names_and_a_companys_ca_admit_only_servers_with_their_passwo
 
 #[test]
 fn primaries_compare_their_users_over_one_connection_and_replace_a_broken_one() {
-    let shop = Shards::steady(3, "--shards 2");
+    let shop = Shards::founded(3, "--shards 2");
     let primary = shop.primary(1);
     let number = |line: &str, name: &str| -> i64 {
         line.split(' ').find_map(|field| field.strip_prefix(name)).unwrap().parse().unwrap()

@@ -51,16 +51,15 @@ fn each_machine_gets_the_files_of_its_own_shards() {
 #[test]
 fn found_continues_after_a_kill_and_replaces_a_lost_shard_only_when_asked() {
     let mut shop = Shards::new();
-    shop.be_steady();
     shop.init(3, "--shards 2").expect(0, &[]);
     let unfounded = shop.read("group.conf");
 
-    shop.start();
-    shop.kill(3, 2);
+    shop.start_all();
+    shop.kill((3, 2));
     shop.run("group found --timeout 1").expect(1, &["cannot be founded yet", "Nothing was changed"]);
-    assert_eq!(shop.info(1, 1, "quorum_state"), "founding");
+    assert_eq!(shop.info((1, 1), "quorum_state"), "founding");
 
-    shop.start();
+    shop.start_all();
     shop.spawn("group found").wait_for("The voters of shard 1");
     shop.found();
     assert_eq!([shop.primary(1), shop.primary(2)], [1, 2]);
@@ -76,13 +75,13 @@ fn found_continues_after_a_kill_and_replaces_a_lost_shard_only_when_asked() {
         1,
         &["unknown whether shard 2 still has its data", "Nothing was changed"],
     );
-    shop.start();
+    shop.start_all();
 
     // A copy of the admin directory from before the founding must not take the lost shard for a new one.
     for copy in [unfounded, shop.read("group.conf")] {
         fs::write(shop.folder.file("shop/admin/group.conf"), copy).unwrap();
         shop.run("group found").expect(1, &["no running server has the data of shard 2", "--empty-shard 2"]);
-        assert_eq!(shop.info(2, 2, "quorum_state"), "founding");
+        assert_eq!(shop.info((2, 2), "quorum_state"), "founding");
     }
 
     shop.run("group found --empty-shard 2").expect(0, &["restore --slots 8192-16383"]);

@@ -21,21 +21,21 @@ fn has_spread_primaries(shop: &Shards, shards: u16) -> bool {
 
 #[test]
 fn a_command_changes_no_shard_unless_all_are_ready_and_continues_after_a_kill() {
-    let mut shop = Shards::steady(3, "--shards 2 --no-tls");
+    let mut shop = Shards::founded(3, "--shards 2 --no-tls");
     shop.run("group add db4").expect(1, &["--like HOST"]);
     shop.run("group add db4 --like db3 --site far").expect(1, &["has no standby site"]);
     interrupt_and_repeat(&mut shop, "group add db4 --like db3", "Shard 1 has 4 machines");
 
-    shop.kill(3, 2);
-    let before = [shop.info(1, 1, "run_id"), shop.read("group.conf")];
+    shop.kill((3, 2));
+    let before = [shop.info((1, 1), "run_id"), shop.read("group.conf")];
     for command in ["failover db3", "restart db1", "remove db1"] {
         shop.run(&format!("group {command} --timeout 2")).expect(1, &["in shard 2, ", "Nothing was"]);
     }
-    assert_eq!([shop.info(1, 1, "run_id"), shop.read("group.conf")], before);
+    assert_eq!([shop.info((1, 1), "run_id"), shop.read("group.conf")], before);
     assert_eq!(shop.primary(1), 1);
 
     // Shard 1 loses its preferred machine, and must not choose that of shard 2.
-    shop.start();
+    shop.start_all();
     shop.run_until("group", 0, &["shop is healthy"]);
     interrupt_and_repeat(&mut shop, "group remove db1", "removed from shard 1");
     shop.run("group remove db1").expect(0, &["no such server any more"]);
@@ -57,7 +57,8 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
     if !load::can_run() {
         return;
     }
-    let mut shop = Shards::founded(3, &format!("--shards 3 --address 127.0.0.1:{} --archive backups", free_port()));
+    let mut shop =
+        Shards::with_default_timers(3, &format!("--shards 3 --address 127.0.0.1:{} --archive backups", free_port()));
     let _archiver = shop.archiver();
     let _balancer = load::balancer(&shop);
     shop.run_until("group", 0, &["shop is healthy"]);
@@ -86,12 +87,12 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
     shop.freeze_machine(2);
     load.check("the loss of a machine", OUTAGE_MAX);
     shop.kill_machine(2);
-    shop.start();
+    shop.start_all();
     wait_until(3 * PATIENCE, || has_spread_primaries(&shop, 3));
     load.check("its return", OUTAGE_MAX);
 
     shop.lose_disk(4);
-    shop.start();
+    shop.start_all();
     load.check("a lost disk", OUTAGE_MAX);
     interrupt_and_repeat(&mut shop, "group add db4", "has caught up");
     load.check("group add db4", OUTAGE_MAX);
@@ -100,7 +101,7 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
     shop.run("group failover db1").expect(0, &[]);
     shop.lose_disk(2);
     shop.lose_disk(4);
-    shop.start();
+    shop.start_all();
     shop.run("group recover db1 --yes").expect(0, &["Recovered shard 1", "Recovered shard 2", "Recovered shard 3"]);
     shop.run("group add db2 db4").expect(0, &[]);
     load.check("group recover db1", OUTAGE_MAX);
@@ -110,7 +111,7 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
     load.signal("STOP");
     await_archive(&shop);
     shop.lose_shard(2, [1, 2, 4]);
-    shop.start();
+    shop.start_all();
     let moment = jiff::Timestamp::now();
     shop.run("group found --empty-shard 2").expect(0, &["--slots 5462-10922"]);
     shop.run(&format!("restore --slots 5462-10922 --into-group --replace --to {moment:.3}")).expect(0, &[]);
@@ -134,7 +135,7 @@ fn await_archive(shop: &Shards) {
         for (shard, key) in [(1, "b"), (2, "c"), (3, "a")] {
             let machine = shop.primary(shard);
             assert_eq!(shop.call(machine, shard, &format!("SET {key} mark")), "OK");
-            wait_until(PATIENCE, || shop.info(machine, shard, "archive_lag_bytes") == "0");
+            wait_until(PATIENCE, || shop.info((machine, shard), "archive_lag_bytes") == "0");
         }
     }
 }

@@ -16,7 +16,7 @@ fn session(shop: &Shards, lines: &str) -> Outcome {
 /// Of two shards, the first has the key `b`, and the second has `a`.
 #[test]
 fn the_tools_cover_all_shards_or_say_that_they_do_not() {
-    let mut shop = Shards::steady(3, "--shards 2");
+    let mut shop = Shards::founded(3, "--shards 2");
     let table = shop.run_until("group", 0, &["shop is healthy", "SHARD", "8192"]);
     assert!(table.lines().count() == 8 && table.matches(&shop.host(3)).count() == 2, "{table}");
     shop.run_until("group --json", 0, &["[[8192,16383]]", "memory_bytes"]);
@@ -44,7 +44,7 @@ fn the_tools_cover_all_shards_or_say_that_they_do_not() {
     fs::write(&path, present).unwrap();
 
     for machine in 1..=3 {
-        shop.kill(machine, 1);
+        shop.kill((machine, 1));
     }
     shop.run("cli flushall").expect(1, &["nothing was done"]);
     shop.run("cli incr a").expect(0, &["3"]);
@@ -59,7 +59,7 @@ fn the_tools_cover_all_shards_or_say_that_they_do_not() {
 fn a_single_server_moves_into_the_shards_under_a_writer() {
     let options = ["--repl-diskless-sync-delay", "0"];
     let old = redis(&options).unwrap_or_else(|| ours(&options));
-    let mut shop = Shards::steady(3, "--shards 2");
+    let mut shop = Shards::founded(3, "--shards 2");
     let mut client = old.client();
     client.call(&["FUNCTION", "LOAD", "#!lua name=shop\nredis.register_function('answer', function() return 42 end)"]);
     for line in ["SELECT 3", "MSET a 1 b 2", "SELECT 0", "CONFIG SET requirepass secret"] {

@@ -1,5 +1,6 @@
 //! The harnesses that start groups of servers.
 
+pub mod deployment;
 pub mod nodes;
 pub mod replicas;
 pub mod shards;

@@ -1,7 +1,7 @@
 //! A tool that runs beside a test, and how it has ended.
 
 use crate::support::waiting::{Ending, SILENCE_LIMIT};
-use crate::support::{Folder, Killed, PATIENCE, holds_within};
+use crate::support::{Folder, Killed, PATIENCE, holds_within, signals};
 use std::fs;
 use std::process::Command;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,10 +15,25 @@ pub struct Outcome {
 }
 
 impl Outcome {
+    /// Repeats a tool until it ends with this status and prints each of these texts. Returns what it has printed.
+    #[track_caller]
+    pub(super) fn await_one(status: i32, texts: &[&str], mut run: impl FnMut() -> Self) -> String {
+        let mut last = Self { status: None, printed: String::new() };
+        holds_within(PATIENCE, || {
+            last = run();
+            last.matches(status, texts)
+        });
+        last.expect(status, texts).printed
+    }
+
+    fn matches(&self, status: i32, texts: &[&str]) -> bool {
+        self.status == Some(status) && texts.iter().all(|text| self.printed.contains(text))
+    }
+
     /// Asserts the exit status, and that each of these texts was printed.
     #[track_caller]
     pub fn expect(self, status: i32, texts: &[&str]) -> Self {
-        let is_right = self.status == Some(status) && texts.iter().all(|text| self.printed.contains(text));
+        let is_right = self.matches(status, texts);
         assert!(
             is_right,
             "expected the status {status} and {texts:?}, but got {:?} and:\n{}",
@@ -26,11 +41,6 @@ impl Outcome {
         );
         self
     }
-}
-
-/// Whether `group found` has done nothing because a server was slow to answer, as happens on a busy machine.
-pub fn has_timed_out_before_founding(printed: &str) -> bool {
-    printed.contains("Connection timed out") && printed.contains("Nothing was changed")
 }
 
 /// A tool that is running. It is killed at the end.
@@ -52,15 +62,18 @@ impl Running {
         fs::read_to_string(&self.output).unwrap()
     }
 
-    /// Sends a signal such as `STOP`.
+    /// Sends a signal such as `TERM`.
     pub fn signal(&self, name: &str) {
-        assert!(
-            Command::new("kill")
-                .args([format!("-{name}"), self.process.0.id().to_string()])
-                .status()
-                .unwrap()
-                .success()
-        );
+        signals::send(self.process.0.id(), name);
+    }
+
+    /// Stops its process, and waits until it has stopped.
+    pub fn freeze(&self) {
+        signals::freeze(self.process.0.id());
+    }
+
+    pub fn thaw(&self) {
+        signals::thaw(self.process.0.id());
     }
 
     pub fn has_ended(&mut self) -> bool {

@@ -6,7 +6,7 @@ use std::fs;
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn an_old_site_that_returns_empty_with_its_first_configuration_becomes_the_standby() {
-    let mut sites = Sites::found_with("");
+    let mut sites = Sites::with_default_timers();
     sites.await_standbys(FAR);
     for machine in MAIN {
         sites.shop.lose_disk(machine);

@@ -30,7 +30,7 @@ fn write(sites: &Sites, primary: usize, bytes_per_s: usize) -> Load {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
-    let sites = Sites::found_with("");
+    let sites = Sites::with_default_timers();
     sites.await_standbys(FAR);
     let (shop, primary) = (&sites.shop, sites.shop.primary());
     let header = format!("Authorization: Bearer {}\r\n", shop.read("admin.token"));
@@ -65,7 +65,7 @@ fn a_switch_that_overfills_the_link_is_called_off_and_the_lag_stays_visible() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_voters_gather_in_one_site_although_the_writes_keep_a_slow_link_full() {
-    let sites = Sites::found_with("");
+    let sites = Sites::with_default_timers();
     sites.await_standbys(FAR);
     for direction in &sites.link.state.out_of {
         direction.bytes_per_s.store(1_000_000, Relaxed);

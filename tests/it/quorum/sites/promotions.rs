@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_old_site_is_recovered_with_its_data_if_the_promoted_one_is_lost_during_the_copy() {
-    let mut sites = Sites::found_with("");
+    let mut sites = Sites::with_default_timers();
     sites.await_standbys(FAR);
     sites.link.state.is_cut.store(true, Relaxed);
     sites.shop.app(0).ok(&["SET", "only-in-main", "1"]);
@@ -42,7 +42,7 @@ fn recover(sites: &Sites, survivor: usize, unseen: [usize; 3]) -> Outcome {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_second_promotion_is_warned_of_and_the_writes_that_it_replaces_are_reported_until_they_are_deleted() {
-    let mut sites = Sites::found_with("");
+    let mut sites = Sites::with_default_timers();
     sites.await_standbys(FAR);
     sites.link.state.is_cut.store(true, Relaxed);
     [1, 2].into_iter().for_each(|machine| sites.shop.kill(machine));
