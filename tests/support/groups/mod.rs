@@ -5,5 +5,6 @@ pub mod nodes;
 pub mod replicas;
 pub mod shards;
 pub mod shop;
+pub mod sites;
 mod tools;
 pub mod voters;
