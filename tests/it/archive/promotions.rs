@@ -1,7 +1,8 @@
 //! The archive of a group whose far site is promoted while the old one keeps taking writes. The archiver reaches both.
 
 use super::{Archive, now_ms, time};
-use crate::support::archive::disaster::{Disaster, FAR, KEYS, assert_warns};
+use crate::support::archive::disaster::{Disaster, KEYS, assert_warns};
+use crate::support::groups::sites::FAR;
 use crate::support::{PATIENCE, wait_until};
 
 #[test]

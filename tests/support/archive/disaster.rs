@@ -1,12 +1,12 @@
 //! A group whose far site is promoted while the old one keeps taking writes. Its archiver reaches both.
 
 use super::{Archive, now_ms, set_key};
-use crate::support::long_link::{LongLink, source_of};
+use crate::support::groups::sites::{FAR, Sites};
+use crate::support::long_link::LongLink;
 use crate::support::shop::Shop;
-use crate::support::{PATIENCE, free_port, wait_until};
+use crate::support::{PATIENCE, wait_until};
 use std::sync::atomic::Ordering::Relaxed;
 
-pub const FAR: [usize; 3] = [3, 4, 5];
 /// Written before the link is cut, then in the old site before and after the promotion, and in the promoted site.
 pub const KEYS: [&str; 4] = ["shared", "cut-off", "discarded", "real"];
 
@@ -21,25 +21,7 @@ pub struct Disaster {
 impl Disaster {
     /// Writes all [`KEYS`] while the archiver runs. The link stays cut.
     pub fn strike(archive: &mut Archive) -> Self {
-        let (mut shop, mut link) = (Shop::init(3, &["--no-tls"]), LongLink::default());
-        let hosts = FAR.map(|_| shop.reserve().1);
-        let mut start = |shop: &mut Shop, machine: usize| {
-            let (port, announced, source) = (free_port(), shop.port(machine), source_of(machine / 3));
-            link.add(announced, port, machine / 3);
-            let options = format!(
-                "--port {port} --replica-announce-port {announced} --primary-port {} --admin-port {} --bind-source-addr {source}",
-                announced + 1,
-                announced + 2,
-            );
-            shop.options = options.split(' ').map(String::from).collect();
-            shop.start(&[machine]);
-        };
-        (0..3).for_each(|machine| start(&mut shop, machine));
-        shop.run(&["group", "found"]).expect(0, &["Founded"]);
-        let adding = shop.spawn(&["group", "add", "--site", "far", &hosts[0], &hosts[1], &hosts[2]]);
-        adding.wait_for("Prepared");
-        FAR.into_iter().for_each(|machine| start(&mut shop, machine));
-        adding.finish().expect(0, &["is a standby in far"]);
+        let Sites { shop, link, .. } = Sites::found();
         archive.follow(&shop);
         let shared_ms = archive.store_key(&shop, 0, "shared");
         let has_it = |machine| shop.info(machine, "site_complete_until_ms").parse().is_ok_and(|ms: i64| ms > shared_ms);

@@ -1,6 +1,7 @@
 //! A group from `rekindle init` with a standby site behind a long link.
 
 use super::shop::Shop;
+use crate::support::admission::admit;
 use crate::support::free_port;
 use crate::support::long_link::{LongLink, source_of};
 
@@ -27,6 +28,7 @@ impl Sites {
     }
 
     fn found_from(shop: Shop) -> Self {
+        admit(MAIN.len() + FAR.len());
         let mut sites = Self { shop, link: LongLink::default(), real_ports: Vec::new() };
         let hosts = FAR.map(|_| sites.shop.reserve().1);
         for machine in 0..6 {
