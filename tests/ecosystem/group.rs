@@ -1,8 +1,10 @@
 //! Three servers whose primary changes again and again, for what stands between them and their clients.
 
+use crate::support::admission::admit;
 use crate::support::client::text;
+use crate::support::groups::replicas::start_following;
 use crate::support::sentinel::{NAME, Sentinel};
-use crate::support::{PATIENCE, Product, Server, free_port, holds_within, wait_until};
+use crate::support::{PATIENCE, Product, Server, free_port, holds_within, ours, wait_until};
 
 /// Who replaces the primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +35,10 @@ fn info(server: &Server) -> String {
     server.client().try_call(&["INFO", "replication"]).map(|reply| text(&reply)).unwrap_or_default()
 }
 
+fn with_role<'a>(options: &'a [String], role: &[&'a str]) -> Vec<&'a str> {
+    options.iter().map(String::as_str).chain(role.iter().copied()).collect()
+}
+
 impl Group {
     /// `options` ends with the name of an option, for which each server gets a port. A group that is only to hand over is slow to
     /// suspect its primary, so that a busy machine causes no failover.
@@ -43,39 +49,29 @@ impl Group {
         let quorum = if layout == Layout::Quorum { &quorum } else { "" };
         let extra_ports = [(); 3].map(|()| free_port());
         let words = |port| format!("{quorum} {options} {port}").split_whitespace().map(str::to_owned).collect();
-        let (servers, options) =
-            ((0..3).map(|_| Server::prepare(Product::Ours, &[])).collect(), extra_ports.map(words).into());
+        let options: Vec<Vec<String>> = extra_ports.map(words).into();
+
+        admit(if layout == Layout::Sentinels { 6 } else { 3 });
+        let servers = start_following(3, |number, role| ours(&with_role(&options[number], role)));
         let mut group = Self { servers, extra_ports, primary: 0, options, sentinels: Vec::new(), handovers: 0 };
-        (0..3).for_each(|number| group.launch(number));
         group.settle();
         if layout == Layout::Sentinels {
-            let lines = format!(
-                "sentinel monitor {NAME} 127.0.0.1 {} 2\nsentinel down-after-milliseconds {NAME} {patience_ms}\n\
-                 sentinel failover-timeout {NAME} {}\n",
-                group.servers[0].port,
-                3 * patience_ms
-            );
-            group.sentinels = (0..3).map(|_| Sentinel::start(Product::Ours, &lines)).collect();
+            group.sentinels = Sentinel::group(&[Product::Ours; 3], &group.servers[0], 2);
+            if change == Change::Kill {
+                group.sentinels.iter().for_each(Sentinel::use_short_timers);
+            }
             group.sentinels.iter().for_each(Sentinel::hurry);
             group.settle();
         }
         group
     }
 
-    fn launch(&mut self, number: usize) {
-        let port = self.servers[self.primary].port.to_string();
-        let mut options: Vec<&str> = self.options[number].iter().map(String::as_str).collect();
-        if number != self.primary {
-            options.extend(["--replicaof", "127.0.0.1", &port]);
-        }
-        self.servers[number].restart_with(&options);
-    }
-
     /// Starts the server that was killed, if any, and waits until the group could bear the next change.
     #[track_caller]
     pub fn settle(&mut self) {
         if let Some(number) = self.servers.iter().position(|server| !server.launched()) {
-            self.launch(number);
+            let role = ["--replicaof", "127.0.0.1", &self.servers[self.primary].port.to_string()];
+            self.servers[number].restart_with(&with_role(&self.options[number], &role));
         }
         let port = self.servers[self.primary].port;
         let is_settled = |server: &Server| {

@@ -35,11 +35,14 @@ pub fn monitored(options: &[&str]) -> (Server, u16) {
 /// A primary that has done a bit of everything, two replicas and a sentinel, and their admin ports in this order.
 pub fn busy_group() -> (Group, Sentinel, Vec<u16>) {
     let options = "--appendonly yes --maxmemory 1gb --enable-debug-command yes --latency-monitor-threshold 15";
-    let (servers, mut ports): (Vec<_>, Vec<_>) =
-        (0..3).map(|_| monitored(&options.split(' ').collect::<Vec<_>>())).unzip();
-    servers[1..].iter().for_each(|replica| replica.follow(&servers[0]));
-    let group = Group(servers);
-    group.wait_for_replicas(0);
+    let options: Vec<&str> = options.split(' ').collect();
+    let mut ports = Vec::new();
+    let group = Group::start_each(2, || {
+        let (server, port) = monitored(&options);
+        ports.push(port);
+        server
+    });
+
     let mut client = group.0[0].client();
     for i in 0..300 {
         let (db, key) = ((i % 3 * 4).to_string(), format!("private:{i}"));
@@ -52,7 +55,7 @@ pub fn busy_group() -> (Group, Sentinel, Vec<u16>) {
     client.ok(&["DEBUG", "SLEEP", "0.02"]);
     client.call(&["EVAL", "return 1", "0"]);
     ports.push(free_port());
-    let sentinel = Sentinel::start(Product::Ours, &group.watched(1, 3000, &format!("admin-port {}\n", ports[3])));
+    let sentinel = Sentinel::start(Product::Ours, &group.watched(1, 600_000, &format!("admin-port {}\n", ports[3])));
     sentinel.wait_to_know(2, 0);
     (group, sentinel, ports)
 }

@@ -1,5 +1,6 @@
 //! Sentinels as processes, ours or the installed `redis-sentinel`, and what they report.
 
+use super::admission::admit;
 use super::client::{text, texts};
 pub use super::groups::replicas::Group;
 use super::{Client, PATIENCE, Product, Server, holds_within, wait_until};
@@ -60,21 +61,28 @@ impl Sentinel {
     }
 
     /// Starts one of each product over this primary, quorum a majority, and waits until each knows all others and the replicas.
+    /// They find nobody down until the test calls [`Self::use_short_timers`].
     #[track_caller]
     pub fn group(products: &[Product], primary: &Server, replicas: usize) -> Vec<Self> {
+        admit(1 + replicas + products.len());
         let quorum = products.len() / 2 + 1;
-        let lines = |product: Product| {
-            // Redis's ask once a second: less than two would be one late answer on a busy machine.
-            let down_after = if product == Product::Redis { 2000 } else { 1000 };
-            format!(
-                "sentinel monitor {NAME} 127.0.0.1 {} {quorum}\nsentinel down-after-milliseconds {NAME} {down_after}\n\
-                 sentinel failover-timeout {NAME} 3000\n",
-                primary.port
-            )
-        };
-        let all: Vec<Self> = products.iter().map(|product| Self::start(*product, &lines(*product))).collect();
+        let lines = format!(
+            "sentinel monitor {NAME} 127.0.0.1 {} {quorum}\nsentinel down-after-milliseconds {NAME} 600000\n\
+             sentinel failover-timeout {NAME} 60000\n",
+            primary.port
+        );
+
+        let all: Vec<Self> = products.iter().map(|product| Self::start(*product, &lines)).collect();
         all.iter().for_each(|sentinel| sentinel.wait_to_know(replicas, products.len() - 1));
         all
+    }
+
+    /// Makes it replace a silent primary, and repeat a failed attempt, within seconds. A busy machine can then cause a failover.
+    #[track_caller]
+    pub fn use_short_timers(&self) {
+        // Redis's ask once a second: less than two would be one late answer on a busy machine.
+        let down_after = if self.product == Product::Redis { "2000" } else { "1000" };
+        self.ok(&["SENTINEL", "SET", NAME, "failover-timeout", "3000", "down-after-milliseconds", down_after]);
     }
 
     /// Its file as it is now.

@@ -3,6 +3,7 @@
 use super::{PASSWORD, at, expect, healthy, nodes, pair, printed, run, send, start};
 use crate::it::cluster::nodes::{Nodes, ok};
 use crate::it::quorum::Voters;
+use crate::support::groups::replicas::start_following;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{BUS_OFFSET, Product, Server, peer_products};
 
@@ -89,11 +90,9 @@ fn faults_of_the_sentinels_of_peers_are_found() {
 }
 
 pub fn voters(hosts: [usize; 3], failover_after_ms: &str) -> Voters {
-    let options = ["--quorum-voters", "3", "--quorum-failover-after", failover_after_ms];
-    let first = start(Product::Ours, hosts[0], &options);
-    let port = first.port.to_string();
-    let replica = |host| start(Product::Ours, host, &[&options[..], &["--replicaof", "127.0.0.1", &port]].concat());
-    let group = Voters(vec![first, replica(hosts[1]), replica(hosts[2])]);
+    let options = Voters::options(&["--quorum-failover-after", failover_after_ms]);
+    let group =
+        Voters(start_following(3, |number, role| start(Product::Ours, hosts[number], &[&options, role].concat())));
     group.settle(3);
     group
 }

@@ -3,6 +3,7 @@
 use super::{PASSWORD, at, expect, printed, send, start};
 use crate::it::monitoring::get;
 use crate::it::quorum::Voters;
+use crate::support::groups::replicas::start_following;
 use crate::support::{Folder, PATIENCE, Product, Server, free_port, holds_within, program};
 use serde_json::Value as Json;
 use std::process::{Command, Output};
@@ -12,19 +13,21 @@ fn tool(args: &[&str]) -> Output {
 }
 
 /// Servers on the hosts 1, 2 and so on. The others follow the first, which has the admin port.
-struct Shop {
+struct Examined {
     group: Voters,
     admin_port: u16,
 }
 
-impl Shop {
-    fn start(count: usize, more: &[&str]) -> Self {
-        let options = ["--group-name", "shop", "--quorum-voters", "3", "--quorum-failover-after", "600000"];
-        let (options, admin_port) = ([&options[..], more].concat(), free_port());
-        let first = start(Product::Ours, 1, &[&options[..], &["--admin-port", &admin_port.to_string()]].concat());
-        let port = first.port.to_string();
-        let replica = |host| start(Product::Ours, host, &[&options[..], &["--replicaof", "127.0.0.1", &port]].concat());
-        Self { group: Voters([first].into_iter().chain((2..=count).map(replica)).collect()), admin_port }
+impl Examined {
+    fn start(more: &[&str]) -> Self {
+        let options = Voters::options(&[&["--group-name", "shop", "--quorum-failover-after", "600000"], more].concat());
+        let admin_port = free_port();
+        let admin = ["--admin-port", &admin_port.to_string()];
+        let servers = start_following(3, |number, role| {
+            let own = if number == 0 { &admin } else { role };
+            start(Product::Ours, number + 1, &[&options, own].concat())
+        });
+        Self { group: Voters(servers), admin_port }
     }
 
     fn address(&self, number: usize) -> String {
@@ -70,11 +73,11 @@ const HEALTHY: &str = "shop is healthy, and survives the loss of 1 machine.";
 
 #[test]
 fn the_tools_and_the_page_agree_while_a_group_loses_its_voters() {
-    let mut shop = Shop::start(3, &[]);
+    let mut shop = Examined::start(&[]);
     shop.group.settle(3);
     shop.expect(HEALTHY, &[], 0);
 
-    let set_priority = |shop: &Shop, priority| {
+    let set_priority = |shop: &Examined, priority| {
         shop.group.0[1..].iter().for_each(|replica| replica.ok(&["CONFIG", "SET", "replica-priority", priority]));
     };
     set_priority(&shop, "0");
@@ -102,7 +105,7 @@ fn a_missing_right_and_a_forgotten_founding_get_their_own_cures() {
     let user = "--user copier on >s3cret-of-copier +ping +info +psync +replconf +replicaof --masteruser copier";
     let mut options: Vec<&str> = user.split(' ').collect();
     options.extend(["--masterauth", "", "--masterauth-file", &file, "--quorum-bootstrap", "no"]);
-    let shop = Shop::start(3, &options);
+    let shop = Examined::start(&options);
     let misleads = |cures: &str| ["FORCE", "recover", "Start"].iter().any(|word| cures.contains(word));
 
     let checks = ["rights-missing", "quorum-not-founded"];
@@ -121,7 +124,7 @@ fn a_missing_right_and_a_forgotten_founding_get_their_own_cures() {
 
 #[test]
 fn the_table_marks_spares_and_is_the_same_from_any_member() {
-    let mut shop = Shop::start(3, &[]);
+    let mut shop = Examined::start(&[]);
     shop.group.settle(3);
     let primary = shop.group.0[0].port.to_string();
     let join = |host, votes| -> Server {
@@ -159,7 +162,7 @@ fn a_host_in_the_style_of_redis_cli_is_not_answered_with_the_status_of_health() 
 
 #[test]
 fn the_tools_and_the_page_say_when_the_loss_of_a_zone_would_stop_the_group() {
-    let shop = Shop::start(3, &["--availability-zone", "east"]);
+    let shop = Examined::start(&["--availability-zone", "east"]);
     shop.group.settle(3);
     shop.group.0[1].ok(&["CONFIG", "SET", "availability-zone", "west"]);
     let headline = "shop is degraded: the loss of one zone would stop it. It still survives the loss of 1 machine.";

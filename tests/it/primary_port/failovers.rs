@@ -4,6 +4,7 @@ use super::{Node, assert_cut, group, runs_on};
 use crate::it::quorum::{Voters, state};
 use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::load::{Load, Pace};
+use crate::support::groups::replicas::start_following;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
 use resp::Value;
@@ -56,7 +57,6 @@ fn writers_ride_through_failover_commands() {
 fn writers_ride_through_the_failovers_of_sentinels() {
     let nodes = group(2, &[]);
     let sentinel = Sentinel::group(&[Product::Ours], &nodes[0], 2).remove(0);
-    sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "10000", "failover-timeout", "60000"]);
     count_through(&ports(&nodes), 2, |round| {
         let (old, words) = (sentinel.primary_port(), ["SENTINEL", "FAILOVER", NAME, "COORDINATED"]);
         wait_until(PATIENCE, || sentinel.text(&words[..3 + round]) == "OK");
@@ -70,14 +70,11 @@ pub(super) fn voters(reads: &str) -> (Voters, [u16; 3]) {
 }
 
 pub(super) fn voters_with(reads: &str, more: &[&str]) -> (Voters, [u16; 3]) {
-    let (ones, mut voters) = ([(); 3].map(|()| free_port()), Voters(Vec::new()));
-    for one in ones {
-        let port = one.to_string();
-        let options =
-            ["--primary-port", &port, "--quorum-reads", reads, "--quorum-voters", "3", "--quorum-timeout", "60000"];
-        let options = [&options, more].concat();
-        if voters.0.is_empty() { voters.0.push(ours(&options)) } else { voters.add(&options) }
-    }
+    let ones = [(); 3].map(|()| free_port());
+    let voters = Voters(start_following(3, |number, role| {
+        let own = ["--primary-port", &ones[number].to_string(), "--quorum-reads", reads];
+        ours(&Voters::options(&[&own, more, role].concat()))
+    }));
     voters.settle(3);
     (voters, ones)
 }

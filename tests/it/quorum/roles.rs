@@ -278,7 +278,7 @@ fn switching_off_a_founding_that_waits_for_a_voter_releases_the_held_replies() {
 #[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
 fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
     let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
-    let start = |_| {
+    let start = || {
         let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
         // The program acts by the name that it is called by.
         let link = server.folder.path().join("redis-server");
@@ -287,8 +287,7 @@ fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
         server.restart();
         server
     };
-    let mut group = Voters((0..3).map(start).collect());
-    group.0[1..].iter().for_each(|replica| replica.follow(&group.0[0]));
+    let mut group = Voters(Group::start_each(2, start).0);
     let mut count = 0;
     let mut upgrade = |group: &mut Voters, number: usize, primary: usize| {
         count += 1;

@@ -4,6 +4,7 @@ use super::Voters;
 use super::recoveries::{DURABLE, replace_primary, write_tail};
 use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::data::{assert_same, fill};
+use crate::support::groups::replicas::start_following;
 use crate::support::{Product, Server};
 
 /// `RELEASED_PROGRAM` names a build of a release with commit quorums.
@@ -12,18 +13,15 @@ use crate::support::{Product, Server};
 fn the_voters_of_an_earlier_release_keep_their_ids_through_a_rolling_upgrade() {
     let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
     let options = Voters::options(&["--appendonly", "yes"]);
-    let mut group = Voters(Vec::new());
-    for _ in 0..3 {
-        let port = group.0.first().map(|primary| primary.port.to_string());
-        let follow: Vec<&str> = port.iter().flat_map(|port| ["--replicaof", "127.0.0.1", port]).collect();
-        let mut server = Server::prepare(Product::Ours, &[&options[..], &follow].concat());
+    let mut group = Voters(start_following(3, |_, role| {
+        let mut server = Server::prepare(Product::Ours, &[&options, role].concat());
         // The program acts by the name that it is called by.
         let link = server.folder.path().join("redis-server");
         std::os::unix::fs::symlink(&old, &link).unwrap();
         server.program = Some(link);
         server.restart();
-        group.0.push(server);
-    }
+        server
+    }));
     assert_eq!(group.settle(3), 0);
     assert!(!group.0[0].text(&["INFO", "replication"]).contains("quorum_unfit"), "it runs the earlier release");
     let ids = |group: &Voters| group.0.iter().map(|server| server.info("quorum_id")).collect::<Vec<_>>();

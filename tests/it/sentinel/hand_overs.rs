@@ -1,18 +1,15 @@
 //! Roles that move without a sentinel, and data that did not come back: sentinels follow at once, however long they wait before they find a
 //! server down.
 
-use crate::it::sentinel::rolling_restarts::{remembered, servers};
+use crate::it::sentinel::rolling_restarts::remembered;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{PATIENCE, Product, ours, wait_until};
 use std::time::Instant;
 
 /// Three servers and the sentinels that they know, which find nobody down within a test.
 fn watched() -> (Group, Vec<Sentinel>) {
-    let group = servers();
+    let group = Group::with_files("");
     let sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
-    for sentinel in &sentinels {
-        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "600000"]);
-    }
     group.0.iter().for_each(|server| wait_until(PATIENCE, || remembered(server, "sentinel ") == 3));
     (group, sentinels)
 }
@@ -106,9 +103,7 @@ fn a_frozen_primary_acknowledges_queued_writes_only_if_it_was_not_replaced() {
     assert_eq!(client.reply(), resp::Value::Simple(b"OK".to_vec()));
     wait_until(PATIENCE, || sentinels.iter().all(|sentinel| sentinel.primary("last-ping-sent") == "0"));
     group.0[0].freeze();
-    for sentinel in &sentinels {
-        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", "1000"]);
-    }
+    sentinels.iter().for_each(Sentinel::use_short_timers);
     client.send(&["SET", "k", "lost"]);
     wait_for_switch(&group, &sentinels);
     group.0[0].thaw();

@@ -6,28 +6,6 @@ use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{Client, PATIENCE, Product, Server, have, wait_until};
 use resp::Value;
 
-/// Three servers with files of their own that say nothing.
-pub fn servers() -> Group {
-    servers_with("")
-}
-
-fn servers_with(config: &str) -> Group {
-    let servers = (0..3).map(|_| {
-        let mut server = Server::prepare(Product::Ours, &[]);
-        let file = server.folder.file("rekindle.conf");
-        std::fs::write(&file, config).unwrap();
-        server.restart_with(&[&file]);
-        server
-    });
-    let group = Group(servers.collect());
-    for replica in &group.0[1..] {
-        replica.follow(&group.0[0]);
-        replica.ok(&["CONFIG", "REWRITE"]);
-    }
-    group.wait_for_replicas(0);
-    group
-}
-
 fn again(server: &mut Server) {
     server.signal("TERM");
     assert!(server.wait_for_end().success(), "{}", server.log());
@@ -55,12 +33,13 @@ fn a_rolling_restart_with_sentinels_of_redis_loses_no_acknowledged_write() {
 
 /// With `RESTART_RATE` writes a second, and `RESTART_KEYS` thousand keys beside them, whose loading may outlast `down-after-milliseconds`.
 fn restart_in_turn(products: [Product; 3]) {
-    let mut group = servers();
+    let mut group = Group::with_files("");
     let fill = "for i=1,1000 do redis.call('SET','fill:'..ARGV[1]..':'..i,'some value') end";
     for thousand in 0..from_environment("RESTART_KEYS", 0) {
         group.0[0].call(&["EVAL", fill, "0", &thousand.to_string()]);
     }
     let mut sentinels = Sentinel::group(&products, &group.0[0], 2);
+    sentinels.iter().for_each(Sentinel::use_short_timers);
     let pace = Pace::PerSecond(from_environment("RESTART_RATE", 1200).into());
     let writer = Load::of_keys(pace, "key:", Reconnecting::among(group.0.iter().map(|s| s.port).collect()));
     writer.wait_for_more(2000);
@@ -86,13 +65,14 @@ pub fn remembered(server: &Server, kind: &str) -> usize {
 
 #[test]
 fn a_primary_that_was_replaced_asks_the_sentinels_that_it_remembers() {
-    let mut group = servers();
+    let mut group = Group::with_files("");
     let sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
     sentinels.iter().for_each(Sentinel::hurry);
     wait_until(PATIENCE, || (remembered(&group.0[0], "sentinel "), remembered(&group.0[0], "replica ")) == (3, 2));
     group.0[0].ok(&["SET", "k", "1"]);
     let old = group.0[0].port;
     group.0[0].kill();
+    sentinels.iter().for_each(Sentinel::use_short_timers);
     let new = group.number_of(sentinels[0].wait_for_switch_from(old));
     sentinels.iter().for_each(|sentinel| wait_until(PATIENCE, || sentinel.primary_port() == group.0[new].port));
     // It is still configured as a primary, and never answers as one.
@@ -127,8 +107,8 @@ fn only_those_who_may_name_another_primary_are_remembered() {
 /// The primary's machine has lost its disk, and it is back at the same address before anybody has found it down.
 #[test]
 fn a_primary_that_comes_back_without_its_data_is_replaced_by_a_replica_that_has_it() {
-    lose_the_disk(servers());
-    lose_the_disk(servers_with("appendonly yes\n"));
+    lose_the_disk(Group::with_files(""));
+    lose_the_disk(Group::with_files("appendonly yes\n"));
 }
 
 fn lose_the_disk(mut group: Group) {

@@ -47,6 +47,7 @@ fn a_stopping_primary_passes_over_a_replica_whose_address_leads_to_another_group
 
 fn redis_sentinels_replace_a_primary_that_restarts_as_a_replica(mut servers: Vec<Server>, options: &[&str]) {
     let sentinels = Sentinel::group(&[Product::Redis], &servers[0], 2);
+    sentinels[0].use_short_timers();
     let (old, other) = (servers[0].port, servers[1].port.to_string());
     servers[0].ok(&["SET", "k", "v"]);
     assert_eq!(servers[0].int(&["WAIT", "2", "0"]), 2);

@@ -3,6 +3,7 @@
 use crate::it::quorum::Voters;
 use crate::support::client::text;
 use crate::support::load::{Load, Pace};
+use crate::support::groups::replicas::start_following;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, Folder, PATIENCE, Product, Server, free_port, holds_within, ours, redis, wait_until};
 use std::fs;
@@ -40,10 +41,7 @@ fn member(more: &[&str]) -> Server {
 }
 
 fn group(replicas: usize, options: &[&str]) -> Group {
-    let group = Group((0..=replicas).map(|_| member(options)).collect());
-    group.0[1..].iter().for_each(|replica| replica.follow(&group.0[0]));
-    group.wait_for_replicas(0);
-    group
+    Group::start_each(replicas, || member(options))
 }
 
 fn add_new(server: &Server) {
@@ -147,15 +145,10 @@ fn a_rotation_under_sentinels_gives_no_error_and_a_failover_follows() {
 #[test]
 fn a_rotation_in_a_quorum_gives_no_error_through_primary_port_and_a_failover_follows() {
     let (secret, ports) = (Secret::new(OLD), [(); 3].map(|()| free_port()));
-    let mut voters = Voters(Vec::new());
-    for port in ports {
-        let mut options = format!("--quorum-voters 3 --quorum-timeout 60000 --primary-port {port}");
-        if let Some(first) = voters.0.first() {
-            options += &format!(" --replicaof 127.0.0.1 {}", first.port);
-        }
-        let options: Vec<&str> = options.split(' ').chain(["--masterauth-file", &secret.path]).collect();
-        voters.0.push(member(&options));
-    }
+    let options = Voters::options(&["--masterauth-file", &secret.path]);
+    let voters = Voters(start_following(3, |number, role| {
+        member(&[&options[..], &["--primary-port", &ports[number].to_string()], role].concat())
+    }));
     let primary = &voters.0[voters.settle(3)];
     let (load, before) = (count_up(ports.into()), syncs(primary));
 

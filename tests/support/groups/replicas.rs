@@ -1,10 +1,22 @@
 //! A primary with replicas.
 
+use crate::support::admission::admit;
 use crate::support::sentinel::NAME;
 use crate::support::{PATIENCE, Product, Server, holds_within};
 use std::fmt::Write;
 
-/// One primary and its replicas, in this order.
+/// Starts servers of which all but the first are its replicas from their start, as voters must be. `start` gets each
+/// server's number, and the options that make it a replica.
+pub fn start_following(count: usize, mut start: impl FnMut(usize, &[&str]) -> Server) -> Vec<Server> {
+    admit(count);
+    let mut servers = vec![start(0, &[])];
+
+    let port = servers[0].port.to_string();
+    servers.extend((1..count).map(|number| start(number, &["--replicaof", "127.0.0.1", &port])));
+    servers
+}
+
+/// One primary and its replicas, in this order. The replicas have their role from `REPLICAOF`, so a restart ends it.
 #[derive(Debug)]
 pub struct Group(pub Vec<Server>);
 
@@ -12,12 +24,36 @@ impl Group {
     /// Starts a primary with this many replicas, and waits until they follow it.
     #[track_caller]
     pub fn start(product: Product, replicas: usize, options: &[&str]) -> Self {
-        let servers: Vec<Server> = (0..=replicas).map(|_| Server::start(product, options)).collect();
-        for replica in &servers[1..] {
-            replica.follow(&servers[0]);
+        Self::start_each(replicas, || Server::start(product, options))
+    }
+
+    /// The same with a function that starts each server.
+    #[track_caller]
+    pub fn start_each(replicas: usize, start: impl FnMut() -> Server) -> Self {
+        admit(1 + replicas);
+        let group = Self(std::iter::repeat_with(start).take(1 + replicas).collect());
+
+        for replica in &group.0[1..] {
+            replica.follow(&group.0[0]);
         }
-        let group = Self(servers);
         group.wait_for_replicas(0);
+        group
+    }
+
+    /// Three of our servers, each with a file that has these lines and its role.
+    #[track_caller]
+    pub fn with_files(lines: &str) -> Self {
+        let group = Self::start_each(2, || {
+            let mut server = Server::prepare(Product::Ours, &[]);
+            let file = server.folder.file("rekindle.conf");
+            std::fs::write(&file, lines).unwrap();
+            server.restart_with(&[&file]);
+            server
+        });
+
+        for replica in &group.0[1..] {
+            replica.ok(&["CONFIG", "REWRITE"]);
+        }
         group
     }
 

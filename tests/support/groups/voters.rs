@@ -1,6 +1,7 @@
 //! A commit quorum whose servers are started by hand.
 
-use crate::support::{PATIENCE, Product, Server, holds_within};
+use super::replicas::start_following;
+use crate::support::{PATIENCE, Server, holds_within, ours};
 
 /// Servers of one group. Without `quorum-failover-after` only the test changes roles, however slow the machine is.
 pub struct Voters(pub Vec<Server>);
@@ -9,9 +10,8 @@ impl Voters {
     /// Three servers that start with the option and these further ones. The first founds the group.
     #[track_caller]
     pub fn start(options: &[&str]) -> Self {
-        let mut group = Self(vec![Server::start(Product::Ours, &Self::options(options))]);
-        group.add(options);
-        group.add(options);
+        let options = Self::options(options);
+        let group = Self(start_following(3, |_, role| ours(&[&options, role].concat())));
         group.settle(3);
         group
     }
@@ -24,7 +24,7 @@ impl Voters {
     pub fn add(&mut self, options: &[&str]) {
         let port = self.0[0].port.to_string();
         let options = [&Self::options(options)[..], &["--replicaof", "127.0.0.1", &port]].concat();
-        self.0.push(Server::start(Product::Ours, &options));
+        self.0.push(ours(&options));
     }
 
     /// Waits until a primary has committed a list of so many voters, all of which are up. Returns its number.
