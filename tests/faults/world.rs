@@ -1,6 +1,7 @@
 //! A group of servers and sentinels, one of each to a host, each of whichever maker; and what they say of themselves.
 
 use crate::faults::net::{Net, ip};
+use crate::support::admission::admit;
 use crate::support::sentinel::NAME;
 use crate::support::{Client, Folder, PATIENCE, Product, client, holds_within, missing, program, signals, wait_until};
 use std::collections::BTreeMap;
@@ -166,6 +167,7 @@ impl World {
 
     /// Starts the servers without waiting for them, and prepares three sentinels or none.
     pub fn with_servers(servers: [Product; 3], sentinels: &[Product], options: &[&str]) -> Option<Self> {
+        admit(servers.len() + sentinels.len());
         let net = network()?;
         let servers = (0..3).map(|host| {
             let follows = if host == 0 { String::new() } else { format!("replicaof {} {SERVER}\n", ip(0)) };
@@ -196,6 +198,7 @@ impl World {
     /// the slots up to 5460, and its primary is on host 0.
     pub fn with_cluster(options: &[&str]) -> Option<Self> {
         const SLOTS: [[&str; 2]; 3] = [["0", "5460"], ["5461", "10922"], ["10923", "16383"]];
+        admit(9);
         let (net, options) = (network()?, options.join("\n"));
         let places = || (0..3).flat_map(|shard| (0..3).map(move |host| (shard, host, SERVER + shard as u16)));
         let node = |(_, host, port)| {

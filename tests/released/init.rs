@@ -1,6 +1,8 @@
 //! The folders that `rekindle init` of a release wrote still make a group.
 
 use super::{copy_folder, fixtures};
+use crate::support::admission::admit;
+use crate::support::groups::deployment::PATIENT_TIMERS;
 use crate::support::session::replay;
 use crate::support::shell::Shell;
 use crate::support::shop::Running;
@@ -11,6 +13,7 @@ use std::process::Command;
 
 #[test]
 fn the_folders_of_init_found_a_group_and_renew_its_certificates() {
+    admit(3);
     for fixture in fixtures("init") {
         let (folder, port) = (Folder::new(), free_range(3));
         fs::create_dir(folder.file("data")).unwrap();
@@ -41,7 +44,10 @@ fn the_folders_of_init_found_a_group_and_renew_its_certificates() {
                 &folder,
             )
         };
-        let servers = hosts.each_ref().map(|host| start("admin", &["server", &format!("{host}-{port}/rekindle.conf")]));
+        let servers = hosts.each_ref().map(|host| {
+            let line = format!("server {host}-{port}/rekindle.conf {PATIENT_TIMERS}");
+            start("admin", &line.split(' ').collect::<Vec<_>>())
+        });
         servers.iter().for_each(|server| server.wait_for("Ready to accept"));
         start("admin", &["group", "found"]).finish().expect(0, &["Founded shop"]);
         let password = fs::read_to_string(fixture.join("admin/app.password")).unwrap();
@@ -94,7 +100,7 @@ fn the_folders_of_init_with_shards_found_a_cluster() {
         let Some(shell) = Shell::isolated() else { return };
         let session = format!(
             "\n```console\n$ cp -R {} shop; mount -t tmpfs none /mnt; export REKINDLE_GROUP=shop/admin\n\
-             $ for file in shop/127*/*.conf; do rekindle server $file >$file.log & done\n\
+             $ for file in shop/127*/*.conf; do rekindle server $file {PATIENT_TIMERS} >$file.log & done\n\
              $ rekindle group found\n...Founded shop with 2 shards...\n```",
             fixture.display()
         );

@@ -3,6 +3,7 @@
 //! Variables, functions and background jobs last from one command to the next. The shell leads a process group, and the whole group
 //! is killed when the test ends, or when the test's process dies and so closes the shell's input. Commands must not daemonize.
 
+use super::admission::admit;
 use super::session::Terminal;
 use super::{Folder, holds_within, program};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -13,6 +14,9 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+
+/// The servers of a typical page: a primary, two replicas and three sentinels. A test with more admits them first.
+const SERVERS: usize = 6;
 
 pub struct Shell {
     bash: Child,
@@ -45,6 +49,7 @@ impl Shell {
     }
 
     fn run_by(mut command: Command) -> Self {
+        admit(SERVERS);
         let folder = Folder::new();
         for name in ["bin", "work"] {
             fs::create_dir(folder.file(name)).unwrap();

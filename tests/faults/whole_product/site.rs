@@ -2,6 +2,7 @@
 
 use crate::faults::net::{Net, ip};
 use crate::faults::quorum::load::{Load, Reach};
+use crate::support::admission::admit;
 use crate::support::{Client, Folder, Killed, client, have, missing, program};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
@@ -72,6 +73,7 @@ impl Site {
 
     /// The same with further flags of `init`.
     pub fn init_with(flags: &[&str]) -> Option<Self> {
+        admit(MACHINE_HOSTS.len());
         let net = have("ip").then(|| Net::new(OPERATOR + 1))?;
         let net = net.map_err(|why| missing(&format!("network namespaces ({})", why.trim()))).ok()?;
         let members = Arc::new(Mutex::new((0..3).collect()));

@@ -3,6 +3,7 @@
 use super::nodes::flat;
 use super::own_tools::expect;
 use crate::it::tools::up::{Running, in_terminal};
+use crate::support::admission::admit;
 use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_node_range, have, holds_within, program};
 use std::io::{BufRead, BufReader, Write};
@@ -16,6 +17,7 @@ fn ask(port: u16, line: &str) -> String {
 
 /// Runs it with plain lines until each of `parts` was in a line.
 fn run_until(port: u16, folder: &Folder, options: &[&str], parts: &[&str]) -> String {
+    admit(6);
     let mut command = Command::new(program());
     command.args(["up", "--cluster", "--seconds", "90", "--down-after", "5000", "--port", &port.to_string(), "--dir"]);
     let mut running = Running(command.arg(folder.path()).args(options).stdout(Stdio::piped()).spawn().unwrap());

@@ -1,5 +1,6 @@
 //! What a new user types first, with the default ports and paths. Each shell has a network and mounts of its own.
 
+use crate::support::admission::admit;
 use crate::support::session::{Terminal, document, expect};
 use crate::support::shell::Shell;
 use crate::support::{have, program};
@@ -56,6 +57,7 @@ fn each_form_of_up_in_the_readme_works_as_typed() {
     let forms = forms_of_up();
     assert!(forms.contains("rekindle up") && forms.contains("rekindle up --sites"), "{forms:?}");
 
+    admit(6 * forms.len());
     std::thread::scope(|scope| {
         for form in &forms {
             let Some(shell) = Shell::isolated() else { return };

@@ -18,6 +18,7 @@ mod trunks;
 mod unfinished;
 mod upgrades;
 
+use crate::support::admission::admit;
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 
 /// A server with a `primary-port`.
@@ -66,6 +67,7 @@ impl Node {
 /// A primary and so many replicas.
 #[track_caller]
 fn group(replicas: usize, options: &[&str]) -> Vec<Node> {
+    admit(1 + replicas);
     let mut nodes = vec![Node::start(options)];
     for _ in 0..replicas {
         nodes.push(Node::replica_of(&nodes[0], options));

@@ -1,6 +1,7 @@
 //! Addresses that change, lead to the wrong server, or are reused (rules 25 to 27).
 
 use super::{Voters, state, voter_file};
+use crate::support::admission::admit;
 use crate::support::system::System;
 use crate::support::{Client, Folder, Product, Server, free_port, ours, program, redis};
 use std::fs;
@@ -102,6 +103,7 @@ struct Named {
 
 impl Named {
     fn start() -> Self {
+        admit(3);
         let (mut named, port) =
             (Self { group: Voters(Vec::new()), hosts: Vec::new(), _system: System::new() }, free_port());
         named.hosts.extend([(); 3].map(|()| Folder::new()));

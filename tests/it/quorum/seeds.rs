@@ -1,6 +1,7 @@
 //! The option `group`, written by hand, and `QUORUM REMOVE`. The folders of `rekindle init` have tests of their own.
 
 use super::{Voters, state};
+use crate::support::admission::admit;
 use crate::support::client::{bulk, texts};
 use crate::support::{Client, Folder, Product, Server, free_range, program};
 use std::os::unix::fs::PermissionsExt;
@@ -16,6 +17,7 @@ struct Seeded {
 
 impl Seeded {
     fn start(count: u16) -> Self {
+        admit(count.into());
         let (first, folder) = (free_range(3 * count), Folder::new());
         let seeds: Vec<String> = (0..3).map(|n| format!("127.0.0.1:{}", first + 3 * n)).collect();
         // Only the test changes roles, however slow the machine is.

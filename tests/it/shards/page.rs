@@ -2,6 +2,7 @@
 
 use super::load;
 use crate::ecosystem::Language;
+use crate::support::admission::admit;
 use crate::support::have;
 use crate::support::session::{document, replay};
 use crate::support::shell::Shell;
@@ -52,6 +53,7 @@ pub fn examples() -> Vec<(&'static str, String)> {
 }
 
 fn set_up_and_operate(hosts: &str) {
+    admit(9);
     let Some(shell) = Shell::isolated() else { return };
     if !have("redis-server") || !load::can_run() {
         return;

@@ -1,5 +1,6 @@
 //! `rekindle up`: a primary, its replicas and sentinels with one command.
 
+use crate::support::admission::admit;
 use crate::support::client::{bulk, text};
 use crate::support::session::{Terminal, expect};
 use crate::support::shell::Shell;
@@ -13,6 +14,7 @@ use std::time::Duration;
 
 /// Starts `rekindle up` with its six processes on the ports from `first` on.
 pub fn up(first: u16, options: &[&str]) -> Command {
+    admit(6);
     let mut command = Command::new(program());
     command.args(["up", "--port", &first.to_string(), "--sentinel-port", &(first + 3).to_string()]).args(options);
     command
@@ -32,6 +34,7 @@ impl Drop for Running {
 
 /// Runs a line of the shell in a terminal, whose keys come from a pipe; what it shows is in the file `screen`.
 pub fn in_terminal(line: &str, folder: &Folder) -> Running {
+    admit(6);
     let mut command = Command::new("script");
     command.args(["-q", "-f", "-c", line]).arg(folder.file("screen")).env("TERM", "xterm");
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -375,6 +378,7 @@ fn closing_the_terminal_stops_all_processes() {
 
 #[test]
 fn with_a_quorum_a_primary_that_is_cut_off_under_load_loses_no_acknowledged_write() {
+    admit(3);
     let port = free_range(6);
     let mut command = Command::new(program());
     command.args(["up", "--quorum", "--plain", "--cut-after", "1", "--seconds", "60", "--port", &port.to_string()]);

@@ -1,5 +1,6 @@
 //! The nodes of a test's cluster.
 
+use crate::support::admission::admit;
 use crate::support::client::{text, texts};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, free_node_port, holds_within};
 use resp::Value;
@@ -86,6 +87,7 @@ impl Nodes {
     /// Nodes that do not know each other. Those with an odd number are of the `other` product.
     #[track_caller]
     pub fn apart(count: usize, other: Product, options: &[&str]) -> Self {
+        admit(count);
         let options = options.iter().map(|word| (*word).to_owned()).collect();
         let mut nodes = Self { all: Vec::new(), ids: Vec::new(), other, options };
         (0..count).for_each(|_| _ = nodes.add(&[]));
