@@ -1,7 +1,7 @@
 //! The archive of a group whose far site is promoted while the old one keeps taking writes. The archiver reaches both.
 
 use super::{Archive, now_ms, time};
-use crate::support::archive::disaster::{Disaster, KEYS, assert_warns};
+use crate::support::archive::disaster::{Disaster, KEYS, assert_is_kept, assert_warns};
 use crate::support::groups::sites::FAR;
 use crate::support::{PATIENCE, wait_until};
 
@@ -20,9 +20,7 @@ fn the_archiver_follows_a_promoted_site_and_a_restore_warns_of_the_abandoned_one
     assert_eq!(archive.keys_among(&KEYS, &["--to", &moment]), ["shared", "real"]);
     assert_eq!(archive.keys_among(&KEYS, &[]), ["shared", "real"]);
     for kept in [moment, time(disaster.shared_ms)] {
-        let plan = archive.ok("restore", &["--to", &kept, "--dry-run"]);
-        // If the old chain has ended before the new base, another warning rightly calls that chain abandoned.
-        assert!(!plan.contains("abandoned history"), "{plan}");
+        assert_is_kept(&archive, &["--to", &kept]);
     }
     assert_warns(&archive, &time(disaster.cut_off_ms));
 

@@ -54,5 +54,15 @@ pub fn assert_warns(archive: &Archive, moment: &str) {
     assert!(plan.contains("Warning: this data is from an abandoned history"), "{plan}");
     let fork = plan.split("--before ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
     assert_eq!(archive.keys_among(&KEYS, &["--before", fork]), ["shared"]);
-    assert!(!archive.ok("restore", &["--before", fork, "--dry-run"]).contains("abandoned"));
+    assert_is_kept(archive, &["--before", fork]);
+}
+
+/// Checks that no warning calls the data of a restore abandoned, or says that it may be.
+#[track_caller]
+pub fn assert_is_kept(archive: &Archive, moment: &[&str]) {
+    let plan = archive.ok("restore", &[moment, &["--dry-run"]].concat());
+
+    // This warning is about the old site's chain. It is right, and appears if that chain has ended before the new base.
+    let about_the_data = plan.replace("a recovery has abandoned that chain", "");
+    assert!(!about_the_data.contains("abandoned"), "{plan}");
 }
