@@ -4,6 +4,7 @@ mod compat;
 mod containers;
 mod deadlines;
 mod ecosystem;
+mod failovers;
 mod faults;
 mod it;
 mod links;

@@ -161,6 +161,12 @@ impl Sentinel {
     }
 }
 
+/// The lines of a kind in the file of those who watch a server.
+pub fn remembered(server: &Server, kind: &str) -> usize {
+    let text = std::fs::read_to_string(server.sentinels_file()).unwrap_or_default();
+    text.lines().filter(|line| line.starts_with(kind)).count()
+}
+
 #[track_caller]
 fn fields(value: &Value) -> BTreeMap<String, String> {
     match value {

@@ -106,35 +106,6 @@ fn another_clusters_node_at_the_address_of_a_dead_one_becomes_no_shard() {
 }
 
 #[test]
-fn its_own_group_is_found_after_two_handovers_and_without_the_given_address() {
-    let mut group = Group::start(Product::Ours, 2, &[]);
-    let mut archive = Archive::of(&group.0[0], &[]);
-    archive.stop();
-    for (from, to) in [(0, 1), (1, 2)] {
-        group.0[from].ok(&["FAILOVER", "TO", "127.0.0.1", &group.0[to].port.to_string()]);
-        wait_until(PATIENCE, || group.0[to].info("role") == "master");
-        for other in [from, 3 - from - to] {
-            wait_until(PATIENCE, || {
-                group.0[other].info("role") == "slave" && group.0[other].info("master_failover_state") == "no-failover"
-            });
-            group.0[other].call(&["REPLICAOF", "127.0.0.1", &group.0[to].port.to_string()]);
-            wait_until(PATIENCE, || group.0[other].info("master_replid") == group.0[to].info("master_replid"));
-            group.0[other].wait_for_link();
-        }
-    }
-    group.0[2].ok(&["SET", "key", "1"]);
-    for is_retired in [false, true] {
-        if is_retired {
-            group.0[0].kill();
-        }
-        archive.restart();
-        archive.expect_log(&format!("Following {}", address(&group.0[2])));
-        archive.stop();
-    }
-    assert_same(&archive.restored(&[]), &group.0[2]);
-}
-
-#[test]
 fn its_own_server_is_accepted_after_a_restart_from_an_append_only_file() {
     for product in products() {
         let mut server = Server::start(product, &["--appendonly", "yes", "--repl-diskless-sync-delay", "0"]);

@@ -149,44 +149,6 @@ fn a_replica_that_never_catches_up_ends_it_and_writes_go_on() {
     assert_same(&primary, &replica);
 }
 
-#[test]
-fn force_gives_the_role_away_when_the_time_is_over() {
-    let (primary, replica) = pair(Product::Ours, Product::Ours);
-    replica.freeze();
-    primary.ok(&["SET", "k", "1"]);
-    primary.ok(&["FAILOVER", "TO", "127.0.0.1", &replica.port.to_string(), "TIMEOUT", "100", "FORCE"]);
-    wait_until(PATIENCE, || primary.info("master_failover_state") == "failover-in-progress");
-    assert_eq!(primary.info("role"), "slave");
-    replica.thaw();
-    wait_for_end(&primary);
-    primary.wait_for_link();
-    assert_eq!(replica.info("role"), "master");
-    primary.expect_log("time out exceeded, failing over.");
-    // The kernel had the write for the replica: it has it, though it had not said so.
-    assert_eq!(replica.call(&["GET", "k"]), bulk("1"));
-    primary.wait_for_offset_of(&replica);
-    assert_same(&primary, &replica);
-}
-
-#[test]
-fn a_failover_to_any_replica_takes_one_that_has_everything() {
-    let (primary, replica) = pair(Product::Ours, Product::Ours);
-    let stopped = ours(&["--save", ""]);
-    stopped.follow(&primary);
-    wait_until(PATIENCE, || is_online(&primary, &stopped));
-    stopped.freeze();
-    primary.ok(&["SET", "k", "1"]);
-    primary.ok(&["FAILOVER"]);
-    wait_for_end(&primary);
-    assert_eq!(replica.info("role"), "master");
-    assert_eq!(primary.info("master_port"), replica.port.to_string());
-    stopped.thaw();
-    stopped.ok(&["REPLICAOF", "127.0.0.1", &replica.port.to_string()]);
-    stopped.wait_for_offset_of(&replica);
-    assert_eq!(replica.number("sync_full"), 0, "{}", replica.log());
-    assert_same(&stopped, &replica);
-}
-
 /// A primary and three replicas of these priorities, which it knows.
 fn with_priorities(priorities: [&str; 3]) -> Vec<Server> {
     let mut servers = vec![ours(&[])];

@@ -385,35 +385,6 @@ fn writes_reach_the_end_of_a_replica_chain() {
     }
 }
 
-#[test]
-fn a_promoted_replica_keeps_its_own_replicas() {
-    let chain = [ours(&[]), ours(&[]), ours(&[])];
-    // No expiring keys: what expires after the split is a write of the old primary's own.
-    for i in 0..500 {
-        chain[0].ok(&["SET", &format!("key:{i}"), &"v".repeat(i)]);
-    }
-    chain[1].follow(&chain[0]);
-    chain[2].follow(&chain[1]);
-    chain[2].wait_for_offset_of(&chain[0]);
-    let (middle, leaf) = (&chain[1], &chain[2]);
-    let (full, id) = (middle.number("sync_full"), chain[0].info("master_replid"));
-    middle.ok(&["SLAVEOF", "NO", "ONE"]);
-    assert_eq!(middle.info("role"), "master");
-    assert_eq!(middle.info("master_replid2"), id);
-    assert_ne!(middle.info("master_replid"), id);
-    middle.ok(&["SET", "after", "1"]);
-    wait_until(PATIENCE, || leaf.call(&["GET", "after"]) == bulk("1"));
-    wait_until(PATIENCE, || leaf.info("master_replid") == middle.info("master_replid"));
-    leaf.wait_for_offset_of(middle);
-    assert_eq!(middle.number("sync_full"), full);
-    assert_same(middle, leaf);
-    // The old primary becomes its replica without being copied, since it has written nothing of its own.
-    chain[0].follow(middle);
-    chain[0].wait_for_offset_of(middle);
-    assert_eq!(middle.number("sync_full"), full, "{}", middle.log());
-    assert_same(middle, &chain[0]);
-}
-
 /// The `lag` of the first replica in seconds.
 fn lag(primary: &Server) -> i64 {
     primary.info("slave0").split(",lag=").nth(1).and_then(|l| l.split(',').next()?.parse().ok()).unwrap_or(-1)

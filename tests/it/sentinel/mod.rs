@@ -3,11 +3,11 @@
 mod clients;
 mod failover;
 mod group_names;
-mod hand_overs;
+mod ipv6;
 mod options;
 mod replies;
 mod restart_guards;
-pub mod rolling_restarts;
+mod rolling_restarts;
 mod servers;
 mod stopping;
 mod successors;

@@ -1,8 +1,7 @@
 //! A restarted primary takes no write that a failover would discard, also where its guards have a hard time.
 
-use crate::it::sentinel::rolling_restarts::remembered;
 use crate::support::client::bulk;
-use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::sentinel::{Group, NAME, Sentinel, remembered};
 use crate::support::{Folder, PATIENCE, Product, Server, free_port, ours, wait_until};
 use resp::Value;
 use std::fs;

@@ -2,7 +2,7 @@
 //! acknowledged write is lost, with no option set.
 
 use crate::support::load::{Load, Pace, Reconnecting};
-use crate::support::sentinel::{Group, Sentinel};
+use crate::support::sentinel::{Group, Sentinel, remembered};
 use crate::support::{Client, PATIENCE, Product, Server, have, wait_until};
 use resp::Value;
 
@@ -55,12 +55,6 @@ fn restart_in_turn(products: [Product; 3]) {
     let primary = &group.0[number];
     let lost = writer.stop().lost_keys("key:", primary.client()).len();
     assert_eq!(lost, 0, "{}\n{}", primary.log(), sentinels[0].log());
-}
-
-/// The lines of a kind in the file of those who watch a server.
-pub fn remembered(server: &Server, kind: &str) -> usize {
-    let text = std::fs::read_to_string(server.sentinels_file()).unwrap_or_default();
-    text.lines().filter(|line| line.starts_with(kind)).count()
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! Roles that move without a sentinel, and data that did not come back: sentinels follow at once, however long they wait before they find a
 //! server down.
 
-use crate::it::sentinel::rolling_restarts::remembered;
-use crate::support::sentinel::{Group, NAME, Sentinel};
-use crate::support::{PATIENCE, Product, ours, wait_until};
+use crate::support::sentinel::{Group, NAME, Sentinel, remembered};
+use crate::support::{PATIENCE, Product, wait_until};
 use std::time::Instant;
 
 /// Three servers and the sentinels that they know, which find nobody down within a test.
@@ -109,25 +108,4 @@ fn a_frozen_primary_acknowledges_queued_writes_only_if_it_was_not_replaced() {
     group.0[0].thaw();
     let reply = client.try_reply();
     assert!(matches!(reply, Err(_) | Ok(resp::Value::Error(_))), "{reply:?}");
-}
-
-#[test]
-fn a_group_fails_over_on_ipv6() {
-    if std::net::TcpListener::bind("[::1]:0").is_err() {
-        return crate::support::missing("IPv6");
-    }
-    let mut primary = ours(&["--bind", "127.0.0.1", "::1"]);
-    let port = primary.port.to_string();
-    let follower = |more: &[&str]| ours(&[&["--bind", "127.0.0.1", "::1", "--replicaof", "::1", &port], more].concat());
-    let replicas = [follower(&["--replica-announce-ip", "::1", "--replica-priority", "1"]), follower(&[])];
-    replicas.iter().for_each(|replica| replica.wait_for_link());
-    let lines = format!("sentinel monitor {NAME} ::1 {port} 2\nsentinel down-after-milliseconds {NAME} 1000\n");
-    let sentinels = [(); 3].map(|()| Sentinel::start(Product::Ours, &lines));
-    sentinels.iter().for_each(|sentinel| sentinel.wait_to_know(2, 2));
-    assert!(sentinels[0].list("SENTINELS").iter().all(|other| other["ip"] == "::1"));
-    primary.kill();
-    assert_eq!(sentinels[0].wait_for_switch_from(primary.port), replicas[0].port);
-    wait_until(PATIENCE, || replicas[1].info("master_port") == replicas[0].port.to_string());
-    replicas[1].wait_for_link();
-    assert_eq!(replicas[1].info("master_host"), "::1");
 }
