@@ -7,3 +7,5 @@ mod archive;
 mod group;
 mod replicas;
 mod sentinel;
+mod shards;
+mod writes;

@@ -1,5 +1,6 @@
 //! A primary and its replicas, whose roles an operator changes.
 
+use super::writes::{Writes, to};
 use crate::support::client::bulk;
 use crate::support::data::{assert_same, fill};
 use crate::support::groups::replicas::Group;
@@ -82,4 +83,23 @@ fn a_promoted_replica_keeps_its_own_replicas() {
     chain[0].wait_for_offset_of(middle);
     assert_eq!(middle.number("sync_full"), full, "{}", middle.log());
     assert_same(middle, &chain[0]);
+}
+
+#[test]
+fn a_replica_replaces_a_killed_primary_with_the_writes_that_it_has_confirmed() {
+    let [mut old, successor, other] = filled();
+    let mut writes = Writes::to_key("list");
+    writes.add(to(&old));
+    successor.wait_for_offset_of(&old);
+
+    old.kill();
+    successor.ok(&["REPLICAOF", "NO", "ONE"]);
+    other.follow(&successor);
+    writes.add(to(&successor));
+
+    old.restart_with(&["--replicaof", "127.0.0.1", &successor.port.to_string()]);
+    for server in [&old, &other] {
+        writes.expect_kept(to(server));
+        assert_same(server, &successor);
+    }
 }

@@ -1,25 +1,68 @@
-//! Roles that move without a sentinel, and data that did not come back: sentinels follow at once, however long they wait before they find a
-//! server down.
+//! A primary and two replicas under three of our sentinels. The sentinels follow at once when a role moves without
+//! them, or when a primary's data does not come back, however long they wait before they find a server down.
 
+use super::writes::{Route, Writes, to};
+use crate::support::admission::admit;
 use crate::support::sentinel::{Group, NAME, Sentinel, remembered};
 use crate::support::{PATIENCE, Product, wait_until};
-use std::time::Instant;
 
 /// Three servers and the sentinels that they know, which find nobody down within a test.
 fn watched() -> (Group, Vec<Sentinel>) {
+    admit(6);
     let group = Group::with_files("");
     let sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
+    sentinels.iter().for_each(Sentinel::hurry);
     group.0.iter().for_each(|server| wait_until(PATIENCE, || remembered(server, "sentinel ") == 3));
     (group, sentinels)
 }
 
 /// Waits until all sentinels name the same new primary, and gives its place.
 fn wait_for_switch(group: &Group, sentinels: &[Sentinel]) -> usize {
-    let began = Instant::now();
     let new = sentinels[0].wait_for_switch_from(group.0[0].port);
     sentinels.iter().for_each(|sentinel| wait_until(PATIENCE, || sentinel.primary_port() == new));
-    println!("the sentinels have followed after {} ms", began.elapsed().as_millis());
     group.number_of(new)
+}
+
+/// Sends each request to the server that a sentinel names, as a client library does.
+fn to_primary(group: &Group, sentinel: &Sentinel) -> impl Route {
+    move |words: &[&str]| to(&group.0[group.number_of(sentinel.primary_port())])(words)
+}
+
+#[test]
+fn sentinels_replace_a_killed_primary_which_returns_as_a_replica() {
+    let (mut group, sentinels) = watched();
+    let mut writes = Writes::to_key("list");
+    writes.add(to(&group.0[0]));
+    group.0[1..].iter().for_each(|replica| replica.wait_for_offset_of(&group.0[0]));
+
+    group.0[0].kill();
+    sentinels.iter().for_each(Sentinel::use_short_timers);
+    sentinels.iter().for_each(|sentinel| _ = sentinel.wait_for_switch_from(group.0[0].port));
+    wait_until(PATIENCE, || {
+        to_primary(&group, &sentinels[0])(&["SET", "after", "1"]).is_some_and(|reply| reply.as_bytes() == Some(b"OK"))
+    });
+
+    // A further failover may lose a later write, but none that all servers had.
+    group.0[0].restart();
+    assert!(!writes.try_add(to(&group.0[0])), "{}", group.0[0].log());
+    group.0.iter().for_each(|server| writes.expect_kept(to(server)));
+}
+
+#[test]
+fn a_coordinated_failover_loses_no_acknowledged_write() {
+    let (group, sentinels) = watched();
+    let mut writes = Writes::to_key("list");
+    writes.add(to(&group.0[0]));
+
+    wait_until(PATIENCE, || sentinels[0].text(&["SENTINEL", "FAILOVER", NAME, "COORDINATED"]) == "OK");
+    wait_until(PATIENCE, || {
+        writes.try_add(to_primary(&group, &sentinels[1]));
+        sentinels[1].primary_port() != group.0[0].port
+    });
+    writes.add(to_primary(&group, &sentinels[1]));
+
+    group.wait_for_replicas(wait_for_switch(&group, &sentinels));
+    group.0.iter().for_each(|server| writes.expect_kept(to(server)));
 }
 
 #[test]
@@ -104,7 +147,7 @@ fn a_frozen_primary_acknowledges_queued_writes_only_if_it_was_not_replaced() {
     group.0[0].freeze();
     sentinels.iter().for_each(Sentinel::use_short_timers);
     client.send(&["SET", "k", "lost"]);
-    wait_for_switch(&group, &sentinels);
+    sentinels.iter().for_each(|sentinel| _ = sentinel.wait_for_switch_from(group.0[0].port));
     group.0[0].thaw();
     let reply = client.try_reply();
     assert!(matches!(reply, Err(_) | Ok(resp::Value::Error(_))), "{reply:?}");

@@ -175,6 +175,7 @@ fn a_primary_that_comes_back_asks(sentinels: Product) {
     let Some((mut servers, sentinels)) = watched(sentinels) else { return };
     let hint = hint(&sentinels.iter().map(|s| s.port).collect::<Vec<_>>());
     servers[0].kill();
+    sentinels.iter().for_each(Sentinel::use_short_timers);
     let new = wait_for_failover(&servers, &sentinels);
     // It is configured as a primary, and never answers as one.
     let port = servers[0].port.to_string();

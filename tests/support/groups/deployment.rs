@@ -281,11 +281,6 @@ impl<L: Layout> Deployment<L> {
         signals::freeze(self.pid(server));
     }
 
-    #[track_caller]
-    pub fn thaw(&self, server: L::Server) {
-        signals::thaw(self.pid(server));
-    }
-
     /// Waits until a server has exited by itself, and returns its exit status.
     #[track_caller]
     pub fn wait_for_exit(&mut self, server: L::Server) -> Option<i32> {
