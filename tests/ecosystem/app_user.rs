@@ -1,8 +1,8 @@
 //! Applications as the user `app` of a group from `rekindle init`.
 
 use super::{JOBS, LIMIT, Language, printed};
+use crate::support::groups::shop::Shop;
 use crate::support::session::document;
-use crate::support::shop::Shop;
 use crate::support::{Product, have, missing, ours};
 use base::rights::Role;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn redis_py_and_ioredis_connect_as_the_page_on_production_shows() {
     let example = |language: &str| page.split(&format!("```{language}\n")).nth(1).unwrap().split("```").next().unwrap();
     // The URL has an IP address in the first group, and a name in the second.
     for flags in [&[][..], &["--address", "localhost"]] {
-        let shop = Shop::steady(3, flags);
+        let shop = Shop::founded(3, flags);
         let run = |words: &[&str]| {
             let mut command = Command::new("timeout");
             command.arg(LIMIT).args(words).env("PYTHONPATH", python).env("NODE_PATH", node.join("node_modules"));

@@ -4,7 +4,7 @@ use super::writes::{Writes, through, to};
 use crate::support::archive::{Archive, address};
 use crate::support::data::assert_same;
 use crate::support::groups::replicas::Group;
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{PATIENCE, Product, wait_until};
 
 #[test]

@@ -1,8 +1,8 @@
 //! A commit quorum, by hand and from `rekindle init`.
 
 use super::writes::{Writes, through};
+use crate::support::groups::shop::Shop;
 use crate::support::groups::voters::Voters;
-use crate::support::shop::Shop;
 use crate::support::{PATIENCE, wait_until};
 
 const PLAIN: &[&str] = &["--no-tls"];

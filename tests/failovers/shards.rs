@@ -2,7 +2,7 @@
 
 use super::writes::{Route, Writes, to};
 use crate::support::groups::nodes::{KEYS, Nodes, ok};
-use crate::support::shards::Shards;
+use crate::support::groups::shards::Shards;
 use crate::support::{PATIENCE, Product, wait_until};
 use resp::Value;
 

@@ -1,7 +1,7 @@
 //! The writes that a test has made, to check that none of the acknowledged ones is lost.
 
 use crate::support::client::texts;
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{Client, PATIENCE, Server, holds_within};
 use resp::Value;
 

@@ -3,9 +3,9 @@
 use super::{copy_folder, fixtures};
 use crate::support::admission::admit;
 use crate::support::groups::deployment::PATIENT_TIMERS;
+use crate::support::groups::shop::Running;
 use crate::support::session::replay;
 use crate::support::shell::Shell;
-use crate::support::shop::Running;
 use crate::support::{Folder, PATIENCE, free_range, program, wait_until};
 use client::admin_folder::GroupFile;
 use std::fs;

@@ -29,7 +29,6 @@ pub mod waiting;
 pub mod watchdog;
 
 pub use client::Client;
-pub use groups::{shards, shop};
 pub use ports::{BUS_OFFSET, free_node_port, free_node_range, free_port, free_range};
 use resp::Value;
 pub use skipping::missing;

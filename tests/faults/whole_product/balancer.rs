@@ -2,7 +2,7 @@
 
 use super::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
 use crate::faults::net::ip;
-use crate::support::shop::Running;
+use crate::support::groups::shop::Running;
 use crate::support::{Client, have};
 use std::process::Command;
 

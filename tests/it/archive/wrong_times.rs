@@ -1,7 +1,7 @@
 //! A group from `rekindle init` whose archiver has had a wrong clock for one run, and moments that are typed with a zone.
 
 use super::{Archive, now_ms, time};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::system::System;
 
 const HOUR_MS: i64 = 3_600_000;

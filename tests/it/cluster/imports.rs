@@ -2,7 +2,7 @@
 
 use super::nodes::{KEYS, Nodes, ok, run};
 use crate::support::certificates::Certificates;
-use crate::support::shop::{Outcome, Shop};
+use crate::support::groups::shop::{Outcome, Shop};
 use crate::support::{BUS_OFFSET, Product, Server, free_node_port, ours};
 use resp::Value;
 
@@ -36,7 +36,7 @@ fn take_keys(nodes: &Nodes) {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_group_with_tls_gets_into_a_cluster_as_migrate_advises_and_by_import() {
-    let shop = Shop::steady(3, &[]);
+    let shop = Shop::founded(3, &[]);
     let primary = shop.primary();
     for key in KEYS {
         shop.admin(primary).ok(&["SET", key, "moved"]);

@@ -2,7 +2,7 @@
 
 use super::{connector, has_files_for, hello};
 use crate::support::client::{encoded, text};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::waiting::{StopAtEnd, connection};
 use crate::support::{Client, PATIENCE, holds_within, wait_until};
 use std::io::{ErrorKind, Read, Write};
@@ -64,7 +64,7 @@ fn more_sessions_than_one_trunk_carries_all_move_and_each_counts_once() {
     if !has_files_for(IDLE) {
         return;
     }
-    let shop = Shop::steady(3, &["--no-tls"]);
+    let shop = Shop::founded(3, &["--no-tls"]);
     let (relay, successor) = ((shop.primary() + 1) % 3, (shop.primary() + 2) % 3);
     let mut idle: Vec<Client> = (0..IDLE).map(|_| shop.app(relay)).collect();
     let mut workers: Vec<Client> = (0..200).map(|_| shop.app(relay)).collect();

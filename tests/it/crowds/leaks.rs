@@ -1,7 +1,7 @@
 //! An application holds all the connections that it can get.
 
 use crate::it::server::unusual_systems::start_after;
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::waiting::connection;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, ours, wait_until};
 use resp::Value;
@@ -23,7 +23,7 @@ fn leak(connect: impl Fn() -> Result<Client, String>) -> (Vec<Client>, String) {
 }
 
 fn check_group(flags: &[&str]) {
-    let mut shop = Shop::steady(3, flags);
+    let mut shop = Shop::founded(3, flags);
     let primary = shop.primary();
     let (relay, restarted) = ((primary + 1) % 3, (primary + 2) % 3);
     shop.kill(restarted);

@@ -1,6 +1,6 @@
 //! The verdict on a group that `rekindle init` has made, and the messages about its machines.
 
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::system::System;
 use crate::support::{PATIENCE, wait_until};
 use serde_json::Value as Json;

@@ -3,7 +3,7 @@
 use super::{aof_dir, appending, on_faulty_disk, replica_of};
 use crate::it::replication::kept_copies::open_first_copy;
 use crate::support::data::{assert_same, fill, random_writes};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{PATIENCE, Product, Server, ours, peer_products, wait_until};
 use std::fs;
@@ -228,7 +228,7 @@ fn a_file_that_was_never_loaded_is_kept_before_the_next_full_sync() {
 
 #[test]
 fn a_member_that_has_lost_its_disk_writes_the_data_once_and_restarts_from_it() {
-    let mut shop = Shop::steady(3, &["--no-tls"]);
+    let mut shop = Shop::founded(3, &["--no-tls"]);
     shop.app(0).ok(&["SET", "k", "v"]);
     let primary = shop.primary();
     let member = (primary + 1) % 3;

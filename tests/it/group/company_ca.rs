@@ -1,7 +1,7 @@
 //! A group with the certificates of a company's CA, which `openssl` plays.
 //! The steps are those of docs/reference/certificates.md.
 
-use crate::support::shop::{Outcome, Running, Shop};
+use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::{Folder, PATIENCE, have, wait_until};
 use std::fs;
 use std::net::TcpListener;

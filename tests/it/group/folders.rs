@@ -1,8 +1,8 @@
 //! The group is the truth about its machines, and an admin folder is a copy that may be old, lost or leaked.
 
 use crate::support::client::{Client, texts};
+use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::load::{Failure, Load, Pace, acknowledgement};
-use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::{PATIENCE, have, ours, wait_until};
 use std::fs;
 use std::process::Command;
@@ -82,7 +82,7 @@ fn a_copy_from_before_the_founding_writes_no_file_without_its_zone() {
 
 #[test]
 fn a_server_outside_a_founded_group_gets_no_password_of_its_folder() {
-    let (shop, other) = (Shop::steady(3, &["--no-tls"]), ours(&[]));
+    let (shop, other) = (Shop::founded(3, &["--no-tls"]), ours(&[]));
     other.ok(&["ACL", "SETUSER", "admin", "on", "nopass", "allcommands"]);
     shop.run(&["cli", "-p", &other.port.to_string(), "acl", "whoami"]).expect(0, &["default"]);
     let (host, url) = (format!("127.0.0.1:{}", other.port), "shop/admin/app.url");
@@ -168,7 +168,7 @@ fn use_new_admin_folder(shop: &Shop) {
 
 #[test]
 fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
-    let mut shop = Shop::steady(3, &["--no-tls"]);
+    let mut shop = Shop::founded(3, &["--no-tls"]);
     init_again(&shop, &["--no-tls"]);
     use_new_admin_folder(&shop);
     for machine in 0..3 {

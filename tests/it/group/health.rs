@@ -2,7 +2,7 @@
 
 use crate::it::monitoring::{get, get_with};
 use crate::support::client::texts;
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::small_disk::SmallDisk;
 use crate::support::system::System;
 use crate::support::{PATIENCE, free_port, ours, wait_until};
@@ -83,7 +83,7 @@ fn a_server_reports_the_room_on_its_disk_before_it_is_full() {
 
 #[test]
 fn a_certificate_file_that_would_block_the_next_start_is_reported_and_stops_a_restart() {
-    let shop = Shop::steady(3, &[]);
+    let shop = Shop::founded(3, &[]);
     let (file, run_id) = (shop.file(1, "server.crt"), shop.info(1, "run_id"));
     let right = fs::read(&file).unwrap();
     fs::copy(shop.file(2, "server.crt"), &file).unwrap();
@@ -180,7 +180,7 @@ fn only_a_group_from_an_earlier_release_has_save_points_and_keeps_them_when_its_
 
 #[test]
 fn a_server_of_a_group_stops_without_a_snapshot_unless_it_is_asked_for_one() {
-    let mut shop = Shop::steady(3, PLAIN);
+    let mut shop = Shop::founded(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
     for (machine, words, saves) in [(1, &["SHUTDOWN"][..], false), (2, &["SHUTDOWN", "SAVE"], true)] {
         wait_until(PATIENCE, || shop.admin(machine).call(&["GET", "k"]).as_bytes() == Some(b"v"));

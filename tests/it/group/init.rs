@@ -1,7 +1,7 @@
 //! `rekindle init` and `rekindle group found`.
 
 use crate::support::client::texts;
-use crate::support::shop::{Outcome, Running, Shop};
+use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::system::System;
 use crate::support::{Folder, PATIENCE, have, program, wait_until};
 use std::collections::BTreeMap;

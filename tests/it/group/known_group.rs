@@ -1,6 +1,6 @@
 //! `REKINDLE_GROUP` leads the older tools to a group, and keeps the group's passwords from other servers.
 
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::{PATIENCE, free_range, ours, wait_until};
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 #[test]
 fn every_tool_reaches_the_group_without_options_while_its_first_machine_is_down() {
-    let mut shop = Shop::steady(3, &["--archive", "archive"]);
+    let mut shop = Shop::founded(3, &["--archive", "archive"]);
     if shop.primary() == 0 {
         shop.run(&["group", "failover"]).expect(0, &[]);
     }

@@ -2,7 +2,7 @@
 //! The partitions are in `tests/faults/whole_product/`.
 
 use crate::it::monitoring::{get, monitored};
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::{Client, PATIENCE, free_port, have, ours, wait_until};
 use std::fs;
 use std::process::Command;
@@ -80,7 +80,7 @@ fn block_event_loop(client: &mut Client) {
 
 #[test]
 fn a_busy_primary_is_no_cut_for_voters_spares_and_standbys() {
-    let mut shop = Shop::steady(3, &["--no-tls"]);
+    let mut shop = Shop::founded(3, &["--no-tls"]);
     add(&mut shop, &[]);
     let (standby, _) = add(&mut shop, &["--site", "far"]);
     let primary = shop.primary();
@@ -128,7 +128,7 @@ fn lines(shop: &Shop, word: &str) -> Vec<String> {
 
 #[test]
 fn the_file_for_haproxy_follows_the_machines_and_the_address_and_keeps_the_operators_lines() {
-    let mut shop = Shop::steady(3, &["--no-tls"]);
+    let mut shop = Shop::founded(3, &["--no-tls"]);
     let line = |shop: &Shop, machine| {
         let port = shop.port(machine);
         format!("127.0.0.1-{port} 127.0.0.1:{} port {}", port + 1, port + 2)

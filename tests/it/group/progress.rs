@@ -1,6 +1,6 @@
 //! `rekindle group` shows how far a member has got that loads or copies.
 
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{PATIENCE, wait_until};
 use serde_json::Value;
 use std::fs;
@@ -11,7 +11,7 @@ const KEY_DELAY_MS: u64 = 100;
 
 /// A filled group, and a replica of it that will load slowly after its next start.
 fn group_with_slow_replica() -> (Shop, usize) {
-    let shop = Shop::steady(3, &["--no-tls"]);
+    let shop = Shop::founded(3, &["--no-tls"]);
     let replica = (shop.primary() + 1) % 3;
 
     let mut primary = shop.admin(shop.primary());

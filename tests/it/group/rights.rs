@@ -1,8 +1,8 @@
 //! The table of rights: the manual shows it, each row is enough for its job, and no row has more than its job takes.
 
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::session::document;
-use crate::support::shop::{Running, Shop};
 use crate::support::{
     Client, Folder, PATIENCE, Product, Server, free_node_port, holds_within, ours, program, wait_until,
 };
@@ -40,7 +40,7 @@ fn the_manual_shows_the_table_and_no_page_has_other_rights_for_replication() {
 
 #[test]
 fn the_users_of_a_group_are_refused_nothing_that_their_jobs_take_and_all_that_endangers_the_group() {
-    let shop = Shop::steady(3, &["--archive", "backups"]);
+    let shop = Shop::founded(3, &["--archive", "backups"]);
     let _archiver =
         Running::start(shop.command(&["archive", "run"]).env("REKINDLE_GROUP", "shop/archiver"), &shop.folder);
     let mut app = shop.app(1);

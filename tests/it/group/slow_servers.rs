@@ -1,7 +1,7 @@
 //! Silence proves nothing: `rekindle group` and `init --renew` wait for a server whose answer they need, and for no other.
 
+use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::proxy::{Proxy, Route, Shape};
-use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::system::System;
 use crate::support::time_bounds::expect_within;
 use crate::support::{PATIENCE, holds_within, signals, wait_until};
@@ -81,7 +81,7 @@ fn a_server_that_stays_silent_is_named_in_the_refusal() {
 
 #[test]
 fn renew_fails_if_a_file_stays_unwritten_and_waits_for_a_slow_server_to_write_it() {
-    let mut shop = Shop::steady(3, &["--zones", "a,b,c"]);
+    let mut shop = Shop::founded(3, &["--zones", "a,b,c"]);
     let file = shop.file(2, "rekindle.conf");
     let certificate = fs::read(shop.file(2, "server.crt")).unwrap();
     fs::remove_file(&file).unwrap();
@@ -100,7 +100,7 @@ fn renew_fails_if_a_file_stays_unwritten_and_waits_for_a_slow_server_to_write_it
 
 #[test]
 fn one_frozen_machine_holds_up_neither_the_verdict_nor_a_command_that_can_do_without_it() {
-    let shop = Shop::steady(3, &[]);
+    let shop = Shop::founded(3, &[]);
     let frozen = shop.host(2);
     freeze(&shop, 2);
 
@@ -148,7 +148,7 @@ fn found_succeeds_when_every_reply_takes_six_seconds() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn restart_succeeds_when_every_reply_takes_six_seconds() {
-    let mut shop = Shop::steady(3, &[]);
+    let mut shop = Shop::founded(3, &[]);
     let before = ALL.map(|machine| shop.info(machine, "run_id"));
 
     run_delayed(&mut shop, &ALL, DELAY, &["group", "restart"]).expect(0, &["Waiting up to 60 s", "Restarted"]);
@@ -160,7 +160,7 @@ fn restart_succeeds_when_every_reply_takes_six_seconds() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn renew_succeeds_when_every_reply_takes_six_seconds() {
-    let mut shop = Shop::steady(3, &["--zones", "a,b,c"]);
+    let mut shop = Shop::founded(3, &["--zones", "a,b,c"]);
     let files = ALL.map(|machine| shop.file(machine, "rekindle.conf"));
     for file in &files {
         fs::remove_file(file).unwrap();

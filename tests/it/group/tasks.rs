@@ -1,7 +1,7 @@
 //! The tasks of `rekindle group`: `add`, `remove`, `failover`, `restart` and `recover`.
 
+use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::load::{Load, Pace, acknowledgement};
-use crate::support::shop::{Outcome, Running, Shop};
 use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{Folder, PATIENCE, Server, client, free_port, holds_within, ours, program, wait_until};
 use std::fs;
@@ -50,7 +50,7 @@ fn add(shop: &mut Shop, count: usize) -> Outcome {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
-    let mut shop = Shop::steady(3, &[]);
+    let mut shop = Shop::founded(3, &[]);
     shop.app(0).ok(&["SET", "k", "v"]);
     shop.kill(2);
     let dead = shop.host(2);
@@ -79,7 +79,7 @@ fn a_dead_machine_is_replaced_and_stays_out_until_it_is_added_again() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_group_goes_to_five_and_back_without_its_primary() {
-    let mut shop = Shop::steady(3, PLAIN);
+    let mut shop = Shop::founded(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
     add(&mut shop, 2).expect(0, &["shop has 5 machines and 5 voters, and survives the loss of 2."]);
     assert_eq!(voters(&shop), [0, 1, 2, 3, 4]);
@@ -96,7 +96,7 @@ fn a_group_goes_to_five_and_back_without_its_primary() {
 
 #[test]
 fn what_would_end_the_majority_or_lose_data_is_refused() {
-    let mut shop = Shop::steady(3, PLAIN);
+    let mut shop = Shop::founded(3, PLAIN);
     let [first, second, third] = [0, 1, 2].map(|machine| shop.host(machine));
     let (loaded, other_group) =
         (ours(&["--quorum-voters", "3", "--quorum-bootstrap", "no"]), ours(&["--group-name", "mail"]));
@@ -127,7 +127,7 @@ fn what_would_end_the_majority_or_lose_data_is_refused() {
 
 #[test]
 fn failovers_and_restarts_lose_no_write_and_take_the_primary_last() {
-    let mut shop = Shop::steady(3, PLAIN);
+    let mut shop = Shop::founded(3, PLAIN);
     let password = shop.read("app.password");
     let ports = [0, 1, 2].map(|m| shop.port(m) + 1);
     let load = Load::start(Pace::PauseMs(20), move |number| {
@@ -155,7 +155,7 @@ fn failovers_and_restarts_lose_no_write_and_take_the_primary_last() {
 
 #[test]
 fn restart_stops_at_the_first_server_that_does_not_return() {
-    let shop = Shop::steady(3, PLAIN);
+    let shop = Shop::founded(3, PLAIN);
     let run_ids = [0, 2].map(|machine| shop.info(machine, "run_id"));
     let rest = format!("rekindle group restart {} {}", shop.host(0), shop.host(2));
     shop.run(&["group", "restart", "--timeout", "4"])
@@ -245,7 +245,7 @@ fn one_survivor_recovers_after_a_confirmation_and_gets_back_to_three() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn recover_prefers_the_machine_with_data_when_the_others_are_back_empty() {
-    let mut shop = Shop::steady(3, PLAIN);
+    let mut shop = Shop::founded(3, PLAIN);
     shop.app(0).ok(&["SET", "k", "v"]);
     wait_until(PATIENCE, || shop.admin(2).call(&["GET", "k"]).as_bytes() == Some(b"v"));
     (0..2).for_each(|machine| shop.lose_disk(machine));
@@ -301,7 +301,7 @@ fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
 fn the_passwords_of_the_local_users_are_changed_while_the_group_serves() {
     // `printf old | sha256sum`
     let hash = "cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4  -\n";
-    let (mut shop, new) = (Shop::steady(3, PLAIN), [("server", "between-us"), ("admin", "old")]);
+    let (mut shop, new) = (Shop::founded(3, PLAIN), [("server", "between-us"), ("admin", "old")]);
     let former = new.map(|(user, _)| (user, shop.read(&format!("{user}.password")).trim().to_owned()));
     for (machine, (user, password)) in (0..3).flat_map(|machine| new.map(|login| (machine, login))) {
         let (port, rule) = (shop.port(machine).to_string(), format!(">{password}"));

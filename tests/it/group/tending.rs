@@ -1,7 +1,7 @@
 //! `rekindle group tend` beside real servers. `tests/containers/chart/` runs it in pods.
 
 use crate::support::client::text;
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::{PATIENCE, holds_within, ours};
 use std::fs;
 

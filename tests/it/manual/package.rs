@@ -1,8 +1,8 @@
 //! What the Debian package needs of the program and of its own files. `tests/containers` installs the package itself.
 
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::have;
 use crate::support::session::document;
-use crate::support::shop::{Running, Shop};
 use crate::support::small_disk::SmallDisk;
 use std::process::Command;
 

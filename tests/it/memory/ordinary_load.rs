@@ -1,8 +1,8 @@
 //! Ordinary heavy clients beside a full cache: they cost no more keys than on Valkey, and none of them is closed.
 
 use crate::support::client::{encoded, text};
+use crate::support::groups::shop::Shop;
 use crate::support::load::{self, Pace};
-use crate::support::shop::Shop;
 use crate::support::{Client, PATIENCE, Server, newest, ours, wait_until};
 use resp::Value;
 use std::thread;
@@ -228,7 +228,7 @@ pub fn compare_with_valkey(scale: usize, entrances: &[Entrance]) {
     let (theirs, rows) = thread::scope(|scope| {
         let theirs = scope.spawn(|| costs_on_server(&Server::start(valkey, &[]), scale));
         let single = scope.spawn(|| costs_on_server(&ours(&[]), scale));
-        let shop = Shop::steady(3, &[]);
+        let shop = Shop::founded(3, &[]);
         let primary = shop.primary();
         let mut rows = Vec::new();
         for entrance in entrances {
@@ -270,7 +270,7 @@ fn a_client_that_asks_for_large_replies_and_never_reads_costs_few_keys() {
 
 #[test]
 fn the_backlog_of_a_group_leaves_a_small_cache_its_keys() {
-    let shop = Shop::steady(3, &[]);
+    let shop = Shop::founded(3, &[]);
     let (primary, mut admin) = (shop.primary(), shop.admin(shop.primary()));
     let wait_for_backlog = |bytes: usize| {
         wait_until(PATIENCE, || (0..3).all(|machine| shop.info(machine, "repl_backlog_size") == bytes.to_string()));

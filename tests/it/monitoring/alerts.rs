@@ -2,7 +2,7 @@
 
 use super::get;
 use super::prometheus::has_result;
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::system::System;
 use crate::support::{PATIENCE, free_port, have, holds_within, wait_until};
 use serde_json::Value;

@@ -3,8 +3,8 @@
 use super::{Node, assert_cut, group, runs_on};
 use crate::it::quorum::{Voters, state};
 use crate::support::client::{bulk, encoded, text, texts};
-use crate::support::load::{Load, Pace};
 use crate::support::groups::replicas::start_following;
+use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
 use resp::Value;

@@ -1,7 +1,7 @@
 //! Clients that are done before their session has begun, or that connect in the middle of a failover.
 
 use crate::support::client::{bulk, encoded};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{Client, PATIENCE, wait_until};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -50,7 +50,7 @@ fn requests_run_although_their_client_closes_or_resets_its_connection_at_once() 
 
 #[test]
 fn a_tls_handshake_outlasts_a_planned_failover() {
-    let shop = Shop::steady(3, &[]);
+    let shop = Shop::founded(3, &[]);
     let primary = shop.primary();
     let socket = TcpStream::connect(("127.0.0.1", shop.port(primary) + 1)).unwrap();
 

@@ -2,8 +2,8 @@
 
 use super::{assert_cut, group};
 use crate::support::client::texts;
+use crate::support::groups::shop::Shop;
 use crate::support::load::{Load, Pace};
-use crate::support::shop::Shop;
 use crate::support::{Client, PATIENCE, wait_until};
 use resp::Value;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ const WORKERS: usize = 10;
 
 #[test]
 fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
-    let mut shop = Shop::steady(3, &[]);
+    let mut shop = Shop::founded(3, &[]);
     let sha = shop.app(0).text(&["SCRIPT", "LOAD", "return 7"]);
     for (queue, distance_from_primary) in [("on a replica", 1), ("on the primary", 0)] {
         let primary = shop.primary();

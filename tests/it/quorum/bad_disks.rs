@@ -2,7 +2,7 @@
 
 use crate::support::client::text;
 use crate::support::faulty_disk::FaultyDisk;
-use crate::support::shop::{Outcome, Running, Shop};
+use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::{PATIENCE, holds_within, wait_until};
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -263,7 +263,7 @@ fn damage_first_mark(path: &Path) {
 #[test]
 fn a_voter_follows_its_group_after_any_damage_with_or_without_check_aof() {
     let damages: [fn(&Path); 3] = [|path| flip(path, "first-value"), |path| overwrite(path, 1), damage_first_mark];
-    let mut shop = Shop::steady(3, &[]);
+    let mut shop = Shop::founded(3, &[]);
     let [primary, damaged, _] = roles(&shop);
     for (damage, is_fixed) in damages.into_iter().flat_map(|damage| [(damage, true), (damage, false)]) {
         write(&shop, primary, "k", "in-the-base");

@@ -1,6 +1,6 @@
 //! Machines of a group from `rekindle init` that can call the others, and that cannot be called (rules 12 and 26).
 
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::system::System;
 use crate::support::{Folder, PATIENCE, free_port, wait_until};
 use std::fs;
@@ -68,7 +68,7 @@ fn a_replaced_machine_that_starts_again_does_not_take_its_seat_back() {
     let options = format!("--port {other_port} --replica-announce-port {port} --primary-port 0 --admin-port 0 --dir");
     let mut command = shop.command(&["server", &shop.file(machine, "rekindle.conf")]);
     command.args(options.split(' ')).arg(old.file("data"));
-    let returned = crate::support::shop::Running::start(&mut command, &old);
+    let returned = crate::support::groups::shop::Running::start(&mut command, &old);
     returned.wait_for("is a member that does not vote");
     await_cause(&shop, "127.0.0.1", port, "other-id");
     assert!(is_listed(&shop, machine));

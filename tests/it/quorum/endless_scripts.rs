@@ -2,7 +2,7 @@
 
 use super::stops::{wait_for_copy, write};
 use crate::support::client::{encoded, text, texts};
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::{Client, PATIENCE, ours, wait_until};
 use resp::Value;
 use std::fs;

@@ -1,7 +1,7 @@
 //! A group from `rekindle init` whose snapshots fail while the append-only files are sound.
 
 use super::bad_disks::{ALL, ask, wait_for_disks, write};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{PATIENCE, wait_until};
 use std::fs;

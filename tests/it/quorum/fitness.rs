@@ -2,7 +2,7 @@
 
 use crate::support::client::text;
 use crate::support::faulty_disk::FaultyDisk;
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{PATIENCE, holds_within, wait_until};
 use std::time::{Duration, Instant};
 

@@ -2,7 +2,7 @@
 
 use super::bad_disks::{ALL, ask, on_faulty_disks, roles, wait_for_copies, wait_for_disks, write};
 use crate::support::client::is_closing;
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, holds_within, wait_until};
 use std::fs;

@@ -2,7 +2,7 @@
 
 use super::Voters;
 use crate::support::data::{assert_same, fill};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{Folder, PATIENCE, Server, holds_within};
 use std::fs;
 use std::path::PathBuf;

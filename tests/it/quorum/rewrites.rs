@@ -1,6 +1,6 @@
 //! The voters of a group rewrite their append-only files at different sizes.
 
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{PATIENCE, wait_until};
 use std::collections::BTreeSet;
 

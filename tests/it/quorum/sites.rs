@@ -201,7 +201,7 @@ fn a_cluster_and_a_bad_name_refuse_the_option() {
             .args(["server", "--port", &free_port().to_string()])
             .args(options.split(' '))
             .current_dir(folder.path());
-        crate::support::shop::Running::start(&mut command, &folder).finish().expect(1, &[cause]);
+        crate::support::groups::shop::Running::start(&mut command, &folder).finish().expect(1, &[cause]);
     }
 }
 

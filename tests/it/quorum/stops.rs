@@ -1,7 +1,7 @@
 //! Members of a group from `rekindle init` that are told to stop while their disks fail.
 
 use crate::support::faulty_disk::FaultyDisk;
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{PATIENCE, wait_until};
 use std::fs;

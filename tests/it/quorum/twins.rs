@@ -1,6 +1,6 @@
 //! The clone of a running voter in a group from `rekindle init` (rule 36).
 
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::{Folder, PATIENCE, free_port, wait_until};
 use std::fs;
 use std::process::Command;

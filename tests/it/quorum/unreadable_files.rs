@@ -1,7 +1,7 @@
 //! A file that the server may not read is not damaged: the server names it, changes nothing, and does not start.
 
 use super::bad_disks::{ALL, listed_files, roles, wait_for_copies, wait_for_disks, write};
-use crate::support::shop::{Running, Shop};
+use crate::support::groups::shop::{Running, Shop};
 use crate::support::{Folder, PATIENCE, free_port, ours, program, wait_until};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;

@@ -1,12 +1,12 @@
 //! Zones and priorities with real servers. The simulator has the delays between zones.
 
 use super::{Voters, state};
-use crate::support::shop::Shop;
+use crate::support::groups::shop::Shop;
 use crate::support::{PATIENCE, wait_until};
 
 #[test]
 fn a_machine_that_is_added_in_a_third_zone_replaces_a_voter() {
-    let mut shop = Shop::steady(3, &["--no-tls", "--zones", "east,east,west"]);
+    let mut shop = Shop::founded(3, &["--no-tls", "--zones", "east,east,west"]);
     shop.run(&["group"]).expect(1, &["zone-critical", "2 of its 3 voters are there"]);
     let (new, host) = shop.reserve();
     let adding = shop.spawn(&["group", "add", &host, "--zones", "north"]);

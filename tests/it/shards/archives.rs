@@ -1,7 +1,7 @@
 //! The archive of a group that gets, loses and rebuilds shards.
 
-use crate::support::shards::Shards;
-use crate::support::shop::{Outcome, Running};
+use crate::support::groups::shards::Shards;
+use crate::support::groups::shop::{Outcome, Running};
 use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{Folder, PATIENCE, holds_within};
 use std::collections::BTreeSet;

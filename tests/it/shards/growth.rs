@@ -1,8 +1,8 @@
 //! `convert`, `add-shard` and `remove-shard`.
 
 use super::load::{self, Load, OUTAGE_MAX};
-use crate::support::shards::Shards;
-use crate::support::shop::Running;
+use crate::support::groups::shards::Shards;
+use crate::support::groups::shop::Running;
 use crate::support::{PATIENCE, free_port, program, wait_until};
 use std::fs;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use super::page::examples;
 use crate::ecosystem::Language;
-use crate::support::shards::Shards;
-use crate::support::shop::Running;
+use crate::support::groups::shards::Shards;
+use crate::support::groups::shop::Running;
 use crate::support::{PATIENCE, have, holds_within, wait_until};
 use client::Pipeline;
 use std::collections::{BTreeMap, BTreeSet, HashSet};

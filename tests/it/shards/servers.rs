@@ -2,8 +2,8 @@
 
 use crate::support::admission::admit;
 use crate::support::groups::deployment::PATIENT_TIMERS;
-use crate::support::shards::Shards;
-use crate::support::shop::Running;
+use crate::support::groups::shards::Shards;
+use crate::support::groups::shop::Running;
 use crate::support::system::System;
 use crate::support::{PATIENCE, have, wait_until};
 use std::fs;

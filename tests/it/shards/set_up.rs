@@ -1,6 +1,6 @@
 //! `init --shards` and `group found`.
 
-use crate::support::shards::Shards;
+use crate::support::groups::shards::Shards;
 use std::fs;
 
 #[test]

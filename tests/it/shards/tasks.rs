@@ -1,7 +1,7 @@
 //! The commands that work by machine.
 
 use super::load::{self, Load, OUTAGE_MAX};
-use crate::support::shards::Shards;
+use crate::support::groups::shards::Shards;
 use crate::support::{PATIENCE, free_port, wait_until};
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,8 +1,8 @@
 //! The tools that `REKINDLE_GROUP` leads to a group with shards.
 
 use crate::support::client::text;
-use crate::support::shards::Shards;
-use crate::support::shop::{Outcome, Running};
+use crate::support::groups::shards::Shards;
+use crate::support::groups::shop::{Outcome, Running};
 use crate::support::{ours, redis};
 use std::fs;
 

@@ -2,8 +2,8 @@
 
 use crate::it::quorum::Voters;
 use crate::support::client::text;
-use crate::support::load::{Load, Pace};
 use crate::support::groups::replicas::start_following;
+use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, Folder, PATIENCE, Product, Server, free_port, holds_within, ours, redis, wait_until};
 use std::fs;

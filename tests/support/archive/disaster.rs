@@ -1,9 +1,9 @@
 //! A group whose far site is promoted while the old one keeps taking writes. Its archiver reaches both.
 
 use super::{Archive, now_ms, set_key};
+use crate::support::groups::shop::Shop;
 use crate::support::groups::sites::{FAR, Sites};
 use crate::support::long_link::LongLink;
-use crate::support::shop::Shop;
 use crate::support::{PATIENCE, wait_until};
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -47,12 +47,6 @@ impl Shop {
         shop
     }
 
-    /// The same as [`Shop::founded`].
-    #[track_caller]
-    pub fn steady(machines: usize, flags: &[&str]) -> Self {
-        Self::founded(machines, flags)
-    }
-
     /// A running group that has had the [default timers](Self::use_default_timers) from its start.
     #[track_caller]
     pub fn with_default_timers(machines: usize, flags: &[&str]) -> Self {

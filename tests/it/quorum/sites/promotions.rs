@@ -1,7 +1,7 @@
 //! A second disaster on the way back, and two operators who recover two sites.
 
 use super::{FAR, MAIN, Sites};
-use crate::support::shop::{Outcome, Running};
+use crate::support::groups::shop::{Outcome, Running};
 use crate::support::system::System;
 use crate::support::{PATIENCE, ours, wait_until};
 use std::fs;
