@@ -33,7 +33,9 @@ fn names<'a>(pieces: impl Iterator<Item = &'a str>) -> BTreeSet<String> {
 #[test]
 fn every_command_is_sent_by_a_test_or_has_a_reason_to_be_missing() {
     let (root, mut sources) = (Path::new(env!("CARGO_MANIFEST_DIR")), String::new());
-    for folder in ["tests/it", "tests/support", "crates/engine/tests", "crates/sentinel/tests"] {
+    for folder in
+        ["tests/config", "tests/it", "tests/server", "tests/support", "crates/engine/tests", "crates/sentinel/tests"]
+    {
         read_sources(&root.join(folder), &mut sources);
     }
     // A request begins a string, or a line of one. Its words may be strings of their own.

@@ -1,13 +1,11 @@
-//! All tests of the program, in one binary: it is linked once, and tests that wait do so side by side.
+//! The process tests that `tests/quick.rs` lacks, and the replays of the manual: `cargo test --workspace --test it`.
+//!
+//! They are in one binary, so they are linked once, and tests that wait do so side by side.
 
-mod compat;
 mod containers;
 mod deadlines;
 mod ecosystem;
-mod failovers;
 mod faults;
 mod it;
-mod links;
-mod released;
+#[allow(dead_code, unused_imports, reason = "each of the two binaries uses only a part of the harness")]
 mod support;
-mod tidy;

@@ -43,6 +43,8 @@ fn the_archiver_finds_the_replica_that_has_replaced_a_killed_primary() {
     let mut writes = Writes::to_key("list");
     writes.add(to(&group.0[0]));
     group.0[1].wait_for_offset_of(&group.0[0]);
+    // The archiver knows the replica once it has called it.
+    wait_until(PATIENCE, || group.0[1].text(&["CLIENT", "LIST", "TYPE", "normal"]).contains("cmd=replconf"));
 
     group.0[0].kill();
     group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);

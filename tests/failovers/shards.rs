@@ -62,7 +62,7 @@ fn both_shards_take_writes_while_the_operator_moves_their_primaries_to_one_machi
     failover.finish().expect(0, &[]);
     // Each shard returns to its preferred machine after a while, but the count of elections stays.
     for shard in [1, 2] {
-        assert_ne!(group.shop.info((3, shard), "quorum_elections_won"), "0");
+        assert_eq!(group.shop.info((3, shard), "quorum_elections_won"), "1");
     }
 
     group.add();
@@ -83,10 +83,10 @@ fn a_shard_replaces_its_killed_primary_and_the_other_shard_serves_meanwhile() {
 }
 
 #[test]
-fn the_shards_outlast_a_machine_that_loses_its_disk() {
+fn the_shards_outlast_the_kill_of_a_whole_machine() {
     let mut group = Written::start();
 
-    group.shop.lose_disk(group.shop.primary(1));
+    group.shop.kill_machine(group.shop.primary(1));
     group.shop.use_default_timers();
     group.add();
 

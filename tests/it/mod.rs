@@ -6,7 +6,6 @@
 
 pub mod archive;
 pub mod cluster;
-mod config;
 mod crowds;
 mod doctor;
 mod durability;

@@ -117,6 +117,24 @@ pub fn program() -> &'static str {
     OTHER.get_or_init(|| std::env::var("REKINDLE_PROGRAM").ok()).as_deref().unwrap_or(env!("CARGO_BIN_EXE_rekindle"))
 }
 
+/// Runs the server with these arguments until it ends by itself, which it must.
+#[track_caller]
+pub fn refused(command: &str, args: &[&str]) -> String {
+    let mut child = Command::new(program())
+        .arg(command)
+        .args(args)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    wait_until(PATIENCE, || child.try_wait().unwrap().is_some());
+
+    let output = child.wait_with_output().unwrap();
+    assert!(!output.status.success(), "{args:?}");
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
 /// Whether `name` can be started; where it is missing but required, the test fails.
 pub fn have(name: &str) -> bool {
     watchdog::watch();

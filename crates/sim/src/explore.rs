@@ -67,7 +67,7 @@ impl<P: Explored> fmt::Display for Failure<P> {
         writeln!(f, "seed {seed}: at {} ms: {}", self.violation.at, self.violation.what)?;
         writeln!(
             f,
-            "repeat it with {}_SEED={seed} cargo test -p sim --test worlds {}::one_seed -- --nocapture",
+            "repeat it with {}_SEED={seed} cargo test --workspace --test worlds {}::one_seed -- --nocapture",
             P::VARIABLES,
             P::TEST
         )?;

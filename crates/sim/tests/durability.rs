@@ -15,7 +15,7 @@ fn every_crash_recovers_what_was_promised() {
     for seed in first..first + count {
         if let Err(violation) = run_seed(seed, &mut counts) {
             panic!(
-                "{violation:?}\nTo repeat: SIM_FIRST={seed} CRASH_SEEDS=1 cargo test -p sim --test worlds durability::"
+                "{violation:?}\nTo repeat: SIM_FIRST={seed} CRASH_SEEDS=1 cargo test --workspace --test worlds durability::"
             );
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::support::client::texts;
 use crate::support::time_bounds::expect_within;
-use crate::support::{Client, PATIENCE, Server, holds_within, ours, wait_until};
+use crate::support::{Client, PATIENCE, Server, ours, wait_until};
 use std::time::{Duration, Instant};
 
 /// A server whose saves take a second a key.

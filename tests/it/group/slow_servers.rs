@@ -14,10 +14,9 @@ const DELAY: Duration = Duration::from_secs(6);
 /// How long a command may take if each of its many replies is delayed.
 const SLOW_COMMAND_LIMIT: Duration = Duration::from_secs(540);
 
-/// Three running servers without a group, which are slow to suspect each other.
+/// Three running servers without a group.
 fn unfounded(flags: &[&str]) -> Shop {
     let mut shop = Shop::init(3, flags);
-    shop.options = ["--quorum-failover-after", "20000", "--quorum-timeout", "20000"].map(String::from).into();
     shop.start(&ALL);
     shop
 }
@@ -125,6 +124,7 @@ fn recover_waits_for_silent_servers_and_then_goes_on_without_them() {
     let shop = Shop::founded(3, &["--no-tls"]);
     freeze(&shop, 1);
     freeze(&shop, 2);
+    shop.admin(0).ok(&["CONFIG", "SET", "quorum-failover-after", "1000"]);
     wait_until(PATIENCE, || !["", "leading"].contains(&shop.info(0, "quorum_state").as_str()));
 
     let began = Instant::now();

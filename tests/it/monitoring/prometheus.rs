@@ -106,6 +106,7 @@ fn dashboards_show_data_and_alerts_fire_at_a_failover() {
     expect(&format!(r#"rekindle_replica_lag_milliseconds{{slave_port="{}"}} > 500"#, group.0[2].port));
     group.0[2].thaw();
     group.0[0].kill();
+    sentinel.use_short_timers();
     sentinel.wait_for_switch_from(group.0[0].port);
     expect(r#"ALERTS{alertname="RekindleFailedOver",alertstate="firing"}"#);
     expect(&format!(r#"ALERTS{{alertname="RekindleDown",instance="{}"}} and on (instance) redis_up == 0"#, targets[0]));

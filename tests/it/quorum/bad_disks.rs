@@ -381,6 +381,8 @@ fn a_spare_replaces_a_voter_whose_disk_hangs() {
 #[test]
 fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
     let mut shop = on_faulty_disks();
+    // The write that no disk can store may wait for this timeout.
+    shop.options = ["--quorum-timeout", "5000"].map(String::from).into();
     shop.found();
     write(&shop, 0, "k", "v");
     wait_for_disks(&shop, &ALL);
@@ -405,6 +407,8 @@ fn voters_whose_disks_fill_together_keep_their_ids_through_a_kill() {
 #[test]
 fn a_machine_is_added_while_all_disks_are_full() {
     let mut shop = on_faulty_disks();
+    // The write that no disk can store may wait for this timeout.
+    shop.options = ["--quorum-timeout", "5000"].map(String::from).into();
     shop.found();
     write(&shop, 0, "k", "v");
     wait_for_disks(&shop, &ALL);

@@ -8,7 +8,6 @@ use crate::support::{
 };
 use resp::Value;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 /// A daemon, known by its pid file only; it is killed at the end.
 struct Daemon {

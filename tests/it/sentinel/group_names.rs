@@ -2,7 +2,7 @@
 
 use crate::it::quorum::Voters;
 use crate::support::sentinel::{Group, NAME, Sentinel};
-use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, ours, products};
+use crate::support::{Client, Product, Server, free_port, ours, products};
 use resp::Value;
 
 const SHOP: [&str; 2] = ["--group-name", "shop"];

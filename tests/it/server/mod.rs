@@ -1,25 +1,5 @@
-//! One server: its connections, commands, scripts, signals and threads.
+//! The tests of one server that are too slow for `tests/server/`, or need other servers too.
 
-mod admin;
 pub mod big_reads;
-mod big_restores;
-mod causes;
-mod clients;
-mod crashes;
-mod debugger;
-mod dispatch;
 mod encrypted;
-mod error_parity;
-mod foreign_text;
-mod info;
-mod io_threads;
-mod leaving;
-mod migrate;
-mod process;
-mod protocol;
-mod reply_shapes;
-mod scripts;
-mod signals;
-mod threads;
 pub mod unusual_systems;
-mod users;

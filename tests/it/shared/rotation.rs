@@ -146,7 +146,7 @@ fn a_rotation_under_sentinels_gives_no_error_and_a_failover_follows() {
 fn a_rotation_in_a_quorum_gives_no_error_through_primary_port_and_a_failover_follows() {
     let (secret, ports) = (Secret::new(OLD), [(); 3].map(|()| free_port()));
     let options = Voters::options(&["--masterauth-file", &secret.path]);
-    let voters = Voters(start_following(3, |number, role| {
+    let mut voters = Voters(start_following(3, |number, role| {
         member(&[&options[..], &["--primary-port", &ports[number].to_string()], role].concat())
     }));
     let primary = &voters.0[voters.settle(3)];

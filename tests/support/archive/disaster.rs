@@ -1,6 +1,6 @@
 //! A group whose far site is promoted while the old one keeps taking writes. Its archiver reaches both.
 
-use super::{Archive, now_ms, set_key};
+use super::{Archive, set_key};
 use crate::support::groups::shop::Shop;
 use crate::support::groups::sites::{FAR, Sites};
 use crate::support::long_link::LongLink;

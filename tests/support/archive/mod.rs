@@ -3,7 +3,7 @@
 pub mod disaster;
 
 use super::client::text;
-use super::shop::Shop;
+use super::groups::shop::Shop;
 use super::{Folder, Killed, PATIENCE, Product, Server, holds_within, program, wait_until};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

@@ -99,7 +99,8 @@ impl<L: Layout> Deployment<L> {
     #[track_caller]
     pub fn found(&mut self) {
         self.start_all();
-        Running::start(self.tool().args(["group", "found"]), &self.folder).finish().expect(0, &["Founded shop"]);
+        let founding = Running::start(self.tool().args(["group", "found"]), &self.folder);
+        self.finish(founding).expect(0, &["Founded shop"]);
     }
 
     // Files.

@@ -1,7 +1,6 @@
 //! A lone server with `quorum-voters`: the settings that it refuses, and the writes that it does not make by itself.
 
-use crate::it::config::unsupported::refused;
-use crate::support::{Folder, PATIENCE, ours, wait_until};
+use crate::support::{Folder, PATIENCE, ours, refused, wait_until};
 
 #[test]
 fn a_conflict_stops_the_start_and_names_its_line() {

@@ -1,9 +1,10 @@
 //! Configuration and ACL files as people, editors and containers write them.
 
-use crate::it::config::unsupported::refused;
 use crate::support::client::texts;
 use crate::support::sentinel::{Group, NAME, Sentinel};
-use crate::support::{Client, Folder, Killed, PATIENCE, Product, Server, free_port, ours, products, wait_until};
+use crate::support::{
+    Client, Folder, Killed, PATIENCE, Product, Server, free_port, ours, products, refused, wait_until,
+};
 use std::fs;
 use std::io::Write;
 use std::process::Stdio;

@@ -2,7 +2,7 @@
 
 use crate::support::sentinel::Sentinel;
 use crate::support::waiting::Ending;
-use crate::support::{Folder, PATIENCE, Product, Server, holds_within, ours, wait_until};
+use crate::support::{Folder, PATIENCE, Product, Server, holds_within, ours};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixDatagram;
 

@@ -1,9 +1,8 @@
 //! Options that protect data or access and are not there: no start, no `CONFIG SET`, no `yes` from `CONFIG GET`.
 
 use crate::support::client::{text, texts};
-use crate::support::{Folder, PATIENCE, Product, Server, have, ours, redis, wait_until};
+use crate::support::{Folder, Product, Server, have, ours, redis, refused};
 use options::{Config, OPTIONS, OptionSpec};
-use std::process::{Command, Output, Stdio};
 
 /// What operators rely on and is not there: an option, a value that asks for it, a value that does not.
 const ASKS: [(&str, &str, &str); 5] = [
@@ -16,23 +15,6 @@ const ASKS: [(&str, &str, &str); 5] = [
 
 /// Other lines that ask for it.
 const LINES: [&str; 1] = ["loadmodule /x.so"];
-
-/// Runs the server with these arguments until it ends by itself, which it must.
-#[track_caller]
-pub fn refused(command: &str, args: &[&str]) -> String {
-    let mut child = Command::new(crate::support::program())
-        .arg(command)
-        .args(args)
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    wait_until(PATIENCE, || child.try_wait().unwrap().is_some());
-    let Output { status, stderr, .. } = child.wait_with_output().unwrap();
-    assert!(!status.success(), "{args:?}");
-    String::from_utf8_lossy(&stderr).into_owned()
-}
 
 #[track_caller]
 fn names_what_to_do(error: &str, line: &str) {

@@ -1,10 +1,9 @@
 //! Settings that change what clients meet: addresses, names of commands, the allocator.
 
-use crate::it::config::unsupported::refused;
 use crate::support::client::{Client, encoded, text, texts};
 use crate::support::impostor::{ID, Impostor};
 use crate::support::{
-    Folder, Killed, PATIENCE, Product, Server, free_port, holds_within, ours, program, redis, wait_until,
+    Folder, Killed, PATIENCE, Product, Server, free_port, holds_within, ours, program, redis, refused, wait_until,
 };
 use std::collections::BTreeMap;
 use std::io::Write;

@@ -1,6 +1,6 @@
 //! Whatever a server or a sentinel accepts is read back after a restart: from redis.conf, the ACL file and sentinel.conf.
 
-use crate::it::config::config_values::{all_options, is_disruptive, pick, random_value};
+use super::config_values::{all_options, is_disruptive, pick, random_value};
 use crate::support::client::texts;
 use crate::support::sentinel::Sentinel;
 use crate::support::{Folder, Product, Server, ours};

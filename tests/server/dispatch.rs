@@ -4,7 +4,6 @@
 use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::{Client, PATIENCE, Product, Server, free_port, products, wait_until};
 use resp::Value;
-use std::time::Duration;
 
 /// Sends a browser's bytes on a new connection, which is to be closed before anything after them runs.
 fn check_attack(server: &Server, before: &[u8], request: &[u8]) {

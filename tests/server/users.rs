@@ -1,9 +1,8 @@
 //! Users of real processes: their files, their rights on connections, replicas and sentinels that log in.
 
-use crate::it::config::unsupported::refused;
 use crate::support::client::{Client, text, texts};
 use crate::support::sentinel::Sentinel;
-use crate::support::{Folder, PATIENCE, Product, Server, ours, wait_until};
+use crate::support::{Folder, PATIENCE, Product, Server, ours, refused, wait_until};
 use std::time::Instant;
 
 /// What a client that logs in as this user is told.

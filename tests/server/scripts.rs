@@ -2,7 +2,6 @@
 
 use crate::support::{Client, PATIENCE, Server, ours, products, redis, wait_until};
 use resp::Value;
-use std::time::Duration;
 
 /// Scripts whose replies are those of Redis, byte for byte. Each gets the keys `k1` and `k2` and the arguments `a1`, `10`, `-3.5`.
 const SCRIPTS: &[&str] = &[
