@@ -410,14 +410,24 @@ fn happening(servers: usize) -> impl Strategy<Value = Happening> {
     ]
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(10_000))]
-    #[test]
-    fn nobody_goes_on_from_data_that_it_does_not_have(happenings in prop::collection::vec(happening(3), 1..200)) {
+/// Checks so many random histories of three servers.
+fn check_histories(cases: u32) {
+    proptest!(ProptestConfig::with_cases(cases), |(happenings in prop::collection::vec(happening(3), 1..200))| {
         let mut world = World::new(3);
         for happening in happenings {
             world.apply(happening);
             world.check();
         }
-    }
+    });
+}
+
+#[test]
+fn nobody_goes_on_from_data_that_it_does_not_have() {
+    check_histories(1000);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn nobody_goes_on_from_data_that_it_does_not_have_in_many_histories() {
+    check_histories(10_000);
 }

@@ -165,6 +165,7 @@ fn a_script_is_killed_whatever_it_catches() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn memory_has_an_end_and_comes_back() {
     let mut vm = Vm::new(Kind::Scripts, 32 << 20, 1);
     for code in [

@@ -44,6 +44,7 @@ fn a_vote_forgotten_in_a_crash_is_noticed() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn two_leaders_in_an_epoch_are_noticed() {
     // Whoever asks is told that it is voted for, and all ask at once.
     must_be_found(Sabotage::YesMen, &["two leaders in epoch"], |plan| plan.quorum = 1);

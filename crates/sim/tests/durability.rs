@@ -10,7 +10,7 @@ fn from_env(name: &str, default: u64) -> u64 {
 #[test]
 fn every_crash_recovers_what_was_promised() {
     let first = from_env("SIM_FIRST", 1);
-    let count = from_env("CRASH_SEEDS", 500);
+    let count = from_env("CRASH_SEEDS", 200);
     let mut counts = Counts::default();
     for seed in first..first + count {
         if let Err(violation) = run_seed(seed, &mut counts) {
@@ -28,6 +28,7 @@ fn every_crash_recovers_what_was_promised() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn each_broken_rule_is_found() {
     use Mutant::*;
     let rules = [

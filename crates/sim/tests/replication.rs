@@ -81,6 +81,7 @@ fn one_seed() {
 
 /// The worlds can fail: whichever rule is broken, some seed shows it.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn each_broken_rule_is_found() {
     let find = |rule| {
         let broken = |seed| mutants::with(rule, || run(&Plan::from_seed(seed), false).err());

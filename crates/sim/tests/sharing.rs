@@ -29,6 +29,7 @@ fn the_world_of_replication_finds_a_lost_table_and_a_skipped_record() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_world_of_quorum_finds_tables_that_differ_and_deletions_that_are_undone() {
     let run = |seed, planted| quorum::run(&quorum::Plan { planted, ..quorum::Plan::from_seed(seed) }, false).err();
     assert_found(Planted::SnapshotWithoutTable, DIFFERS, 1, run);

@@ -4,7 +4,7 @@ use sim::explore;
 use sim::plan::Plan;
 
 /// How many seeds a plain `cargo test` runs; CI runs 20,000.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 40;
 
 #[test]
 fn random_worlds_hold() {

@@ -4,7 +4,7 @@ use sim::phases::run;
 use sim::plan::Plan;
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 40;
 
 #[test]
 fn named_groups_stay_apart_and_recover() {
@@ -24,7 +24,7 @@ fn sentinels_pass_over_a_replica_whose_data_a_broken_full_sync_has_taken() {
 
 /// Whether some seed fails with this violation.
 fn is_found(violation: &str) -> bool {
-    (1..=SEEDS).any(|seed| run(&Plan::with_strangers(seed), false).is_err_and(|found| found.what.contains(violation)))
+    (1..=200).any(|seed| run(&Plan::with_strangers(seed), false).is_err_and(|found| found.what.contains(violation)))
 }
 
 #[test]

@@ -50,6 +50,7 @@ fn the_workers_of_a_replica_without_power_get_no_job() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_replica_that_is_cut_off_closes_its_clients_and_their_writes_never_run() {
     let Some(site) = Site::found() else { return };
     // Both ways, only towards the primary, and only from it.

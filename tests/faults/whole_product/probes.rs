@@ -83,6 +83,7 @@ fn with_fourth_machine(flags: &[&str]) -> Option<(Site, usize, [usize; 2])> {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_voter_and_a_spare_that_are_cut_off_together_fail_their_probes() {
     let Some((site, primary, [voter, other])) = with_fourth_machine(&[]) else { return };
     site.net.cut(&[voter, 3], &[primary, other]);
@@ -93,6 +94,7 @@ fn a_voter_and_a_spare_that_are_cut_off_together_fail_their_probes() {
 
 /// The other voters still have their primary, so no election will help.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_voter_and_a_standby_that_lose_only_the_primary_fail_their_probes() {
     let Some((site, primary, [voter, other])) = with_fourth_machine(&["--site", "far"]) else { return };
     site.net.cut_one_way(&[voter, 3], &[primary]);
@@ -102,6 +104,7 @@ fn a_voter_and_a_standby_that_lose_only_the_primary_fail_their_probes() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_survivors_take_clients_throughout_a_long_election_but_not_without_a_majority() {
     let Some((site, primary, voters)) = with_fourth_machine(&[]) else { return };
     let survivors = [voters[0], voters[1], 3];

@@ -281,6 +281,7 @@ fn a_commit_quorum_is_archived_through_an_election() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_cluster_is_archived_through_a_new_shard_moves_and_a_failover() {
     quickly(|archive, size| resharded_cluster(Product::Ours, archive, size));
 }

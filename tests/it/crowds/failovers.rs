@@ -59,6 +59,7 @@ fn a_primary_is_elected_while_thousands_of_handshakes_wait() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn more_sessions_than_one_trunk_carries_all_move_and_each_counts_once() {
     const IDLE: usize = 5000;
     if !has_files_for(IDLE) {

@@ -7,6 +7,7 @@ use crate::support::{peers, products};
 use resp::Value;
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn directories_move_to_each_peer_and_back() {
     for (peer, preamble) in peers("server").into_iter().flat_map(|peer| [(peer.clone(), "yes"), (peer, "no")]) {
         let options = ["--aof-use-rdb-preamble", preamble, "--aof-timestamp-enabled", "yes"];

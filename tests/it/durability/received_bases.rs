@@ -54,6 +54,7 @@ fn assert_rewritten(mut replica: Server, primary: &Server, reason: &str) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_full_sync_under_writes_is_stored_once_and_survives_a_power_loss() {
     for (has_data, option) in [
         (false, ["--repl-diskless-sync", "yes"]),

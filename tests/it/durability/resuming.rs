@@ -54,6 +54,7 @@ fn a_replica_with_more_than_the_primary_recovered_copies_anew() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_replica_that_was_away_for_long_resumes_out_of_files() {
     let limits = ["--repl-backlog-size", "16kb", "--client-output-buffer-limit", "replica 200kb 0 0"];
     let mut primary =

@@ -79,6 +79,7 @@ fn wait_for_other_serials(shop: &Shop, old: &[String; 3]) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_running_group_moves_to_an_intermediate_and_keeps_its_certificates_at_each_wrong_step() {
     let Some(company) = Company::new() else { return };
     let mut shop = reloading(Shop::init(3, &[]));
@@ -121,6 +122,7 @@ fn a_running_group_moves_to_an_intermediate_and_keeps_its_certificates_at_each_w
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_group_is_founded_grown_and_renewed_by_requests() {
     let Some(company) = Company::new() else { return };
     let mut shop = company.init("--ca @root.crt --ca @team.crt");

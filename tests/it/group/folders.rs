@@ -36,6 +36,7 @@ fn add(shop: &mut Shop, machine: usize, flags: &[&str], prepare: impl FnOnce(&Sh
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn an_old_copy_of_the_admin_folder_finds_renews_and_recovers_the_machines_that_it_does_not_list() {
     let mut shop = Shop::founded(3, &[]);
     ["old", "older", "oldest"].iter().for_each(|name| copy_admin(&shop, name));

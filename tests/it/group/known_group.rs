@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn every_tool_reaches_the_group_without_options_while_its_first_machine_is_down() {
     let mut shop = Shop::founded(3, &["--archive", "archive"]);
     if shop.primary() == 0 {

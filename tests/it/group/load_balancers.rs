@@ -79,6 +79,7 @@ fn block_event_loop(client: &mut Client) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_busy_primary_is_no_cut_for_voters_spares_and_standbys() {
     let mut shop = Shop::founded(3, &["--no-tls"]);
     add(&mut shop, &[]);

@@ -39,6 +39,7 @@ fn the_manual_shows_the_table_and_no_page_has_other_rights_for_replication() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_users_of_a_group_are_refused_nothing_that_their_jobs_take_and_all_that_endangers_the_group() {
     let shop = Shop::founded(3, &["--archive", "backups"]);
     let _archiver =

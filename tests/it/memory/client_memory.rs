@@ -169,6 +169,7 @@ fn evicting_large_values_stops_at_the_limit() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn who_hears_of_others_and_does_not_read_is_cut_off_at_the_limits_of_subscribers() {
     for listen in [&["MONITOR"][..], &["CLIENT", "TRACKING", "ON", "BCAST"]] {
         let server = ours(&["--client-output-buffer-limit", "pubsub 2mb 0 0"]);

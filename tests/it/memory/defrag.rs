@@ -15,6 +15,7 @@ const SHAPES: &[(u32, &str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn sparse_pages_are_returned_and_the_data_stays() {
     for (index, (count, add, remove)) in SHAPES.iter().enumerate() {
         let options =

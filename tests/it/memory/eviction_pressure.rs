@@ -70,6 +70,7 @@ fn request(random: &mut Random, big: &[u8], kind: u64) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn evicted_bytes_stay_within_the_growth_of_the_data() {
     for seed in 0..16 {
         let mut random = Random::new(seed);

@@ -248,6 +248,7 @@ fn an_announced_length_allocates_nothing_and_a_client_that_leaves_frees_its_valu
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn saving_a_long_value_takes_no_copy_of_it() {
     const LEN: usize = 32 << 20;
     let mut random = crate::support::data::Random::new(1);

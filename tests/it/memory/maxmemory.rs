@@ -96,6 +96,7 @@ fn allkeys_policies_take_any_key() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn volatile_policies_take_only_keys_that_expire() {
     for policy in ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"] {
         let server = squeezed(policy);
@@ -169,13 +170,20 @@ fn a_replica_evicts_what_its_primary_evicts() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_server_that_nobody_asks_evicts_down_to_its_limit() {
     let server = ours(&["--enable-debug-command", "yes", "--maxmemory-policy", "allkeys-lru", "--save", ""]);
     server.ok(&["DEBUG", "POPULATE", "400000"]);
     let limit = server.number("used_memory") / 3;
     server.ok(&["CONFIG", "SET", "maxmemory", &limit.to_string()]);
     // What the question itself takes is in the answer.
-    wait_until(PATIENCE, || server.number("used_memory") <= limit + limit / 100);
+    while server.number("used_memory") > limit + limit / 100 {
+        // A busy machine needs long for so many keys, so the deadline is for the next progress.
+        let evicted = server.number("evicted_keys");
+        wait_until(PATIENCE, || {
+            server.number("evicted_keys") > evicted || server.number("used_memory") <= limit + limit / 100
+        });
+    }
     assert!(server.number("total_eviction_exceeded_time") > 0);
     wait_until(PATIENCE, || server.number("current_eviction_exceeded_time") == 0);
 }
@@ -219,6 +227,7 @@ fn containers_changed_during_a_save_take_no_memory_from_the_limit() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn what_a_command_deletes_makes_room_for_the_next_one() {
     let server = ours(&["--maxmemory-policy", "allkeys-lru", "--enable-debug-command", "yes"]);
     let mut client = server.client();

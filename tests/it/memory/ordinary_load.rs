@@ -251,6 +251,7 @@ pub fn compare_with_valkey(scale: usize, entrances: &[Entrance]) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn heavy_clients_cost_no_more_keys_than_on_valkey() {
     compare_with_valkey(1, &[Entrance::Replica]);
 }
@@ -269,6 +270,7 @@ fn a_client_that_asks_for_large_replies_and_never_reads_costs_few_keys() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_backlog_of_a_group_leaves_a_small_cache_its_keys() {
     let shop = Shop::founded(3, &[]);
     let (primary, mut admin) = (shop.primary(), shop.admin(shop.primary()));

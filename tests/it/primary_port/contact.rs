@@ -136,6 +136,7 @@ fn keep_busy(server: &crate::support::Server) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_busy_primary_or_relay_keeps_its_links() {
     let (group, ports) = each_kind_of_member();
     group.0[0].ok(&["MSET", "a", &"ab".repeat(500), "b", &"ba".repeat(500)]);

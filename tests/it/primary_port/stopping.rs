@@ -12,6 +12,7 @@ use std::thread;
 const WORKERS: usize = 10;
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn no_job_or_script_is_lost_when_the_machine_of_its_workers_restarts() {
     let mut shop = Shop::founded(3, &[]);
     let sha = shop.app(0).text(&["SCRIPT", "LOAD", "return 7"]);

@@ -114,6 +114,7 @@ fn a_flipped_bit_in_the_file_of_the_primary_reaches_no_voter() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_voter_that_has_lost_its_end_elects_nobody_with_one_that_lags() {
     let flip_last_write = |path: &Path| flip(path, "value-49");
     let shorten = |path: &Path| {
@@ -261,6 +262,7 @@ fn damage_first_mark(path: &Path) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_voter_follows_its_group_after_any_damage_with_or_without_check_aof() {
     let damages: [fn(&Path); 3] = [|path| flip(path, "first-value"), |path| overwrite(path, 1), damage_first_mark];
     let mut shop = Shop::founded(3, &[]);
@@ -357,6 +359,7 @@ fn writes_resume_on_slow_disks() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_spare_replaces_a_voter_whose_disk_hangs() {
     let mut shop = on_faulty_disks();
     shop.found();

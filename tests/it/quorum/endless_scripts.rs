@@ -126,6 +126,7 @@ fn a_script_that_has_not_written_is_killed_and_the_server_stays() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_writes_of_an_endless_script_reach_no_file_replica_archive_or_subscriber() {
     let shop = limited("500", &["--archive", "archive"]);
     let mut archiver = shop.command(&["archive", "run", "--spool", "spool"]);
@@ -260,6 +261,7 @@ fn outside_a_commit_quorum_only_a_script_that_has_not_written_is_ended() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn an_added_machine_gets_the_limit_only_in_a_group_that_began_with_it() {
     const LINE: &str = "script-time-limit 30000\n";
 

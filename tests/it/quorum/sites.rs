@@ -132,6 +132,7 @@ fn one_copy_crosses_the_link_and_a_switch_under_load_loses_nothing() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_disaster_and_the_way_back_take_two_commands_and_one_full_copy() {
     let mut sites = Sites::found();
     let metrics = |sites: &Sites, machine: usize| {

@@ -68,6 +68,7 @@ fn a_replica_on_a_full_file_system_obeys_sigterm_and_records_no_clean_stop() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_replica_obeys_sigterm_whatever_keeps_it_from_appending() {
     let mut shop = on_faulty_disks();
     shop.terminate(2);

@@ -131,6 +131,7 @@ fn data_files_are_exchanged() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn append_only_files_are_exchanged_with_both_kinds_of_base() {
     for ([from, to], preamble) in pairs().into_iter().flat_map(|pair| [(pair, "yes"), (pair, "no")]) {
         let source = Server::start(from, &["--appendonly", "yes", "--aof-use-rdb-preamble", preamble]);
@@ -199,6 +200,7 @@ fn payloads_of_keys_and_functions_are_exchanged() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn full_syncs_the_stream_and_partial_syncs_carry_everything() {
     for (pair, diskless) in pairs().into_iter().flat_map(|pair| [(pair, "yes"), (pair, "no")]) {
         let options = [OPTIONS, &["--repl-diskless-sync", diskless, "--repl-backlog-size", "20mb"]].concat();
@@ -220,6 +222,7 @@ fn full_syncs_the_stream_and_partial_syncs_carry_everything() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn failover_goes_there_and_back_without_a_full_sync() {
     for pair in pairs() {
         let [first, second] = pair.map(|product| Server::start(product, OPTIONS));

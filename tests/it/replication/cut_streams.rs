@@ -45,6 +45,7 @@ fn requests_in_pieces_are_answered_as_whole_ones_are() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_replica_receives_everything_in_pieces() {
     let primary = ours(&FAST);
     fill(&primary, 3000, 7);

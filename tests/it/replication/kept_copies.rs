@@ -53,6 +53,7 @@ fn crash(server: &mut Server) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn all_replaced_data_is_kept_however_the_replica_loads_and_persists() {
     for mode in ["disabled", "on-empty-db", "swapdb", "flush-before-load"] {
         for persistence in [SAVES, APPENDS] {

@@ -477,6 +477,7 @@ fn syncs_under_writes_in_the_chain_ours_redis_ours() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_newest_peers_fall_back_from_their_second_channel() {
     for peer in newest_products() {
         let channel = if peer == Product::Newest("valkey-server") {

@@ -207,6 +207,7 @@ fn write_until_killed(port: u16, name: &str) -> usize {
 
 /// Under much load the stream is sent in larger portions; no write that was answered waits for that inside the process.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn what_was_acknowledged_survives_the_killing_of_the_process() {
     for round in 0..6 {
         let (mut primary, replica) = (ours(&["--repl-diskless-sync-delay", "0"]), ours(&[]));

@@ -5,6 +5,7 @@ use crate::support::data::{assert_same, fill};
 use crate::support::{PATIENCE, Product, Server, ours, peer_products, wait_until};
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_primary_without_psync_is_followed_with_sync() {
     let renamed = ["--rename-command", "PSYNC", ""];
     let forbidden = ["--user", "default", "on", "nopass", "~*", "&*", "+@all", "-psync"];

@@ -18,6 +18,7 @@ fn from_environment(name: &str, default: u32) -> u32 {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_rolling_restart_loses_no_acknowledged_write() {
     restart_in_turn([Product::Ours; 3]);
 }

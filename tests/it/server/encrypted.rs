@@ -54,6 +54,7 @@ fn clients_say_and_hear_everything_over_tls() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn tools_of_all_makers_connect() {
     let certificates = Certificates::new();
     let mut tools = vec![vec![program(), "cli"]];
@@ -91,6 +92,7 @@ fn tools_of_all_makers_connect() {
 
 /// A full sync, the stream, a partial resync and the acknowledgements, between servers of any two makers.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn replication_is_encrypted_between_all_makers() {
     let certificates = Certificates::new();
     for (primary, replica) in
@@ -168,6 +170,7 @@ fn sentinels_fail_over_encrypted_servers() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn certificates_are_changed_while_the_server_runs() {
     let mut certificates = Certificates::new();
     certificates.issue("new", "");
@@ -241,6 +244,7 @@ fn changed_files_are_read_again_where_that_is_asked_for() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn no_reload_replaces_a_good_certificate_by_one_that_peers_refuse() {
     let mut certificates = Certificates::new();
     certificates.issue("client", "");

@@ -12,6 +12,7 @@ fn filled(keys: usize) -> impl Iterator<Item = String> {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_room() {
     const KEYS: usize = 2000;
     const ADD: &str = "group add-shard db1 db2 db3";

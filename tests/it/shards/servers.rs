@@ -89,6 +89,7 @@ fn a_second_conversion_shares_what_the_group_has_and_a_member_with_old_files_sta
 
 /// The company signs only for TLS servers. The stranger has a good certificate, and lacks only the password.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn shards_with_long_names_and_a_companys_ca_admit_only_servers_with_their_password() {
     if !have("openssl") {
         return;
@@ -166,6 +167,7 @@ fn shards_with_long_names_and_a_companys_ca_admit_only_servers_with_their_passwo
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn primaries_compare_their_users_over_one_connection_and_replace_a_broken_one() {
     let shop = Shards::founded(3, "--shards 2");
     let primary = shop.primary(1);

@@ -49,6 +49,7 @@ fn each_machine_gets_the_files_of_its_own_shards() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn found_continues_after_a_kill_and_replaces_a_lost_shard_only_when_asked() {
     let mut shop = Shards::new();
     shop.init(3, "--shards 2").expect(0, &[]);

@@ -20,6 +20,7 @@ fn has_spread_primaries(shop: &Shards, shards: u16) -> bool {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_command_changes_no_shard_unless_all_are_ready_and_continues_after_a_kill() {
     let mut shop = Shards::founded(3, "--shards 2 --no-tls");
     shop.run("group add db4").expect(1, &["--like HOST"]);

@@ -56,6 +56,7 @@ fn the_tools_cover_all_shards_or_say_that_they_do_not() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_single_server_moves_into_the_shards_under_a_writer() {
     let options = ["--repl-diskless-sync-delay", "0"];
     let old = redis(&options).unwrap_or_else(|| ours(&options));

@@ -178,6 +178,7 @@ fn stopping_the_server_is_no_error() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn bulk_loading_scanning_and_snapshots() {
     let server = Server::ours();
     let mut load = Vec::new();
@@ -261,6 +262,7 @@ fn csv_rows(output: &Output) -> (String, Vec<String>) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn benchmark_has_the_rows_and_columns_of_the_stock_one() {
     let Some(stock) = Server::stock() else { return };
     let ours = Server::ours();

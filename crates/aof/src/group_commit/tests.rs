@@ -120,6 +120,7 @@ fn writers_that_write_again_at_once_share_one_sync_with_and_without_a_quorum() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn writers_with_a_rate_of_their_own_are_not_slowed() {
     for (per_s, takes_last) in [500, 2000, 6000].into_iter().flat_map(|per_s| [(per_s, false), (per_s, true)]) {
         for (sync_ns, commit_ns) in [(MS / 4, 0), (MS / 4, MS / 5), (MS, MS / 5)] {

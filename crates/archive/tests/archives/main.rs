@@ -155,6 +155,7 @@ fn worlds_that_have_found_faults_after_a_misdated_run_hold() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn every_planted_fault_is_found() {
     let first = |mutant: &Mutant| LAST_FOUND.iter().find(|(other, _)| other == mutant).map_or(1, |(_, seed)| *seed);
     let is_missed = |mutant: &Mutant| !is_found(mutant, first(mutant), |run| mutants::with(*mutant, run));
@@ -162,6 +163,7 @@ fn every_planted_fault_is_found() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn every_planted_fault_in_the_choice_of_the_server_is_found() {
     for mutant in client::mutants::Mutant::COMMON {
         assert!(is_found(&mutant, 1, |run| client::mutants::with(mutant, run)), "{mutant:?}");

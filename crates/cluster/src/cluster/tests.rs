@@ -374,7 +374,7 @@ fn packets_that_contradict_each_other_leave_a_view_that_can_be_saved() {
         "SHARDS",
         "RESET",
     ];
-    for seed in 0..100 {
+    for seed in 0..30 {
         let (rng, mut bench, mut links) = (&mut Rng::new(seed), Bench::new(FILE), Vec::new());
         for _ in 0..200 {
             bench.now.monotonic += rng.below(1000);

@@ -217,6 +217,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "runs in .ci/nightly"]
     fn random_keys_and_candidates_for_eviction_are_fair_among_slots_of_any_size() {
         let (keys, mut rng) = (lopsided(), Rng::new(1));
         let db = filled(Order::BySlot, &keys, |_| Expiry::Clear);
@@ -246,6 +247,7 @@ mod tests {
 
     /// What a trie takes for a key rises and falls by some bytes as it grows 256-fold. Tags shift that cycle, so its mean is compared.
     #[test]
+    #[ignore = "runs in .ci/nightly"]
     fn the_order_by_slot_adds_less_than_a_byte_to_a_key() {
         for tags in [1, 20, usize::MAX] {
             let mut dbs = [Order::Plain, Order::BySlot].map(Db::with_order);

@@ -408,7 +408,7 @@ fn assert_fair<H: KeyHash>(trie: &Trie<H>, case: &str) {
 }
 
 #[test]
-#[cfg_attr(miri, ignore)]
+#[ignore = "runs in .ci/nightly"]
 fn random_entries_are_drawn_evenly_whatever_part_of_a_scan_is_left() {
     let whole = filled::<Seeded>(60_000, |_| None);
     let mut in_order = Vec::new();
@@ -443,6 +443,7 @@ fn random_entries_are_drawn_evenly_whatever_part_of_a_scan_is_left() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn skewed_hashes_still_give_random_entries() {
     let trie = filled::<Low>(500, |_| None);
     let mut next = numbers(7);

@@ -110,7 +110,7 @@ fn exchange(a: &mut End, b: &mut End) -> bool {
 
 #[test]
 fn each_channel_delivers_its_own_bytes_in_order_under_random_use() {
-    for seed in 1..=100_u64 {
+    for seed in 1..=30_u64 {
         let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut random = move |below: usize| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

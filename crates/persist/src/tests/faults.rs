@@ -23,6 +23,7 @@ fn every_truncation_is_noticed() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn every_damaged_byte_is_noticed() {
     for name in ["redis-7.0-lzf.rdb", "valkey-9.1-fields.rdb"] {
         let mut bytes = fixture(name);

@@ -469,6 +469,7 @@ fn a_primary_that_says_it_is_a_replica_is_down_in_the_end() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_hundred_primaries_cost_what_their_periods_say() {
     let mut text = String::new();
     for i in 1..=100 {

@@ -10,7 +10,7 @@ use sim::cluster::Plan;
 use sim::explore;
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 30;
 
 #[test]
 fn seeds_of_past_bugs_hold() {

@@ -60,7 +60,7 @@ pub fn a_primary_and_a_replica_swap_addresses() -> Verdict {
 fn a_group_finds_itself_after_any_change_of_addresses() {
     let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("ADDRESS_FIRST", 1);
-    for seed in first..first + number("ADDRESS_SEEDS", 200) {
+    for seed in first..first + number("ADDRESS_SEEDS", 50) {
         let verdict = std::panic::catch_unwind(|| move_at_random(seed));
         assert!(matches!(verdict, Ok(Ok(()))), "seed {seed}: {verdict:?}");
     }

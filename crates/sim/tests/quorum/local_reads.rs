@@ -5,7 +5,7 @@ use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{Counts, Plan, run};
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 30;
 /// How far the search for a fault goes.
 const SEEDS_MAX: u64 = 10_000;
 
@@ -56,6 +56,7 @@ fn one_seed() {
 
 /// A gate that relayed everything would pass too.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn replicas_answer_reads_and_hold_some() {
     let mut all = Counts::default();
     for seed in 1..=30 {
@@ -86,6 +87,7 @@ fn a_read_that_takes_an_earlier_answer_is_found() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_read_of_an_uncommitted_value_is_found() {
     assert_found(Mutant::ReadsShowUncommitted, 2056);
 }

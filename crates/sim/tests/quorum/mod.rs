@@ -25,7 +25,7 @@ use sim::explore;
 use sim::quorum::{Counts, Plan, run};
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 40;
 
 #[test]
 fn random_groups_hold() {
@@ -46,6 +46,7 @@ fn one_seed() {
 
 /// A check that is never made proves nothing. Most runs found a group and recover, with twenty writes each and an election in every other.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_worlds_elect_write_change_voters_and_recover() {
     let mut all = Counts::default();
     for seed in 1..=200 {

@@ -324,6 +324,7 @@ const BY_SCENARIO: &[Directed] = &[
 ];
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn random_worlds_find_broken_rules() {
     search(BY_SEED, Plan::without_procedures);
     search(BY_PROCEDURE, Plan::in_one_site);

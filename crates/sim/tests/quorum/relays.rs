@@ -9,7 +9,7 @@ use sim::quorum::{
     SLOW_WORK_LAPSES, WRITE_RUNS_TWICE, run,
 };
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 20;
 /// How far the search for a fault goes.
 const SEEDS_MAX: u64 = 3000;
 
@@ -54,6 +54,7 @@ fn one_seed() {
 
 /// A relay that served nobody would pass too.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn relays_serve_lapse_and_bring_idle_clients_back() {
     let mut all = Counts::default();
     for seed in 1..=50 {

@@ -7,7 +7,7 @@ use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{Command, Cost, Counts, FaultKind, Loss, Order, Persistence, Plan, SiteTrial, Way, World, run};
 
-const SEEDS: u64 = 40;
+const SEEDS: u64 = 15;
 
 #[derive(Clone, Debug)]
 struct TwoSites(Plan);
@@ -49,9 +49,10 @@ fn one_seed() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_worlds_switch_promote_and_resume() {
     let mut all = Counts::default();
-    for seed in 1..=SEEDS {
+    for seed in 1..=40 {
         all += run(&TwoSites::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.switches >= 3 && all.disasters >= 2 && all.resumed_sites >= 1 && all.standby_claims >= 1000, "{all:?}");

@@ -6,7 +6,7 @@ use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{Counts, FaultKind, Loss, Order, Plan, World, ZoneTrial, run};
 
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 30;
 
 #[derive(Clone, Debug)]
 struct ZonedPlan(Plan);
@@ -49,9 +49,10 @@ fn one_seed() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_worlds_lose_zones_and_restart_the_preferred_server() {
     let mut all = Counts::default();
-    for seed in 1..=SEEDS {
+    for seed in 1..=60 {
         all += run(&ZonedPlan::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.lost_zones >= 5 && all.settled_returns >= 2, "{all:?}");

@@ -701,6 +701,7 @@ fn stall_for(world: &mut World, rng: &mut base::rng::Rng, ms: u64) {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn an_hour_of_stalled_processes_leads_to_no_fail_over_and_hides_no_failure() {
     let mut world = settled(Plan::quiet(3, 3));
     let mut rng = base::rng::Rng::new(7);

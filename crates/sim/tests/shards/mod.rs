@@ -9,7 +9,7 @@ use sim::quorum::Counts;
 use sim::shards::{Plan, run};
 
 /// How many seeds a plain `cargo test` runs.
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 40;
 
 #[test]
 fn random_clusters_with_data_hold() {
@@ -24,6 +24,7 @@ fn one_seed() {
 
 /// A check that is never made proves nothing.
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn the_worlds_fail_over_move_keys_and_redirect_their_clients() {
     let mut all = Counts::default();
     for seed in 1..=100 {

@@ -144,6 +144,7 @@ fn a_key_shows_and_hides_the_details_of_a_failover() {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_terminal_of_any_size_is_drawn_or_told_what_is_missing() {
     let mut state = state(8);
     for help in [false, true] {
