@@ -11,7 +11,7 @@ use archive::{Name, Origin, Position};
 use client::feed::{Answer, Snapshot};
 use client::listing::Address;
 use client::tool::size;
-use client::{Failure, Info};
+use client::{Failure, Info, waiting};
 use crc_fast::{CrcAlgorithm, Digest};
 use std::time::{Duration, Instant};
 
@@ -66,13 +66,15 @@ fn await_commit(link: &Link, position: Position) -> Result<(), End> {
     }
     let (mut session, deadline) = (link.server.endpoint.open()?, Instant::now() + COMMIT_TIMEOUT);
     session.set_deadline(deadline + link.server.endpoint.timeout);
-    while !is_committed(&session.info(&["replication"])?, position) {
+    waiting::poll(Duration::from_millis(20), || {
+        if is_committed(&session.info(&["replication"])?, position) {
+            return Ok(Some(()));
+        }
         if Instant::now() > deadline || !link.hub.has_shard(link.post.shard) {
             return Err(End::Unusable("its snapshot has writes that the commit quorum has not committed".into()));
         }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
+        Ok(None)
+    })
 }
 
 /// Takes the snapshot that follows on the link.

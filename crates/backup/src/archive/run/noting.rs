@@ -5,6 +5,7 @@ use crate::archive::words::unknown_command;
 use archive::claim::RENEWAL_MS;
 use archive::note::Note;
 use archive::upkeep::Policy;
+use client::waiting;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -58,9 +59,6 @@ pub fn keep_note(hub: &Arc<Hub>, policy: Policy, mut predecessors: Vec<u64>) {
         if is_last {
             return hub.has_last_note.store(true, Ordering::Relaxed);
         }
-        let next_at = Instant::now() + pause;
-        while Instant::now() < next_at && !hub.is_stopping() {
-            std::thread::sleep(POLL);
-        }
+        waiting::holds_within(pause, POLL, || hub.is_stopping());
     }
 }

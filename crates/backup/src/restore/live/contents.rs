@@ -7,6 +7,7 @@ use super::target::Target;
 use base::text::quoted;
 use client::group::Primary;
 use client::listing::Address;
+use client::waiting;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -91,16 +92,11 @@ fn await_freeing(target: &mut Target) -> Result<(), LiveError> {
     let deadline = Instant::now() + target.patience();
     for primary in target.primaries() {
         target.ask(&primary.address, |link| {
-            loop {
+            waiting::poll(Duration::from_millis(20), || {
                 let memory = link.session.info(&["memory"])?;
-                if memory.number("maxmemory") == 0
-                    || memory.number("lazyfree_pending_objects") == 0
-                    || Instant::now() >= deadline
-                {
-                    return Ok(());
-                }
-                std::thread::sleep(Duration::from_millis(20));
-            }
+                let is_freed = memory.number("maxmemory") == 0 || memory.number("lazyfree_pending_objects") == 0;
+                Ok((is_freed || Instant::now() >= deadline).then_some(()))
+            })
         })?;
     }
     Ok(())

@@ -12,7 +12,7 @@ use client::group::{Layout, Primary};
 use client::listing::Address;
 use client::reply::Redirection;
 use client::topology::{Discovery, Role, Standing, Topology};
-use client::{Admission, Failure, Info, Refusal};
+use client::{Admission, Failure, Info, Refusal, waiting};
 use options::values::RdbDialect;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -417,15 +417,16 @@ impl Target {
 }
 
 fn lagging_replicas(link: &mut Link, position: &Position, deadline: Instant) -> std::result::Result<usize, Failure> {
-    loop {
+    waiting::poll(PAUSES.0, || {
         let (done, all) = position.replicated(&link.session.info(&["replication"])?);
         if done == all || Instant::now() >= deadline {
-            return Ok(all - done);
+            return Ok(Some(all - done));
         }
+
         // This only makes the replicas acknowledge at once, so the user need not have the right.
         _ = link.session.try_run("wait", &[all.to_string().as_bytes(), b"100"])?;
-        std::thread::sleep(PAUSES.0);
-    }
+        Ok(None)
+    })
 }
 
 /// The first error of each write, and the `INFO` after the last one.
