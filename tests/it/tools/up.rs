@@ -1,7 +1,7 @@
 //! `rekindle up`: a primary, its replicas and sentinels with one command.
 
 use crate::support::admission::admit;
-use crate::support::client::{bulk, text};
+use crate::support::client::{bulk, text, texts};
 use crate::support::session::{Terminal, expect};
 use crate::support::shell::Shell;
 use crate::support::waiting::Ending;
@@ -10,7 +10,6 @@ use resp::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 /// Starts `rekindle up` with its six processes on the ports from `first` on.
 pub fn up(first: u16, options: &[&str]) -> Command {
@@ -265,6 +264,17 @@ fn process_state(pid: &str) -> Option<char> {
     stat.rsplit(") ").next()?.chars().next()
 }
 
+/// How many replicas the sentinel on this port reaches, and has seen with a link to their primary.
+fn sees_linked_replicas(port: u16) -> usize {
+    let replicas = Client::tcp(port).unwrap().call(&["SENTINEL", "REPLICAS", "mymaster"]);
+    let is_linked = |replica: &&Value| {
+        let words = texts(replica);
+        let has = |name: &str, value: &str| words.chunks(2).any(|field| field == [name, value]);
+        has("flags", "slave") && has("master-link-status", "ok")
+    };
+    replicas.elements().iter().filter(is_linked).count()
+}
+
 #[test]
 fn keys_freeze_cut_off_hand_over_kill_restart_and_load() {
     if !have("script") {
@@ -313,11 +323,10 @@ fn keys_freeze_cut_off_hand_over_kill_restart_and_load() {
 
     let primary = || (port..port + 3).find(|port| is(*port, "master"));
     let before = primary();
-    // Sentinels refuse while they have not looked at all replicas; one presses it again then.
-    let handed_over = (0..10).any(|_| {
-        press("h");
-        holds_within(Duration::from_secs(2), || primary().is_some_and(|now| Some(now) != before))
-    });
+    // The first sentinel gets the request, and refuses it until it has seen a replica with a working link.
+    wait_until(PATIENCE, || sees_linked_replicas(sentinels) == 2);
+    press("h");
+    let handed_over = holds_within(PATIENCE, || primary().is_some_and(|now| Some(now) != before));
     assert!(handed_over, "{}", screen());
     wait_until(PATIENCE, || (port..port + 3).filter(|port| follows(*port)).count() == 2 && all_agree());
 
