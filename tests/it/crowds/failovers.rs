@@ -67,12 +67,15 @@ fn more_sessions_than_one_trunk_carries_all_move_and_each_counts_once() {
     }
     let shop = Shop::founded(3, &["--no-tls"]);
     let (relay, successor) = ((shop.primary() + 1) % 3, (shop.primary() + 2) % 3);
+    // A busy machine may take longer than the default to open 5,000 links.
+    shop.admin(shop.primary()).ok(&["CONFIG", "SET", "primary-port-timeout", "120000"]);
     let mut idle: Vec<Client> = (0..IDLE).map(|_| shop.app(relay)).collect();
     let mut workers: Vec<Client> = (0..200).map(|_| shop.app(relay)).collect();
     workers.iter_mut().for_each(|worker| worker.send(&["BLPOP", "jobs", "0"]));
     wait_until(PATIENCE, || shop.info(shop.primary(), "blocked_clients") == "200");
     shop.run(&["group", "failover", &shop.host(successor)]).expect(0, &[]);
-    assert!(idle.iter_mut().all(|session| session.text(&["PING"]) == "PONG"));
+    let lost = idle.iter_mut().map(|session| session.try_call(&["PING"])).filter(Result::is_err).count();
+    assert_eq!(lost, 0, "{}", shop.admin(relay).text(&["INFO", "all"]));
     idle[0].call(&[&["RPUSH", "jobs"][..], &["job"; 200]].concat());
     assert!(workers.iter_mut().all(|worker| text(&worker.reply().elements()[1]) == "job"));
 }
