@@ -2,7 +2,7 @@ name: Prepare
 description: Adds the programs that the scripts in .ci expect of a Debian 12 with Rust. The scripts install everything else.
 inputs:
   cache:
-    description: Whether to keep the crates, the tests' build of them and the installed tools between runs
+    description: Whether to keep the crates, their builds for the tests and the lints, and the installed tools between runs
     default: "false"
 runs:
   using: composite
@@ -33,5 +33,10 @@ runs:
           target/debug/.fingerprint
           target/debug/build
           target/debug/deps
+          target/lint/debug/.fingerprint
+          target/lint/debug/build
+          target/lint/debug/deps
+          target/lint-page
+          target/tmp/ecosystem-*
         # No older cache is taken in its place: Cargo deletes no old builds, so the cache would only grow.
         key: tests-${{ runner.arch }}-${{ steps.tools.outputs.rust }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', '.cargo/config.toml', '.ci/peers', '.ci/lint') }}
