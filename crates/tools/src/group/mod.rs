@@ -76,7 +76,7 @@ On a server's own machine, status needs neither: it reads /etc/rekindle.
 
 Exit status of status: 0 healthy, 1 a warning, 2 something critical, 3 nothing could be examined.
 Any other command exits with 0 when its job is done, and otherwise with 1. An interrupted one can be repeated.
-It waits until --timeout for a silent server whose answer it needs. After that, recover goes on without that server.")]
+It waits until --timeout for a silent server whose answer it needs. After that, recover continues without that server.")]
 pub struct Options {
     // For the help and the completions. `main` parses a subcommand by itself, since its exit statuses differ.
     #[command(subcommand)]
