@@ -58,7 +58,7 @@ impl Group {
         if layout == Layout::Sentinels {
             group.sentinels = Sentinel::group(&[Product::Ours; 3], &group.servers[0], 2);
             if change == Change::Kill {
-                group.sentinels.iter().for_each(Sentinel::use_short_timers);
+                Sentinel::all_use_short_timers(&group.sentinels);
             }
             group.sentinels.iter().for_each(Sentinel::hurry);
             group.settle();

@@ -90,7 +90,9 @@ fn a_primary_that_loses_its_disk_is_replaced_and_gets_the_data_back() {
 fn a_group_whose_machines_are_all_killed_elects_a_primary_with_every_write() {
     let (mut shop, mut writes) = written(PLAIN);
 
-    (0..3).for_each(|machine| shop.kill(machine));
+    for machine in 0..3 {
+        shop.kill(machine);
+    }
     shop.use_default_timers();
     shop.start_all();
 
@@ -119,7 +121,9 @@ fn the_voters_replace_a_dead_primary_by_priority_and_a_replica_that_does_not_vot
     group.0[0].ok(&["SET", "k", "v"]);
     group.wait_for(3, "following");
     group.0[0].kill();
-    group.0[1..].iter().for_each(|server| server.ok(&["CONFIG", "SET", "quorum-failover-after", "500"]));
+    for server in &group.0[1..] {
+        server.ok(&["CONFIG", "SET", "quorum-failover-after", "500"]);
+    }
     group.wait(|| group.0[2].client().try_call(&["APPEND", "k", ""]).is_ok_and(|reply| reply == resp::Value::Int(1)));
     group.wait(|| group.0[3].info("master_port") == group.0[2].port.to_string());
     assert_eq!((group.0[1].number("quorum_elections"), group.0[3].number("quorum_is_voter")), (0, 0));

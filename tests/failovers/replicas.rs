@@ -66,8 +66,10 @@ fn a_promoted_replica_keeps_its_own_replicas() {
     chain[1].follow(&chain[0]);
     chain[2].follow(&chain[1]);
     chain[2].wait_for_offset_of(&chain[0]);
-    let (middle, leaf) = (&chain[1], &chain[2]);
-    let (full, id) = (middle.number("sync_full"), chain[0].info("master_replid"));
+    let middle = &chain[1];
+    let leaf = &chain[2];
+    let full = middle.number("sync_full");
+    let id = chain[0].info("master_replid");
     middle.ok(&["SLAVEOF", "NO", "ONE"]);
     assert_eq!(middle.info("role"), "master");
     assert_eq!(middle.info("master_replid2"), id);

@@ -11,7 +11,9 @@ fn watched() -> (Group, Vec<Sentinel>) {
     admit(6);
     let group = Group::with_files("");
     let sentinels = Sentinel::group(&[Product::Ours; 3], &group.0[0], 2);
-    sentinels.iter().for_each(Sentinel::hurry);
+    for sentinel in &sentinels {
+        sentinel.hurry();
+    }
     group.0.iter().for_each(|server| wait_until(PATIENCE, || remembered(server, "sentinel ") == 3));
     (group, sentinels)
 }
@@ -33,11 +35,15 @@ fn sentinels_replace_a_killed_primary_which_returns_as_a_replica() {
     let (mut group, sentinels) = watched();
     let mut writes = Writes::to_key("list");
     writes.add(to(&group.0[0]));
-    group.0[1..].iter().for_each(|replica| replica.wait_for_offset_of(&group.0[0]));
+    for replica in &group.0[1..] {
+        replica.wait_for_offset_of(&group.0[0]);
+    }
 
     group.0[0].kill();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
-    sentinels.iter().for_each(|sentinel| _ = sentinel.wait_for_switch_from(group.0[0].port));
+    Sentinel::all_use_short_timers(&sentinels);
+    for sentinel in &sentinels {
+        _ = sentinel.wait_for_switch_from(group.0[0].port);
+    }
     wait_until(PATIENCE, || {
         to_primary(&group, &sentinels[0])(&["SET", "after", "1"]).is_some_and(|reply| reply.as_bytes() == Some(b"OK"))
     });
@@ -45,7 +51,9 @@ fn sentinels_replace_a_killed_primary_which_returns_as_a_replica() {
     // A further failover may lose a later write, but none that all servers had.
     group.0[0].restart();
     assert!(!writes.try_add(to(&group.0[0])), "{}", group.0[0].log());
-    group.0.iter().for_each(|server| writes.expect_kept(to(server)));
+    for server in &group.0 {
+        writes.expect_kept(to(server));
+    }
 }
 
 #[test]
@@ -62,7 +70,9 @@ fn a_coordinated_failover_loses_no_acknowledged_write() {
     writes.add(to_primary(&group, &sentinels[1]));
 
     group.wait_for_replicas(wait_for_switch(&group, &sentinels));
-    group.0.iter().for_each(|server| writes.expect_kept(to(server)));
+    for server in &group.0 {
+        writes.expect_kept(to(server));
+    }
 }
 
 #[test]
@@ -145,9 +155,11 @@ fn a_frozen_primary_acknowledges_queued_writes_only_if_it_was_not_replaced() {
     assert_eq!(client.reply(), resp::Value::Simple(b"OK".to_vec()));
     wait_until(PATIENCE, || sentinels.iter().all(|sentinel| sentinel.primary("last-ping-sent") == "0"));
     group.0[0].freeze();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     client.send(&["SET", "k", "lost"]);
-    sentinels.iter().for_each(|sentinel| _ = sentinel.wait_for_switch_from(group.0[0].port));
+    for sentinel in &sentinels {
+        _ = sentinel.wait_for_switch_from(group.0[0].port);
+    }
     group.0[0].thaw();
     let reply = client.try_reply();
     assert!(matches!(reply, Err(_) | Ok(resp::Value::Error(_))), "{reply:?}");

@@ -45,7 +45,8 @@ pub fn busy_group() -> (Group, Sentinel, Vec<u16>) {
 
     let mut client = group.0[0].client();
     for i in 0..300 {
-        let (db, key) = ((i % 3 * 4).to_string(), format!("private:{i}"));
+        let db = (i % 3 * 4).to_string();
+        let key = format!("private:{i}");
         client.ok(&["SELECT", &db]);
         client.call(&["GET", &key]);
         client.ok(&["SET", &key, "value", "PX", if i % 7 == 0 { "1" } else { "100000000" }][..3 + i % 2 * 2]);

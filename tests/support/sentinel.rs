@@ -85,6 +85,14 @@ impl Sentinel {
         self.ok(&["SENTINEL", "SET", NAME, "failover-timeout", "3000", "down-after-milliseconds", down_after]);
     }
 
+    /// Gives each of these sentinels the timers of [`Sentinel::use_short_timers`].
+    #[track_caller]
+    pub fn all_use_short_timers(sentinels: &[Self]) {
+        for sentinel in sentinels {
+            sentinel.use_short_timers();
+        }
+    }
+
     /// Its file as it is now.
     pub fn file(&self) -> String {
         std::fs::read_to_string(self.folder.file("sentinel.conf")).unwrap()

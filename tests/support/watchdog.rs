@@ -41,7 +41,7 @@ pub fn is_test_thread() -> bool {
     thread::current().name().is_some_and(|name| name.contains("::"))
 }
 
-/// Runs `wait`, which waits for other tests. The clock of the calling test stands still meanwhile, and then starts anew.
+/// Runs `wait`, which waits for other tests. The clock of the calling test is paused meanwhile, and then restarts.
 #[allow(dead_code, reason = "the tests of the crates do not wait for each other")]
 pub fn unwatched(wait: impl FnOnce()) {
     watch();

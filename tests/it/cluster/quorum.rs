@@ -363,13 +363,17 @@ fn a_forced_shard_serves_with_its_spares_and_the_old_side_joins_it() {
     }
     nodes.settle();
     wait_for(&nodes[0], "SET k before", "OK");
-    [0, 1].into_iter().for_each(|at| nodes[at].freeze());
+    for at in [0, 1] {
+        nodes[at].freeze();
+    }
     for spare in [3, 4] {
         wait_for(&nodes[2], "REPLICAOF NO ONE FORCE PREVIEW", &format!(":{} has the data", nodes[spare].port));
     }
     wait_for(&nodes[2], "REPLICAOF NO ONE FORCE ANYWAY", "OK");
     wait_for(&nodes[2], "SET k forced", "OK");
-    [0, 1].into_iter().for_each(|at| nodes[at].thaw());
+    for at in [0, 1] {
+        nodes[at].thaw();
+    }
     [0, 1].into_iter().for_each(|at| nodes.wait_for_replica(at, 2));
     nodes.settle();
     wait_for(&nodes[2], "GET k", "forced");

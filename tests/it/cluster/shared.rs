@@ -315,12 +315,16 @@ fn a_shard_with_a_commit_quorum_confirms_only_what_it_has_committed() {
     let mut nodes = shards(&ON);
     ok(&nodes[0], "ACL SETUSER app");
     let [primary, first, second] = members(1);
-    [first, second].into_iter().for_each(|at| nodes[at].freeze());
+    for at in [first, second] {
+        nodes[at].freeze();
+    }
     let mut client = nodes[0].client();
     client.send(&["ACL", "DELUSER", "app"]);
     wait_until(PATIENCE, || !has_user(&nodes[2], "app") && nodes[primary].number("quorum_held_bytes") > 0);
     assert_eq!(nodes[0].number("blocked_clients"), 1);
-    [first, second].into_iter().for_each(|at| nodes[at].thaw());
+    for at in [first, second] {
+        nodes[at].thaw();
+    }
     assert_eq!(flat(&client.reply()), "1");
     fail_over(&nodes, members(1), first, "");
     wait_for_voters(&nodes, first);

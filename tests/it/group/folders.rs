@@ -83,7 +83,8 @@ fn a_copy_from_before_the_founding_writes_no_file_without_its_zone() {
 
 #[test]
 fn a_server_outside_a_founded_group_gets_no_password_of_its_folder() {
-    let (shop, other) = (Shop::founded(3, &["--no-tls"]), ours(&[]));
+    let shop = Shop::founded(3, &["--no-tls"]);
+    let other = ours(&[]);
     other.ok(&["ACL", "SETUSER", "admin", "on", "nopass", "allcommands"]);
     shop.run(&["cli", "-p", &other.port.to_string(), "acl", "whoami"]).expect(0, &["default"]);
     let (host, url) = (format!("127.0.0.1:{}", other.port), "shop/admin/app.url");

@@ -301,7 +301,8 @@ fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
 fn the_passwords_of_the_local_users_are_changed_while_the_group_serves() {
     // `printf old | sha256sum`
     let hash = "cba06b5736faf67e54b07b561eae94395e774c517a7d910a54369e1263ccfbd4  -\n";
-    let (mut shop, new) = (Shop::founded(3, PLAIN), [("server", "between-us"), ("admin", "old")]);
+    let mut shop = Shop::founded(3, PLAIN);
+    let new = [("server", "between-us"), ("admin", "old")];
     let former = new.map(|(user, _)| (user, shop.read(&format!("{user}.password")).trim().to_owned()));
     for (machine, (user, password)) in (0..3).flat_map(|machine| new.map(|login| (machine, login))) {
         let (port, rule) = (shop.port(machine).to_string(), format!(">{password}"));

@@ -66,7 +66,8 @@ fn move_in(shop: &Shop, old: &str, client: Client, others: &'static [&str], logi
 }
 
 fn moves_under_writers(product: Product) {
-    let (shop, mut old) = (Shop::founded(3, &[]), source(product));
+    let shop = Shop::founded(3, &[]);
+    let mut old = source(product);
     fill(&old, 300, 1);
     old.text(&["FUNCTION", "LOAD", LIBRARY]);
     move_in(&shop, &address(&old), old.client(), &MIXED, &[]);
@@ -91,7 +92,8 @@ fn the_newest_products_move_into_a_group() {
 
 #[test]
 fn a_server_with_a_password_moves_after_an_earlier_copy_while_a_machine_is_down() {
-    let (mut shop, old) = (Shop::founded(3, &[]), source(old_product()));
+    let mut shop = Shop::founded(3, &[]);
+    let old = source(old_product());
     shop.kill(2);
     let (mut client, from) = (old.client(), address(&old));
     client.ok(&["CONFIG", "SET", "requirepass", "old-password"]);
@@ -115,7 +117,8 @@ fn a_server_with_a_password_moves_after_an_earlier_copy_while_a_machine_is_down(
 
 #[test]
 fn a_move_that_is_refused_or_fails_behind_the_fence_leaves_the_source_writable() {
-    let (shop, old) = (Shop::founded(3, &["--no-tls"]), source(old_product()));
+    let shop = Shop::founded(3, &["--no-tls"]);
+    let old = source(old_product());
     let from = address(&old);
     let mut sentinel = old.client();
     sentinel.call(&["SUBSCRIBE", "__sentinel__:hello"]);

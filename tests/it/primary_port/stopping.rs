@@ -95,5 +95,7 @@ fn a_stopping_relay_serves_the_connections_that_the_kernel_has_accepted() {
     for session in &mut sessions {
         assert_eq!([session.text(&["PING"]), session.text(&["PING"])], ["PONG", "PONG"]);
     }
-    sessions.iter_mut().for_each(assert_cut);
+    for session in &mut sessions {
+        assert_cut(session);
+    }
 }

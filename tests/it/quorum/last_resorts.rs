@@ -73,10 +73,14 @@ fn the_abandoned_voters_join_the_forced_group_and_keep_a_copy() {
     group.wait(|| fs::read_to_string(voter_file(&group.0[2])).unwrap().contains("\nabandoned "));
 
     // While the far side is frozen, home cannot know, and takes a write.
-    far.iter().for_each(|at| group.0[*at].freeze());
+    for at in far {
+        group.0[at].freeze();
+    }
     group.0[..2].iter_mut().for_each(Server::restart);
     write(&group, &home, "k", "only at home");
-    far.iter().for_each(|at| group.0[*at].thaw());
+    for at in far {
+        group.0[at].thaw();
+    }
     group.wait(|| group.0.iter().all(|server| has(server, "k", "forced")));
     for server in &group.0[..2] {
         assert_eq!(open_first_copy(server).text(&["GET", "k"]), "only at home");

@@ -61,7 +61,7 @@ impl Gate {
 
 impl State {
     fn admit(&self, piece: &Piece) {
-        // The exemption is read first: once the bytes are counted, the test may go on and admit others.
+        // The exemption is read first: once the bytes are counted, the test may continue and admit others.
         let is_exempt = piece.bytes.is_empty() || self.admits_others.load(SeqCst);
         let end = self.passed.fetch_add(piece.bytes.len(), SeqCst) + piece.bytes.len();
         piece.hold_while(|| !is_exempt && end > self.limit.load(SeqCst));

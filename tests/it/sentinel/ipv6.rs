@@ -12,10 +12,14 @@ fn a_group_fails_over_on_ipv6() {
     let port = primary.port.to_string();
     let follower = |more: &[&str]| ours(&[&["--bind", "127.0.0.1", "::1", "--replicaof", "::1", &port], more].concat());
     let replicas = [follower(&["--replica-announce-ip", "::1", "--replica-priority", "1"]), follower(&[])];
-    replicas.iter().for_each(|replica| replica.wait_for_link());
+    for replica in &replicas {
+        replica.wait_for_link();
+    }
     let lines = format!("sentinel monitor {NAME} ::1 {port} 2\nsentinel down-after-milliseconds {NAME} 1000\n");
     let sentinels = [(); 3].map(|()| Sentinel::start(Product::Ours, &lines));
-    sentinels.iter().for_each(|sentinel| sentinel.wait_to_know(2, 2));
+    for sentinel in &sentinels {
+        sentinel.wait_to_know(2, 2);
+    }
     assert!(sentinels[0].list("SENTINELS").iter().all(|other| other["ip"] == "::1"));
     primary.kill();
     assert_eq!(sentinels[0].wait_for_switch_from(primary.port), replicas[0].port);

@@ -26,7 +26,7 @@ fn servers_that_share_a_folder_each_remember_their_sentinels() {
     wait_until(PATIENCE, || files().filter(|path| fs::read_to_string(path).is_ok_and(knows_all)).count() == 3);
     let old = group.0[0].port;
     group.0[0].shutdown(&[]);
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let new = sentinels[0].wait_for_switch_from(old);
     sentinels.iter().for_each(|sentinel| wait_until(PATIENCE, || sentinel.primary_port() == new));
     group.0[0].restart();
@@ -179,7 +179,7 @@ fn a_former_primary_that_stopped_properly_keeps_no_copy() {
     let (mut group, sentinels, ..) = group_and_backup(&["--save", "3600 1", "--repl-backlog-size", "16kb"]);
     let old = group.0[0].port;
     group.0[0].shutdown(&[]);
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let new = group.number_of(sentinels[0].wait_for_switch_from(old));
     wait_until(PATIENCE, || group.0[new].text(&["SET", "k", &"v".repeat(1 << 20)]) == "OK");
     group.0[0].restart();

@@ -40,7 +40,7 @@ fn restart_in_turn(products: [Product; 3]) {
         group.0[0].call(&["EVAL", fill, "0", &thousand.to_string()]);
     }
     let mut sentinels = Sentinel::group(&products, &group.0[0], 2);
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let pace = Pace::PerSecond(from_environment("RESTART_RATE", 1200).into());
     let writer = Load::of_keys(pace, "key:", Reconnecting::among(group.0.iter().map(|s| s.port).collect()));
     writer.wait_for_more(2000);
@@ -67,7 +67,7 @@ fn a_primary_that_was_replaced_asks_the_sentinels_that_it_remembers() {
     group.0[0].ok(&["SET", "k", "1"]);
     let old = group.0[0].port;
     group.0[0].kill();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let new = group.number_of(sentinels[0].wait_for_switch_from(old));
     sentinels.iter().for_each(|sentinel| wait_until(PATIENCE, || sentinel.primary_port() == group.0[new].port));
     // It is still configured as a primary, and never answers as one.

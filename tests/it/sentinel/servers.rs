@@ -18,7 +18,9 @@ fn watched(sentinels: Product) -> Option<(Vec<Server>, Vec<Sentinel>)> {
     }
     let servers = Group::start(Product::Ours, 2, &[]).0;
     servers[0].ok(&["SET", "k", "0"]);
-    servers[1..].iter().for_each(|replica| replica.wait_for_offset_of(&servers[0]));
+    for replica in &servers[1..] {
+        replica.wait_for_offset_of(&servers[0]);
+    }
     let sentinels = Sentinel::group(&[sentinels; 3], &servers[0], 2);
     Some((servers, sentinels))
 }
@@ -54,7 +56,7 @@ fn wait_for_return(old: &Server, new: &Server) {
 fn a_killed_primary(sentinels: Product) {
     let Some((mut servers, sentinels)) = watched(sentinels) else { return };
     servers[0].kill();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let new = wait_for_failover(&servers, &sentinels);
     assert_eq!(servers[new].number("sync_full"), 0, "the other replica goes on without a copy");
     servers[0].restart();
@@ -64,7 +66,7 @@ fn a_killed_primary(sentinels: Product) {
 fn a_stopped_primary(sentinels: Product) {
     let Some((servers, sentinels)) = watched(sentinels) else { return };
     servers[0].freeze();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let new = wait_for_failover(&servers, &sentinels);
     assert_eq!(servers[new].number("sync_full"), 0, "the other replica goes on without a copy");
     servers[0].thaw();
@@ -146,7 +148,7 @@ fn priorities_and_announcements(sentinels: Product) {
         assert_eq!(sentinel.primary("runid"), primary.info("run_id"));
     }
     primary.kill();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     for sentinel in &sentinels {
         wait_until(FAILOVER, || sentinel.primary_port() == last.port);
         let addr = sentinel.client().call(&["SENTINEL", "get-master-addr-by-name", NAME]);
@@ -175,7 +177,7 @@ fn a_primary_that_comes_back_asks(sentinels: Product) {
     let Some((mut servers, sentinels)) = watched(sentinels) else { return };
     let hint = hint(&sentinels.iter().map(|s| s.port).collect::<Vec<_>>());
     servers[0].kill();
-    sentinels.iter().for_each(Sentinel::use_short_timers);
+    Sentinel::all_use_short_timers(&sentinels);
     let new = wait_for_failover(&servers, &sentinels);
     // It is configured as a primary, and never answers as one.
     let port = servers[0].port.to_string();

@@ -108,7 +108,8 @@ fn a_rotation_under_sentinels_gives_no_error_and_a_failover_follows() {
     let primary = &group.0[0];
     // Now even the shortest loss of a link is an error for the clients.
     primary.ok(&["CONFIG", "SET", "min-replicas-to-write", "2", "min-replicas-max-lag", "60"]);
-    let (load, before) = (count_up(vec![primary.port]), syncs(primary));
+    let load = count_up(vec![primary.port]);
+    let before = syncs(primary);
 
     add_new(primary);
     sentinels.iter().for_each(|sentinel| add_new(sentinel));
@@ -150,7 +151,8 @@ fn a_rotation_in_a_quorum_gives_no_error_through_primary_port_and_a_failover_fol
         member(&[&options[..], &["--primary-port", &ports[number].to_string()], role].concat())
     }));
     let primary = &voters.0[voters.settle(3)];
-    let (load, before) = (count_up(ports.into()), syncs(primary));
+    let load = count_up(ports.into());
+    let before = syncs(primary);
 
     add_new(primary);
     assert!(remove_old(primary).contains("would lock out"));

@@ -197,7 +197,9 @@ pub fn join_an_earlier_save(archive: &mut Archive) -> bool {
     let Some(server) = super::redis(&["--repl-diskless-sync", "no", "--rdb-key-save-delay", "500000"]) else {
         return false;
     };
-    (0..10).for_each(|number| server.ok(&["SET", &format!("old:{number}"), "1"]));
+    for number in 0..10 {
+        server.ok(&["SET", &format!("old:{number}"), "1"]);
+    }
     // Another reader starts the save, and the archiver joins it.
     let mut reader = server.client();
     reader.ok(&["REPLCONF", "capa", "eof", "capa", "psync2"]);

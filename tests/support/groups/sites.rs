@@ -47,7 +47,9 @@ impl Sites {
 
     pub fn start(&mut self, machines: &[usize]) {
         for &machine in machines {
-            let (port, announced, source) = (self.real_ports[machine], self.shop.port(machine), source_of(machine / 3));
+            let port = self.real_ports[machine];
+            let announced = self.shop.port(machine);
+            let source = source_of(machine / 3);
             let options = format!(
                 "--port {port} --replica-announce-port {announced} --primary-port {} --admin-port {} --bind-source-addr {source}",
                 announced + 1,

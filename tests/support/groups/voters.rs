@@ -62,11 +62,15 @@ impl Voters {
 
     /// Freezes the replicas of the first server.
     pub fn freeze_replicas(&self) {
-        self.0[1..].iter().for_each(Server::freeze);
+        for server in &self.0[1..] {
+            server.freeze();
+        }
     }
 
     pub fn thaw_replicas(&self) {
-        self.0[1..].iter().for_each(Server::thaw);
+        for server in &self.0[1..] {
+            server.thaw();
+        }
     }
 }
 
