@@ -132,11 +132,13 @@ impl Clients {
     }
 
     /// The client at `key`, if it is still there.
+    #[inline]
     pub fn get(&self, key: ClientKey) -> Option<&Client> {
         self.slab.get(key.0 as usize).map(|c| &**c)
     }
 
     /// The client at `key`, if it is still there.
+    #[inline]
     pub fn get_mut(&mut self, key: ClientKey) -> Option<&mut Client> {
         self.slab.get_mut(key.0 as usize).map(|c| &mut **c)
     }
