@@ -1,5 +1,6 @@
 //! What the log says when the process is hit by a signal that ends it, or panics; and of threads, on demand.
 
+use crate::support::admission::admit_whole_core;
 use crate::support::{PATIENCE, ours, wait_until};
 use std::os::unix::process::ExitStatusExt;
 
@@ -7,6 +8,7 @@ const DONE: &str = "------ STACK TRACE DONE ------";
 
 #[test]
 fn a_signal_of_a_crash_is_reported_with_all_stacks() {
+    admit_whole_core();
     for (name, number) in [("SEGV", 11), ("BUS", 7), ("ABRT", 6)] {
         let mut server = ours(&[]);
         // A thread gives itself its name when it first runs.
@@ -31,6 +33,7 @@ fn a_signal_of_a_crash_is_reported_with_all_stacks() {
 
 #[test]
 fn a_crash_of_its_own_names_the_command_that_ran() {
+    admit_whole_core();
     let mut server = ours(&["--enable-debug-command", "yes"]);
     let mut client = server.client();
     client.send(&["DEBUG", "SEGFAULT"]);
@@ -51,6 +54,7 @@ fn crashes_are_not_reported_where_that_is_switched_off() {
 
 #[test]
 fn a_panic_is_reported() {
+    admit_whole_core();
     let mut server = ours(&["--enable-debug-command", "yes"]);
     let mut client = server.client();
     client.send(&["DEBUG", "ASSERT"]);
@@ -63,6 +67,7 @@ fn a_panic_is_reported() {
 
 #[test]
 fn stacks_on_demand_do_no_harm() {
+    admit_whole_core();
     let server = ours(&["--enable-debug-command", "yes"]);
     let mut sleeper = server.client();
     sleeper.send(&["DEBUG", "SLEEP", "2"]);

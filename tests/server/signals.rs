@@ -1,5 +1,6 @@
 //! What each signal does to a server, a sentinel and a daemon, beside what it does to Redis.
 
+use crate::support::admission::admit_whole_core;
 use crate::support::sentinel::Sentinel;
 use crate::support::{Killed, PATIENCE, Product, Server, holds_within, ours, products, wait_until};
 use std::process::Command;
@@ -92,6 +93,7 @@ fn check(server: &mut Server, signal: &str, expected: Does) {
 
 #[test]
 fn no_signal_ends_a_server_unsaved_but_kill() {
+    admit_whole_core();
     for product in products() {
         let mut server = Server::prepare(product, &["--save", "3600 1"]);
         server.own_group = true;
@@ -121,6 +123,7 @@ fn no_signal_ends_a_server_unsaved_but_kill() {
 
 #[test]
 fn a_sentinel_takes_signals_as_a_server_does() {
+    admit_whole_core();
     let mut sentinel = Sentinel::prepare(Product::Ours, "sentinel monitor m 127.0.0.1 1 1\n");
     sentinel.own_group = true;
     for (signal, does, _) in SIGNALS {

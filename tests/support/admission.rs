@@ -83,6 +83,11 @@ pub fn admit(servers: usize) {
     });
 }
 
+/// Admits a test whose server computes for seconds under a deadline of its own, as when it reports its stacks.
+pub fn admit_whole_core() {
+    admit(SERVERS_PER_CORE);
+}
+
 /// Admits one more server of the calling test.
 pub fn count_server() {
     let started = SHARE.with_borrow_mut(|share| {

@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 /// Bounds waiting for a reply, and for the server to take any bytes of a request.
-const REPLY_LIMIT: Duration = Duration::from_secs(30);
+const REPLY_LIMIT: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
 enum Socket {

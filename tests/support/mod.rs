@@ -50,10 +50,11 @@ thread_local! {
 }
 
 /// Looks every few milliseconds whether `condition` holds, for `limit` at most; whether it came to hold.
+/// A limit of [`PATIENCE`] or more grows on an overloaded machine.
 ///
 /// The test thereby asks to repeat the condition's commands, so [`Server::call`] may resend them.
 pub fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> bool {
-    let deadline = Instant::now() + limit;
+    let began = Instant::now();
     loop {
         let asked = Instant::now();
         let was_polling = IS_POLLING.replace(true);
@@ -63,7 +64,7 @@ pub fn holds_within(limit: Duration, mut condition: impl FnMut() -> bool) -> boo
         if holds {
             return true;
         }
-        if Instant::now() > deadline {
+        if waiting::is_late(began.elapsed(), limit) {
             return false;
         }
 

@@ -11,6 +11,25 @@ use std::time::Duration;
 /// Bounds a wait in which nothing at all happens.
 pub const SILENCE_LIMIT: Duration = PATIENCE.saturating_mul(3);
 
+/// So many threads that want a core are normal for the tests.
+const USUAL_LOAD_PER_CORE: f64 = 4.0;
+/// An overloaded machine multiplies a limit by at most this.
+const STRETCH_MAX: f64 = 5.0;
+
+/// Whether a wait has passed its limit. A limit of [`PATIENCE`] or more only guards against a hang, so it grows with
+/// the machine's load. A longer fixed limit would not do: the product's timers could then hide a fault on any machine.
+pub fn is_late(waited: Duration, limit: Duration) -> bool {
+    if waited <= limit || limit < PATIENCE {
+        return waited > limit;
+    }
+
+    let averages = std::fs::read_to_string("/proc/loadavg").unwrap();
+    let load: f64 = averages.split(' ').next().unwrap().parse().unwrap();
+    let cores = std::thread::available_parallelism().unwrap().get() as f64;
+    let stretch = (load / cores / USUAL_LOAD_PER_CORE).clamp(1.0, STRETCH_MAX);
+    waited > limit.mul_f64(stretch)
+}
+
 /// A connection to a port of this machine, whose reads and writes fail after [`SILENCE_LIMIT`].
 #[track_caller]
 pub fn connection(port: u16) -> TcpStream {
