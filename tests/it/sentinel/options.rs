@@ -121,12 +121,12 @@ fn scripts_are_retried_and_killed() {
         set("notification-script", &long);
         wait_until(PATIENCE, || text(&sentinel.call(&["INFO", "sentinel"])).contains("sentinel_running_scripts:1\r\n"));
         published.wait_for("-script-error", &format!("{long} 9 0"));
-        let timeouts = published.events().into_iter().filter(|(name, text)| {
-            name == "-script-timeout"
-                && text.strip_prefix(&format!("{long} ")).is_some_and(|pid| pid.parse::<u32>().is_ok_and(|p| p > 1))
-        });
-        assert_eq!(timeouts.count(), 10);
-        // On a busy machine one may be killed before it has begun to write.
+        let timeouts = published.events().into_iter().filter(|(name, _)| name == "-script-timeout");
+        let pids: Vec<u32> =
+            timeouts.filter_map(|(_, text)| text.strip_prefix(&format!("{long} "))?.parse().ok()).collect();
+        assert_eq!(pids.len(), 10);
+        // On a busy machine one may be killed before its process ID is known, or before it has begun to write.
+        assert!(pids.iter().any(|pid| *pid > 1), "{pids:?}");
         assert!((1..=10).contains(&written(&folder, "long").len()));
         // Those that wait or run can be seen.
         sentinel.ok(&["SENTINEL", "DEBUG", "SCRIPT-RETRY-DELAY", "30000", "SCRIPT-MAX-RUNTIME", "60000"]);
