@@ -111,7 +111,8 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        if path.is_dir() { Ok(()) } else { fs::create_dir(path) }
+        // The shards of a machine start together and share a folder, so a check beforehand would race.
+        fs::create_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) })
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
@@ -232,5 +233,35 @@ impl persist::Sink for BackgroundFile {
     fn write(&mut self, bytes: &[u8]) -> Result<(), persist::SinkError> {
         sys::scheduling::preemption_point();
         persist::Sink::write(&mut self.0, bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn several_creators_of_one_folder_all_succeed() {
+        let root = std::env::temp_dir().join(format!("rekindle-creators-{}", std::process::id()));
+        RealDisk.create_dir(&root).unwrap();
+
+        let start = std::sync::Barrier::new(4);
+        let count_failures = || {
+            let create = |number: u32| {
+                start.wait();
+                RealDisk.create_dir(&root.join(number.to_string()))
+            };
+            (0..200).map(create).filter(Result::is_err).count()
+        };
+        let failures = std::thread::scope(|scope| {
+            [(); 4].map(|()| scope.spawn(count_failures)).map(|thread| thread.join().unwrap())
+        });
+
+        fs::write(root.join("file"), "").unwrap();
+        let over_file = RealDisk.create_dir(&root.join("file"));
+        fs::remove_dir_all(&root).unwrap();
+
+        assert_eq!(failures, [0; 4]);
+        assert!(over_file.is_err());
     }
 }
