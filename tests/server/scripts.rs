@@ -480,7 +480,8 @@ fn who_waits_for_a_pause_or_a_script_is_served_in_the_order_of_coming() {
 
 #[test]
 fn what_was_sent_during_a_script_is_run_though_its_client_has_gone() {
-    let server = ours(&[]);
+    // A request that gets BUSY does not run, and on a busy machine the script outlasts the default threshold.
+    let server = ours(&["--busy-reply-threshold", "600000"]);
     let mut busy = server.client();
     busy.send(&["EVAL", "for i = 1, 30000000 do end return 1", "0"]);
     let mut gone = server.client();
