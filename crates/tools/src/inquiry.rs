@@ -1,8 +1,9 @@
 //! How `group` and `init --renew` ask servers that may be slow, frozen or off.
 //!
-//! A tool cannot tell these apart, and a machine that is off must not hold up each look at the group. So a look gives a
-//! server only a moment, but one question to that server stays open until `--timeout`. If that question gets an answer,
-//! the next look waits long enough for the server. The caller decides whether it can do without a silent server.
+//! A tool cannot tell these apart, and a machine that is off must not hold up each look at the group. So one look gives
+//! a server a moment, and later looks do not wait for it. One question to that server stays open until `--timeout`, and
+//! others are repeated. If any gets an answer, the next look waits long enough for the server. The caller decides whether
+//! it can do without a silent server.
 
 use crate::wording::{list, progress};
 use client::health::name_of;
@@ -20,7 +21,7 @@ use std::{io, thread};
 
 /// The default of `--timeout`.
 pub const PATIENCE: Duration = Duration::from_secs(60);
-/// How long a look waits for a server that is not known to be slow. Each look takes this long while a machine is off.
+/// How long a look waits for a server that is not known to be slow. A machine that is off costs a command this time once.
 pub const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// The pause between two looks.
 pub const PAUSE: Duration = Duration::from_millis(100);
@@ -41,6 +42,8 @@ struct Pace {
     took: Duration,
     /// When the first question was asked that has had no answer.
     unanswered_since: Option<Instant>,
+    /// When the last question was asked.
+    asked_at: Option<Instant>,
     /// A question is open that may last until `--timeout`.
     has_patient_question: bool,
     /// The operator has been told that the tool waits for this server.
@@ -59,13 +62,27 @@ struct Limits {
 impl Pace {
     /// Only one question is patient. The others are new attempts, which find a returning machine sooner than TCP's retries do.
     fn begin_question(&mut self, now: Instant, patience: Duration) -> Limits {
-        let awaited = (self.took * SLOWDOWN_MAX).min(patience).max(ANSWER_TIME);
+        let awaited = if self.is_silent(now) {
+            Duration::ZERO
+        } else {
+            (self.took * SLOWDOWN_MAX).min(patience).max(ANSWER_TIME)
+        };
         let is_patient = !self.has_patient_question;
 
         self.took = Duration::ZERO;
         self.unanswered_since.get_or_insert(now);
+        self.asked_at = Some(now);
         self.has_patient_question = true;
         Limits { awaited, is_patient }
+    }
+
+    fn is_silent(&self, now: Instant) -> bool {
+        self.is_overdue(now, ANSWER_TIME)
+    }
+
+    /// Looks follow each other quickly, so a silent server gets a new question only when the last one has had its time.
+    fn is_question_due(&self, now: Instant) -> bool {
+        !self.is_silent(now) || self.asked_at.is_none_or(|asked_at| now - asked_at >= ANSWER_TIME)
     }
 
     /// `took` is `None` if the server has stayed silent. A refusal is an answer too.
@@ -206,7 +223,7 @@ impl Inquiry {
         let mut prompt = Vec::new();
         let mut slow = Vec::new();
         for (question, open) in questions.iter().zip(&all) {
-            let outcome = receive(open, ANSWER_TIME);
+            let outcome = receive(open, open.awaited.min(ANSWER_TIME));
             if outcome.is_none() && open.awaited > ANSWER_TIME {
                 slow.push(&question.address);
             }
@@ -221,10 +238,13 @@ impl Inquiry {
 
     fn open(&self, question: &Question, name: Option<&str>) -> Open {
         let began = Instant::now();
-        let limits = self.paces.of(&question.address, |pace| pace.begin_question(began, self.patience));
-        let discovery = self.discovery_within(if limits.is_patient { self.patience } else { limits.awaited });
-
         let (sender, outcome) = mpsc::channel();
+        let begin = |pace: &mut Pace| pace.is_question_due(began).then(|| pace.begin_question(began, self.patience));
+        let Some(limits) = self.paces.of(&question.address, begin) else {
+            return Open { awaited: Duration::ZERO, outcome };
+        };
+
+        let discovery = self.discovery_within(if limits.is_patient { self.patience } else { limits.awaited });
         let ask = {
             let sender = sender.clone();
             let paces = self.paces.clone();
@@ -295,6 +315,22 @@ mod tests {
             // A slow server that has then gone off holds up only one look.
             assert_eq!(pace.begin_question(Instant::now(), patience).awaited, secs(2), "{took:?}");
         }
+    }
+
+    #[test]
+    fn a_silent_server_holds_up_only_the_first_look_and_is_asked_every_two_seconds() {
+        let began = Instant::now();
+        let mut pace = Pace::default();
+        assert_eq!(pace.begin_question(began, PATIENCE).awaited, secs(2));
+
+        assert!(pace.is_question_due(began + secs(2)));
+        let second = pace.begin_question(began + secs(2), PATIENCE);
+        assert_eq!(second.awaited, Duration::ZERO);
+        assert_eq!([3, 4].map(|seconds| pace.is_question_due(began + secs(seconds))), [false, true]);
+
+        pace.end_question(second, Some(Duration::from_millis(3)));
+        assert!(pace.is_question_due(began + secs(3)));
+        assert_eq!(pace.begin_question(began + secs(3), PATIENCE).awaited, secs(2));
     }
 
     #[test]

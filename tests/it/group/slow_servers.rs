@@ -114,7 +114,9 @@ fn one_frozen_machine_holds_up_neither_the_verdict_nor_a_command_that_can_do_wit
         (&["group", "failover"], "is the primary now"),
         (&["group", "remove", &frozen], "is removed"),
     ] {
+        let began = Instant::now();
         shop.run(&[words, &["--timeout", "600"]].concat()).expect(0, &[text]);
+        expect_within(Duration::from_secs(6), began.elapsed(), &words.join(" "));
     }
 }
 
