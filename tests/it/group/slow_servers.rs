@@ -121,6 +121,23 @@ fn one_frozen_machine_holds_up_neither_the_verdict_nor_a_command_that_can_do_wit
 }
 
 #[test]
+fn the_verdict_knows_what_the_others_have_noticed_while_it_waited_for_a_frozen_machine() {
+    let shop = Shop::founded(3, &["--no-tls"]);
+    freeze(&shop, 2);
+
+    let printed = shop.run(&["group"]).expect(1, &["degraded"]).printed;
+    assert!(!printed.contains("survives the loss of 1"), "{printed}");
+}
+
+#[test]
+fn the_verdict_does_not_deny_a_group_that_only_a_silent_server_may_have() {
+    let shop = unfounded(&[]);
+    freeze(&shop, 2);
+
+    shop.run(&["group"]).expect(2, &["not founded, or only on servers that do not answer"]);
+}
+
+#[test]
 fn recover_waits_for_silent_servers_and_then_goes_on_without_them() {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let shop = Shop::founded(3, &["--no-tls"]);

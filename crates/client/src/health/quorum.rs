@@ -110,8 +110,11 @@ fn not_founded(topology: &Topology, servers: &[Member], found: &mut Findings) {
     } else {
         (Critical, "so the servers serve no data")
     };
-    let reason = format!("The commit quorum is not founded, {effect}.");
-    found.add(severity, "quorum-not-founded", &nodes, &reason, &cure).summarize("Not founded");
+
+    // A silent server may be the only one that has the group.
+    let doubt = if topology.silent().is_empty() { "" } else { ", or only on servers that do not answer" };
+    let reason = format!("The commit quorum is not founded{doubt}, {effect}.");
+    found.add(severity, "quorum-not-founded", &nodes, &reason, &cure).summarize(format!("Not founded{doubt}"));
 }
 
 /// Reports a commit quorum that nobody leads.

@@ -204,7 +204,8 @@ impl fmt::Display for Error {
                     write!(f, "no progress for {} s: ", time.as_secs())?;
                 }
                 let stop = if pending.text().ends_with('?') { "" } else { "." };
-                f.write_str(format!("{}{stop}\n{advice}", pending.text()).trim_end())
+                let slow = if pending.awaited().is_empty() { "" } else { "If the servers are only slow, raise --timeout. " };
+                f.write_str(format!("{}{stop}\n{slow}{advice}", pending.text()).trim_end())
             }
             Self::Denied(machine, refusal) => write!(f, "on {}, {refusal}", name(machine)),
             Self::Unreadable(machine, subject) => write!(f, "{} does not tell {subject}", name(machine)),

@@ -2,6 +2,7 @@
 
 use super::error::Error;
 use crate::findings::{self, number, object, string};
+use crate::inquiry::ANSWER_TIME;
 use base::shard::ShardNumber;
 use base::text::as_line;
 use client::access::GroupAccess;
@@ -77,7 +78,7 @@ pub fn run(options: &Options) -> Result<u8, Error> {
     };
     let discovery = discovery.map_err(Error::Access)?;
 
-    let topology = discovery.discover().map_err(Error::Discovery)?;
+    let topology = confirm(&discovery, discovery.discover().map_err(Error::Discovery)?);
     let set_up = crate::set_up::read(options.group.folder().as_ref(), &discovery, &topology);
     let health = Health::against(&topology, &set_up);
     let shards = ShardMap::of(&topology, set_up.folder.as_ref());
@@ -99,6 +100,20 @@ pub fn run(options: &Options) -> Result<u8, Error> {
     })
     .map_err(Error::Output)?;
     Ok(health.level.exit_status())
+}
+
+/// Looks again if the other servers count on a silent one. Their answers are older than the wait for it, so they may
+/// have noticed its failure since.
+fn confirm(discovery: &Discovery, first: Topology) -> Topology {
+    let is_counted_on = |(at, node): (usize, &Node)| node.is_silent() && !first.is_down(at);
+    if !first.nodes.iter().enumerate().any(is_counted_on) {
+        return first;
+    }
+
+    let brief = Discovery { timeout: discovery.timeout.min(ANSWER_TIME), ..discovery.clone() };
+    let second = brief.refresh(&first);
+    // A slow server may have missed the shorter wait.
+    if second.silent().len() > first.silent().len() { first } else { second }
 }
 
 fn machines<'a>(discovery: &Discovery, topology: &'a Topology, shards: Option<&'a ShardMap>) -> Vec<Machine<'a>> {
