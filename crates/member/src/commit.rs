@@ -9,6 +9,9 @@
 //! | shows users | the last change of shared users, and nothing once that is committed |
 //! | uses no data | nothing |
 //!
+//! A *message* answers no request, and can tell of any write. It waits for all changes so far, and those include the
+//! changes of a suspended script (`commit/script.rs`).
+//!
 //! So no client sees data that a power loss can take back. A client's replies keep their order:
 //!
 //! ```text
@@ -18,12 +21,15 @@
 //! The gate knows output only by its boundaries, and never reads it. The append-only file reports what is synced, and the commit quorum
 //! reports what a majority has. In a quorum, each reply in the first four rows also waits for a probe, and is never replaced by an error.
 
+mod script;
+
 use crate::api::Action;
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use ahash::AHasher;
 use aof::{Aof, CommitSeq, Verdict, Writer};
 use repl::mutants::{Mutant, breaks};
+use script::ScriptOutput;
 use std::collections::{HashMap, VecDeque};
 use std::hash::BuildHasherDefault;
 
@@ -55,6 +61,15 @@ pub struct Output {
     pub shared_bytes: usize,
     /// The range holds the reply to a single request, so one error can replace it.
     pub is_one_reply: bool,
+}
+
+impl Output {
+    /// The same range after the first `bytes` of the client's output were sent, or after all of it was taken back.
+    fn shifted(self, bytes: Option<usize>) -> Self {
+        let Some(bytes) = bytes else { return Self { start: 0, end: 0, shared_bytes: 0, is_one_reply: false } };
+        assert!(bytes <= self.start, "pending output has left");
+        Self { start: self.start - bytes, end: self.end - bytes, ..self }
+    }
 }
 
 /// Output that depends on changes which may never be committed. Neither this output nor any later output of the client may be sent.
@@ -151,6 +166,8 @@ pub(crate) struct CommitGate {
     pending: Vec<VecDeque<Pending>>,
     /// The slots whose queues are not empty.
     waiting: Vec<u32>,
+    /// The output that has no barrier yet. It does not count for `quorum-timeout`, since no commit is late.
+    of_script: ScriptOutput,
     /// The output that was still held after the last call of `release`.
     held: Held,
     /// The longest wait for a commit quorum among the replies that were released since the driver asked, nanoseconds.
@@ -158,20 +175,21 @@ pub(crate) struct CommitGate {
 }
 
 impl CommitGate {
-    /// The gate for a round whose changes end at `latest`, unless those are committed already.
+    /// The gate for a round whose changes end at `latest`, unless those are committed already and no script is suspended.
     pub fn open<'a>(
         &'a mut self,
         now_ns: u64,
         aof: &'a Aof,
         commit_point: CommitPoint,
         latest: ReplyBarrier,
+        is_script_suspended: bool,
     ) -> Option<Gate<'a>> {
         // When the append-only file fails, the affected replies are refused at once. Later replies must still wait for the commit quorum.
         let waits = |barrier: ReplyBarrier| {
             aof.verdict(barrier.change.seq) == Verdict::Wait
                 || !commit_point.covers(CommitPoint { offset: barrier.change.offset, probe: barrier.probe })
         };
-        if !waits(latest) {
+        if !waits(latest) && !is_script_suspended {
             return None;
         }
 
@@ -182,7 +200,32 @@ impl CommitGate {
             self.oldest_key = self.keys.values().copied().min().unwrap_or(latest.change);
         }
 
-        Some(Gate { state: self, aof, commit_point, latest, now_ns })
+        Some(Gate { state: self, aof, commit_point, latest, now_ns, is_script_suspended })
+    }
+
+    /// Whether any message waits for something else than a pending reply does.
+    #[inline]
+    pub fn has_messages(&self) -> bool {
+        !self.of_script.is_empty()
+    }
+
+    /// No script is suspended, so `latest` covers all changes. The messages without a barrier get that one.
+    #[cold]
+    pub fn place_messages(
+        &mut self,
+        now_ns: u64,
+        aof: &Aof,
+        commit_point: CommitPoint,
+        latest: ReplyBarrier,
+        cx: &mut Context,
+    ) {
+        let of_script = self.of_script.take();
+        let mut gate = Gate { state: self, aof, commit_point, latest, now_ns, is_script_suspended: false };
+        for (client, output) in of_script {
+            gate.hold(client, latest, output);
+            // The script may have changed nothing, and then the output is free now.
+            cx.push(Action::Release(client));
+        }
     }
 
     pub fn held(&self) -> Held {
@@ -226,24 +269,26 @@ impl CommitGate {
     #[inline]
     pub fn sendable(&self, client: u32) -> Option<usize> {
         if self.waiting.is_empty() {
-            return None;
+            return self.of_script.start(client);
         }
-        self.pending.get(client as usize)?.front().map(|pending| pending.output.start)
+
+        match self.pending.get(client as usize).and_then(VecDeque::front) {
+            Some(pending) => Some(pending.output.start),
+            None => self.of_script.start(client),
+        }
     }
 
     pub fn shift(&mut self, client: u32, bytes: Option<usize>) {
         for Pending { output, .. } in self.pending.get_mut(client as usize).into_iter().flatten() {
-            *output = match bytes {
-                Some(bytes) => {
-                    assert!(bytes <= output.start, "pending output has left");
-                    Output { start: output.start - bytes, end: output.end - bytes, ..*output }
-                }
-                None => Output { start: 0, end: 0, shared_bytes: 0, is_one_reply: false },
-            };
+            *output = output.shifted(bytes);
+        }
+        if let Some(output) = self.of_script.get_mut(client) {
+            *output = output.shifted(bytes);
         }
     }
 
     pub fn forget(&mut self, client: u32) {
+        self.of_script.forget(client);
         if self.sendable(client).is_some() {
             self.pending[client as usize].clear();
             self.waiting.retain(|slot| *slot != client);
@@ -272,6 +317,7 @@ impl CommitGate {
             let Some(&last) = pending.back() else { return false };
             if first.barrier.verdict(aof, commit_point) == Verdict::Refuse {
                 pending.clear();
+                self.of_script.forget(client);
                 cx.push(Action::Refuse(Refused { client, output: first.output, closes: closes(last) }));
                 return false;
             }
@@ -303,7 +349,7 @@ impl CommitGate {
         }
     }
 
-    /// Refuses all output that waits for a commit quorum.
+    /// Refuses all output that waits for a commit quorum, or for a script.
     pub fn give_up(&mut self, cx: &mut Context) {
         self.held = Held::default();
         self.waiting.retain(|&client| {
@@ -312,8 +358,17 @@ impl CommitGate {
             let refused = Refused { client, output: pending[0].output, closes: closes(for_quorum) };
             cx.push(giving_up(refused));
             pending.clear();
+            self.of_script.forget(client);
             false
         });
+
+        // The script may never end, and its listeners must look for the next primary meanwhile.
+        for (client, output) in self.of_script.take() {
+            let output =
+                self.pending.get(client as usize).and_then(VecDeque::front).map_or(output, |first| first.output);
+            self.forget(client);
+            cx.push(giving_up(Refused { client, output, closes: true }));
+        }
     }
 
     /// Clears the replication offsets of all tracked changes, when the server stops leading a commit quorum.
@@ -349,9 +404,10 @@ pub struct Gate<'a> {
     state: &'a mut CommitGate,
     aof: &'a Aof,
     commit_point: CommitPoint,
-    /// Covers all changes so far.
+    /// Covers all changes so far, except those of a suspended script.
     latest: ReplyBarrier,
     now_ns: u64,
+    is_script_suspended: bool,
 }
 
 impl Gate<'_> {
@@ -431,6 +487,15 @@ impl Gate<'_> {
         ReplyBarrier { change, probe: self.latest.probe }
     }
 
+    /// Rule 65: like [`Gate::hold`], for output with a message in it. That also waits for a suspended script.
+    pub fn hold_message(&mut self, client: u32, barrier: ReplyBarrier, output: Output) {
+        if !self.is_script_suspended || breaks(Mutant::QuorumScriptMessagesLeave) {
+            self.hold(client, barrier, output);
+        } else if output.start < output.end {
+            self.state.of_script.add(client, output);
+        }
+    }
+
     /// The client in this slot has new output, which waits for `barrier`.
     pub fn hold(&mut self, client: u32, mut barrier: ReplyBarrier, output: Output) {
         let mut verdict = barrier.verdict(self.aof, self.commit_point);
@@ -444,7 +509,12 @@ impl Gate<'_> {
             return;
         }
 
-        let CommitGate { pending, waiting, .. } = self.state;
+        let CommitGate { pending, waiting, of_script, .. } = self.state;
+        if of_script.has(client) {
+            // The barrier that the earlier output gets at the script's end covers this output too.
+            return of_script.add(client, output);
+        }
+
         if pending.len() <= client as usize {
             pending.resize_with(client as usize + 1, VecDeque::new);
         }

@@ -98,14 +98,22 @@ impl Committer {
 
         let needed = if quorum.is_active() { quorum.barrier(boot_ms, cx) } else { None };
         self.has_led |= needed.is_some();
+        let latest = ReplyBarrier::new(self.latest, needed.unwrap_or(CommitPoint::NOTHING));
+        let commit_point = quorum.role_state.commit_point();
+
         // Such a replica makes no change of its own. Its redirects and messages must not wait for a disk that may hang.
         let only_follows = needed.is_none() && cx.node.is_replica() && cx.settings.replica_read_only;
-        if only_follows && quorum.role_state.local.affiliation.record().is_some() {
-            return None;
+        let holds_nothing = only_follows && quorum.role_state.local.affiliation.record().is_some();
+
+        if self.gate.has_messages() && !cx.engine.script_suspended {
+            let barrier = if holds_nothing { ReplyBarrier::default() } else { latest };
+            self.gate.place_messages(now.ns, &self.aof, commit_point, barrier, cx);
         }
 
-        let latest = ReplyBarrier::new(self.latest, needed.unwrap_or(CommitPoint::NOTHING));
-        self.gate.open(now.ns, &self.aof, quorum.role_state.commit_point(), latest)
+        if holds_nothing {
+            return None;
+        }
+        self.gate.open(now.ns, &self.aof, commit_point, latest, cx.engine.script_suspended)
     }
 
     /// Runs the commit quorum's part of a round, which follows the append-only file's part.

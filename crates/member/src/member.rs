@@ -447,7 +447,7 @@ impl Member {
     /// Whether a round needs neither [`Member::commit`] nor [`Event::Append`].
     #[inline]
     pub fn is_idle(&self) -> bool {
-        self.committer.aof.is_idle() && !self.quorum.is_active()
+        self.committer.aof.is_idle() && !self.quorum.is_active() && !self.committer.gate.has_messages()
     }
 
     /// Whether [`Member::commit`] reads its `boot_ms`.

@@ -200,6 +200,8 @@ pub enum Mutant {
     QuorumClockBeforeBatch,
     /// Output that answers no request waits for nothing.
     QuorumMessageNotHeld,
+    /// The messages of a suspended script wait only for the changes before it.
+    QuorumScriptMessagesLeave,
     /// A reply whose outcome is unknown becomes an error.
     QuorumErrorInsteadOfClose,
     /// A primary that steps down sends the replies that it held.

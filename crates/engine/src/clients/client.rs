@@ -286,6 +286,8 @@ pub struct Client {
     pub transit: crate::clients::transit::Share,
     /// Whether the server has been told that `out` holds something.
     pub in_dirty_list: bool,
+    /// It has got a message, which can tell of another client's write. The server resets this for its commit gate.
+    pub has_new_message: bool,
     /// What moves with a client of `primary-port`.
     pub(crate) session: Option<Box<crate::clients::sessions::Session>>,
 }
@@ -357,6 +359,7 @@ impl Client {
             counted_bytes: 0,
             transit: crate::clients::transit::Share::default(),
             in_dirty_list: false,
+            has_new_message: false,
             session: None,
         }
     }

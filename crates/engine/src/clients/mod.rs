@@ -226,8 +226,12 @@ impl Clients {
     }
 
     /// Where a message for `key` goes. One for the running client follows its command's reply.
+    ///
+    /// All output that can tell a client of another client's write must be written here, or the commit gate takes it
+    /// for a late reply, which does not wait for a suspended script.
     pub(crate) fn messages_of<'a>(&'a mut self, out: &'a mut Out, key: ClientKey) -> &'a mut Out {
         if key != self.current {
+            self[key].has_new_message = true;
             return self.output_of(out, key);
         }
         self.deferred.protocol = self.protocol(out);

@@ -827,10 +827,11 @@ impl Engine {
         self.tracker().forget_departed(budget)
     }
 
-    /// At the end of a batch, sends each client in broadcast mode one invalidation for each prefix.
+    /// At the end of a batch, sends each client in broadcast mode one invalidation for each prefix. A batch with a
+    /// suspended script has not ended: the script's caller would hear of its writes before the reply.
     #[inline]
     pub fn broadcast_invalidations(&mut self) {
-        if self.store.tracking.has_broadcasts() {
+        if self.store.tracking.has_broadcasts() && !self.script_suspended() {
             self.tracker().broadcast_invalidations();
         }
     }

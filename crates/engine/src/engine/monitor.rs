@@ -41,7 +41,8 @@ impl Engine {
             base::text::quote(arg, &mut line);
         }
         for key in self.clients.monitors.clone() {
-            let out = self.output_of(key);
+            let is_running = key == self.clients.current;
+            let out = if is_running { &mut self.out } else { self.clients.messages_of(&mut self.out, key) };
             out.buf.push(b'+');
             out.raw(&line);
             out.raw(b"\r\n");

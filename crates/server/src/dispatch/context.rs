@@ -142,10 +142,6 @@ impl Context<'_> {
     /// Sends the output that the commit gate allows. Returns true if there was some and the kernel took it at once.
     #[inline]
     fn send_output(&mut self, id: ConnId, key: ClientKey) -> bool {
-        if self.engine.withholds_output(key) {
-            return false;
-        }
-
         let sendable = self.membership.sendable(key.0);
         let Some(conn) = self.connections.get_mut(id) else { return false };
         let Some(client) = self.engine.clients_mut().get_mut(key) else { return false };

@@ -3,7 +3,7 @@
 
 use super::Command;
 use super::context::{Context, key_of};
-use crate::io::{Batch, Connections, Part, Peer};
+use crate::io::{Batch, Connections, Part, Peer, Unprompted};
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use engine::store::footprints::Footprint;
@@ -167,7 +167,7 @@ impl LateReplies {
         for id in self.written.drain(..) {
             let barrier = self.barriers.iter().find(|(other, _)| *other == id).map(|(_, barrier)| *barrier);
             // Unprompted output is held as a whole, for all changes so far.
-            if connections.get(id).is_some_and(|conn| !conn.has_unprompted_output) {
+            if connections.get(id).is_some_and(|conn| conn.unprompted.is_none()) {
                 hold(gate, engine, connections, id, barrier.unwrap_or_default());
             }
         }
@@ -229,7 +229,7 @@ pub fn hold_replies(
             Some(conn) if conn.peer != Peer::Client => false,
             Some(conn) => {
                 conn.new_replies += replies(batch, part);
-                conn.has_unprompted_output
+                conn.unprompted.is_some()
             }
             None => false,
         };
@@ -304,7 +304,15 @@ fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: Con
         let start = std::mem::replace(&mut conn.old_output, end);
         let shared_bytes = out.shared_len_from(start);
         let is_one_reply = std::mem::take(&mut conn.new_replies) == 1;
-        gate.hold(key.0, barrier, Output { start, end, shared_bytes, is_one_reply });
+        let output = Output { start, end, shared_bytes, is_one_reply };
+
+        // A script keeps its messages to its own caller until it ends. That caller must get the debugger's lines and
+        // the error of the time limit meanwhile.
+        if conn.unprompted == Some(Unprompted::Message) && engine.client_of_script() != Some(key) {
+            gate.hold_message(key.0, barrier, output);
+        } else {
+            gate.hold(key.0, barrier, output);
+        }
     }
 }
 

@@ -21,7 +21,7 @@ pub use limits::{close_for_input, close_for_output, evict_client, evict_clients}
 pub use membership::Membership;
 
 use crate::io::threads::StartError;
-use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, Rules, Value, Wait};
+use crate::io::{Batch, Conn, Connections, Decoded, Part, Peer, Rules, Unprompted, Value, Wait};
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
 use context::{key_of, wait_of};
@@ -438,16 +438,19 @@ impl Dispatcher {
     /// Marks the clients that got output outside their own requests.
     pub fn note_unprompted_output(&mut self, cx: &mut Context) {
         for key in cx.engine.take_unprompted_output() {
-            if let Some(client) = cx.engine.clients_mut().get_mut(key) {
-                client.in_dirty_list = false;
-            }
+            let Some(client) = cx.engine.clients_mut().get_mut(key) else { continue };
+            client.in_dirty_list = false;
+            let has_message = std::mem::take(&mut client.has_new_message);
 
             let Some(id) = cx.conn_of(key) else { continue };
             if let Some(conn) = cx.connections.get_mut(id) {
                 conn.new_replies += 1;
-                if !conn.has_unprompted_output && !cx.membership.is_idle() && !gate::hears_only_hellos(cx.engine, key) {
-                    conn.has_unprompted_output = true;
-                    self.unprompted.push(id);
+                if !cx.membership.is_idle() && !gate::hears_only_hellos(cx.engine, key) {
+                    if conn.unprompted.is_none() {
+                        self.unprompted.push(id);
+                    }
+                    let kind = if has_message { Unprompted::Message } else { Unprompted::Reply };
+                    conn.unprompted = conn.unprompted.max(Some(kind));
                 }
             }
             cx.connections.touch(id);
@@ -479,7 +482,7 @@ impl Dispatcher {
 
         for id in self.unprompted.drain(..) {
             if let Some(conn) = cx.connections.get_mut(id) {
-                conn.has_unprompted_output = false;
+                conn.unprompted = None;
             }
         }
     }

@@ -30,6 +30,15 @@ pub enum Peer {
     Trunk,
 }
 
+/// Output that answers no request of the batch. Of two kinds, the greater one waits longer at the commit gate.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Clone, Copy)]
+pub enum Unprompted {
+    /// The reply to a request of an earlier round.
+    Reply,
+    /// A Pub/Sub message, an invalidation or a line of `MONITOR`.
+    Message,
+}
+
 /// Why the next request of a connection does not run.
 #[derive(Debug, PartialEq, Eq, Clone, Copy)]
 pub enum Wait {
@@ -110,8 +119,8 @@ pub struct Conn {
     pub old_output: usize,
     /// A lower bound on the number of replies and messages that follow the old output.
     pub new_replies: usize,
-    /// Some of its new output answers no request of the batch.
-    pub has_unprompted_output: bool,
+    /// What its new output has that answers no request of the batch.
+    pub unprompted: Option<Unprompted>,
 }
 
 impl Conn {
@@ -259,7 +268,7 @@ impl Table {
             in_batch: false,
             old_output: 0,
             new_replies: 0,
-            has_unprompted_output: false,
+            unprompted: None,
         }));
     }
 

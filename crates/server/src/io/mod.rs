@@ -17,7 +17,7 @@ mod values;
 
 pub use batch::{Batch, Part};
 pub use compressed::Decoded;
-pub use conn::{Conn, Peer, Wait};
+pub use conn::{Conn, Peer, Unprompted, Wait};
 pub use gather::Rules;
 pub use values::Value;
 

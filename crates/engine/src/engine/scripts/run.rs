@@ -29,7 +29,6 @@ use crate::table::request::Request;
 use resp::{Args, Out, Protocol};
 use script::{Answer, Function, Job, Kind, Running, Step};
 use spec::{Flags, NamedBy};
-use std::collections::BTreeSet;
 
 /// Nanoseconds after which a script lets the event loop do a round.
 const SLICE_NS: u64 = 5_000_000;
@@ -118,8 +117,6 @@ pub(crate) struct Runs {
     /// Where the output of the EXEC that runs begins, if its client wants none of it.
     pub(crate) unwanted_exec: Option<usize>,
     pub(crate) exec_start: ExecStart,
-    /// The subscribers and monitors whose output waits for the end of the suspended script.
-    pub(super) listeners: BTreeSet<ClientKey>,
     /// The script that has been put aside, if any.
     pub(crate) aside: Option<Box<Aside>>,
     /// Scripts that are debugged on copies of the data, by their clients.
@@ -134,7 +131,6 @@ impl Runs {
 
     /// A connection has ended: whether its client must be kept for its script.
     pub(crate) fn outlives(&mut self, client: ClientKey) -> bool {
-        self.listeners.remove(&client);
         let aside = self.aside.as_mut().filter(|aside| aside.client == client);
         aside.is_some_and(|aside| {
             aside.gone = true;
@@ -467,7 +463,6 @@ impl Engine {
         let unwanted_from = unwanted.then_some(reply_start);
         let aside = Aside { run, own, client, time, rest: None, told: false, gone: false, unwanted_from };
         self.runs.aside = Some(Box::new(aside));
-        self.withhold_messages();
     }
 
     /// Whether a script has been put aside: the data is in the middle of a change.
@@ -554,7 +549,6 @@ impl Engine {
             self.take_up(outer);
             self.store.set_time(outer_ms);
             self.runs.aside = Some(Box::new(Aside { run, own, client, time, rest, told, gone, unwanted_from }));
-            self.withhold_messages();
             return;
         }
         let was_debugged = run.debugged.is_some();
@@ -579,7 +573,6 @@ impl Engine {
             }
             self.command_ended_late(exec, began_ns, false);
         }
-        self.release_messages();
         self.count_resumed_for_slot(began_ns, reply_start);
         self.end_late(client, outer, unwanted_from);
         if was_debugged {

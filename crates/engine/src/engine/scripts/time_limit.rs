@@ -5,7 +5,7 @@
 //! stream, and keeps readers and snapshots away from the data.
 
 use super::run::Aside;
-use crate::clients::{ClientFlags, ClientKey, Origin};
+use crate::clients::{ClientFlags, Origin};
 use crate::engine::{Action, Engine};
 use crate::error::Error;
 use script::Answer;
@@ -94,33 +94,5 @@ impl Engine {
         self.clients[key].out.append(replies);
         self.clients.note_output(key);
         self.blocking.unblock(&mut self.store, &mut self.clients, key);
-    }
-
-    /// Holds back the messages of a suspended script that may be abandoned, since they can tell of its writes.
-    pub(super) fn withhold_messages(&mut self) {
-        if self.config.script_time_limit.get() == 0 || self.status.quorum_group.is_none() || self.store.is_replica {
-            return;
-        }
-
-        let caller = self.runs.aside_client();
-        for &key in &self.clients.dirty {
-            let Some(client) = self.clients.get(key) else { continue };
-            if client.flags.any(ClientFlags::PUBSUB | ClientFlags::MONITOR) && Some(key) != caller {
-                self.runs.listeners.insert(key);
-            }
-        }
-    }
-
-    /// The script and its transaction have ended, so their messages may leave.
-    pub(super) fn release_messages(&mut self) {
-        for key in std::mem::take(&mut self.runs.listeners) {
-            self.clients.note_output(key);
-        }
-    }
-
-    /// Whether a client's output must wait for the end of the suspended script.
-    #[inline]
-    pub fn withholds_output(&self, key: ClientKey) -> bool {
-        self.script_suspended() && self.runs.listeners.contains(&key)
     }
 }
