@@ -10,7 +10,7 @@
 //! | uses no data | nothing |
 //!
 //! A *message* answers no request, and can tell of any write. It waits for all changes so far, and those include the
-//! changes of a suspended script (`commit/script.rs`).
+//! changes of a suspended script (`commit/script.rs`). So does a message for the cluster bus (`commit/bus.rs`).
 //!
 //! So no client sees data that a power loss can take back. A client's replies keep their order:
 //!
@@ -21,13 +21,17 @@
 //! The gate knows output only by its boundaries, and never reads it. The append-only file reports what is synced, and the commit quorum
 //! reports what a majority has. In a quorum, each reply in the first four rows also waits for a probe, and is never replaced by an error.
 
+mod bus;
 mod script;
+
+pub use bus::Published;
 
 use crate::api::Action;
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use ahash::AHasher;
 use aof::{Aof, CommitSeq, Verdict, Writer};
+use bus::BusMessages;
 use repl::mutants::{Mutant, breaks};
 use script::ScriptOutput;
 use std::collections::{HashMap, VecDeque};
@@ -120,6 +124,16 @@ impl ReplyBarrier {
         Self { change: Change { seq, offset }, probe }
     }
 
+    /// The barrier for new output. A failure of the file has already refused the output that was pending then.
+    /// Later output waits only for the commit quorum.
+    #[inline]
+    fn without_failed_sync(mut self, aof: &Aof) -> Self {
+        if aof.verdict(self.change.seq) == Verdict::Refuse {
+            self.change.seq = CommitSeq::default();
+        }
+        self
+    }
+
     #[inline]
     fn verdict(self, aof: &Aof, commit_point: CommitPoint) -> Verdict {
         match aof.verdict(self.change.seq) {
@@ -168,6 +182,7 @@ pub(crate) struct CommitGate {
     waiting: Vec<u32>,
     /// The output that has no barrier yet. It does not count for `quorum-timeout`, since no commit is late.
     of_script: ScriptOutput,
+    pub bus: BusMessages,
     /// The output that was still held after the last call of `release`.
     held: Held,
     /// The longest wait for a commit quorum among the replies that were released since the driver asked, nanoseconds.
@@ -175,7 +190,7 @@ pub(crate) struct CommitGate {
 }
 
 impl CommitGate {
-    /// The gate for a round whose changes end at `latest`, unless those are committed already and no script is suspended.
+    /// The gate for a round whose changes end at `latest`, unless those are committed and no script is suspended.
     pub fn open<'a>(
         &'a mut self,
         now_ns: u64,
@@ -203,10 +218,10 @@ impl CommitGate {
         Some(Gate { state: self, aof, commit_point, latest, now_ns, is_script_suspended })
     }
 
-    /// Whether any message waits for something else than a pending reply does.
+    /// Whether there are messages of a script, or for the bus.
     #[inline]
     pub fn has_messages(&self) -> bool {
-        !self.of_script.is_empty()
+        !self.of_script.is_empty() || !self.bus.is_empty()
     }
 
     /// No script is suspended, so `latest` covers all changes. The messages without a barrier get that one.
@@ -219,6 +234,8 @@ impl CommitGate {
         latest: ReplyBarrier,
         cx: &mut Context,
     ) {
+        self.bus.place(latest.without_failed_sync(aof));
+
         let of_script = self.of_script.take();
         let mut gate = Gate { state: self, aof, commit_point, latest, now_ns, is_script_suspended: false };
         for (client, output) in of_script {
@@ -297,6 +314,8 @@ impl CommitGate {
 
     /// Releases the output whose changes are committed, and refuses the output whose sync has failed.
     pub fn release(&mut self, now_ns: u64, aof: &Aof, commit_point: CommitPoint, cx: &mut Context) {
+        self.bus.release(aof, commit_point);
+
         self.held = Held::default();
         self.waiting.retain(|&client| {
             let pending = &mut self.pending[client as usize];
@@ -351,6 +370,8 @@ impl CommitGate {
 
     /// Refuses all output that waits for a commit quorum, or for a script.
     pub fn give_up(&mut self, cx: &mut Context) {
+        self.bus.give_up();
+
         self.held = Held::default();
         self.waiting.retain(|&client| {
             let pending = &mut self.pending[client as usize];
@@ -500,8 +521,7 @@ impl Gate<'_> {
     pub fn hold(&mut self, client: u32, mut barrier: ReplyBarrier, output: Output) {
         let mut verdict = barrier.verdict(self.aof, self.commit_point);
         if verdict == Verdict::Refuse {
-            // The file's failure has already refused the replies that were pending then. Later replies wait only for the commit quorum.
-            barrier.change.seq = CommitSeq::default();
+            barrier = barrier.without_failed_sync(self.aof);
             verdict = barrier.verdict(self.aof, self.commit_point);
         }
 

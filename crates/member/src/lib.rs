@@ -43,7 +43,7 @@ pub use api::{
 };
 pub use api::{ReadOffset, SyncError, SyncRequest};
 pub use clocks::{BootTime, FreshTime};
-pub use commit::{Access, Gate, Output, Refused, ReplyBarrier};
+pub use commit::{Access, Gate, Output, Published, Refused, ReplyBarrier};
 pub use discovery::Answer;
 pub use feeder::Feeder;
 pub use founder::Founder;

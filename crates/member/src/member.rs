@@ -3,7 +3,7 @@
 use crate::api::{Action, EngineState, Event, HostPort, Loaded, Now, PromoteError, Reception, Settings, Start};
 use crate::api::{ReadOffset, ReloadError, SyncError, SyncRequest};
 use crate::clocks::BootTime;
-use crate::commit::{CommitPoint, Gate};
+use crate::commit::{CommitPoint, Gate, Published};
 use crate::committer::{Committer, aof_context};
 use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
@@ -504,6 +504,18 @@ impl Member {
     /// the whole output back; later output must still wait for the replies that were pending.
     pub fn shift_output(&mut self, client: u32, bytes: Option<usize>) {
         self.committer.gate.shift(client, bytes);
+    }
+
+    /// Keeps a message for the cluster bus until the changes so far are committed. Returns false if too many wait, and
+    /// the message is dropped. While [`Member::is_idle`], the driver may send the message at once instead.
+    pub fn hold_published(&mut self, published: Published) -> bool {
+        self.committer.gate.bus.push(published)
+    }
+
+    /// Takes the oldest of those messages that may leave. Call it after each commit until it returns `None`.
+    #[inline]
+    pub fn take_published(&mut self) -> Option<Published> {
+        self.committer.gate.bus.take_ready()
     }
 
     /// The log, for feeding replicas.

@@ -202,6 +202,8 @@ pub enum Mutant {
     QuorumMessageNotHeld,
     /// The messages of a suspended script wait only for the changes before it.
     QuorumScriptMessagesLeave,
+    /// A message for the cluster bus waits for nothing.
+    QuorumBusMessagesLeave,
     /// A reply whose outcome is unknown becomes an error.
     QuorumErrorInsteadOfClose,
     /// A primary that steps down sends the replies that it held.

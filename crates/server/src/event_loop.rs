@@ -627,8 +627,8 @@ impl EventLoop {
                 cx.engine.note_lag(age_ms as u64);
             }
             EngineAction::Publish { sharded, channel, message } => {
-                let event = ::cluster::Event::Publish { sharded, channel: &channel, message: &message };
-                self.in_cluster(|driver, cx| driver.handle(cx.engine, cx.membership, event));
+                let published = member::Published { is_sharded: sharded, channel, message };
+                self.in_cluster(|driver, cx| driver.publish(cx, published));
             }
             EngineAction::AskReplicas => cx.handle(Event::AwaitsReplicas),
             EngineAction::WarnOfOldReplicas(feature) => cx.handle(Event::NewerFeature(feature)),
@@ -907,6 +907,7 @@ impl RoundHost for EventLoop {
 
     #[inline]
     fn send_replies(&mut self) {
+        self.in_cluster(|driver, cx| driver.send_released(cx));
         self.services.relay.end_round(context!(self));
         self.dispatcher.send_replies(context!(self));
         dispatch::evict_clients(context!(self));

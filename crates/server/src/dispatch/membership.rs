@@ -15,7 +15,7 @@ use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::{Action as EngineAction, Conditions, Engine};
 use engine::error::{self, Error};
 use engine::rdb::Position;
-use member::{EngineState, Event, Feeder, Gate, Loading, Member, Now, Reason, Role, Status, quorum};
+use member::{EngineState, Event, Feeder, Gate, Loading, Member, Now, Published, Reason, Role, Status, quorum};
 use node::DataNode;
 use options::Config;
 use repl::{OldData, ReplicaId};
@@ -302,6 +302,17 @@ impl Membership {
     /// See [`Member::shift_output`].
     pub fn shift_output(&mut self, client: ClientKey, bytes: Option<usize>) {
         self.node.member_mut().shift_output(client.0, bytes);
+    }
+
+    /// See [`Member::hold_published`].
+    pub fn hold_published(&mut self, published: Published) -> bool {
+        self.node.member_mut().hold_published(published)
+    }
+
+    /// See [`Member::take_published`].
+    #[inline]
+    pub fn take_published(&mut self) -> Option<Published> {
+        self.node.member_mut().take_published()
     }
 
     /// See [`Member::contact_mut`].

@@ -29,6 +29,7 @@ use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{Error, Result};
 use host::Host;
+use member::Published;
 use net::{ConnId, DataSlot};
 use node::clustered::{self, ClusterState};
 use options::Config;
@@ -360,10 +361,41 @@ impl Driver {
             engine.set_replica_count(membership.replicas().len());
             driver.moves.flush(&mut Context { engine, membership, connections, encryption });
         });
+        self.flush_links(cx);
+        self.sharing.end_round(cx.engine, core(cx.membership), cx.encryption);
+    }
+
+    /// A client has published a message. It can tell of any earlier write, so it passes the commit gate.
+    pub fn publish(&mut self, cx: &mut Context, published: Published) {
+        if cx.membership.is_idle() {
+            return self.queue_published(cx, &published);
+        }
+
+        let is_held = cx.membership.hold_published(published);
+        self.links.dropped_messages += u64::from(!is_held);
+    }
+
+    /// Sends the messages that the commit gate has released.
+    pub fn send_released(&mut self, cx: &mut Context) {
+        let mut has_queued = false;
+        while let Some(published) = cx.membership.take_published() {
+            self.queue_published(cx, &published);
+            has_queued = true;
+        }
+
+        if has_queued {
+            self.flush_links(cx);
+        }
+    }
+
+    fn queue_published(&mut self, cx: &mut Context, Published { is_sharded, channel, message }: &Published) {
+        self.handle(cx.engine, cx.membership, Event::Publish { sharded: *is_sharded, channel, message });
+    }
+
+    fn flush_links(&mut self, cx: &mut Context) {
         for event in self.links.flush(cx) {
             self.handle(cx.engine, cx.membership, event);
         }
-        self.sharing.end_round(cx.engine, core(cx.membership), cx.encryption);
     }
 }
 
