@@ -6,6 +6,7 @@
 //! | a primary has all that was answered before its epoch | that record, and every reply |
 //! | no two replies show histories that diverge | every reply |
 //! | a majority has had what a reply shows, and the epoch's record; all voters have had a founding | every reply |
+//! | a message tells only of writes that a reply could show, and of none of a suspended script (`listeners.rs`) | every message |
 //! | no server wins an epoch after a `FORCE` with data from before it | the first record of the epoch |
 //! | no write is acknowledged while the disks of a majority have been full since before it ran | every reply |
 //! | a list changes by one id, when a majority has had the record before | every record |
@@ -103,6 +104,10 @@ pub struct Counts {
     pub local_reads: u64,
     /// Local reads whose replies have waited for a commit.
     pub held_reads: u64,
+    /// Messages that have told of a group's data.
+    pub messages: u64,
+    /// Messages that were still held when their script ended.
+    pub script_messages: u64,
     /// Replies that relays have passed to their clients.
     pub relayed_replies: u64,
     /// Links that relays have opened as channels of a trunk.
@@ -182,6 +187,8 @@ impl std::ops::AddAssign for Counts {
         self.reads += other.reads;
         self.local_reads += other.local_reads;
         self.held_reads += other.held_reads;
+        self.messages += other.messages;
+        self.script_messages += other.script_messages;
         self.relayed_replies += other.relayed_replies;
         self.relay_channels += other.relay_channels;
         self.lapses += other.lapses;

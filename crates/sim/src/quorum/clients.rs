@@ -38,6 +38,8 @@ pub struct Client {
     pub reads_locally: bool,
     /// Some of its reads have two keys.
     pub reads_pairs: bool,
+    /// How many messages it has got.
+    pub heard: u64,
 }
 
 impl Client {
@@ -51,6 +53,7 @@ impl Client {
             shares: false,
             reads_locally: false,
             reads_pairs: false,
+            heard: 0,
         }
     }
 
@@ -131,7 +134,8 @@ impl Client {
                     self.leave(wire);
                 }
             }
-            Parcel::SynAck | Parcel::Message => {}
+            Parcel::Message => self.heard += 1,
+            Parcel::SynAck => {}
             Parcel::Syn
             | Parcel::Bytes(_)
             | Parcel::Ack { .. }

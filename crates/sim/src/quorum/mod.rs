@@ -23,6 +23,7 @@
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
 //! | `relays/` | `primary-port`: the links between relays and the primary must end with their contact |
+//! | `listeners.rs` | subscribers, tracking clients and slow scripts: nobody hears of a write that may not survive |
 //! | `recoveries.rs` | that a full sync has a reason, and that a rollback drops only what cannot commit |
 //! | `revocations.rs` | that an acknowledged deletion of a shared user is never undone |
 //! | `clients.rs`, `sentinels.rs` | the other processes |
@@ -30,7 +31,7 @@
 //!
 //! The world of [`crate::shards`] runs on the same stage, with a node of a cluster in each server (`driver/cluster/`).
 //!
-//! Limits: there are no transactions or evictions, only the world of shards has scripts, socket buffers never fill, and a round takes no time unless it is frozen or has a slow command.
+//! Limits: there are no transactions or evictions, socket buffers never fill, and a round takes no time unless it is frozen or has a slow command.
 
 mod bad_disks;
 pub(crate) mod check;
@@ -39,6 +40,7 @@ pub(crate) mod driver;
 pub(crate) mod faults;
 pub(crate) mod history;
 mod illness;
+mod listeners;
 pub(crate) mod machine;
 mod machines;
 mod phases;
@@ -63,6 +65,7 @@ pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, Target, Way};
 pub use illness::{
     ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS, WRONG_CLOCK_LEADS,
 };
+pub use listeners::{HEARS_OF_LOST_WRITE, Listener, NO_TIME_LIMIT_MS};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};

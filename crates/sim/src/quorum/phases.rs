@@ -290,6 +290,7 @@ impl Explored for Plan {
         |plan| plan.expires_one_in = 0,
         |plan| plan.has_footprints = false,
         |plan| plan.shares = false,
+        |plan| plan.listeners.clear(),
         |plan| plan.trial = None,
         |plan| plan.retirement = None,
         |plan| plan.tries_full_disk = false,

@@ -5,6 +5,7 @@ use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, draw_faults};
 use super::illness::IllnessTrial;
+use super::listeners::Listener;
 use super::machines;
 use super::procedures::{self, Retirement};
 use super::relays::Relaying;
@@ -125,6 +126,8 @@ pub struct Plan {
     pub clients: Vec<Habits>,
     /// Those of them whose reads replicas answer.
     pub local_readers: Vec<usize>,
+    /// The clients that hear of the writes of others.
+    pub listeners: Vec<(usize, Listener)>,
     /// Each server has a `primary-port` with clients of its own.
     pub relaying: Option<Relaying>,
     /// Clients also change the shared users and options.
@@ -192,6 +195,7 @@ impl Plan {
             has_footprints: false,
             clients: Vec::new(),
             local_readers: Vec::new(),
+            listeners: Vec::new(),
             relaying: None,
             shares: false,
             planted: None,
@@ -212,6 +216,7 @@ impl Plan {
     /// The plan of a seed.
     pub fn from_seed(seed: u64) -> Self {
         let plan = Self::in_one_site(seed);
+        let plan = if Rng::new(seed ^ 0x4EA2).below(4) == 0 { plan.with_listeners() } else { plan };
         let plan = if Rng::new(seed ^ 0x517E5).below(16) == 0 { plan.with_sites() } else { plan };
         let plan = if Rng::new(seed ^ 0xBAD_D15C).below(3) == 0 { plan.with_bad_disk() } else { plan };
         let plan = if Rng::new(seed ^ 0x51C4).below(4) == 0 { plan.with_illness() } else { plan };

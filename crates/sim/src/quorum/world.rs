@@ -460,6 +460,11 @@ impl World {
         if let End::Answered(value, _) = self.check.history.calls[number as usize].end { Some(value) } else { None }
     }
 
+    /// How many messages a client has got.
+    pub fn heard(&self, client: usize) -> u64 {
+        self.clients[client].heard
+    }
+
     /// Judges the histories, and says how much has happened.
     ///
     /// # Errors

@@ -7,6 +7,7 @@ mod clocks;
 mod disks;
 mod illness;
 mod last_resorts;
+mod listeners;
 mod local_reads;
 mod machines;
 mod mutants;

@@ -2,8 +2,8 @@
 
 use super::stage::Verdict;
 use super::{
-    addresses, bad_disks, disks, illness, last_resorts, machines, operations, recoveries, scenarios, sites, slow_work,
-    twins, zones,
+    addresses, bad_disks, disks, illness, last_resorts, listeners, machines, operations, recoveries, scenarios, sites,
+    slow_work, twins, zones,
 };
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NEEDLESS_FULL_SYNC, NO_RECOVERY, Plan, run};
@@ -97,6 +97,8 @@ const BY_SCENARIO: &[Directed] = &[
     ),
     (Mutant::QuorumOffsetWithoutProbe, scenarios::a_deposed_primary_tells_its_replica_no_offset, "not linearizable"),
     (Mutant::QuorumReadsWithoutProbe, scenarios::a_deposed_primary_confirms_no_read, "not linearizable"),
+    (Mutant::QuorumScriptMessagesLeave, listeners::a_subscriber_hears_nothing_of_a_lost_script, "hears of a write"),
+    (Mutant::QuorumBusMessagesLeave, listeners::the_bus_gets_no_message_before_its_commit, "hears of a write"),
     (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),
     (

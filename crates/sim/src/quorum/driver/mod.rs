@@ -11,6 +11,7 @@ mod files;
 mod follow;
 mod loading;
 mod local_reads;
+mod messages;
 mod orders;
 mod relaying;
 mod replies;
@@ -40,7 +41,7 @@ use node::round::{self, RoundHost};
 use node::{DataNode, Host};
 pub use orders::Order;
 use repl::ReplicationId;
-use replies::{Change, Session};
+use replies::{Change, Session, Shows};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -191,6 +192,8 @@ pub struct Process {
     sessions: Vec<Option<Session>>,
     /// What the gate has not seen yet.
     changes: Vec<Change>,
+    /// What each message for the cluster bus shows.
+    published: Vec<Shows>,
     /// What leaves at the end of the round, and passes no gate.
     outbox: Vec<(Socket, Parcel)>,
     /// A sentinel has paused writes until then, by the steady clock.
@@ -374,6 +377,7 @@ impl Process {
                 .map(|_| Relays::new(format!("{s}-{}", machine.runs), machine.announced_host(), now_ms).into()),
             sessions: Vec::new(),
             changes: Vec::new(),
+            published: Vec::new(),
             outbox: Vec::new(),
             paused_until_ms: 0,
             script: None,
@@ -536,6 +540,7 @@ impl Driver<'_> {
     fn tick(&mut self) {
         self.p.next_tick_ms = self.p.now_ms + TICK_MS;
         self.expire_some_key();
+        self.continue_script();
         let has_sentinel_subscriber = self.p.sessions.iter().flatten().any(|session| session.hears_hellos);
         round::tick(self, has_sentinel_subscriber);
         self.report_overdue_script();

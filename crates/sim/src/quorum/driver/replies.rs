@@ -1,6 +1,7 @@
 //! Clients' calls, and the way of their replies through the commit gate. A reply counts as one byte of output.
 
 use super::{Driver, Note};
+use crate::quorum::listeners::Listener;
 use crate::quorum::store::{Command, KEYS, Version};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::sharing::Planted;
@@ -12,13 +13,15 @@ use std::collections::VecDeque;
 
 /// What a reply lets its client know.
 #[derive(Clone, Copy, Debug)]
-enum Shows {
+pub enum Shows {
     /// Nothing that a group promises.
     Nothing,
     /// This version, under this record.
     Data(usize, Version),
     /// That the group has ended with this record.
     Closed(usize),
+    /// The write of the suspended script, which has no version yet.
+    Script,
 }
 
 /// Somebody who has connected.
@@ -41,14 +44,29 @@ pub struct Session {
     is_client: bool,
     /// The server was in a group at that time or since, so the promise covers its reads whatever becomes of the server.
     is_covered: bool,
+    pub listener: Option<Listener>,
+    /// The keys that it has read since they last changed.
+    pub has_read: [bool; KEYS],
     output: VecDeque<(Parcel, Shows)>,
     /// How much of that the gate has seen.
     seen: usize,
+    /// The rest has a message in it.
+    has_new_message: bool,
 }
 
 impl Session {
     pub fn id(&self, slot: usize) -> ReplicaId {
         ReplicaId { number: self.socket.number(), slot: slot as u32 }
+    }
+
+    pub fn push_message(&mut self, shows: Shows) {
+        self.output.push_back((Parcel::Message, shows));
+        self.has_new_message = true;
+    }
+
+    /// What its unsent output shows.
+    pub fn shown_mut(&mut self) -> impl Iterator<Item = &mut Shows> {
+        self.output.iter_mut().map(|(_, shows)| shows)
     }
 }
 
@@ -82,8 +100,11 @@ impl Driver<'_> {
             postponed: VecDeque::new(),
             is_client: false,
             is_covered: false,
+            listener: None,
+            has_read: [false; KEYS],
             output: VecDeque::new(),
             seen: 0,
+            has_new_message: false,
         };
         match self.p.sessions.iter_mut().find(|slot| slot.is_none()) {
             Some(slot) => *slot = Some(session),
@@ -125,6 +146,7 @@ impl Driver<'_> {
         let session = self.session(slot);
         (session.is_client, session.is_covered) = (is_primary, is_primary && is_bound);
         let socket = session.socket;
+        self.session(slot).listener = self.listener_at(socket).filter(|_| is_primary);
         self.p.outbox.push((socket, Parcel::Role { is_primary }));
     }
 
@@ -177,6 +199,9 @@ impl Driver<'_> {
         if let Some(key) = command.key().filter(|_| command.is_write()) {
             self.export_write(key);
         }
+        if let Some(key) = command.key().filter(|_| !command.is_write()) {
+            self.session(slot).has_read[key] = true;
+        }
         let shown = if only_reads { self.last_change_read_by(command) } else { None };
         // Such a reply is also hidden from the invariants of the log, so that the one about deletions has to find it.
         let is_early = matches!(command, Command::Share(_)) && self.plan.planted == Some(Planted::ReplyBeforeCommit);
@@ -193,8 +218,9 @@ impl Driver<'_> {
             | Command::Restore(..) => Access::Write(key),
             Command::Publish => {
                 for session in self.p.sessions.iter_mut().flatten().filter(|session| session.is_client) {
-                    session.output.push_back((Parcel::Message, shows));
+                    session.push_message(shows);
                 }
+                self.publish_on_bus(shows);
                 self.p.changes.push(Change::Message);
                 Access::Nothing
             }
@@ -228,7 +254,7 @@ impl Driver<'_> {
     }
 
     /// What a reply shows: all data, unless it is a read of a key that last changed in the version `read`.
-    fn shows(&self, read: Option<Version>) -> Shows {
+    pub(super) fn shows(&self, read: Option<Version>) -> Shows {
         match (self.p.closed_with.filter(|_| read.is_none()), self.group().and(self.p.store.record)) {
             (Some(record), _) => Shows::Closed(record),
             (None, Some(record)) => Shows::Data(record, read.unwrap_or(self.p.store.version)),
@@ -253,6 +279,9 @@ impl Driver<'_> {
             bytes.clear();
             self.p.buffer = bytes;
             self.check.holds(self.s, self.p.store.version, false);
+            if let Some(key) = command.key() {
+                self.notify(key, if is_covered { self.shows(None) } else { Shows::Nothing });
+            }
         }
         answer
     }
@@ -301,7 +330,7 @@ impl Driver<'_> {
                     Change::Request(..) | Change::Reads(..) => {}
                 }
             }
-            let everything = has_unprompted.then(|| gate.unprompted());
+            let everything = gate.unprompted();
             if has_unprompted && !self.plan.has_footprints {
                 gate.request(Access::Write(None));
             }
@@ -315,7 +344,9 @@ impl Driver<'_> {
                 if has_unprompted {
                     continue;
                 }
-                if let Some(session) = sessions[slot].as_mut().filter(|session| session.seen < session.output.len()) {
+                let has_only_replies =
+                    |session: &&mut Session| session.seen < session.output.len() && !session.has_new_message;
+                if let Some(session) = sessions[slot].as_mut().filter(has_only_replies) {
                     session.seen += 1;
                     gate.hold(
                         slot as u32,
@@ -325,17 +356,21 @@ impl Driver<'_> {
                 }
             }
             for (slot, session) in (0..).zip(sessions.iter()) {
-                if let (Some(barrier), Some(session)) = (everything, session) {
-                    gate.hold(
-                        slot,
-                        barrier,
-                        Output { start: session.seen, end: session.output.len(), shared_bytes: 0, is_one_reply: false },
-                    );
+                let Some(session) = session else { continue };
+                let output =
+                    Output { start: session.seen, end: session.output.len(), shared_bytes: 0, is_one_reply: false };
+                if session.has_new_message {
+                    gate.hold_message(slot, everything, output);
+                } else if has_unprompted {
+                    gate.hold(slot, everything, output);
                 }
             }
         }
         changes.clear();
-        sessions.iter_mut().flatten().for_each(|session| session.seen = session.output.len());
+        for session in sessions.iter_mut().flatten() {
+            session.seen = session.output.len();
+            session.has_new_message = false;
+        }
     }
 
     /// Drops output that must never leave. Unless an error can take its place, the connection is closed.
@@ -365,6 +400,7 @@ impl Driver<'_> {
         let mut outbox = std::mem::take(&mut self.p.outbox);
         outbox.drain(..).for_each(|(socket, parcel)| self.send(socket, parcel));
         self.p.outbox = outbox;
+        self.send_published();
         for slot in 0..self.p.sessions.len() {
             if self.p.sessions[slot].as_ref().is_some_and(|session| !session.output.is_empty()) {
                 self.send_output(slot);
@@ -379,25 +415,34 @@ impl Driver<'_> {
         for _ in 0..count {
             let session = self.session(slot);
             let (socket, (parcel, shows)) = (session.socket, session.output.pop_front().expect("the gate has seen it"));
-            match shows {
-                _ if self.has_crashed() => {}
-                Shows::Nothing => {}
-                Shows::Data(..) | Shows::Closed(_) if self.p.closed_with.is_some() && !self.p.has_answered => {
-                    if let Parcel::Answer(number, _) = parcel {
-                        self.check.called_off.push(number);
-                    }
-                }
-                Shows::Data(record, version) => {
-                    self.p.has_answered = true;
-                    self.check.reply_leaves(self.s, record, version);
-                    if let Parcel::Answer(number, _) = parcel {
-                        self.check.judge_storage(self.s, record, number);
-                    }
-                }
-                Shows::Closed(record) => self.check.closed_reply_leaves(self.s, record),
-            }
+            self.judge_output(&parcel, shows);
             self.send(socket, parcel);
         }
         self.session(slot).seen = len - count;
+        self.session(slot).has_new_message = false;
+    }
+
+    /// Tells the checker of output that leaves.
+    pub(super) fn judge_output(&mut self, parcel: &Parcel, shows: Shows) {
+        match shows {
+            _ if self.has_crashed() => {}
+            Shows::Nothing => {}
+            Shows::Data(..) | Shows::Closed(_) if self.p.closed_with.is_some() && !self.p.has_answered => {
+                if let Parcel::Answer(number, _) = *parcel {
+                    self.check.called_off.push(number);
+                }
+            }
+            Shows::Data(record, version) => {
+                self.p.has_answered = true;
+                if let Parcel::Answer(number, _) = *parcel {
+                    self.check.reply_leaves(self.s, record, version);
+                    self.check.judge_storage(self.s, record, number);
+                } else {
+                    self.check.message_leaves(self.s, record, version);
+                }
+            }
+            Shows::Closed(record) => self.check.closed_reply_leaves(self.s, record),
+            Shows::Script => self.check.message_leaves_script(self.s),
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! A long script: a client's write that is admitted, and runs only many rounds later.
+//! A long script: a client's write that is admitted, and enters the stream only many rounds later. Its listeners get
+//! messages from its first round on.
 //!
 //! Meanwhile the server serves its links and its timers, and all other commands wait. So the cluster can replace the server or move
 //! its slots in the middle of the script, which `node/src/clustered/deferred.rs` has to get right.
@@ -50,7 +51,15 @@ impl Driver<'_> {
         let overdue_at = self.p.script_limit_ms.map(|limit_ms| self.wire.now + limit_ms);
         self.p.script =
             Some(Script { client: self.session(slot).socket, number, ends_at, overdue_at, held: Vec::new() });
+        self.continue_script();
         true
+    }
+
+    /// The script, if there is one, makes further messages. Call it with each tick.
+    pub(super) fn continue_script(&mut self) {
+        let Some(script) = &self.p.script else { return };
+        let key = self.check.history.calls[script.number as usize].command.key().expect("a script has a key");
+        self.announce_script(key);
     }
 
     /// Keeps an order or new data until the script has ended. Returns any other input.
@@ -76,6 +85,7 @@ impl Driver<'_> {
             self.check.counts.finished_scripts += 1;
             self.run_call(slot, script.number);
         }
+        self.place_script_messages();
     }
 
     /// Tells the member of a script that has passed its limit. Call it after each tick.
