@@ -45,6 +45,7 @@ mod file;
 mod full_targets;
 mod imports;
 mod maintenance;
+mod messages;
 mod moves;
 mod names;
 mod operators;

@@ -13,6 +13,7 @@ mod founding;
 mod hung_disks;
 mod identity;
 mod last_resorts;
+pub mod listeners;
 mod messages;
 mod recoveries;
 mod replies;
