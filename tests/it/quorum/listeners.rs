@@ -237,6 +237,19 @@ fn a_script_delays_no_timeout_and_no_busy_reply_and_tells_its_caller_nothing() {
 }
 
 #[test]
+fn an_operator_can_kill_a_script_that_reads_an_uncommitted_key() {
+    let group = Voters::start(&OPTIONS);
+    let primary = &group.0[0];
+    group.freeze_replicas();
+    let _writer = begin(&group, primary, &["SET", "k", "v"]);
+
+    let mut caller = primary.client();
+    caller.send(&["EVAL", "while true do redis.call('GET', 'k') for i = 1, 1e4 do end end", "0"]);
+    group.wait(|| primary.text(&["PING"]).starts_with("BUSY"));
+    primary.ok(&["SCRIPT", "KILL"]);
+}
+
+#[test]
 fn nobody_hears_of_a_slow_script_that_a_power_loss_undoes() {
     let mut shop = on_faulty_disks();
     shop.options = ["--notify-keyspace-events", "KA"].map(String::from).into();

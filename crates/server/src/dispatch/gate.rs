@@ -259,6 +259,11 @@ pub fn hold_replies(
         }
     }
 
+    // The slice of a suspended script counts as one more part, without replies.
+    if let Some(batch) = batch {
+        gate.requests(take_part(&mut rest, batch.parts.len()).iter().map(access_by));
+    }
+
     debug_assert!(batch.is_none() || rest.is_empty(), "the parts leave their footprints in their order");
     gate.requests(rest.iter().map(access_by));
 

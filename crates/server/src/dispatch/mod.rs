@@ -404,6 +404,11 @@ impl Dispatcher {
             end_part(cx, part);
         }
 
+        // The script's next slice follows. Its footprints must not make the replies of the last part wait.
+        if cx.engine.script_suspended() {
+            cx.engine.store_mut().footprints.note(Footprint::Part(self.batch.parts.len()));
+        }
+
         cx.connections.retain_late(|conn| {
             count_input(cx.engine, conn);
             limits::exceeds_input_limit(cx.engine, conn)
