@@ -344,6 +344,8 @@ pub enum Mutant {
     QuorumHungDiskCounts,
     /// A primary whose disk is far slower than the other voters' counts as fit.
     QuorumKeepsSlowPrimary,
+    /// A primary lengthens its timers for slow commits although its disk is the only slow one.
+    QuorumExcusesOnlySlowDisk,
     /// A voter whose clock is far from the majority's counts as fit.
     QuorumTrustsWrongClock,
     /// A primary with a slow disk gives way although the other disks are as slow.

@@ -49,6 +49,28 @@ fn assert_serves(shop: &Shop, machine: usize) {
 }
 
 #[test]
+fn a_disk_that_slows_down_before_it_hangs_delays_no_failover() {
+    let mut shop = founded(&[]);
+    shop.use_default_timers();
+    let [ill, other, _] = roles(&shop);
+
+    // Two slow commits in a row would lengthen the primary's timers.
+    shop.disks[ill].slow_down(700);
+    for _ in 0..3 {
+        write(&shop, other, "slow", "v");
+    }
+
+    let began = Instant::now();
+    shop.disks[ill].set("hang", true);
+    write(&shop, other, "k", "v");
+    println!("writes resumed after {:.1?}", began.elapsed());
+
+    // A disk that hangs without a warning costs 2.5 s.
+    expect_within(Duration::from_secs(4), began.elapsed(), "the failover");
+    assert_ne!(shop.info(ill, "quorum_state"), "leading");
+}
+
+#[test]
 fn a_primary_whose_syncs_hang_relays_to_its_successor() {
     let mut shop = founded(&[]);
     shop.use_default_timers();

@@ -6,6 +6,7 @@
 use super::clients::Habits;
 use super::driver::Order;
 use super::faults::{Fault, FaultKind, Loss, Target, Way};
+use super::outages::Collapse;
 use super::plan::{Persistence, Plan, Sentinels, between, pick};
 use super::slow_work::Cost;
 use super::store::Command;
@@ -31,11 +32,11 @@ const WRITE_MS: u64 = 450;
 const WATCH_MS: u64 = 8000;
 /// The `script-time-limit` of `init`.
 const SCRIPT_LIMIT_MS: u64 = 30_000;
-const FOR_EVER: u64 = 1_000_000;
+pub(super) const FOR_EVER: u64 = 1_000_000;
 /// The client that runs trials.
-const CLIENT: usize = 0;
+pub(super) const CLIENT: usize = 0;
 /// A write that no narrow link carries.
-const LARGE: Cost = Cost { bytes: 3000, ms: 0 };
+pub(super) const LARGE: Cost = Cost { bytes: 3000, ms: 0 };
 const ALWAYS: Persistence = Persistence::Aof(aof::Fsync::Always);
 
 /// What is wrong with a machine.
@@ -68,6 +69,8 @@ pub enum IllnessTrial {
     Voter(Illness),
     /// Another voter, and then the primary restarts.
     VoterAndRestart(Illness),
+    /// The primary, which then fails for good.
+    Collapse(Collapse),
 }
 
 impl Illness {
@@ -187,6 +190,7 @@ impl World {
             IllnessTrial::Voter(illness) => (voter, illness, 0),
             // The voter may not know of its illness before it has won.
             IllnessTrial::VoterAndRestart(illness) => (voter, illness, 2),
+            IllnessTrial::Collapse(collapse) => return self.try_collapse(primary, collapse),
         };
         let elections_before = self.check.counts.elections;
         let mut deadline = self.now() + illness.resume_ms();
@@ -239,7 +243,7 @@ impl World {
         self.run_for(300);
     }
 
-    fn make_ill(&mut self, s: usize, illness: Illness) {
+    pub(super) fn make_ill(&mut self, s: usize, illness: Illness) {
         self.strike(s, illness.fault(), FOR_EVER);
         if illness == Illness::WorseningDisk {
             self.run_for(2500);

@@ -17,6 +17,7 @@
 //! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
 //! | `bad_disks.rs` | flipped bits, lost ends, slow syncs and hangs |
 //! | `illness.rs` | a machine that stays ill: writes must resume with the fault still present |
+//! | `outages.rs` | an ill primary that then fails for good: the warning must not delay the failover |
 //! | `zones.rs` | zones with delays between them, the loss of one, and the return to a preferred server |
 //! | `sites.rs`, `standbys.rs` | a standby site behind a slow link, switches and disasters; what a standby's data must be |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
@@ -43,6 +44,7 @@ mod illness;
 mod listeners;
 pub(crate) mod machine;
 mod machines;
+mod outages;
 mod phases;
 pub(crate) mod plan;
 mod procedures;
@@ -66,6 +68,7 @@ pub use illness::{
     ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS, WRONG_CLOCK_LEADS,
 };
 pub use listeners::{HEARS_OF_LOST_WRITE, Listener, NO_TIME_LIMIT_MS};
+pub use outages::{Collapse, WARNING_DELAYS_FAILOVER};
 pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};

@@ -12,6 +12,7 @@ mod local_reads;
 mod machines;
 mod mutants;
 mod operations;
+mod outages;
 mod procedures;
 mod recoveries;
 mod relays;

@@ -2,8 +2,8 @@
 
 use super::stage::Verdict;
 use super::{
-    addresses, bad_disks, disks, illness, last_resorts, listeners, machines, operations, recoveries, scenarios, sites,
-    slow_work, twins, zones,
+    addresses, bad_disks, disks, illness, last_resorts, listeners, machines, operations, outages, recoveries,
+    scenarios, sites, slow_work, twins, zones,
 };
 use repl::mutants::{self, Mutant};
 use sim::quorum::{NEEDLESS_FULL_SYNC, NO_RECOVERY, Plan, run};
@@ -240,6 +240,11 @@ const BY_SCENARIO: &[Directed] = &[
         Mutant::QuorumInsistsOnFurthest,
         illness::a_candidate_passes_over_a_voter_whose_data_does_not_arrive,
         "nobody is elected",
+    ),
+    (
+        Mutant::QuorumExcusesOnlySlowDisk,
+        outages::a_disk_that_slows_down_before_it_hangs_delays_no_failover,
+        "delays the failover",
     ),
     (Mutant::QuorumCandidateHangs, illness::a_candidate_whose_disk_hangs_withdraws, "nobody is elected"),
     (Mutant::QuorumCountsStalledVoter, illness::a_voter_whose_acknowledgements_never_advance_is_not_up, "still counts"),

@@ -613,6 +613,14 @@ impl Leader {
         }
     }
 
+    /// Rule 53: the same without any time for slow disks.
+    pub fn stuck_as_on_fast_disks(&self, patience: Patience) -> Option<(FreshTime, &'static str)> {
+        match self.commit {
+            Some(_) => self.stuck(),
+            None => self.stuck_after(patience.for_failures_ms(), patience.for_failures_ms()),
+        }
+    }
+
     fn stuck_after(&self, probes_ms: i64, stream_ms: i64) -> Option<(FreshTime, &'static str)> {
         let stream = self.behind.map(|behind| postponed(behind.moved_ms, self.busy.stream_ms) + stream_ms);
         let probes =

@@ -115,7 +115,7 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
     };
     let successor = fit_voters.iter().find(|voter| can_take_over(now.fresh(), voter, leader, local, voters));
     let outlook = Outlook {
-        stuck: leader.stuck_despite_slow_disks(local.patience),
+        stuck: stuck_since(leader, local),
         limit_ms: limit_ms(leader, local, cx),
         has_fit_voter: !fit_voters.is_empty() || breaks(Mutant::QuorumLeavesForNobody),
         has_successor: successor.is_some() && !cx.engine.script_suspended && !cx.engine.is_paused_by_sentinel,
@@ -132,6 +132,22 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
             hand_over_to(now, successor, Timer::GiveWay, cx);
         }
     }
+}
+
+/// Rule 53: since when the primary has made no progress, and why. Slow disks excuse a delay only if no other primary
+/// would be faster. Otherwise a disk that slows down before it hangs would earn itself a later failover.
+fn stuck_since(leader: &Leader, local: &LocalVoter) -> Option<(FreshTime, &'static str)> {
+    if local.fitness.has_only_slow_disk() && is_replaceable(local) {
+        leader.stuck_as_on_fast_disks(local.patience)
+    } else {
+        leader.stuck_despite_slow_disks(local.patience)
+    }
+}
+
+/// Whether the other voters could elect one of themselves and commit without this primary.
+fn is_replaceable(local: &LocalVoter) -> bool {
+    let record = local.affiliation.record().expect("a primary has its record");
+    local.addresses.directory().survives_loss_of(local.id(), record, &local.peers)
 }
 
 /// Rule 60: whether a winner has learned of its wrong clock only since its poll, as after a reboot of all machines, and
@@ -171,8 +187,7 @@ fn can_take_over(now_ms: FreshTime, voter: &Voter, leader: &Leader, local: &Loca
     let keeps_up = leader.is_up(now_ms, voter.id) && voters.acknowledges(voter.id) && !leader.is_stalled(voter.id);
     let stays = !voters.is_leaving(voter.id) && !record.is_outside(voter);
     // If the successor needed a slow server for its majority, nothing would be gained.
-    let is_electable = local.fitness.ailment() != Some(Ailment::DiskSlow)
-        || local.addresses.directory().survives_loss_of(local.id(), record, &local.peers);
+    let is_electable = local.fitness.ailment() != Some(Ailment::DiskSlow) || is_replaceable(local);
 
     keeps_up && stays && is_electable
 }

@@ -72,6 +72,11 @@ impl Patience {
     pub fn for_first_commit_ms(self) -> i64 {
         capped(3 * self.election_ms + self.backoff_ms(), Timer::SlowCommit)
     }
+
+    /// The part of that which failed candidacies have added. It lets a slow winner commit in the end if no other wins.
+    pub fn for_failures_ms(self) -> i64 {
+        capped(self.backoff_ms(), Timer::SlowCommit)
+    }
 }
 
 /// How long the last two syncs or commits took. The faster one counts, so that a single slow one does not delay the failover from a dying disk.

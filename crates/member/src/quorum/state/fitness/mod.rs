@@ -143,6 +143,12 @@ impl Signs {
         self.syncs.best_ms >= self.slow_sync_ms() && !is_explained
     }
 
+    /// Whether a majority is far faster, and the syncs are so slow that an election need not wait for further evidence.
+    fn is_plainly_slowest(&self) -> bool {
+        let is_slow = self.syncs.best_ms >= self.slow_sync_ms().max(Timer::SlowSyncInElection.ms());
+        is_slow && self.faster_voters(|own| own.best_ms) >= self.majority
+    }
+
     /// How many voters are far faster than the figure of this server that `own` chooses.
     fn faster_voters(&self, own: impl Fn(SyncTimes) -> i64) -> usize {
         if breaks(Mutant::QuorumBlamesEquallySlowDisk) && matches!(self.duty, Duty::Leading { .. }) {
@@ -209,6 +215,8 @@ pub struct Fitness {
     /// The gravest ailment, and since when the server has had any.
     unfit: Option<(Ailment, FreshTime)>,
     slow_disk: Evidence,
+    /// [`Signs::is_plainly_slowest`] at the last judgement.
+    is_plainly_slowest: bool,
     dropping_link: Evidence,
     /// For how long the server has waited for data that exists, since any last arrived.
     starved_ms: i64,
@@ -226,6 +234,15 @@ impl Fitness {
 
     pub fn unfit_since_ms(&self) -> Option<FreshTime> {
         self.unfit.map(|(_, since_ms)| since_ms)
+    }
+
+    /// Rule 53: whether this server's disk is the only slow one. That may be clear before it has lasted long enough to
+    /// be an ailment.
+    pub fn has_only_slow_disk(&self) -> bool {
+        if breaks(Mutant::QuorumExcusesOnlySlowDisk) || breaks(Mutant::QuorumKeepsSlowPrimary) {
+            return false;
+        }
+        self.is_plainly_slowest || self.slow_disk.is_proven()
     }
 
     /// Since when the server wants large checks.
@@ -246,6 +263,7 @@ impl Fitness {
     /// Judges the server anew. Call this with each tick.
     pub fn judge(&mut self, now_ms: FreshTime, signs: &Signs) {
         self.slow_disk = self.judge_disk(now_ms, signs);
+        self.is_plainly_slowest = signs.is_plainly_slowest();
         self.dropping_link = self.judge_link(now_ms, signs);
         self.starved_ms = self.judge_stream(now_ms, signs);
         self.judged = (now_ms, signs.arrived);
