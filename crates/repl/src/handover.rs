@@ -134,6 +134,19 @@ impl Node {
         }
     }
 
+    /// Whether a failover holds writes back although each replica that could take over is gone, or `is_stalled`.
+    /// `FORCE` needs no replica to catch up, and a stop would hold the writes back without the failover too.
+    pub fn awaits_lost_successor(&self, is_stalled: impl Fn(ReplicaId) -> bool) -> bool {
+        if self.failover.stage != Stage::WaitForSync || self.failover.force || self.stop.is_some() {
+            return false;
+        }
+
+        match &self.failover.target {
+            Some((host, port)) => self.replicas.find(host, *port).is_none_or(is_stalled),
+            None => self.candidates().all(|(id, replica, _)| !replica.is_online() || is_stalled(id)),
+        }
+    }
+
     /// The replica that is to take over now, if any. Unless the caller `is_ready`, only the deadline is checked. The failover is aborted if
     /// there is no successor by the deadline.
     pub fn choose_successor(&mut self, now_ms: i64, is_ready: bool) -> Option<(String, u16)> {

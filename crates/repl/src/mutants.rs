@@ -346,6 +346,8 @@ pub enum Mutant {
     QuorumKeepsSlowPrimary,
     /// A primary lengthens its timers for slow commits although its disk is the only slow one.
     QuorumExcusesOnlySlowDisk,
+    /// A handover waits until its deadline for a successor that has died or hangs.
+    QuorumAwaitsLostSuccessor,
     /// A voter whose clock is far from the majority's counts as fit.
     QuorumTrustsWrongClock,
     /// A primary with a slow disk gives way although the other disks are as slow.

@@ -397,11 +397,10 @@ impl Quorum {
             }
             Event::Arriving { replica, offset } => {
                 let RoleState { role: Role::Leader(leader), local, .. } = &mut self.role_state else { return };
-                let voter = self.voters.id_of(replica).zip(local.affiliation.record());
-                if let Some((id, record)) = voter
-                    && record.lists(id)
-                {
-                    leader.note_arrival(now_ms, id, offset);
+                match self.voters.id_of(replica).zip(local.affiliation.record()) {
+                    Some((id, record)) if record.lists(id) => leader.note_arrival(now_ms, id, offset),
+                    Some((id, _)) => leader.note_work(id),
+                    None => {}
                 }
             }
             Event::Answered { link, line } if Checks::owns(link) => {
@@ -714,7 +713,7 @@ impl Quorum {
             self.role_state.close(closing, cx);
         } else if is_handing_over {
             let mut passed_over = self.voters.leaving_addresses(record, local, &cx.node);
-            passed_over.extend(succession::unfit_addresses(now_ms, leader, local, &self.voters));
+            passed_over.extend(succession::unfit_addresses(now_ms, leader, local, &self.voters, cx));
             self.role_state.hand_over(now, has_committed_all && has_answered, passed_over, cx);
         }
     }
@@ -887,7 +886,7 @@ impl Quorum {
         if self.voters.is_copying(record, &cx.node) {
             leader.note_full_sync(now_ms);
         }
-        leader.time_stalls(now_ms);
+        leader.time_stalls(now_ms, cx.node.offset());
         if is_awake {
             succession::give_way(now, &mut self.role_state, &self.voters, cx);
         }

@@ -246,6 +246,11 @@ const BY_SCENARIO: &[Directed] = &[
         outages::a_disk_that_slows_down_before_it_hangs_delays_no_failover,
         "delays the failover",
     ),
+    (
+        Mutant::QuorumAwaitsLostSuccessor,
+        outages::a_handover_does_not_wait_for_a_successor_that_has_died,
+        "delays the failover",
+    ),
     (Mutant::QuorumCandidateHangs, illness::a_candidate_whose_disk_hangs_withdraws, "nobody is elected"),
     (Mutant::QuorumCountsStalledVoter, illness::a_voter_whose_acknowledgements_never_advance_is_not_up, "still counts"),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),

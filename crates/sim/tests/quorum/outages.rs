@@ -1,10 +1,10 @@
 //! A warning makes no failover slower, at whichever moment the full fault follows it (rules 11, 53 and 58).
 
 use super::illness::plan;
-use super::stage::{FOR_EVER, Stage, Verdict};
+use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::StopMode;
 use sim::disk;
-use sim::quorum::{Clocks, FaultKind, Loss, NEEDLESS_FAILOVER, Order, Plan, Point, WARNING_DELAYS_FAILOVER, Way};
+use sim::quorum::{Clocks, Cost, FaultKind, Loss, NEEDLESS_FAILOVER, Order, Plan, Point, WARNING_DELAYS_FAILOVER, Way};
 
 /// Longer than any outage that these tests allow, milliseconds.
 const WATCH_MS: u64 = 4000;
@@ -20,7 +20,7 @@ const DEATHS: [FaultKind; 4] =
 
 /// The warnings after which the primary hands over.
 fn handovers() -> [FaultKind; 5] {
-    let failover = Order::Failover(None);
+    let failover = Order::FailoverWithoutTimeout(1);
     let stop = Order::Stop(StopMode { failover: true, ..StopMode::default() });
     [SLOW_DISK, FaultKind::FailedSave, FaultKind::WrongClock(10), FaultKind::Order(failover), FaultKind::Order(stop)]
 }
@@ -150,6 +150,47 @@ fn a_primary_that_fails_during_its_handover_delays_no_failover() -> Verdict {
                 expect_outage_within(bound_ms, in_handover(3, reason, since_ms)?, 0, fault, &case)?;
             }
         }
+    }
+    Ok(())
+}
+
+/// The successor gets the fault at each of these times. With five voters a majority needs neither of the two machines.
+fn strike_successor(reasons: &[FaultKind], fault: FaultKind, times_ms: &[u64]) -> Verdict {
+    // The successor may be the primary already, and a hung disk is the fault that takes the longest to notice.
+    let bound_ms = bound_ms(FaultKind::HungDisk)?;
+    for &reason in reasons {
+        for &since_ms in times_ms {
+            let case = format!("of the successor, {since_ms} ms into the handover for {reason:?}");
+            expect_outage_within(bound_ms, in_handover(5, reason, since_ms)?, 1, fault, &case)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+pub fn a_handover_does_not_wait_for_a_successor_that_has_died() -> Verdict {
+    strike_successor(&handovers(), FaultKind::Crash(Loss::Process), &[0])
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_successor_that_fails_at_any_step_costs_no_more_than_a_failover() -> Verdict {
+    for fault in DEATHS {
+        strike_successor(&handovers(), fault, &HANDOVER_STEPS_MS)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_handover_waits_for_a_voter_or_a_spare_behind_a_slow_link() -> Verdict {
+    for successor in [1, 3] {
+        let mut stage = Stage::new(Plan { servers: Plan::quiet(3, 4, ALWAYS).servers, ..plan(3) })?;
+        stage.strike(successor, FaultKind::SlowLink(10), FOR_EVER);
+        assert!(stage.try_write(Cost { bytes: 40_000, ms: 0 }));
+
+        stage.order(0, Order::FailoverWithoutTimeout(successor));
+        stage.await_leader(successor)?;
+        stage.end()?;
     }
     Ok(())
 }

@@ -47,6 +47,8 @@ pub struct Acknowledged {
     pub at_ms: FreshTime,
     /// For how long the server has lacked committed data, and has come no closer.
     pub stalled_ms: i64,
+    /// The same for any data of the stream, committed or not.
+    pub lagging_ms: i64,
 }
 
 /// The offset that a primary waits to commit: the end of the stream at the time when the previous wait ended.
@@ -289,21 +291,24 @@ impl Leader {
         times.iter().all(|at_ms| at_ms.is_some_and(|at_ms| now_ms - at_ms < Timer::VoterUp.ms()))
     }
 
-    /// Rule 57: times the servers whose acknowledgements do not advance. Call it with each tick.
-    pub fn time_stalls(&mut self, now_ms: FreshTime) {
+    /// Rules 11 and 57: times the servers whose acknowledgements do not advance. Call it with each tick, and with the
+    /// end of the stream.
+    pub fn time_stalls(&mut self, now_ms: FreshTime, end: u64) {
         // After a stall of this server the acknowledgements may be waiting unread.
         let passed_ms = (now_ms - self.timed_ms).min(Timer::Survey.ms());
         self.timed_ms = now_ms;
 
         for last in self.acknowledged.values_mut() {
             last.stalled_ms = if Some(last.offset) < self.commit { last.stalled_ms + passed_ms } else { 0 };
+            last.lagging_ms = if last.offset < end { last.lagging_ms + passed_ms } else { 0 };
         }
     }
 
     /// A server is receiving or running a command that it cannot acknowledge yet.
-    fn note_work(&mut self, id: Id) {
+    pub fn note_work(&mut self, id: Id) {
         if let Some(last) = self.acknowledged.get_mut(&id) {
             last.stalled_ms = 0;
+            last.lagging_ms = 0;
         }
     }
 
@@ -314,6 +319,11 @@ impl Leader {
             return false;
         }
         self.acknowledged(id).is_some_and(|last| last.stalled_ms >= Timer::Starved.ms())
+    }
+
+    /// Rule 11: whether a server has come no closer to the end of the stream for this long.
+    pub fn has_lagged_for(&self, id: Id, limit_ms: i64) -> bool {
+        self.acknowledged(id).is_none_or(|last| last.lagging_ms >= limit_ms)
     }
 
     /// Rule 56: whether a majority answers the probes, while no voter comes closer to data that this server has sent.
@@ -356,12 +366,12 @@ impl Leader {
     /// A server has acknowledged an offset in this epoch.
     pub fn acknowledge(&mut self, now_ms: FreshTime, id: Id, holding: Holding, is_listed: bool) {
         let Holding { offset, .. } = holding;
-        let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, at_ms: now_ms, stalled_ms: 0 });
+        let advanced = Acknowledged { offset, at_ms: now_ms, stalled_ms: 0, lagging_ms: 0 };
+        let last = self.acknowledged.entry(id).or_insert(Acknowledged { offset: 0, ..advanced });
         self.storage.acknowledge(now_ms, id, last.offset, holding);
 
         let is_closer = is_listed && self.behind.is_some_and(|behind| last.offset < offset.min(behind.target));
-        let stalled_ms = if offset > last.offset { 0 } else { last.stalled_ms };
-        *last = Acknowledged { offset: offset.max(last.offset), at_ms: now_ms, stalled_ms };
+        *last = if offset > last.offset { advanced } else { Acknowledged { at_ms: now_ms, ..*last } };
         self.counted = None;
         if is_closer {
             self.note_stream(now_ms);
@@ -595,6 +605,16 @@ impl Leader {
         self.handover_ms.is_some_and(|began_ms| held.since_ms.is_none_or(|oldest_ms| oldest_ms > began_ms))
     }
 
+    /// When the `FAILOVER` that is waiting began, if there is one.
+    pub fn handover_ms(&self) -> Option<FreshTime> {
+        self.handover_ms
+    }
+
+    /// Rule 53: how long slow disks may delay a commit.
+    pub fn slow_disks_ms(&self) -> i64 {
+        self.commit_times.for_rewrite_ms()
+    }
+
     /// Since when no majority has answered a probe, unless busy voters or a full link excuse that.
     pub fn unanswered_since_ms(&self) -> Option<FreshTime> {
         self.probes.overdue_since_ms().map(|since_ms| postponed(since_ms, self.busy.probe_ms))
@@ -608,7 +628,7 @@ impl Leader {
     /// Rule 53: the same, less the time that slow disks explain.
     pub fn stuck_despite_slow_disks(&self, patience: Patience) -> Option<(FreshTime, &'static str)> {
         match self.commit {
-            Some(_) => self.stuck_after(self.commit_times.for_store_ms(), self.commit_times.for_rewrite_ms()),
+            Some(_) => self.stuck_after(self.commit_times.for_store_ms(), self.slow_disks_ms()),
             None => self.stuck_after(patience.for_first_commit_ms(), patience.for_first_commit_ms()),
         }
     }

@@ -1,5 +1,5 @@
 //! Shows [`Fitness`](crate::quorum::state::fitness::Fitness) the signs of the server's work, and carries out its answer
-//! on a primary (rules 18 and 55 to 58).
+//! on a primary (rules 11, 18 and 55 to 58).
 
 use super::voters::Voters;
 use crate::api::{HostPort, Now};
@@ -108,17 +108,23 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
         return role_state.step_down(now, Ailment::ClockWrong.words(), None, cx);
     }
 
+    let has_lost_target = has_lost_target(now.fresh(), leader, local, voters, cx);
+    if has_lost_target {
+        cx.node.abort_failover(now.ms, "the target has stopped catching up");
+    }
+
     // The write that has failed here may fail on the other voters too, so only their later states count.
     let fit_voters = match local.fitness.unfit_since_ms() {
         Some(since_ms) => local.fit_voters(since_ms + Timer::WriteSpread.ms()),
         None => Vec::new(),
     };
-    let successor = fit_voters.iter().find(|voter| can_take_over(now.fresh(), voter, leader, local, voters));
+    let successor = fit_voters.iter().find(|voter| can_take_over(now.fresh(), voter, leader, local, voters, cx));
     let outlook = Outlook {
         stuck: stuck_since(leader, local),
         limit_ms: limit_ms(leader, local, cx),
         has_fit_voter: !fit_voters.is_empty() || breaks(Mutant::QuorumLeavesForNobody),
         has_successor: successor.is_some() && !cx.engine.script_suspended && !cx.engine.is_paused_by_sentinel,
+        has_lost_target,
     };
 
     match local.fitness.course(now.fresh(), outlook) {
@@ -150,6 +156,24 @@ fn is_replaceable(local: &LocalVoter) -> bool {
     local.addresses.directory().survives_loss_of(local.id(), record, &local.peers)
 }
 
+/// Rule 11: whether a handover holds the writes back for a server that has died or hangs.
+fn has_lost_target(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, voters: &Voters, cx: &Context) -> bool {
+    let Some(began_ms) = leader.handover_ms() else { return false };
+    let limit_ms = lag_limit_ms(leader, local, cx);
+    if now_ms - began_ms < limit_ms || breaks(Mutant::QuorumAwaitsLostSuccessor) {
+        return false;
+    }
+
+    cx.node.awaits_lost_successor(|replica| voters.id_of(replica).is_none_or(|id| leader.has_lagged_for(id, limit_ms)))
+}
+
+/// How long a successor may come no closer to the end of the stream. Slow commits say nothing about its disk if the
+/// primary's own disk explains them.
+fn lag_limit_ms(leader: &Leader, local: &LocalVoter, cx: &Context) -> i64 {
+    let slow_disks_ms = if local.fitness.has_only_slow_disk() { 0 } else { leader.slow_disks_ms() };
+    cx.settings.quorum.failover_after_ms.max(Timer::PrimaryAlive.ms()) + slow_disks_ms
+}
+
 /// Rule 60: whether a winner has learned of its wrong clock only since its poll, as after a reboot of all machines, and
 /// can still give way before it has expired a key. One that knew has already waited for the others in vain.
 fn has_won_unaware_of_clock(leader: &Leader, local: &LocalVoter) -> bool {
@@ -171,9 +195,15 @@ pub fn hand_over_to(now: Now, voter: &Voter, limit: Timer, cx: &mut Context) {
 }
 
 /// The voters that a handover without a named target passes over: the unfit ones, if a fit one can take over.
-pub fn unfit_addresses(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, voters: &Voters) -> Vec<HostPort> {
+pub fn unfit_addresses(
+    now_ms: FreshTime,
+    leader: &Leader,
+    local: &LocalVoter,
+    voters: &Voters,
+    cx: &Context,
+) -> Vec<HostPort> {
     let fit_voters = local.fit_voters(FreshTime::EARLIEST);
-    if !fit_voters.iter().any(|voter| can_take_over(now_ms, voter, leader, local, voters)) {
+    if !fit_voters.iter().any(|voter| can_take_over(now_ms, voter, leader, local, voters, cx)) {
         return Vec::new();
     }
 
@@ -182,14 +212,22 @@ pub fn unfit_addresses(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, v
 }
 
 /// Whether a voter keeps up, and would be a better primary than this server.
-fn can_take_over(now_ms: FreshTime, voter: &Voter, leader: &Leader, local: &LocalVoter, voters: &Voters) -> bool {
+fn can_take_over(
+    now_ms: FreshTime,
+    voter: &Voter,
+    leader: &Leader,
+    local: &LocalVoter,
+    voters: &Voters,
+    cx: &Context,
+) -> bool {
     let record = local.affiliation.record().expect("a primary has its record");
     let keeps_up = leader.is_up(now_ms, voter.id) && voters.acknowledges(voter.id) && !leader.is_stalled(voter.id);
+    let lags = leader.has_lagged_for(voter.id, lag_limit_ms(leader, local, cx));
     let stays = !voters.is_leaving(voter.id) && !record.is_outside(voter);
     // If the successor needed a slow server for its majority, nothing would be gained.
     let is_electable = local.fitness.ailment() != Some(Ailment::DiskSlow) || is_replaceable(local);
 
-    keeps_up && stays && is_electable
+    keeps_up && !lags && stays && is_electable
 }
 
 /// How long the primary may make no progress.

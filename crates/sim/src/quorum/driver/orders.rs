@@ -34,6 +34,8 @@ pub enum Order {
     Leave(usize),
     /// `FAILOVER`, perhaps to this server.
     Failover(Option<usize>),
+    /// `FAILOVER` to this server, without a `TIMEOUT`.
+    FailoverWithoutTimeout(usize),
     /// `FAILOVER SITE` with the site of this number.
     Switch(usize),
     /// `FAILOVER ABORT`.
@@ -106,6 +108,11 @@ impl Driver<'_> {
             Order::Failover(target) => {
                 let target = target.map(|target| (self.wire.host_of(target), i64::from(PORT)));
                 let request = FailoverRequest { target, timeout_ms: Some(1000), force: false };
+                return self.change(|member, now| member.failover(now, Some(request))).is_ok();
+            }
+            Order::FailoverWithoutTimeout(target) => {
+                let target = Some((self.wire.host_of(target), i64::from(PORT)));
+                let request = FailoverRequest { target, ..FailoverRequest::default() };
                 return self.change(|member, now| member.failover(now, Some(request))).is_ok();
             }
             Order::Switch(site) => return self.change(|member, now| member.founder().switch(now, SITES[site])).is_ok(),

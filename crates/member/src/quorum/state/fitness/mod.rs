@@ -170,6 +170,8 @@ pub struct Outlook {
     pub has_fit_voter: bool,
     /// Such a voter keeps up with the stream, so that it can take over at once.
     pub has_successor: bool,
+    /// A handover has just been called off, because its target has died or hangs.
+    pub has_lost_target: bool,
 }
 
 /// What a primary is to do.
@@ -370,6 +372,7 @@ impl Fitness {
                 Course::HandOver(ailment.words())
             }
             Some(began_ms) if now_ms - began_ms >= Timer::GiveWay.ms() => Course::StepDown(ailment.words()),
+            Some(_) if outlook.has_lost_target => Course::HandOver(ailment.words()),
             Some(_) => Course::Stay,
         }
     }

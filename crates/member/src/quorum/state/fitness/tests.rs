@@ -113,7 +113,7 @@ fn an_ill_primary_gives_way_only_to_a_fit_voter() {
 
 #[test]
 fn a_handover_that_does_not_end_becomes_a_step_down() {
-    let outlook = Outlook { stuck: None, limit_ms: 1000, has_fit_voter: true, has_successor: true };
+    let outlook = Outlook { limit_ms: 1000, has_fit_voter: true, has_successor: true, ..Outlook::default() };
     let (mut fitness, now_ms) = after(&[(slow(), 10)]);
 
     let courses = [0, 1000, 5000].map(|ms| fitness.course(now_ms + ms, outlook));
