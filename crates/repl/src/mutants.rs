@@ -356,6 +356,8 @@ pub enum Mutant {
     QuorumKeepsRefusingPrimary,
     /// A server whose large packets vanish counts as fit.
     QuorumTrustsDroppingLink,
+    /// A large check asks for a small answer.
+    QuorumChecksOneWay,
     /// A voter counts as up while its acknowledgements arrive, whether or not they advance.
     QuorumCountsStalledVoter,
     /// A candidate fetches only from the furthest voter, although that one sends nothing.

@@ -176,7 +176,9 @@ impl NotReady {
             Self::NotListed => "not ready: not in the committed list of voters\n",
             Self::Unfit(Ailment::AppendFails) => "not ready: the append-only file cannot be written\n",
             Self::Unfit(Ailment::DiskHangs) => "not ready: the disk hangs\n",
-            Self::Unfit(Ailment::LinkDrops) => "not ready: large packets do not reach the other voters\n",
+            Self::Unfit(Ailment::LinkDrops) => {
+                "not ready: large packets vanish between this server and the other voters\n"
+            }
             Self::Unfit(Ailment::StreamStalls) => "not ready: the data of the primary does not arrive\n",
             Self::Unfit(Ailment::SaveFails) => "not ready: the last snapshot has failed\n",
             Self::Unfit(Ailment::DiskSlow) => "not ready: the disk is far slower than those of the other voters\n",

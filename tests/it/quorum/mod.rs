@@ -15,6 +15,7 @@ mod identity;
 mod last_resorts;
 pub mod listeners;
 mod messages;
+mod narrow_links;
 mod recoveries;
 mod replies;
 mod rewrites;

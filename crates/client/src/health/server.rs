@@ -146,7 +146,7 @@ fn fitness(seen: Seen, found: &mut Findings) {
             found.add(Warning, "disk-slow", at, &reason, cure).summarize("A disk is slow");
         }
         Ailment::LinkDrops => {
-            let reason = because("The server's small messages reach the other voters, and its large ones do not");
+            let reason = because("The server exchanges small messages with the other voters, and large ones vanish");
             found.add(Warning, "link-drops", at, &reason, test_link).summarize("A link drops large packets");
         }
         Ailment::StreamStalls => {

@@ -106,7 +106,7 @@ pub enum Ailment {
     DiskFails,
     /// Its disk is far slower than those of the other voters.
     DiskSlow,
-    /// Its large packets do not reach the other voters.
+    /// Large packets vanish between it and the other voters.
     LinkDrops,
     /// The data of the other voters does not reach it.
     StreamStalls,

@@ -184,7 +184,8 @@ fn compare_names(line: &[u8]) {
 fn read_check_reply(line: &[u8]) {
     let sender = super::formats::record::Voter { id: Id(2), address: ("db".into(), 1) };
     let survey = Request::Peers { group: Id(1), sender, asks_clock: true };
-    for request in [Request::Check { group: Id(1), is_large: false }, Request::History { group: Id(1) }, survey] {
+    let check = Request::Check { group: Id(1), padding: super::formats::wire::Padding::Both };
+    for request in [check, Request::History { group: Id(1) }, survey] {
         if let Some(reply) = request.parse_reply(line) {
             assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
         }

@@ -739,7 +739,8 @@ impl Quorum {
         let now_ms = now.fresh();
         if process.aof.failure().is_some() && self.role_state.local.fitness.ailment().is_none() {
             // The server must not campaign before the next tick has seen the failure.
-            succession::examine(now_ms, &mut self.role_state, process.aof, cx);
+            let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms();
+            succession::examine(now_ms, is_awake, &mut self.role_state, process.aof, cx);
         }
 
         let awaits_other_sites = self.role_state.awaits_other_sites(now_ms);
@@ -795,7 +796,7 @@ impl Quorum {
         local.expire_refusal(now_ms);
         local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
 
-        succession::examine(now_ms, &mut self.role_state, aof, cx);
+        succession::examine(now_ms, is_awake, &mut self.role_state, aof, cx);
         self.call_spares(now_ms, cx);
         self.switch.tick(now, &mut self.role_state, &self.voters, cx);
         if self.role_state.leads() {

@@ -10,6 +10,7 @@ use super::outages::Collapse;
 use super::plan::{Persistence, Plan, Sentinels, between, pick};
 use super::slow_work::Cost;
 use super::store::Command;
+use super::wire::NARROW_BYTES;
 use super::world::World;
 use crate::{Time, disk};
 use base::rng::Rng;
@@ -26,6 +27,8 @@ pub const WRONG_CLOCK_LEADS: &str = "a voter with a wrong clock leads";
 /// Writes resume this soon after a fault, and this soon after slow work has begun, milliseconds.
 const RESUME_MS: u64 = 15_000;
 const RESUME_AFTER_SLOW_WORK_MS: u64 = 45_000;
+/// The same for a fault that only the routine checks find. A new primary sends its first large one after 14 s.
+const RESUME_AFTER_ROUTINE_CHECK_MS: u64 = 2 * RESUME_MS;
 /// A write at the usual speed is answered within this time, milliseconds. Each slow sync of a trial takes longer.
 const WRITE_MS: u64 = 450;
 /// How long a trial watches for further failovers, milliseconds.
@@ -54,6 +57,8 @@ pub enum Illness {
     FailedSave,
     /// Large packets vanish.
     NarrowLink(Way),
+    /// The machine's packets leave, and none reaches it.
+    OneWayLink,
     /// A script writes, and never ends. The server restarts at the limit, which cures it.
     EndlessScript,
     /// The time of day is ahead by so many seconds.
@@ -86,6 +91,9 @@ impl Illness {
         Self::NarrowLink(Way::Out),
     ];
 
+    /// The links that drop only what is sent to the machine.
+    pub const INBOUND: [Self; 2] = [Self::NarrowLink(Way::In), Self::OneWayLink];
+
     /// The fault with which the illness begins.
     fn fault(self) -> FaultKind {
         match self {
@@ -95,6 +103,7 @@ impl Illness {
             Self::FullDisk => FaultKind::Disk(disk::Fault::Full),
             Self::FailedSave => FaultKind::FailedSave,
             Self::NarrowLink(way) => FaultKind::NarrowLink(way),
+            Self::OneWayLink => FaultKind::Isolate(0, Way::In),
             Self::EndlessScript => FaultKind::EndlessScript(SCRIPT_LIMIT_MS),
             Self::WrongClock(error_s) => FaultKind::WrongClock(error_s),
         }
@@ -103,7 +112,13 @@ impl Illness {
     fn resume_ms(self) -> u64 {
         match self {
             Self::SlowDisk(_) | Self::WorseningDisk | Self::EndlessScript => RESUME_AFTER_SLOW_WORK_MS,
-            Self::HungDisk | Self::FullDisk | Self::FailedSave | Self::NarrowLink(_) | Self::WrongClock(_) => RESUME_MS,
+            Self::NarrowLink(Way::In) => RESUME_AFTER_ROUTINE_CHECK_MS,
+            Self::HungDisk
+            | Self::FullDisk
+            | Self::FailedSave
+            | Self::NarrowLink(Way::Both | Way::Out)
+            | Self::OneWayLink
+            | Self::WrongClock(_) => RESUME_MS,
         }
     }
 }
@@ -152,6 +167,16 @@ impl Plan {
         }
 
         if self.illness_trial.is_none() && !self.tries_full_disk {
+            self.end_with(illness, rng);
+        }
+        self
+    }
+
+    /// The same plan with a link that drops only incoming packets in place of its last illness, if it has one.
+    pub fn with_inbound_loss(mut self) -> Self {
+        let rng = &mut Rng::new(self.seed ^ 0x1B_0D10);
+        if self.illness_trial.is_some() {
+            let illness = pick(rng, &Illness::INBOUND);
             self.end_with(illness, rng);
         }
         self
@@ -266,6 +291,11 @@ impl World {
     /// Sends the primary a write with this cost. Returns whether it is acknowledged at the usual speed.
     pub fn try_write(&mut self, cost: Cost) -> bool {
         let Some(primary) = self.leader() else { return false };
+        // With `Way::Both` the write counts as having arrived just before the fault, so that the stream gets stuck.
+        if cost.bytes > NARROW_BYTES && self.wire.narrow[primary] == Some(Way::In) {
+            self.run_for(WRITE_MS);
+            return false;
+        }
         self.connect(CLIENT, primary);
 
         let mut number = None;

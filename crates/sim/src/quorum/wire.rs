@@ -22,7 +22,7 @@ pub const NODES: usize = 24;
 /// A slow link delivers the stream in pieces that take this long, milliseconds.
 const PIECE_MS: u64 = 40;
 /// A narrow link drops packets above this size.
-const NARROW_BYTES: usize = 1450;
+pub const NARROW_BYTES: usize = 1450;
 
 /// A host name is this, followed by the number of the node.
 pub const NAME_PREFIX: &str = "machine-";
@@ -411,6 +411,8 @@ impl Wire {
         let crosses_sites = self.crosses_sites(from);
         self.crossed.1 += u64::from(crosses_sites && matches!(parcel, Parcel::Snapshot(_)));
         let is_dropped = self.is_narrow(from) && parcel.is_large();
+        // A connection has its own bandwidth here, so a large check delays no other connection, and nor does its answer.
+        let is_check = matches!(&parcel, Parcel::Bytes(line) if line.starts_with(b"+CHECKED"));
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
         if is_dropped || !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
@@ -421,7 +423,7 @@ impl Wire {
             (Some(_) | None, _) => 0,
         };
         to.last_at = to.last_at.max(self.now + queued_ms + distance_ms + self.net.delay(&mut self.rng)) + sending_ms;
-        if sending_ms >= PIECE_MS {
+        if sending_ms >= PIECE_MS && !is_check {
             self.full_until[sender] = self.full_until[sender].max(to.last_at);
         }
         self.agenda.add(to.last_at, Happening::Arrive(from.peer(), parcel));

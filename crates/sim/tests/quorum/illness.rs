@@ -77,18 +77,78 @@ fn a_repaired_machine_gets_the_role_back() -> Verdict {
     Ok(())
 }
 
+#[test]
+pub fn writes_resume_beside_a_link_that_drops_only_incoming_packets() -> Verdict {
+    for illness in Illness::INBOUND {
+        for trial in [IllnessTrial::Primary, IllnessTrial::Voter, IllnessTrial::VoterAndRestart] {
+            after_trial(plan(3).with_seeds(), trial(illness))?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_preferred_primary_that_receives_no_large_packets_costs_one_failover() -> Verdict {
+    let mut stage = after_trial(preferring_server_0(5), IllnessTrial::Primary(Illness::NarrowLink(Way::In)))?;
+    stage.run_for(30_000);
+
+    assert_eq!(ailment(&stage, 0), Some(Ailment::LinkDrops));
+    assert_eq!(stage.finish()?.elections, 1);
+    Ok(())
+}
+
+/// Its clients still reach it, so its stream keeps arriving at the voters.
+#[test]
+fn a_primary_that_hears_no_voter_is_replaced() -> Verdict {
+    let mut stage = Stage::new(preferring_server_0(3))?;
+    stage.cut_off(&[1, 2], &[0]);
+
+    assert!(stage.longest_outage(20_000) < 3000);
+    assert_eq!(stage.finish()?.elections, 1);
+    Ok(())
+}
+
+#[test]
+fn a_slow_link_does_not_count_as_dropping() -> Verdict {
+    let mut stage = Stage::new(plan(3))?;
+    stage.strike(0, FaultKind::SlowLink(5), FOR_EVER);
+
+    assert!(!stage.run_until(40_000, 100, |world| ailment(world, 0).is_some()));
+    assert_eq!(stage.finish()?.elections, 0);
+    Ok(())
+}
+
+/// Each command outlasts the wait for a check's answer.
+#[test]
+fn a_primary_that_runs_one_slow_command_after_another_does_not_blame_its_link() -> Verdict {
+    for pause_ms in [1, 3, 100, 400] {
+        let mut stage = Stage::new(plan(3))?;
+        stage.run_for(15_000);
+        for _ in 0..10 {
+            stage.strike(0, FaultKind::SlowRead, 3500);
+            stage.run_for(3500 + pause_ms);
+            assert_eq!(ailment(&stage, 0), None, "with pauses of {pause_ms} ms");
+        }
+
+        stage.run_for(5000);
+        assert_eq!(stage.finish()?.elections, 0, "with pauses of {pause_ms} ms");
+    }
+    Ok(())
+}
+
 /// No large write reaches such a primary, so its stream carries none.
 #[test]
 fn an_idle_primary_notices_that_its_link_drops_large_packets() -> Verdict {
-    for voters in [3, 5] {
+    for (voters, way) in [(3, Way::Both), (5, Way::Both), (3, Way::In)] {
         for healthy_ms in (20_000..24_000).step_by(1000) {
             let mut stage = Stage::new(plan(voters))?;
             stage.run_for(healthy_ms);
-            stage.strike(0, FaultKind::NarrowLink(Way::Both), FOR_EVER);
+            stage.strike(0, FaultKind::NarrowLink(way), FOR_EVER);
             stage.run_for(15_000);
 
-            assert_eq!(ailment(&stage, 0), Some(Ailment::LinkDrops), "{voters} voters, after {healthy_ms} ms");
-            assert!(stage.try_write(LARGE), "{voters} voters, after {healthy_ms} ms");
+            let case = format!("{voters} voters, {way:?}, after {healthy_ms} ms");
+            assert_eq!(ailment(&stage, 0), Some(Ailment::LinkDrops), "{case}");
+            assert!(stage.try_write(LARGE), "{case}");
 
             stage.run_for(40_000);
             assert_eq!(stage.finish()?.elections, 1);
@@ -99,10 +159,10 @@ fn an_idle_primary_notices_that_its_link_drops_large_packets() -> Verdict {
 
 #[test]
 fn an_idle_primary_does_not_blame_itself_for_the_link_of_one_voter() -> Verdict {
-    for is_other_voter_cut_off in [false, true] {
+    for (way, is_other_voter_cut_off) in [(Way::Both, false), (Way::Both, true), (Way::Out, false), (Way::Out, true)] {
         let mut stage = Stage::new(plan(3))?;
         stage.run_for(20_000);
-        stage.strike(1, FaultKind::NarrowLink(Way::Both), FOR_EVER);
+        stage.strike(1, FaultKind::NarrowLink(way), FOR_EVER);
         if is_other_voter_cut_off {
             stage.strike(2, FaultKind::Isolate(0, Way::Both), 30_000);
         }

@@ -251,6 +251,11 @@ const BY_SCENARIO: &[Directed] = &[
         outages::a_handover_does_not_wait_for_a_successor_that_has_died,
         "delays the failover",
     ),
+    (
+        Mutant::QuorumChecksOneWay,
+        illness::writes_resume_beside_a_link_that_drops_only_incoming_packets,
+        "stops the writes",
+    ),
     (Mutant::QuorumCandidateHangs, illness::a_candidate_whose_disk_hangs_withdraws, "nobody is elected"),
     (Mutant::QuorumCountsStalledVoter, illness::a_voter_whose_acknowledgements_never_advance_is_not_up, "still counts"),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),

@@ -147,7 +147,7 @@ impl Ballot {
             Reply::Promise(_)
             | Reply::Refused(_)
             | Reply::Alive(..)
-            | Reply::Checked(..)
+            | Reply::Checked { .. }
             | Reply::History(..)
             | Reply::Peers(..)
             | Reply::Source(..)

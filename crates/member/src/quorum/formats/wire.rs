@@ -9,7 +9,7 @@
 //!   QUORUM STAND <group> <epoch>                                   +OK
 //!   QUORUM BUSY <group> <epoch> <id> <primary|follower>            +OK
 //!   QUORUM LEAVE <group> <id>                                      +WAIT | +OK
-//!   QUORUM CHECK <group> [<padding>]                               +CHECKED <id> <ms of a sync|->
+//!   QUORUM CHECK <group> [<padding>]                               +CHECKED <id> <ms of a sync|-> [<padding>]
 //!   QUORUM PEERS <group> <id> <host> <port> [CLOCK]                +PEERS [clock:<Unix s>] <count> <id>@<host>:<port> … <state> | +REFUSED <state>
 //!   QUORUM STANDBY <site> <host> <port> <complete until> <state>   +SOURCE <source> <commit> <state> | +REFUSED <state>
 //!
@@ -33,6 +33,16 @@ pub const STATE_FORM: &str =
 pub const SEEN_HOST: &str = "-";
 /// The padding of a large check. It fills a packet even on a network with jumbo frames.
 const PADDING_BYTES: usize = 10_000;
+
+/// Which messages of a check are padded to fill several packets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Padding {
+    None,
+    /// Only the request, whose padding consists of `-`. An earlier release sends this, and cannot read a padded answer.
+    Request,
+    /// The answer too. The padding consists of `=`, which an earlier release takes for any other.
+    Both,
+}
 
 /// What a voter has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,7 +146,7 @@ pub enum Request {
     Peers { group: Id, sender: Voter, asks_clock: bool },
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
     Leave { group: Id, sender: Id },
-    Check { group: Id, is_large: bool },
+    Check { group: Id, padding: Padding },
     History { group: Id },
     Standby(StandbyReport),
 }
@@ -213,7 +223,14 @@ impl Request {
             has(&[5]).and(Some(Self::Busy { group: id(1)?, epoch: number(2)?, sender: id(3)?, leads }))
         };
         let leave = || has(&[3]).and(Some(Self::Leave { group: id(1)?, sender: id(2)? }));
-        let check = || has(&[2, 3]).and(Some(Self::Check { group: id(1)?, is_large: words.len() == 3 }));
+        let check = || {
+            let padding = match words.get(2) {
+                None => Padding::None,
+                Some(word) if word.starts_with(b"=") => Padding::Both,
+                Some(_) => Padding::Request,
+            };
+            has(&[2, 3]).and(Some(Self::Check { group: id(1)?, padding }))
+        };
         let history = || has(&[2]).and(Some(Self::History { group: id(1)? }));
         let standby = || {
             Some(Self::Standby(StandbyReport {
@@ -265,8 +282,11 @@ impl Request {
             }
             Self::History { group } => format!("QUORUM HISTORY {group}"),
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
-            Self::Check { group, is_large: false } => format!("QUORUM CHECK {group}"),
-            Self::Check { group, is_large: true } => format!("QUORUM CHECK {group} {}", "-".repeat(PADDING_BYTES)),
+            Self::Check { group, padding } => match padding {
+                Padding::None => format!("QUORUM CHECK {group}"),
+                Padding::Request => format!("QUORUM CHECK {group} {}", "-".repeat(PADDING_BYTES)),
+                Padding::Both => format!("QUORUM CHECK {group} {}", "=".repeat(PADDING_BYTES)),
+            },
             Self::Standby(StandbyReport { site, address: (host, port), complete_until_ms, state }) => {
                 format!(
                     "QUORUM STANDBY {site} {host} {port} {} {}",
@@ -325,9 +345,11 @@ impl Request {
                 Some(Reply::History(PeerState::parse(state)?, history?))
             }
             (Self::Check { .. }, Some(("CHECKED", rest))) => {
-                let (id, sync_ms) = rest.split_once(' ')?;
+                let mut words = rest.splitn(3, ' ');
+                let id = Id::parse(words.next()?)?;
+                let sync_ms = words.next()?;
                 let sync_ms = if sync_ms == "-" { None } else { Some(i64::try_from(parse_number(sync_ms)?).ok()?) };
-                Some(Reply::Checked(Id::parse(id)?, sync_ms))
+                Some(Reply::Checked { id, sync_ms, is_padded: words.next().is_some() })
             }
             (
                 Self::Elect { .. }
@@ -362,7 +384,11 @@ pub enum Reply {
     /// The primary that answers, whom the standby is to follow, and the commit offset.
     Source(PeerState, Source, u64),
     /// The voter that answers, and the slowest of its last syncs in milliseconds, if it has measured any.
-    Checked(Id, Option<i64>),
+    Checked {
+        id: Id,
+        sync_ms: Option<i64>,
+        is_padded: bool,
+    },
     /// The server that answers, and what it says about its stream.
     History(PeerState, SourceHistory),
     /// The primary is replacing the voter that has sent `LEAVE`.
@@ -379,7 +405,7 @@ impl Reply {
             | Self::Peers(state, ..)
             | Self::History(state, _)
             | Self::Source(state, ..) => Some(state),
-            Self::Alive(..) | Self::Checked(..) | Self::Wait | Self::Ok => None,
+            Self::Alive(..) | Self::Checked { .. } | Self::Wait | Self::Ok => None,
         }
     }
 }
@@ -403,8 +429,13 @@ impl fmt::Display for Reply {
                 write!(f, " {state}")
             }
             Self::Source(state, source, commit) => write!(f, "SOURCE {source} {commit} {state}"),
-            Self::Checked(id, Some(sync_ms)) => write!(f, "CHECKED {id} {sync_ms}"),
-            Self::Checked(id, None) => write!(f, "CHECKED {id} -"),
+            Self::Checked { id, sync_ms, is_padded } => {
+                match sync_ms {
+                    Some(sync_ms) => write!(f, "CHECKED {id} {sync_ms}")?,
+                    None => write!(f, "CHECKED {id} -")?,
+                }
+                if *is_padded { write!(f, " {}", "=".repeat(PADDING_BYTES)) } else { Ok(()) }
+            }
             Self::History(state, history) => write!(f, "HISTORY {state} {history}"),
             Self::Wait => f.write_str("WAIT"),
             Self::Ok => f.write_str("OK"),

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::quorum::api::PeerAnswer;
 use crate::quorum::election::campaign::Order;
 use crate::quorum::formats::record::{Id, Record, Voter, is_address};
-use crate::quorum::formats::wire::{PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
+use crate::quorum::formats::wire::{Padding, PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
 use crate::quorum::membership::voters::Voters;
 use crate::quorum::role::{Intent, ProbeOutcome, Role, RoleState};
 use crate::quorum::sites::standby::Standby;
@@ -72,11 +72,12 @@ pub fn serve(
             check_group(group, role_state)?;
             Ok(line(answer_leave(now, sender, role_state, voters, cx)))
         }
-        Request::Check { group, .. } => {
+        Request::Check { group, padding } => {
             check_group(group, role_state)?;
             let local = &role_state.local;
             let syncs = if local.can_store() { local.disk.sync_times() } else { None };
-            Ok(line(Reply::Checked(local.id(), syncs.map(|syncs| syncs.worst_ms))))
+            let sync_ms = syncs.map(|syncs| syncs.worst_ms);
+            Ok(line(Reply::Checked { id: local.id(), sync_ms, is_padded: padding == Padding::Both }))
         }
         Request::History { group } => {
             check_group(group, role_state)?;

@@ -16,8 +16,9 @@ use aof::{Aof, Fsync};
 use repl::FailoverRequest;
 use repl::mutants::{Mutant, breaks};
 
-/// Judges this server's fitness, and sends the checks that the next judgement needs.
-pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mut Context) {
+/// Judges this server's fitness, and sends the checks that the next judgement needs. A server `is_awake` unless it has
+/// just stalled.
+pub fn examine(now_ms: FreshTime, is_awake: bool, role_state: &mut RoleState, aof: &Aof, cx: &mut Context) {
     let duty = duty_of(now_ms, role_state, cx);
     let has_led_for_long = match &role_state.role {
         Role::Leader(leader) => now_ms - leader.since_ms() >= Timer::FirstRoutineCheck.ms(),
@@ -25,7 +26,7 @@ pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mu
     };
     let local = &mut role_state.local;
     local.disk.time_running_work(now_ms, aof, local.identity.is_storing());
-    local.checks.tick(now_ms, cx);
+    local.checks.tick(now_ms, is_awake, cx);
     local.time_of_day.judge(now_ms, local.identity.id(), local.affiliation.voters());
 
     let signs = signs_of(duty, local, aof, cx);
@@ -45,7 +46,7 @@ pub fn examine(now_ms: FreshTime, role_state: &mut RoleState, aof: &Aof, cx: &mu
             local.checks.ask(now_ms, voter, Check { group, is_large, own: signs.syncs }, cx);
         }
     } else if has_led_for_long {
-        // A link that drops large packets both ways keeps large writes from arriving, so the stream never gets stuck.
+        // A link that drops incoming large packets keeps large writes from arriving, so the stream never gets stuck.
         for voter in local.found_voters() {
             local.checks.ask_routinely(now_ms, voter, group, signs.syncs, cx);
         }

@@ -1,8 +1,9 @@
 //! The checks by which a server learns whether its own disk or link is to blame for slow work (rules 55 and 56).
 //!
-//! A check asks a voter how long its syncs take. A *large* check also fills several packets, so any answer shows that the
-//! link carries those. Checks have connections of their own, because a large one that is dropped would block the probes
-//! behind it. A server that suspects nothing sends none, but for a primary's *routine* checks.
+//! A check asks a voter how long its syncs take. A *large* check and its answer also fill several packets each, so the
+//! answer shows that the link carries those both ways. Checks have connections of their own, because a large one that is
+//! dropped would block the probes behind it. A server that suspects nothing sends none, but for a primary's *routine*
+//! checks.
 
 use super::disk::SyncTimes;
 use crate::api::{self, HostPort};
@@ -10,8 +11,9 @@ use crate::clocks::FreshTime;
 use crate::context::Context;
 use crate::quorum::api::Action;
 use crate::quorum::formats::record::{Id, Voter};
-use crate::quorum::formats::wire::{Reply, Request};
+use crate::quorum::formats::wire::{Padding, Reply, Request};
 use crate::quorum::timers::Timer;
+use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
 
 /// The links of [`Peers`](super::peers::Peers) count from 1, and never reach this number.
@@ -68,7 +70,8 @@ pub struct Checks {
 
 impl Check {
     fn request(self) -> Request {
-        Request::Check { group: self.group, is_large: self.is_large }
+        let large = if breaks(Mutant::QuorumChecksOneWay) { Padding::Request } else { Padding::Both };
+        Request::Check { group: self.group, padding: if self.is_large { large } else { Padding::None } }
     }
 }
 
@@ -145,7 +148,7 @@ impl Checks {
         };
         let Some(check) = checked.open.take() else { return checked.close(cx) };
 
-        if let Some(Reply::Checked(sender, sync_ms)) = check.request().parse_reply(line)
+        if let Some(Reply::Checked { id: sender, sync_ms, .. }) = check.request().parse_reply(line)
             && sender == *id
         {
             checked.compared = sync_ms.map(|other_ms| (Comparison { own: check.own, other_ms }, checked.sent_ms));
@@ -168,8 +171,9 @@ impl Checks {
         }
     }
 
-    /// Closes the links that are silent or unused, and forgets old answers.
-    pub fn tick(&mut self, now_ms: FreshTime, cx: &mut Context) {
+    /// Closes the links that are silent or unused, and forgets old answers. Unless the server `is_awake`, it has just
+    /// stalled, and a missing answer is no fault of the link.
+    pub fn tick(&mut self, now_ms: FreshTime, is_awake: bool, cx: &mut Context) {
         self.voters.retain(|_, checked| {
             checked.compared.take_if(|(_, sent_ms)| now_ms - *sent_ms > Timer::Hint.ms());
 
@@ -177,7 +181,7 @@ impl Checks {
             let is_unused = age_ms > Timer::UnusedLink.ms();
             if is_unused {
                 checked.close(cx);
-            } else if checked.open.is_some() && age_ms > Timer::CheckAnswer.ms() {
+            } else if is_awake && checked.open.is_some() && age_ms > Timer::CheckAnswer.ms() {
                 checked.time_out(cx);
             }
             !is_unused

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 
-/// The maximum length of a member's reply. A longer line closes the link.
-const LINE_BYTES_MAX: usize = 4096;
+/// The maximum length of a member's reply. A longer line closes the link. The answer to a large check has 10 kB.
+const LINE_BYTES_MAX: usize = 16 << 10;
 
 /// A peer's name has been resolved for this link.
 pub struct Resolved(u64, io::Result<Vec<SocketAddr>>);

@@ -26,7 +26,7 @@ pub enum Ailment {
     AppendFails,
     /// The disk has stopped answering.
     DiskHangs,
-    /// Small messages reach the other voters, and large ones do not.
+    /// Small messages travel to and from the other voters, and large ones vanish in at least one direction.
     LinkDrops,
     /// Small messages arrive from the other voters, and their data does not.
     StreamStalls,
@@ -68,7 +68,7 @@ impl Ailment {
         match self {
             Self::AppendFails => "its append-only file fails",
             Self::DiskHangs => "its disk hangs",
-            Self::LinkDrops => "its large packets do not reach the other voters",
+            Self::LinkDrops => "large packets vanish between it and the other voters",
             Self::StreamStalls => "the data of the other voters does not reach it",
             Self::SaveFails => "its last snapshot has failed, which stops writes",
             Self::DiskSlow => "its disk is far slower than those of the other voters",
