@@ -176,3 +176,25 @@ fn messages_cause_no_sync_until_a_replica_has_a_subscriber() {
     assert!(primary.number("master_repl_offset") > offset);
     assert_eq!(payload(far.reply()), "next");
 }
+
+#[test]
+fn a_delivery_count_is_committed_before_its_reply_and_outlasts_a_failover() {
+    let group = Voters::start(&OPTIONS);
+    let [primary, successor, _] = &group.0[..] else { panic!("there are three servers") };
+    for line in ["XADD jobs 1 f v", "XGROUP CREATE jobs g 0", "XREADGROUP GROUP g c STREAMS jobs >"] {
+        primary.call(&words(line));
+    }
+
+    stop_commits(&group);
+    let mut readers = [(); 3].map(|()| begin(&group, primary, &words("XREADGROUP GROUP g c STREAMS jobs 0")));
+    assert!(readers.iter_mut().all(is_silent));
+    resume_commits(&group);
+    for reader in &mut readers {
+        reader.reply();
+    }
+
+    primary.ok(&["FAILOVER", "TO", "127.0.0.1", &successor.port.to_string()]);
+    group.wait_for(1, "leading");
+    let pending = successor.call(&words("XPENDING jobs g - + 1"));
+    assert_eq!(pending.elements()[0].elements()[3], Value::Int(4));
+}

@@ -88,6 +88,7 @@ impl Engine {
             local_file: status.appends,
         });
         self.store.propagation.followed_db = status.followed_db;
+        self.store.leads_quorum = status.leads_quorum;
         self.store.removals.set_recording(status.appends || status.leads_quorum);
         if self.status.leads_quorum != status.leads_quorum {
             self.cluster.turns.end_all();

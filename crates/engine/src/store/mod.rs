@@ -106,6 +106,8 @@ pub struct Store {
     pub now_ms: i64,
     /// Whether this server follows a primary: then only the primary expires keys.
     pub is_replica: bool,
+    /// Whether this server is the primary of a commit quorum, which also replicates some changes that Redis does not.
+    pub leads_quorum: bool,
     /// Whether the running command came from the primary: then nothing expires under it.
     pub from_primary: bool,
     /// Whether the running client's reads count as accesses.
@@ -216,6 +218,7 @@ impl Store {
             db: 0,
             now_ms: 0,
             is_replica: false,
+            leads_quorum: false,
             from_primary: false,
             no_touch: false,
             frozen: false,

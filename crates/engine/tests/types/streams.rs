@@ -161,3 +161,38 @@ fn a_name_that_looks_like_an_option_hides_no_key_from_the_acl() {
     assert!(show(&s.run("XREADGROUP NOACK GROUP g streams streams secret >")).starts_with("-NOPERM"));
     s.check(&[("XREADGROUP NOACK GROUP g streams STREAMS stream >", "nil")]);
 }
+
+#[test]
+fn only_a_commit_quorum_replicates_the_reading_of_history_and_redis_applies_it() {
+    for leads_quorum in [false, true] {
+        let Some(mut replica) = Peer::start("history") else { return };
+        let mut s = Server::new();
+        s.change_status(|status| status.leads_quorum = leads_quorum);
+        run(
+            &mut s,
+            "XADD s 1 f v; XADD s 2 f v; XADD s 3 f v; XGROUP CREATE s g 0; XREADGROUP GROUP g c STREAMS s >; XDEL s 2",
+        );
+        let mut stream = s.take_stream();
+
+        s.pass(500);
+        run(
+            &mut s,
+            "XREADGROUP GROUP g c STREAMS s 0; XREADGROUP GROUP g c STREAMS s 0; XREADGROUP GROUP g c COUNT 1 STREAMS s 0",
+        );
+        let rereads = s.take_stream();
+        assert_eq!(rereads.is_empty(), !leads_quorum);
+
+        stream.extend(rereads);
+        for command in values(&stream) {
+            replica.run(&Vec::from_iter(command.elements().iter().filter_map(resp::Value::as_bytes)));
+        }
+
+        let pending = if leads_quorum {
+            r#"[["1-0", "c", 1700000000500, 4], ["2-0", "c", 1700000000000, 1], ["3-0", "c", 1700000000500, 3]]"#
+        } else {
+            r#"[["1-0", "c", 1700000000000, 1], ["2-0", "c", 1700000000000, 1], ["3-0", "c", 1700000000000, 1]]"#
+        };
+        let info = show(&values(&replica.run(&words("XINFO STREAM s FULL")))[0]);
+        assert!(info.contains(pending), "{info}");
+    }
+}

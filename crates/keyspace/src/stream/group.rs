@@ -288,11 +288,12 @@ impl Group {
         }
     }
 
-    /// Notes that a pending entry was delivered to its consumer once more.
-    pub fn redeliver(&mut self, id: StreamId, now_ms: i64) {
-        if let Some(Pending { delivery, consumer, .. }) = self.pending_at(id).cloned() {
-            self.put(Delivery { id, time_ms: now_ms, count: delivery.count.saturating_add(1) }, consumer);
-        }
+    /// Notes that a pending entry was delivered to its consumer once more. Returns that delivery.
+    pub fn redeliver(&mut self, id: StreamId, now_ms: i64) -> Option<Delivery> {
+        let Pending { delivery, consumer, .. } = self.pending_at(id).cloned()?;
+        let again = Delivery { id, time_ms: now_ms, count: delivery.count.saturating_add(1) };
+        self.put(again, consumer);
+        Some(again)
     }
 
     /// Makes an entry pending without an owner, behind those that were released before.

@@ -9,6 +9,7 @@ use options::notify::Classes;
 /// The changes that one command makes to one group.
 pub(super) struct GroupEffects {
     is_replicated: bool,
+    replicates_history: bool,
     /// Pending entries that were assigned or dropped, each with the group's last id at that moment.
     claims: Vec<(Delivery, StreamId)>,
     changes: u64,
@@ -20,6 +21,7 @@ impl GroupEffects {
     pub(super) fn new(e: &Call<impl View>) -> Self {
         Self {
             is_replicated: e.store.propagation.is_read(),
+            replicates_history: e.store.leads_quorum,
             claims: Vec::new(),
             changes: 0,
             is_new_consumer: false,
@@ -54,9 +56,17 @@ impl GroupEffects {
         self.progress = Some(progress);
     }
 
-    /// The consumer read its history, which counts towards a save and, as in Redis, is not replicated.
+    /// The consumer read its history, which counts towards a save.
     pub(super) fn reread(&mut self) {
         self.changes += 1;
+    }
+
+    /// Reading the history has delivered an entry again. Redis does not replicate that. A commit quorum does, because a
+    /// dead-letter queue depends on the count.
+    pub(super) fn redelivered(&mut self, delivery: Delivery, last_id: StreamId) {
+        if self.replicates_history {
+            self.claims.push((delivery, last_id));
+        }
     }
 
     /// Reports the changes in the place of the request.

@@ -314,7 +314,7 @@ pub(super) fn xreadgroup(e: &mut WriteCall, a: &Args) -> Result<Option<KeyWait>>
             reply_key(e.out, key);
             let ids: Vec<_> =
                 group.pending_of(consumer, start).take(read.count).map(|pending| pending.delivery.id).collect();
-            reply_history(e.out, group, log, &ids, now_ms);
+            reply_history(e.out, (group, log), &ids, &mut effects, now_ms);
             if !ids.is_empty() {
                 effects.reread();
             }
@@ -344,13 +344,20 @@ fn claim_queue<'g, 'l>(group: &'g Group, log: &'l Log) -> impl Iterator<Item = (
     group.queue().filter_map(|pending| Some((pending, log.get(pending.delivery.id)?)))
 }
 
-/// Delivers pending entries again. One that was deleted has no fields.
-fn reply_history(out: &mut Out, group: &mut Group, log: &Log, ids: &[StreamId], now_ms: i64) {
+/// Delivers pending entries again. One that was deleted has no fields, and no effect: an `XCLAIM` would drop it.
+fn reply_history(
+    out: &mut Out,
+    (group, log): (&mut Group, &Log),
+    ids: &[StreamId],
+    effects: &mut GroupEffects,
+    now_ms: i64,
+) {
     out.array(ids.len());
     for &id in ids {
         if let Some(entry) = log.get(id) {
             reply_entry(out, entry);
-            group.redeliver(id, now_ms);
+            let delivery = group.redeliver(id, now_ms).expect("a consumer's pending entries are its group's");
+            effects.redelivered(delivery, group.progress.last_id);
         } else {
             out.array(2);
             out.bulk(&id.text());

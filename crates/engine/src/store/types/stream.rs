@@ -59,7 +59,8 @@ impl DataType for &Stream {
         }
     }
 
-    /// Times and counts of deliveries are left out: reading a consumer's history changes them, and is not replicated.
+    /// Times and counts of deliveries are left out: reading a consumer's history changes them, and only a commit quorum
+    /// replicates that.
     fn describe(self, out: &mut dyn Commands) -> Written {
         rewrite_all_but_pending(self, b"", &BTreeSet::new(), out)?;
         // Tokens are left out too: each server forgets them by its own clock.
