@@ -5,14 +5,56 @@ use crate::support::{Server, words};
 use engine::store::footprints::Footprint;
 use options::values::AppendFsync;
 
-/// Commands whose options or counts decide where their keys are.
-const MORE_LINES: &[&str] = &[
+/// Commands whose options or counts decide where their keys are, and those that [`LINES`] lacks.
+pub const MORE_LINES: &[&str] = &[
     "GEORADIUS k 1 2 20000 km STORE other STORE d",
     "GEORADIUSBYMEMBER k a 20000 km STOREDIST d",
     "XREADGROUP GROUP STREAMS c STREAMS k d > >",
     "XREAD COUNT 1 STREAMS k d 0 0",
     "MSETEX 2 k v d w",
     "SORT_RO k BY d",
+    "BITFIELD_RO k GET u8 0",
+    "BRPOPLPUSH k d 0.001",
+    "DECR k",
+    "DELEX k IFEQ 12",
+    "DELIFEQ k 12",
+    "DIGEST k",
+    "EXPIREAT k 33177117420",
+    "GEORADIUS_RO k 1 2 20000 km",
+    "GEORADIUSBYMEMBER_RO k a 20000 km",
+    "GEOSEARCH k FROMMEMBER a BYRADIUS 1 km",
+    "HEXPIRE k 100 FIELDS 1 f",
+    "HEXPIREAT k 33177117420 FIELDS 1 f",
+    "HEXPIRETIME k FIELDS 1 f",
+    "HGETDEL k FIELDS 1 f",
+    "HGETEX k EX 100 FIELDS 1 f",
+    "HPERSIST k FIELDS 1 g",
+    "HPEXPIRE k 100000 FIELDS 1 f",
+    "HPEXPIREAT k 1 FIELDS 1 f",
+    "HPEXPIRETIME k FIELDS 1 f",
+    "HPTTL k FIELDS 1 f",
+    "HSETEX k EX 100 FIELDS 1 f w",
+    "HTTL k FIELDS 1 f",
+    "INCRBY k 2",
+    "INCREX k",
+    "MIGRATE 127.0.0.1 1 k 0 1",
+    "OBJECT FREQ k",
+    "PEXPIRE k 100000",
+    "PEXPIRETIME k",
+    "PFCOUNT k d",
+    "PFDEBUG GETREG k",
+    "RESTORE-ASKING k 0 PAYLOAD REPLACE",
+    "XACKDEL k g IDS 1 1",
+    "XCFGSET k IDMP-DURATION 50",
+    "XDELEX k IDS 1 1",
+    "XIDMPRECORD k producer token 1",
+    "XINFO CONSUMERS k g",
+    "XINFO STREAM k",
+    "XNACK k g FAIL IDS 1 1",
+    "XREADGROUP GROUP g new CLAIM 0 STREAMS k >",
+    "XREADGROUP GROUP g c NOACK STREAMS k >",
+    "ZREVRANGEBYLEX k + -",
+    "ZREVRANGEBYSCORE k 2 1",
 ];
 
 /// The ways to run a command: by itself, in a transaction, and in a script that declares no key.
@@ -30,7 +72,7 @@ fn contents(s: &mut Server, key: &str) -> [resp::Value; 2] {
 }
 
 /// Runs the lines, and returns their footprints.
-fn run(s: &mut Server, lines: &str) -> Vec<Footprint> {
+pub fn run(s: &mut Server, lines: &str) -> Vec<Footprint> {
     let client = s.client();
     s.engine.store_mut().footprints.clear();
     for line in lines.split("; ") {
@@ -77,9 +119,7 @@ fn each_key_of_a_command_counts_as_read_and_as_changed_if_it_differs_afterwards(
                     let is_read =
                         footprints.contains(&Footprint::Read(hash)) || footprints.contains(&Footprint::ReadAll);
                     assert!(is_changed || is_read, "{way} omits {key}");
-                    // `PFCOUNT` only stores the count that it has returned.
-                    let may_differ = is_changed || line.starts_with("PFCOUNT");
-                    assert!(may_differ || contents(&mut s, key) == before, "{way} changes {key} after {making}");
+                    assert!(is_changed || contents(&mut s, key) == before, "{way} changes {key} after {making}");
                     changes += usize::from(is_changed);
                 }
             }

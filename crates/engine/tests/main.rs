@@ -29,6 +29,7 @@ mod sorted_sets;
 mod support;
 mod tracking;
 mod types;
+mod uncommitted;
 mod users;
 #[path = "../../../tests/support/watchdog.rs"]
 mod watchdog;

@@ -67,6 +67,8 @@ impl Flags {
     pub const LOADS_SCRIPT: Self = Self(1 << 52);
     /// The command empties the script cache.
     pub const FLUSHES_SCRIPTS: Self = Self(1 << 53);
+    /// The reply shows the script cache, which belongs to the group in a commit quorum.
+    pub const SHOWS_SCRIPTS: Self = Self(1 << 54);
     /// The command changes the server. Under `replicate-acl` only local users may run it while data loads.
     pub const CHANGES_SERVER: Self = Self(1 << 56);
     /// The same, but any user may run it during a full sync, because a failover or a repair needs it.

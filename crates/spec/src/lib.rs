@@ -232,10 +232,12 @@ pub struct Arg {
 include!(concat!(env!("OUT_DIR"), "/specs.rs"));
 
 impl Spec {
-    /// Whether every request of this command names exactly one key, in a fixed place.
+    /// Whether every request of this command names exactly one key, in a fixed place. The cursor of `CLUSTERSCAN`
+    /// is routed like a key, and is none.
     #[inline]
     pub fn has_single_key(&self) -> bool {
         matches!(self.keys, [KeySpec { begin: Begin::Index(_), find: Find::Range { last: 0, .. }, .. }])
+            && !self.flags.has(Flags::TOUCHES_ARBITRARY_KEYS)
     }
 
     /// Whether `n` arguments (name included) are as many as the command takes.

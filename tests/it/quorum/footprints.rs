@@ -198,3 +198,34 @@ fn a_delivery_count_is_committed_before_its_reply_and_outlasts_a_failover() {
     let pending = successor.call(&words("XPENDING jobs g - + 1"));
     assert_eq!(pending.elements()[0].elements()[3], Value::Int(4));
 }
+
+#[test]
+fn no_reply_shows_an_uncommitted_script_option_or_cached_count() {
+    let group = Voters::start(&[&OPTIONS[..], &["--replicate-config", "yes"]].concat());
+    let primary = &group.0[0];
+    let sha = primary.text(&words("SCRIPT LOAD return(1)"));
+    let exists = format!("SCRIPT EXISTS {sha}");
+    let show = format!("SCRIPT SHOW {sha}");
+
+    // What is committed, what is not, and the request that would show it.
+    for [committed, uncommitted, request] in [
+        ["SCRIPT FLUSH", "SCRIPT LOAD return(1)", &exists],
+        ["SCRIPT FLUSH", "SCRIPT LOAD return(1)", &show],
+        ["SCRIPT LOAD return(1)", "SCRIPT FLUSH", &exists],
+        ["SCRIPT LOAD return(1)", "SCRIPT FLUSH", "SCRIPT FLUSH"],
+        ["PFADD visitors ada", "PFCOUNT visitors", "GET visitors"],
+        ["CONFIG SET maxmemory-samples 7", "SHARED RESET maxmemory-samples", "SHARED RESET maxmemory-samples"],
+    ] {
+        primary.call(&words(committed));
+        stop_commits(&group);
+        // A paused voter stops at the first write of a key.
+        begin(&group, primary, &words("SET other 1"));
+        let mut clients = [uncommitted, request].map(|line| begin(&group, primary, &words(line)));
+        assert!(clients.iter_mut().all(is_silent), "{request} after {uncommitted}");
+
+        resume_commits(&group);
+        for client in &mut clients {
+            assert!(!matches!(client.reply(), Value::Error(_)), "{request} after {uncommitted}");
+        }
+    }
+}

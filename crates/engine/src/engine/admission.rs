@@ -124,7 +124,8 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     // how many subscribers to expect, so their number must not change either.
     if client.any(ClientFlags::SESSION)
         && conditions.any(Conditions::PAUSED)
-        && own.any(Flags::USES_DATA | Flags::RUNS_QUEUED | Flags::OPENS_TRANSACTION | Flags::PUBSUB)
+        && (own | request_flags.any)
+            .any(Flags::USES_DATA | Flags::RUNS_QUEUED | Flags::OPENS_TRANSACTION | Flags::PUBSUB)
         && [Holder::Failover, Holder::Sentinel].iter().any(|holder| now.pause.is_held_by(*holder, now.steady_ms))
     {
         return Postpone;

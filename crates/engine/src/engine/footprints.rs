@@ -37,6 +37,12 @@ fn note_other_run(store: &mut Store, request: &Request, is_nested: bool) {
         store.footprints.note(if is_streamed_script { Footprint::Unknown } else { Footprint::NoKey });
     } else if flags.any(Flags::WRITE | Flags::READONLY) {
         note_keys(store, request);
+        if !flags.has(Flags::WRITE) && !store.from_primary && has_effect(store, command) {
+            store.footprints.note_change_by_read();
+        }
+    } else if flags.has(Flags::SHOWS_SCRIPTS) {
+        // Each note is a general change.
+        store.footprints.note(Footprint::NoKey);
     } else if has_hidden_uses(command, is_nested, store.from_primary) {
         store.footprints.note(Footprint::Unknown);
     } else if command.spec.has_single_key() {
@@ -62,10 +68,11 @@ fn has_hidden_uses(command: &Command, is_nested: bool, from_primary: bool) -> bo
     command.flags.any(uses) && !command.flags.has(Flags::OPENS_TRANSACTION)
 }
 
-/// A key that a read finds expired counts as a removal. A primary's stream has no write without effect.
+/// A key that a read finds expired counts as a removal. A primary's stream has no write without effect. `PFCOUNT` is a
+/// read that may replicate: it stores its count in the string.
 #[inline(always)]
 fn has_effect(store: &Store, command: &Command) -> bool {
-    store.from_primary || command.flags.has(Flags::WRITE) && store.fx.tell_of_change()
+    store.from_primary || command.flags.any(Flags::WRITE | Flags::MAY_REPLICATE) && store.fx.tell_of_change()
 }
 
 #[inline(always)]
@@ -80,12 +87,14 @@ fn note_keys(store: &mut Store, request: &Request) {
     let &Request { command, args, .. } = request;
     let spec = command.spec;
 
-    // `SORT` reads keys by patterns, and `MIGRATE` changes its keys later.
+    // `SORT` reads keys by patterns, `MIGRATE` changes its keys later, and `CLUSTERSCAN` names only a cursor.
     let sorts = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo));
-    let has_other_keys = sorts || matches!(spec.key_parser, Some(KeyParser::Migrate));
+    let migrates = matches!(spec.key_parser, Some(KeyParser::Migrate));
+    let has_other_keys = sorts || migrates || command.flags.has(Flags::TOUCHES_ARBITRARY_KEYS);
     let mut is_known = false;
     if let [only] = spec.keys
         && matches!(only.begin, Begin::Index(_))
+        && !has_other_keys
     {
         // This saves `MGET` and `DEL` the allocation of a list.
         for at in only.positions(args).into_iter().flatten() {

@@ -38,15 +38,18 @@ impl Engine {
         self.shares_scripts() && !self.conditions.any(obstacles) && !self.pause.holds_writes(self.clock.steady_ms)
     }
 
-    /// The flags that a command gains because it can write a note. A flush must not succeed on one server alone.
+    /// The flags that a command gains because it can write a note, or depends on one. A flush must not succeed on one
+    /// server alone. One that finds no script may owe that to an uncommitted flush, so it counts as a read.
     #[inline]
     pub fn flags_for_notes(&self, command: &Command) -> Option<Flags> {
-        if !command.flags.any(Flags::LOADS_SCRIPT | Flags::FLUSHES_SCRIPTS) {
+        if !command.flags.any(Flags::LOADS_SCRIPT | Flags::FLUSHES_SCRIPTS | Flags::SHOWS_SCRIPTS) {
             None
         } else if command.flags.has(Flags::LOADS_SCRIPT) {
             self.shares_scripts().then_some(Flags::MAY_REPLICATE)
+        } else if command.flags.has(Flags::FLUSHES_SCRIPTS) && self.has_group_scripts() {
+            Some(Flags::WRITE | Flags::USES_DATA)
         } else {
-            self.has_group_scripts().then_some(Flags::WRITE | Flags::USES_DATA)
+            self.shares_scripts().then_some(Flags::USES_DATA)
         }
     }
 

@@ -1,7 +1,8 @@
 //! The keys that commands have read and changed since the server last asked. By these *footprints* the commit gate
 //! lets a request that has changed nothing wait only for its own keys.
 //!
-//! Where footprints are missing, the server judges a request by its command, which is always safe.
+//! Where footprints are missing, the server judges a request by its command. That is safe unless a read has changed
+//! a key, which then counts as a general change.
 
 use super::ClientKey;
 use std::collections::BTreeMap;
@@ -34,6 +35,7 @@ pub struct Footprints {
     has_gap: bool,
     has_unknown: bool,
     has_general_change: bool,
+    has_change_by_read: bool,
     all: Vec<Footprint>,
     /// The keys of the blocking commands that have timed out.
     timeouts: BTreeMap<ClientKey, Vec<u64>>,
@@ -75,9 +77,14 @@ impl Footprints {
         self.has_general_change |= self.is_recording;
     }
 
-    /// Whether [`Footprints::note_general_change`] was called.
+    /// A command without the flag `write` has changed a key.
+    pub fn note_change_by_read(&mut self) {
+        self.has_change_by_read = true;
+    }
+
+    /// Whether something has changed that neither the footprints nor the commands show.
     pub fn has_general_change(&self) -> bool {
-        self.has_general_change
+        self.has_general_change || self.has_change_by_read && self.has_gap
     }
 
     /// All footprints in their order, unless some are missing.
@@ -112,5 +119,6 @@ impl Footprints {
         self.has_gap = false;
         self.has_unknown = false;
         self.has_general_change = false;
+        self.has_change_by_read = false;
     }
 }

@@ -144,6 +144,13 @@ impl Engine {
     /// A handler has ended with `result`. If it has made a change for the cluster, its reply is taken back and the client waits.
     #[inline(always)]
     pub(in crate::engine) fn await_shards(&mut self, result: Result, args: &Args, reply_start: usize) -> Result {
+        // A command that finds nothing to change may owe that to an uncommitted change, so it waits like a write.
+        let is_shared_write =
+            result.is_ok() && self.clients.running.is_some_and(|command| self.changes_shared(command, args));
+        if is_shared_write && self.clients.caller().is_some() {
+            self.clients.note_output(self.clients.current);
+        }
+
         if self.sharing.has_untold_change() {
             self.queue_change(result.is_ok(), args, reply_start);
         }
