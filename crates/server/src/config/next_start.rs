@@ -3,7 +3,9 @@
 use super::ports::{self, Clash};
 use super::read::read_again;
 use crate::os::file_thread::{self, Latest};
-use options::{Config, OPTIONS};
+use engine::engine::Engine;
+use options::{Config, Hook, Mark, OPTIONS, OptionSpec};
+use shared::{Key, Kind};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -82,6 +84,28 @@ impl NextStart {
         }
         Ok(next)
     }
+}
+
+/// Whether a change of the option on the primary reaches the whole group.
+pub fn can_share(config: &Config, option: &OptionSpec) -> bool {
+    option.is(Mark::Shared) && config.replicate_config && !config.replicate_config_local.0.contains(&option.name)
+}
+
+/// Whether the next start takes the option from the files, and not from the group's data.
+pub fn is_left_to_files(e: &Engine, option: &OptionSpec) -> bool {
+    let config = e.config();
+    if option.is_group_state()
+        || config.follows_maxmemory(option)
+        || option.hook == Hook::Password && config.replicate_acl
+    {
+        return false;
+    }
+    if !can_share(config, option) {
+        return true;
+    }
+
+    let entry = e.sharing().table().get(&Key::new(Kind::Option, option.name.as_bytes()));
+    entry.is_none_or(|entry| entry.value.is_none())
 }
 
 /// An error up to the line that it quotes. That line may have a password, and any user with `INFO` reads the result.

@@ -2,10 +2,9 @@
 //! nor a tool with the servers' login may run `CONFIG GET`.
 
 use super::{Snapshot, Source, rows};
+use crate::config::next_start::{can_share, is_left_to_files};
 use base::promises::{self, Cost};
-use engine::engine::Engine;
 use options::{Config, Hook, Mark, OPTIONS, OptionSpec, Support};
-use shared::{Key, Kind};
 
 /// Stands for the value of a secret.
 const HIDDEN: &str = "SECRET";
@@ -73,10 +72,6 @@ fn is_compared(option: &OptionSpec) -> bool {
     option.is_usually_alike() && !is_individual && !option.is_group_state() && !option.mutability.is_hidden()
 }
 
-fn can_share(config: &Config, option: &OptionSpec) -> bool {
-    option.is(Mark::Shared) && config.replicate_config && !config.replicate_config_local.0.contains(&option.name)
-}
-
 fn way_to_change(config: &Config, option: &OptionSpec) -> &'static str {
     if can_share(config, option) || option.hook == Hook::Voters {
         "shared"
@@ -85,21 +80,4 @@ fn way_to_change(config: &Config, option: &OptionSpec) -> &'static str {
     } else {
         "restart"
     }
-}
-
-/// Whether the next start takes the option from the files, and not from the group's data.
-fn is_left_to_files(e: &Engine, option: &OptionSpec) -> bool {
-    let config = e.config();
-    if option.is_group_state()
-        || config.follows_maxmemory(option)
-        || option.hook == Hook::Password && config.replicate_acl
-    {
-        return false;
-    }
-    if !can_share(config, option) {
-        return true;
-    }
-
-    let entry = e.sharing().table().get(&Key::new(Kind::Option, option.name.as_bytes()));
-    entry.is_none_or(|entry| entry.value.is_none())
 }
