@@ -103,3 +103,30 @@ fn check_clock(shop: &mut Shop) {
     wait_until(PATIENCE, || shop.info(ODD, "quorum_unfit") == "no");
     assert_eq!(shop.admin(ODD).text(&["GET", "lock"]), "held", "the load has kept the key");
 }
+
+#[test]
+fn a_rewrite_warns_of_each_value_that_the_local_file_will_undo() {
+    let mut shop = Shop::init(3, &["--no-tls"]);
+    for machine in 0..3 {
+        write_local(&shop, machine, "maxclients 500\nadmin-token sesame-of-the-file\nhz 25\nmaxmemory 100mb\n");
+    }
+    shop.found();
+    let primary = shop.primary();
+    let file = fs::canonicalize(shop.file(primary, "local.conf")).unwrap();
+
+    // `hz` keeps its value, the group's `maxmemory` outranks the files, and `local.conf` lacks `replica-priority`.
+    let mut admin = shop.admin(primary);
+    admin.ok(&["CONFIG", "SET", "maxclients", "600", "admin-token", "sesame-of-the-command"]);
+    admin.ok(&["CONFIG", "SET", "maxmemory", "200mb", "replica-priority", "77"]);
+    admin.ok(&["CONFIG", "REWRITE"]);
+
+    let warning = |option| format!("CONFIG REWRITE has saved {option}, but {} overrides it", file.display());
+    shop.expect_log(primary, &warning("maxclients"));
+    let log = shop.expect_log(primary, &warning("admin-token"));
+    assert!(log.matches("CONFIG REWRITE has saved").count() == 2 && !log.contains("sesame"), "{log}");
+
+    shop.kill(primary);
+    shop.start(&[primary]);
+    wait_until(PATIENCE, || shop.info(primary, "maxmemory") == (200 << 20).to_string());
+    assert_eq!(shop.info(primary, "maxclients"), "500");
+}

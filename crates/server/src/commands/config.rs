@@ -184,7 +184,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut options::Config
 }
 
 /// CONFIG REWRITE. With `all`, options at their default values are written too.
-pub fn rewrite(e: &mut Engine, all: bool) -> Result {
+pub fn rewrite(services: &Services, e: &mut Engine, all: bool) -> Result {
     use crate::config::Rewrite;
     let purpose = if all {
         Rewrite::AllOptions
@@ -194,6 +194,15 @@ pub fn rewrite(e: &mut Engine, all: bool) -> Result {
         Rewrite::Options
     };
     crate::config::rewrite_file(e, purpose)?;
+
+    // The value stays out of the log, since it may be a password.
+    for (option, file) in services.facts.next_start.iter().flat_map(|start| start.overridden(e)) {
+        log!(
+            Warning,
+            "CONFIG REWRITE has saved {option}, but {} overrides it at the next start. Change the option in that file.",
+            file.display()
+        );
+    }
     e.out().ok();
     Ok(())
 }

@@ -83,7 +83,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.out().ok();
         }
         () if is(word, "config-rewrite-force-all") && a.len() == 2 => {
-            let result = super::config::rewrite(e, true);
+            let result = super::config::rewrite(services, e, true);
             result?;
         }
         () if is(word, "digest") && a.len() == 2 => {

@@ -30,7 +30,7 @@ impl Host for Services {
             HostCommand::ConfigGet => config::get(engine, args),
             HostCommand::ConfigHelp => config::help(engine),
             HostCommand::ConfigSet => config::set(self, engine, args),
-            HostCommand::ConfigRewrite => config::rewrite(engine, false),
+            HostCommand::ConfigRewrite => config::rewrite(self, engine, false),
             HostCommand::ConfigResetStat => config::reset_stat(self, engine),
             HostCommand::Debug => debug::debug(self, engine, args),
             HostCommand::Failover => replication::failover(self, engine, args),

@@ -4,7 +4,7 @@ use super::ports::{self, Clash};
 use super::read::read_again;
 use crate::os::file_thread::{self, Latest};
 use engine::engine::Engine;
-use options::{Config, Hook, Mark, OPTIONS, OptionSpec};
+use options::{Config, Hook, Mark, OPTIONS, OptionSpec, Source};
 use shared::{Key, Kind};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -75,14 +75,32 @@ impl NextStart {
         let config =
             read_again(&self.args, &self.working_folder).map_err(|error| Obstacle::Files(without_quote(&error)))?;
         ports::client_ports(&config).map_err(Obstacle::Ports)?;
+        Ok(self.adapted_values(&config))
+    }
 
-        let mut next = values(&config);
+    /// The options whose present values the next start will not keep although the main file has them, each with the
+    /// file that overrides it: `local.conf`, or one that it includes. Unreadable files are left to the verdict.
+    pub fn overridden(&self, e: &Engine) -> Vec<(&'static str, PathBuf)> {
+        let Ok(config) = read_again(&self.args, &self.working_folder) else { return Vec::new() };
+
+        let mut overridden = Vec::new();
+        for (option, next) in OPTIONS.iter().zip(self.adapted_values(&config)) {
+            let Some(Source::File(file)) = config.given.get(option.name).map(|place| &place.source) else { continue };
+            if config.file.as_ref() != Some(file) && next != option.show(e.config()) && is_left_to_files(e, option) {
+                overridden.push((option.name, Path::new(file).components().collect()));
+            }
+        }
+        overridden
+    }
+
+    fn adapted_values(&self, config: &Config) -> Values {
+        let mut next = values(config);
         for (at, value) in next.iter_mut().enumerate() {
             if *value == self.as_read[at] {
                 value.clone_from(&self.as_adapted[at]);
             }
         }
-        Ok(next)
+        next
     }
 }
 
