@@ -2,6 +2,10 @@
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+// These replace the macros of the standard library, which panic when the output is closed.
+#[macro_use(eprint, eprintln, print)]
+extern crate client;
+
 mod manuals;
 
 use backup::{archive, check_aof, check_rdb, restore};
@@ -94,12 +98,13 @@ fn main() -> ExitCode {
         }
     };
     // `help COMMAND` is the command's own help.
-    match (command.as_str(), args.first()) {
+    let status = match (command.as_str(), args.first()) {
         ("help", Some(about)) if about != "help" => {
             run(&about.to_string_lossy(), &[&["--help".into()], &args[1..]].concat(), started_as)
         }
         _ => run(&command, &args, started_as),
-    }
+    };
+    client::output::finish(status)
 }
 
 fn run(command: &str, args: &[OsString], started_as: Name) -> ExitCode {

@@ -8,7 +8,7 @@ use aof::{AofError, Archive, Damage, End, Manifest};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Rebuild;
 use persist::disk::{Cursor, Handle, parent};
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -194,5 +194,5 @@ fn count_lines(file: &Handle, len: u64) -> io::Result<usize> {
 fn confirm(question: &str) -> bool {
     print!("{question}\nContinue? [y/N]: ");
     let mut answer = String::new();
-    io::stdout().flush().and_then(|()| io::stdin().read_line(&mut answer)).is_ok() && answer.starts_with(['y', 'Y'])
+    client::output::check().is_ok() && io::stdin().read_line(&mut answer).is_ok() && answer.starts_with(['y', 'Y'])
 }

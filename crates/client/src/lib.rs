@@ -19,6 +19,7 @@ mod link;
 pub mod listing;
 pub mod mutants;
 pub mod names;
+pub mod output;
 pub mod reply;
 pub mod server;
 mod session;

@@ -11,7 +11,7 @@ pub fn parse<O: clap::Parser>(args: &[String], trouble: u8) -> Result<O, ExitCod
     O::try_parse_from([&name].into_iter().chain(args)).map_err(|error| {
         // The status 0 after the help would mean "healthy" or "no difference" to a script.
         if !error.use_stderr() && names_host(args) {
-            eprintln!("{name}: -h is not the host here. Give the server as one argument, HOST:PORT");
+            crate::eprintln!("{name}: -h is not the host here. Give the server as one argument, HOST:PORT");
             return ExitCode::from(trouble);
         }
         if error.kind() == clap::error::ErrorKind::DisplayVersion {

@@ -19,7 +19,7 @@ pub fn commit() -> Option<&'static str> {
 /// Prints a line of `--version`. The commit comes last, as in `redis-cli`, so the other words keep their places.
 pub fn print(line: &str) {
     match commit() {
-        Some(commit) => println!("{line} (git:{commit})"),
-        None => println!("{line}"),
+        Some(commit) => crate::println!("{line} (git:{commit})"),
+        None => crate::println!("{line}"),
     }
 }

@@ -15,7 +15,7 @@ use cluster::Primary;
 use hdrhistogram::Histogram;
 use load::{Plan, Shared};
 use report::{CSV_HEADER, Outcome};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -163,7 +163,9 @@ pub fn main(args: &[String], started_as: Name) -> ExitCode {
     match Bench::new(options, started_as).and_then(|b| b.run()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("{error}");
+            if !error.is_empty() {
+                eprintln!("{error}");
+            }
             ExitCode::FAILURE
         }
     }
@@ -380,6 +382,7 @@ impl Bench {
     }
 
     fn measure(&self, title: &str, request: Vec<u8>, payload: usize) -> Result<(), String> {
+        client::output::check()?;
         let options = &self.options;
         let plan = Plan {
             target: self.target.clone(),
@@ -435,6 +438,10 @@ impl Bench {
                         if !options.csv {
                             printed = progress.show(&shared, printed);
                         }
+                        if let Err(error) = client::output::check() {
+                            failure.lock().expect("no thread panics with the lock").get_or_insert(error);
+                            shared.issued.store(plan.requests, Ordering::Relaxed);
+                        }
                     }
                     Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => break,
                 }
@@ -457,7 +464,6 @@ impl Bench {
                 print!("{}", outcome.text(&self.setup(payload)))
             }
         }
-        let _ = std::io::stdout().flush();
         Ok(())
     }
 
@@ -512,7 +518,6 @@ impl Progress<'_> {
             average(latency_us, finished)
         );
         print!("{:before$}\r{line}\r", " ");
-        let _ = std::io::stdout().flush();
         (self.at, self.finished, self.latency_us) = (now, finished, latency_us);
         line.len() + 1
     }

@@ -8,7 +8,6 @@ use super::options::Options;
 use super::repl::{Console, Leave};
 use super::session::Session;
 use resp::Value;
-use std::io::{self, Write};
 
 const INTRODUCTION: &str = "\
 Lua debugging session started, please use:
@@ -126,8 +125,7 @@ fn has_ended(session: &mut Session, words: &[Vec<u8>]) -> Result<bool, String> {
         }
     }
     out.push(b'\n');
-    let mut stdout = io::stdout().lock();
-    let _ = stdout.write_all(&out).and_then(|()| stdout.flush());
+    client::output::write(&out);
     Ok(has_ended)
 }
 

@@ -54,6 +54,7 @@ pub fn run(session: &mut Session, keys: u64) -> Result<(), String> {
         let misses = gets - hits;
         let share = |n: u64| n as f64 * 100.0 / gets.max(1) as f64;
         println!("{gets} Gets/sec | Hits: {hits} ({:.2}%) | Misses: {misses} ({:.2}%)", share(hits), share(misses));
+        client::output::check()?;
     }
 }
 

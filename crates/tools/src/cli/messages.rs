@@ -5,10 +5,11 @@
 
 use super::format::Style;
 use super::session::Session;
+use client::output;
 use ratatui::crossterm::terminal;
 use resp::Value;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use std::io::{self, Write};
+use std::io;
 
 const READING: &str = "Reading messages... (press Ctrl-C to quit or any key to type command)";
 const ERASE: &str = "\x1b[K";
@@ -58,7 +59,7 @@ fn status(keys: Keys) -> String {
     if coloured { format!("\x1b[1;90m{READING}\r\x1b[0m") } else { format!("{READING}\r") }
 }
 
-/// Prints messages until a command can be read or typed.
+/// Prints messages until a command can be read or typed, or the output is lost.
 ///
 /// # Errors
 /// A message if the connection fails.
@@ -68,12 +69,13 @@ pub fn follow(session: &mut Session, keys: Keys) -> Result<(), String> {
     let show = |text: &str| {
         if people {
             print!("{text}");
-            let _ = io::stdout().flush();
         }
     };
     let status = status(keys);
     show(&status);
-    while let Some(connection) = session.connection.as_ref() {
+    while let Some(connection) = session.connection.as_ref()
+        && output::check().is_ok()
+    {
         let buffered = connection.has_buffered();
         let person = keys == Keys::Terminal;
         if !buffered && keys == (Keys::Pipe { has_line: true }) {
@@ -107,13 +109,10 @@ pub fn follow(session: &mut Session, keys: Keys) -> Result<(), String> {
         };
         show(ERASE);
         let text = session.printed(&message, false);
-        let mut stdout = io::stdout().lock();
-        let _ = match &quiet {
-            Some(Quiet) => stdout.write_all(&with_returns(&text)),
-            None => stdout.write_all(&text),
-        };
-        let _ = stdout.flush();
-        drop(stdout);
+        match &quiet {
+            Some(Quiet) => output::write(&with_returns(&text)),
+            None => output::write(&text),
+        }
         if matches!(message, Value::Array(_) | Value::Push(_)) {
             session.note(&message);
         }

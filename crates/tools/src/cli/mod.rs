@@ -27,6 +27,7 @@ pub use fuzz::fuzz_cli;
 pub use repl::unlock;
 
 use crate::links::Name;
+use client::output;
 use format::Style;
 use options::{Mode, Options, Stop};
 use session::{Ended, Session};
@@ -258,6 +259,7 @@ fn one_shot(options: Options) -> Result<bool, String> {
     session.connect()?;
     let mut done = 0;
     while repeat < 0 || done < repeat {
+        output::check()?;
         match session.run(&words)? {
             Ended::Reply(true) if error_status => return Ok(false),
             Ended::Reply(_) => {}
@@ -266,6 +268,7 @@ fn one_shot(options: Options) -> Result<bool, String> {
                     println!("Reading messages... (press Ctrl-C to quit)");
                 }
                 loop {
+                    output::check()?;
                     session.print_next(false)?;
                 }
             }

@@ -3,7 +3,7 @@
 use super::format::Style;
 use super::session::Session;
 use client::feed::Snapshot;
-use client::reason;
+use client::{output, reason};
 use persist::disk::Contents;
 use resp::Value;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -179,6 +179,7 @@ pub fn replica(session: &mut Session) -> Result<(), String> {
             *record = Value::Bulk("rekindle-shared (redacted)".into());
         }
         session.print(&command, false);
+        output::check()?;
     }
 }
 
@@ -232,7 +233,7 @@ pub fn stat(session: &mut Session) -> Result<(), String> {
             number("blocked_clients"),
             number("total_connections_received")
         );
-        let _ = io::stdout().flush();
+        output::check()?;
         std::thread::sleep(interval);
     }
     Ok(())
@@ -275,14 +276,14 @@ pub fn latency(session: &mut Session, history: bool) -> Result<(), String> {
                     Style::People | Style::Raw => println!("{least:.0} {most:.0} {mean:.2} {n}"),
                 }
             }
-            let _ = io::stdout().flush();
+            if over && !history {
+                return Ok(());
+            }
+            output::check()?;
             if over {
                 break;
             }
             std::thread::sleep(Duration::from_millis(10));
-        }
-        if !history {
-            return Ok(());
         }
     }
 }
@@ -302,7 +303,7 @@ pub fn latency_dist(session: &mut Session) -> Result<(), String> {
         }
         let total: u64 = counts.iter().sum();
         println!("{}", counts.map(|c| format!("{:>5.1}", 100.0 * c as f64 / total.max(1) as f64)).join(" "));
-        let _ = io::stdout().flush();
+        output::check()?;
     }
 }
 
@@ -321,6 +322,7 @@ pub fn intrinsic(seconds: u64) -> Result<(), String> {
         if time > longest {
             longest = time;
             println!("Max latency so far: {} microseconds.", time.as_micros());
+            output::check()?;
         }
         if Instant::now() >= end {
             break;

@@ -16,7 +16,7 @@ use rustyline::history::MemHistory;
 use rustyline::validate::Validator;
 use rustyline::{ColorMode, Config, Context, Editor, Helper};
 use std::collections::VecDeque;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -289,6 +289,10 @@ impl Console {
             {
                 eprintln!("{error}");
             }
+            // A program's commands all run, as in `redis-cli`, even if nobody reads their replies.
+            if keys(&self.input) == Keys::Terminal && client::output::check().is_err() {
+                return Leave::Quit;
+            }
             let Some(line) = self.read(session) else { return Leave::Quit };
             let words = session.debugger.words(&line).map_or_else(|| resp::split_args(&line), Ok);
             let Ok(mut words) = words else {
@@ -298,7 +302,6 @@ impl Console {
                     let _ = editor.add_history_entry(String::from_utf8_lossy(&line).as_ref());
                 }
                 println!("Invalid argument(s)");
-                let _ = io::stdout().flush();
                 continue;
             };
             if words.is_empty() {
@@ -314,7 +317,6 @@ impl Console {
             if words[0].starts_with(b":") {
                 if let Err(error) = self.preferences.run(&words) {
                     println!("{error}");
-                    let _ = io::stdout().flush();
                 }
                 continue;
             }
@@ -346,7 +348,6 @@ impl Console {
                 }
                 _ => execute(session, &words, times),
             }
-            let _ = io::stdout().flush();
         }
     }
 }
@@ -372,7 +373,7 @@ fn execute(session: &mut Session, words: &[Vec<u8>], times: i64) {
         match result {
             Ok(Ended::Reply(_)) => {}
             Ok(Ended::Streaming) if session.subscribed > 0 => {}
-            Ok(Ended::Streaming) => while session.print_next(false).is_ok() {},
+            Ok(Ended::Streaming) => while client::output::check().is_ok() && session.print_next(false).is_ok() {},
             Err(error) => {
                 eprintln!("{error}");
                 return;

@@ -7,7 +7,6 @@ use base::text::quoted;
 use client::Pipeline;
 use resp::Value;
 use std::collections::BTreeMap;
-use std::io::Write;
 
 type Outcome = Result<(), String>;
 
@@ -28,6 +27,7 @@ fn pages_of_server(session: &mut Session, mut visit: impl FnMut(&mut Session, Ve
     let Options { pattern, count, interval, .. } = session.options.clone();
     let mut cursor = b"0".to_vec();
     for page in 1.. {
+        client::output::check()?;
         let count = count.map(|c| c.to_string());
         let mut words: Vec<&[u8]> = vec![b"SCAN", &cursor];
         if let Some(pattern) = &pattern {
@@ -69,7 +69,8 @@ pub fn scan(session: &mut Session) -> Result<(), String> {
             }
             out.push(b'\n');
         }
-        std::io::stdout().write_all(&out).map_err(|e| format!("Error: {e}"))
+        client::output::write(&out);
+        Ok(())
     })
 }
 

@@ -9,7 +9,7 @@ use client::reply::Redirection;
 use client::uri::Target;
 use client::{Connection, reason};
 use resp::Value;
-use std::io::{self, Write};
+use std::io;
 
 /// After this many redirections of one command the last reply is final, because nodes may disagree forever.
 const REDIRECTIONS_MAX: usize = 16;
@@ -178,9 +178,7 @@ impl Session {
 
     /// Prints a reply.
     pub fn print(&self, value: &Value, verbatim: bool) {
-        let out = self.printed(value, verbatim);
-        let mut stdout = io::stdout().lock();
-        let _ = stdout.write_all(&out).and_then(|()| stdout.flush());
+        client::output::write(&self.printed(value, verbatim));
     }
 
     /// Runs one command: sends it, prints what comes back, keeps track of the state.

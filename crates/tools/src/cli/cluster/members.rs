@@ -7,7 +7,6 @@ use crate::cli::format::{self, Delimiters, Style};
 use crate::cli::options::Options;
 use client::listing::{Address, Line};
 use resp::Value;
-use std::io::Write;
 
 pub fn add_node(options: &Options, address: &Address, entry: &Address) -> Result {
     println!(">>> Adding node {address} to cluster {entry}");
@@ -160,7 +159,7 @@ pub fn call(group: &mut Group, words: &[Vec<u8>]) -> Result {
             Ok(reply) => format::reply(&reply, Style::Raw, false, &delimiters, &mut line),
             Err(_) => line.extend_from_slice(b"Failed!\n"),
         }
-        let _ = std::io::stdout().write_all(&line);
+        client::output::write(&line);
     }
     group.require_answers(concerns, "The command has not run there.")?;
     if has_failed { Err(Failure::Quiet) } else { Ok(()) }

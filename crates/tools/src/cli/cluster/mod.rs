@@ -28,7 +28,7 @@ use client::listing::Address;
 use client::uri::Target;
 use group::Group;
 use indicatif::ProgressBar;
-use std::io::{IsTerminal, Write};
+use std::io::IsTerminal;
 use std::os::unix::ffi::OsStrExt;
 
 /// What `--cluster help` prints.
@@ -199,7 +199,6 @@ fn address(words: &[String]) -> Result<Address> {
 /// Prints text without a line end at once.
 fn show_progress(text: &str) {
     print!("{text}");
-    let _ = std::io::stdout().flush();
 }
 
 /// A bar that takes the place of the lines of progress on a terminal, and is hidden elsewhere. It disappears when it is dropped.
