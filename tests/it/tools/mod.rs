@@ -2,6 +2,7 @@
 
 mod cli_cluster;
 mod cli_terminal;
+mod closed_output;
 mod diff;
 mod programs;
 mod top;

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// The time between two rounds of questions.
 const PERIOD: Duration = Duration::from_secs(1);
-/// How long the screen waits for a key before it looks for a new picture.
+/// How long the screen waits for news before it looks for a signal.
 const TICK: Duration = Duration::from_millis(100);
 /// The width of the picture where there is no terminal.
 const PLAIN_WIDTH: u16 = 120;
@@ -50,23 +50,37 @@ fn run(options: &Options) -> Result<u8, String> {
     shown.map(|()| 0).map_err(|error| format!("cannot show the picture: {error}"))
 }
 
+/// What the threads send to the screen.
+enum News {
+    Picture(Box<(Topology, SetUp)>),
+    Input(io::Result<Event>),
+}
+
 /// Asks on a thread, so that keys work while a node does not answer. The thread ends after its receiver.
 fn keep_asking(
     discovery: Discovery,
     admin: Option<AdminFolder>,
     mut last: Topology,
-) -> io::Result<mpsc::Receiver<(Topology, SetUp)>> {
-    let (sender, topologies) = mpsc::sync_channel(1);
+    sender: mpsc::SyncSender<News>,
+) -> io::Result<()> {
     let body = move || {
         loop {
             std::thread::sleep(PERIOD);
             last = discovery.refresh(&last);
-            if sender.send((last.clone(), set_up::read(admin.as_ref(), &discovery, &last))).is_err() {
+            let set_up = set_up::read(admin.as_ref(), &discovery, &last);
+            if sender.send(News::Picture(Box::new((last.clone(), set_up)))).is_err() {
                 return;
             }
         }
     };
-    std::thread::Builder::new().name("rk-top".into()).spawn(body).map(|_| topologies)
+    std::thread::Builder::new().name("rk-top".into()).spawn(body).map(drop)
+}
+
+/// Reads the keys on a thread, because `crossterm` retries a closed terminal for ever, even in a call with a timeout.
+/// The screen notices that terminal by its signal, or when it draws the next picture.
+fn keep_reading(sender: mpsc::SyncSender<News>) -> io::Result<()> {
+    let body = move || while sender.send(News::Input(event::read())).is_ok() {};
+    std::thread::Builder::new().name("rk-keys".into()).spawn(body).map(drop)
 }
 
 fn show(discovery: Discovery, admin: Option<AdminFolder>, mut state: State) -> io::Result<()> {
@@ -74,42 +88,57 @@ fn show(discovery: Discovery, admin: Option<AdminFolder>, mut state: State) -> i
     for signal in [SIGINT, SIGQUIT, SIGTERM, SIGHUP] {
         signal_hook::flag::register(signal, stop.clone())?;
     }
-    let topologies = keep_asking(discovery, admin, state.topology.clone())?;
+
+    let (sender, news) = mpsc::sync_channel(1);
+    keep_asking(discovery, admin, state.topology.clone(), sender.clone())?;
     let mut terminal = ratatui::try_init()?;
-    let mut watch = || {
-        let (mut scrolled, mut has_changed) = (0u16, true);
-        while !stop.load(Ordering::Relaxed) {
-            if let Ok((topology, set_up)) = topologies.try_recv() {
-                state.update(&jiff::Zoned::now().strftime("%H:%M:%S").to_string(), topology, &set_up);
-                has_changed = true;
-            }
-            if has_changed {
-                terminal.draw(|frame| scrolled = view::draw(&state, scrolled, frame.buffer_mut()))?;
-            }
-            has_changed = event::poll(TICK)?;
-            if has_changed && let Event::Key(key) = event::read()? {
-                let page = terminal.size()?.height.saturating_sub(2);
-                if key.code == KeyCode::Char('q')
-                    || (key.code, key.modifiers) == (KeyCode::Char('c'), KeyModifiers::CONTROL)
-                {
-                    break;
-                }
-                let moves = [
-                    (KeyCode::Up, -1),
-                    (KeyCode::Down, 1),
-                    (KeyCode::PageUp, -(page as i16)),
-                    (KeyCode::PageDown, page as i16),
-                ];
-                scrolled = scrolled
-                    .saturating_add_signed(moves.iter().find(|(code, _)| *code == key.code).map_or(0, |(_, by)| *by));
-            }
-        }
-        Ok(())
-    };
-    let result = watch();
+    let result = keep_reading(sender).and_then(|()| watch(&mut terminal, &mut state, &news, &stop));
     if ratatui::try_restore().is_err() || result.is_err() {
         // The terminal is gone. Dropping it would print an error to the same terminal, and panic.
         std::mem::forget(terminal);
     }
     result
+}
+
+/// Draws the state after each change, until a key or a signal ends the program.
+fn watch(
+    terminal: &mut ratatui::DefaultTerminal,
+    state: &mut State,
+    news: &mpsc::Receiver<News>,
+    stop: &AtomicBool,
+) -> io::Result<()> {
+    let mut scrolled = 0u16;
+    let mut has_changed = true;
+    while !stop.load(Ordering::Relaxed) {
+        if has_changed {
+            terminal.draw(|frame| scrolled = view::draw(state, scrolled, frame.buffer_mut()))?;
+        }
+
+        let next = news.recv_timeout(TICK);
+        has_changed = next.is_ok();
+        match next {
+            Ok(News::Picture(picture)) => {
+                let (topology, set_up) = *picture;
+                state.update(&jiff::Zoned::now().strftime("%H:%M:%S").to_string(), topology, &set_up);
+            }
+            Ok(News::Input(event)) => {
+                let Event::Key(key) = event? else { continue };
+                let is_interrupt = (key.code, key.modifiers) == (KeyCode::Char('c'), KeyModifiers::CONTROL);
+                if key.code == KeyCode::Char('q') || is_interrupt {
+                    break;
+                }
+                scrolled = scrolled.saturating_add_signed(rows_moved(key.code, terminal.size()?.height));
+            }
+            Err(mpsc::RecvTimeoutError::Timeout) => {}
+            Err(mpsc::RecvTimeoutError::Disconnected) => return Err(io::Error::other("its threads have failed")),
+        }
+    }
+    Ok(())
+}
+
+/// How far a key scrolls a screen of this height.
+fn rows_moved(key: KeyCode, height: u16) -> i16 {
+    let page = height.saturating_sub(2) as i16;
+    let moves = [(KeyCode::Up, -1), (KeyCode::Down, 1), (KeyCode::PageUp, -page), (KeyCode::PageDown, page)];
+    moves.iter().find(|(code, _)| *code == key).map_or(0, |(_, by)| *by)
 }

@@ -4,6 +4,7 @@ use super::error::Error;
 use super::feed::Feed;
 use super::nodes::Service;
 use super::state::{Seen, State};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -13,6 +14,14 @@ use std::time::Duration;
 /// If the reader of the lines is gone. That ends the run cleanly, whereas a panic would leave the processes behind.
 pub fn print(line: &str) -> Result<(), Error> {
     writeln!(io::stdout(), "{line}").map_err(Error::Output)
+}
+
+/// Whether the terminal or the reader of the pipe is gone. A run that prints no more lines has to ask.
+pub fn is_closed() -> bool {
+    let stdout = io::stdout();
+    let mut fds = [PollFd::new(&stdout, PollFlags::empty())];
+    let is_reported = poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })).is_ok();
+    is_reported && fds[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
 /// Prints what has happened since the last call.

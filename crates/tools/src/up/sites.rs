@@ -1,7 +1,7 @@
 //! `rekindle up --sites`: a disaster and the way back, played with the commands that an operator would type.
 
 use super::error::Error;
-use super::plain::print;
+use super::plain::{self, print};
 use super::{Options, TICK};
 use crate::init::folders::{SERVER_FILE, name_of};
 use base::machine::Machine;
@@ -223,7 +223,7 @@ pub fn run(options: &Options, folder: &Path, stop: &AtomicBool) -> Result<(), Er
         "\n# The group keeps running until Ctrl-C. To try commands on it: export REKINDLE_GROUP={}",
         folder.join("shop/admin").display()
     ))?;
-    while !options.is_over(stop, began.elapsed()) {
+    while !options.is_over(stop, began.elapsed()) && !plain::is_closed() {
         std::thread::sleep(TICK);
     }
     Ok(())
