@@ -5,7 +5,7 @@ use crate::clocks::BootTime;
 use crate::commit::{CommitGate, CommitPoint, Gate, ReplyBarrier};
 use crate::context::Context;
 use crate::quorum::{Process, Quorum};
-use aof::{Aof, AofError, CommitSeq, GroupCommit, Outcome};
+use aof::{Aof, AofError, CommitSeq, Fsync, GroupCommit, Outcome};
 use repl::Stage;
 
 /// The last voter of the list rewrites its files this much earlier than the options say, and the first one as they say.
@@ -105,7 +105,11 @@ impl Committer {
         let only_follows = needed.is_none() && cx.node.is_replica() && cx.settings.replica_read_only;
         let holds_nothing = only_follows && quorum.role_state.local.affiliation.record().is_some();
 
-        if self.gate.has_messages() && !cx.engine.script_suspended {
+        // Under another policy nobody is promised that a write survives, so a script may report its progress as in Redis.
+        let awaits_script =
+            cx.engine.script_suspended && (quorum.is_active() || cx.settings.aof.fsync == Fsync::Always);
+
+        if self.gate.has_messages() && !awaits_script {
             let barrier = if holds_nothing { ReplyBarrier::default() } else { latest };
             self.gate.place_messages(now.ns, &self.aof, commit_point, barrier, cx);
         }
@@ -113,7 +117,7 @@ impl Committer {
         if holds_nothing {
             return None;
         }
-        self.gate.open(now.ns, &self.aof, commit_point, latest, cx.engine.script_suspended)
+        self.gate.open(now.ns, &self.aof, commit_point, latest, awaits_script)
     }
 
     /// Runs the commit quorum's part of a round, which follows the append-only file's part.

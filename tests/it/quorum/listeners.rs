@@ -3,9 +3,9 @@
 use super::Voters;
 use super::bad_disks::{ALL, ask, on_faulty_disks, roles, wait_for_disks, write};
 use super::replies::begin;
-use crate::support::client::{is_closing, text};
+use crate::support::client::{is_closing, text, texts};
 use crate::support::faulty_disk::FaultyDisk;
-use crate::support::{Client, PATIENCE, Product, Server, free_port, wait_until};
+use crate::support::{Client, PATIENCE, Product, Server, free_port, ours, wait_until};
 use resp::Value;
 use std::io;
 use std::time::Duration;
@@ -288,6 +288,16 @@ fn nobody_hears_of_a_slow_script_that_a_power_loss_undoes() {
     write(&shop, first, "later", "v");
     let exists = ["EVAL", "return tostring(redis.call('EXISTS', 'ghost'))", "0"];
     wait_until(PATIENCE, || ask(&shop, first, &exists).is_some_and(|count| count == "0"));
+}
+
+#[test]
+fn without_a_group_or_a_sync_for_each_write_a_script_reports_its_progress() {
+    let server = ours(&["--appendonly", "yes", "--appendfsync", "everysec"]);
+    let mut subscriber = client_after(server.client(), &["SUBSCRIBE news"]);
+
+    let mut caller = server.client();
+    caller.send(&["EVAL", "redis.call('PUBLISH', 'news', 'begun') while true do end", "0"]);
+    assert_eq!(texts(&subscriber.reply()), ["message", "news", "begun"]);
 }
 
 #[test]
