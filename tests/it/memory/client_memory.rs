@@ -199,7 +199,7 @@ fn who_hears_of_others_and_does_not_read_is_cut_off_at_the_limits_of_subscribers
 
 #[test]
 fn who_is_in_the_middle_of_something_is_not_idle() {
-    let server = ours(&["--timeout", "1", "--save", ""]);
+    let server = ours(&["--save", ""]);
     server.ok(&["SET", "long", &"x".repeat(60_000_000)]);
     let [mut idle, mut monitor, mut uploads, mut reads] = [(); 4].map(|()| server.client());
     idle.ok(&["SET", "a", "1"]);
@@ -207,8 +207,13 @@ fn who_is_in_the_middle_of_something_is_not_idle() {
     let upload = encoded(&[b"SET", b"b", &[b'x'; 500_000]]);
     reads.send(&["GET", "long"]);
     let (mut reader, mut pieces, mut taken) = (reads.writer(), upload.chunks(300), 0);
-    // Both go on little by little until the one that does nothing is closed.
     let clients = server.number("connected_clients");
+
+    // The timeout begins only now, since the steps above can take seconds on a busy machine.
+    uploads.raw(pieces.next().unwrap()).unwrap();
+    server.ok(&["CONFIG", "SET", "timeout", "3"]);
+
+    // Both continue little by little until the one that does nothing is closed.
     wait_until(PATIENCE, || {
         uploads.raw(pieces.next().expect("the idle one is closed before")).unwrap();
         let mut buffer = vec![0; 40_000];
