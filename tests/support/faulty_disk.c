@@ -41,10 +41,11 @@ static void record(const char *name, off_t size) {
     close(fd);
 }
 
-/* Waits while the fault is on. Like a real hang, that takes almost no processor time. */
+/* Waits while the fault is on. Like a real hang, that takes almost no processor time. The server counts 5 ms in
+ * half a second as work, and a virtual machine can need that for 25 wake-ups. So a long wait wakes less often. */
 static void hang_while(const char *fault) {
     if (on(fault)) record("hanging", 0);
-    while (on(fault)) usleep(20000);
+    for (int naps = 0; on(fault); naps++) usleep(naps < 25 ? 20000 : 125000);
 }
 
 /* `hang-paths` stops each call that looks a path up, except the system's own files. */
