@@ -66,7 +66,7 @@ fn expect_outage_within(bound_ms: u64, stage: Stage, victim: usize, fault: Fault
     Err(sim::Violation { at, what })
 }
 
-/// How much later the next sync may begin after this warning. A disk hangs only from that sync on.
+/// How much later the next sync may begin after this warning. A fault that only a write reveals may show that late.
 fn next_sync_ms(warning: FaultKind) -> u64 {
     if let FaultKind::SlowSyncs(running_ms) = warning {
         return running_ms;
@@ -79,8 +79,9 @@ fn next_sync_ms(warning: FaultKind) -> u64 {
 /// The primary gets each of these warnings, and the fault at each whole second until it has given way.
 fn warn_and_strike(warnings: &[FaultKind], fault: FaultKind) -> Verdict {
     let bound_ms = bound_ms(fault)?;
+    let needs_write = matches!(fault, FaultKind::HungDisk | FaultKind::Disk(_) | FaultKind::NarrowLink(_));
     for &warning in warnings {
-        let bound_ms = bound_ms + if fault == FaultKind::HungDisk { next_sync_ms(warning) } else { 0 };
+        let bound_ms = bound_ms + if needs_write { next_sync_ms(warning) } else { 0 };
         for after_ms in (0..=7000).step_by(1000) {
             let mut stage = loaded_group(3)?;
             stage.strike(0, warning, FOR_EVER);
