@@ -25,15 +25,21 @@ fn subscribers_of_other_nodes_hear_of_a_write_only_after_its_commit() {
         for requests in cases {
             ok(&nodes[0], "CONFIG RESETSTAT");
             // The voters stop running the stream, and still serve the bus.
-            [1, 2].into_iter().for_each(|voter| ok(&nodes[voter], "CLIENT PAUSE 600000 WRITE"));
+            for voter in [1, 2] {
+                ok(&nodes[voter], "CLIENT PAUSE 600000 WRITE");
+            }
 
             let mut caller = nodes[0].client();
-            requests.iter().for_each(|words| caller.send(words));
+            for words in requests.iter() {
+                caller.send(words);
+            }
             wait_for(&nodes[0], "INFO commandstats", &format!("cmdstat_{}:", publish.to_lowercase()));
             assert!(!run(&nodes[0], "CLUSTER INFO").contains("cluster_stats_messages_publish"), "{requests:?}");
             assert!(!has_heard(&mut subscriber), "{requests:?}");
 
-            [1, 2].into_iter().for_each(|voter| ok(&nodes[voter], "CLIENT UNPAUSE"));
+            for voter in [1, 2] {
+                ok(&nodes[voter], "CLIENT UNPAUSE");
+            }
             subscriber.set_limit(PATIENCE);
             assert_eq!(texts(&subscriber.reply())[2], "ghost");
         }

@@ -14,7 +14,7 @@ use std::time::Duration;
 const GHOST: &str = "ghost";
 const WRITES: [&[&str]; 4] =
     [&["SET", GHOST, "1"], &["PUBLISH", "news", GHOST], &["SPUBLISH", "news", GHOST], &["RPUSH", "jobs", GHOST]];
-/// A script's clock stands still until the script has been suspended, and has passed `busy-reply-threshold`.
+/// A script's clock does not advance until the script has been suspended, and has passed `busy-reply-threshold`.
 pub const SUSPENSION: &str =
     "local began = redis.call('TIME')[2] repeat for i = 1, 1e5 do end until redis.call('TIME')[2] ~= began";
 const ENDLESS: &str = "while true do end";
@@ -121,11 +121,15 @@ impl Stage {
 
     /// The voters stop running the stream, and still answer probes.
     fn stop_commits(&self) {
-        self.group.0[1..3].iter().for_each(|voter| voter.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]));
+        for voter in &self.group.0[1..3] {
+            voter.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+        }
     }
 
     fn resume_commits(&self) {
-        self.group.0[1..3].iter().for_each(|voter| voter.ok(&["CLIENT", "UNPAUSE"]));
+        for voter in &self.group.0[1..3] {
+            voter.ok(&["CLIENT", "UNPAUSE"]);
+        }
     }
 
     fn wait_for_busy(&self) {
@@ -168,7 +172,9 @@ fn every_listener_hears_of_every_kind_of_script_only_after_the_commit() {
         stage.stop_commits();
 
         let mut caller = primary.client();
-        requests.iter().for_each(|words| caller.send(words));
+        for words in requests.iter() {
+            caller.send(words);
+        }
         if is_killed {
             stage.wait_for_busy();
             primary.ok(&["SCRIPT", "KILL"]);

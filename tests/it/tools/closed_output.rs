@@ -87,7 +87,9 @@ impl Tool {
 
 impl Drop for Tool {
     fn drop(&mut self) {
-        if let Some(pid) = self.pid().filter(|_| !self.has_ended()) {
+        if !self.has_ended()
+            && let Some(pid) = self.pid()
+        {
             let _ = Command::new("sh").args(["-c", &format!("kill -KILL {pid}")]).status();
         }
     }

@@ -146,7 +146,7 @@ impl Driver<'_> {
         let session = self.session(slot);
         (session.is_client, session.is_covered) = (is_primary, is_primary && is_bound);
         let socket = session.socket;
-        self.session(slot).listener = self.listener_at(socket).filter(|_| is_primary);
+        self.session(slot).listener = if is_primary { self.listener_at(socket) } else { None };
         self.p.outbox.push((socket, Parcel::Role { is_primary }));
     }
 
@@ -199,7 +199,9 @@ impl Driver<'_> {
         if let Some(key) = command.key().filter(|_| command.is_write()) {
             self.export_write(key);
         }
-        if let Some(key) = command.key().filter(|_| !command.is_write()) {
+        if !command.is_write()
+            && let Some(key) = command.key()
+        {
             self.session(slot).has_read[key] = true;
         }
         let shown = if only_reads { self.last_change_read_by(command) } else { None };
