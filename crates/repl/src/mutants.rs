@@ -202,6 +202,8 @@ pub enum Mutant {
     QuorumMessageNotHeld,
     /// The messages of a suspended script wait only for the changes before it.
     QuorumScriptMessagesLeave,
+    /// A former primary stops giving output up when it becomes a replica, although its script still runs.
+    QuorumForgetsLostScript,
     /// A message for the cluster bus waits for nothing.
     QuorumBusMessagesLeave,
     /// A reply whose outcome is unknown becomes an error.

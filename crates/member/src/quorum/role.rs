@@ -752,8 +752,17 @@ impl RoleState {
     #[inline]
     pub fn take_giving_up(&mut self, cx: &Context) -> bool {
         // Keep the flag set on a former primary whose script is still running, because the script still changes the data.
-        let is_changing = self.gives_up && self.is_bound() && !self.leads() && !cx.node.is_replica();
-        std::mem::replace(&mut self.gives_up, is_changing)
+        let keeps_giving_up = self.gives_up && self.is_stepping_down(cx);
+        std::mem::replace(&mut self.gives_up, keeps_giving_up)
+    }
+
+    /// Rule 65: a step-down lasts until the script has ended, even if the server has become a replica before that.
+    #[cold]
+    fn is_stepping_down(&self, cx: &Context) -> bool {
+        let awaits_script = cx.engine.script_suspended && !breaks(Mutant::QuorumForgetsLostScript);
+        let awaits_new_role = self.is_bound() && !cx.node.is_replica();
+
+        !self.leads() && (awaits_script || awaits_new_role)
     }
 
     /// Rule 11: hands over to a successor, if one is ready. The replicas in `passed_over` are unfit or about to stop.

@@ -2,7 +2,9 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use repl::mutants::{self, Mutant};
-use sim::quorum::{Command, Counts, FaultKind, HEARS_OF_LOST_WRITE, Listener, Loss, NO_TIME_LIMIT_MS, Plan, run};
+use sim::quorum::{
+    Command, Counts, FaultKind, HEARS_OF_LOST_WRITE, Listener, Loss, NO_TIME_LIMIT_MS, Order, Plan, run,
+};
 
 /// The client that listens. Client 0 writes.
 const LISTENER: usize = 3;
@@ -62,6 +64,28 @@ pub fn the_bus_gets_no_message_before_its_commit() -> Verdict {
     stage.heal_network();
     stage.wait(|world| world.heard(LISTENER) == 2)?;
     stage.end()
+}
+
+/// A primary whose last record ends the group becomes a replica at once, and not only after its script.
+pub fn a_script_outlasts_a_primary_that_was_ending_its_group() -> Verdict {
+    let mut stage = group(Listener::Subscriber, plan())?;
+    stage.split(&[0], &[1, 2]);
+    stage.order(0, Order::SetVoters(0));
+    stage.run_for(150);
+    begin_script(&mut stage, 5000, NO_TIME_LIMIT_MS)?;
+
+    stage.elect(1)?;
+    stage.heal_network();
+    stage.run_for(6000);
+
+    assert_eq!(stage.ask(1, Command::Get(KEY))?, 0);
+    assert_eq!(stage.heard(LISTENER), 0);
+    stage.end()
+}
+
+#[test]
+fn a_script_stays_unheard_after_its_server_has_become_a_replica() {
+    a_script_outlasts_a_primary_that_was_ending_its_group().unwrap();
 }
 
 #[test]
@@ -124,7 +148,7 @@ fn random_plan(seed: u64) -> Plan {
 #[test]
 fn listeners_of_random_worlds_hear_of_writes_and_scripts() {
     let mut all = Counts::default();
-    for seed in 1..=6 {
+    for seed in 1..=16 {
         all += run(&random_plan(seed), false).expect("it holds").1;
     }
     assert!(all.messages >= 50 && all.script_messages >= 3, "{all:?}");

@@ -98,6 +98,11 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::QuorumOffsetWithoutProbe, scenarios::a_deposed_primary_tells_its_replica_no_offset, "not linearizable"),
     (Mutant::QuorumReadsWithoutProbe, scenarios::a_deposed_primary_confirms_no_read, "not linearizable"),
     (Mutant::QuorumScriptMessagesLeave, listeners::a_subscriber_hears_nothing_of_a_lost_script, "hears of a write"),
+    (
+        Mutant::QuorumForgetsLostScript,
+        listeners::a_script_outlasts_a_primary_that_was_ending_its_group,
+        "hears of a write",
+    ),
     (Mutant::QuorumBusMessagesLeave, listeners::the_bus_gets_no_message_before_its_commit, "hears of a write"),
     (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),

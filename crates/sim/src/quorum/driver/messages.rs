@@ -57,8 +57,8 @@ impl Driver<'_> {
     }
 
     /// A slice of the suspended script changes this key, and publishes that.
-    pub(super) fn announce_script(&mut self, key: usize) {
-        let shows = if self.group().is_some() { Shows::Script } else { Shows::Nothing };
+    pub(super) fn announce_script(&mut self, key: usize, is_lost: bool) {
+        let shows = if is_lost || self.group().is_some() { Shows::Script } else { Shows::Nothing };
         self.notify(key, shows);
         self.publish_on_bus(shows);
     }

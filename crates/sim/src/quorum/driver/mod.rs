@@ -654,7 +654,10 @@ impl Driver<'_> {
             quorum::Action::NoteCommit { text, .. } => self.machine.commit_note = text,
             quorum::Action::Store(text) => self.store_voter_file(text),
             quorum::Action::AwaitStores => self.await_stores(),
-            quorum::Action::CloseClients => self.close_clients(),
+            quorum::Action::CloseClients => {
+                self.lose_script();
+                self.close_clients();
+            }
             quorum::Action::NotifyWhenBusy(notice) => self.p.set_busy_notice(notice),
         }
     }

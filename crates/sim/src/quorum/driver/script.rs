@@ -21,6 +21,8 @@ pub struct Script {
     overdue_at: Option<Time>,
     /// The inputs that wait for its end.
     held: Vec<Input>,
+    /// Its server has stepped down, so its write will never commit.
+    is_lost: bool,
 }
 
 impl Process {
@@ -49,8 +51,8 @@ impl Driver<'_> {
         }
         self.tell(|| format!("runs call {number} as a script"));
         let overdue_at = self.p.script_limit_ms.map(|limit_ms| self.wire.now + limit_ms);
-        self.p.script =
-            Some(Script { client: self.session(slot).socket, number, ends_at, overdue_at, held: Vec::new() });
+        let client = self.session(slot).socket;
+        self.p.script = Some(Script { client, number, ends_at, overdue_at, held: Vec::new(), is_lost: false });
         self.continue_script();
         true
     }
@@ -59,7 +61,7 @@ impl Driver<'_> {
     pub(super) fn continue_script(&mut self) {
         let Some(script) = &self.p.script else { return };
         let key = self.check.history.calls[script.number as usize].command.key().expect("a script has a key");
-        self.announce_script(key);
+        self.announce_script(key, script.is_lost);
     }
 
     /// Keeps an order or new data until the script has ended. Returns any other input.
@@ -85,7 +87,16 @@ impl Driver<'_> {
             self.check.counts.finished_scripts += 1;
             self.run_call(slot, script.number);
         }
-        self.place_script_messages();
+        if !script.is_lost {
+            self.place_script_messages();
+        }
+    }
+
+    /// The server steps down. No message of its script may ever leave, even if the group has ended meanwhile.
+    pub(super) fn lose_script(&mut self) {
+        if let Some(script) = &mut self.p.script {
+            script.is_lost = true;
+        }
     }
 
     /// Tells the member of a script that has passed its limit. Call it after each tick.
