@@ -19,13 +19,39 @@ impl Standstill {
     }
 }
 
+/// The pause between two tries. A plain [`Duration`] gives one that stays the same.
+#[derive(Clone, Copy, Debug)]
+pub struct Pause {
+    next: Duration,
+    longest: Duration,
+}
+
+impl Pause {
+    /// A pause that doubles after each try, up to `longest`.
+    pub const fn doubling(first: Duration, longest: Duration) -> Self {
+        Self { next: first, longest }
+    }
+
+    fn take(&mut self) -> Duration {
+        let doubled = self.next.saturating_mul(2).min(self.longest);
+        std::mem::replace(&mut self.next, doubled)
+    }
+}
+
+impl From<Duration> for Pause {
+    fn from(pause: Duration) -> Self {
+        Self::doubling(pause, pause)
+    }
+}
+
 /// Repeats `step` until it has a result or fails. The step has to end a wait that is hopeless.
-pub fn poll<T, E>(pause: Duration, mut step: impl FnMut() -> Result<Option<T>, E>) -> Result<T, E> {
+pub fn poll<T, E>(pause: impl Into<Pause>, mut step: impl FnMut() -> Result<Option<T>, E>) -> Result<T, E> {
+    let mut pause = pause.into();
     loop {
         if let Some(result) = step()? {
             return Ok(result);
         }
-        std::thread::sleep(pause);
+        std::thread::sleep(pause.take());
     }
 }
 
@@ -63,6 +89,15 @@ mod tests {
             });
             assert_eq!((has_held, tries), (holds, 1));
         }
+    }
+
+    #[test]
+    fn a_pause_doubles_only_up_to_its_limit() {
+        let seconds = Duration::from_secs;
+        let first_four = |mut pause: Pause| [(); 4].map(|()| pause.take().as_secs());
+
+        assert_eq!(first_four(Pause::doubling(seconds(1), seconds(5))), [1, 2, 4, 5]);
+        assert_eq!(first_four(seconds(3).into()), [3; 4]);
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! counts from the first failure since the last progress.
 
 use archive::store::StoreError;
+use client::waiting::{self, Pause};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -42,14 +43,14 @@ impl Patience {
 
     /// Repeats a request that reads until it succeeds, is refused, or has failed for [`LIMIT`].
     pub fn retry<T>(&self, mut request: impl FnMut() -> Result<T, Setback>) -> Result<T, StoreError> {
-        let (mut failed_at, mut pause) = (None::<Instant>, PAUSE_MIN);
-        loop {
+        let mut failed_at = None::<Instant>;
+        waiting::poll(Pause::doubling(PAUSE_MIN, PAUSE_MAX), || {
             let outcome = request();
             if !matches!(outcome, Err(Setback::Silent(_))) {
                 self.has_answered.store(true, Ordering::Relaxed);
             }
             let error = match outcome {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => return Ok(Some(answer)),
                 Err(Setback::Lasting(error)) => return Err(error),
                 Err(Setback::Busy(error) | Setback::Silent(error)) => error,
             };
@@ -61,8 +62,7 @@ impl Patience {
                 eprintln!("Warning: {error}. Trying again for up to {} minutes", LIMIT.as_secs() / 60);
                 failed_at = Some(Instant::now());
             }
-            std::thread::sleep(pause);
-            pause = PAUSE_MAX.min(pause * 2);
-        }
+            Ok(None)
+        })
     }
 }

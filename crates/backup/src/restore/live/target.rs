@@ -12,13 +12,18 @@ use client::group::{Layout, Primary};
 use client::listing::Address;
 use client::reply::Redirection;
 use client::topology::{Discovery, Role, Standing, Topology};
+use client::waiting::Pause;
 use client::{Admission, Failure, Info, Refusal, waiting};
 use options::values::RdbDialect;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// The pause before a step is tried again. It doubles up to the second figure.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// The time between two looks at the target.
+const POLL: Duration = Duration::from_millis(10);
+/// The pause before a step is tried again.
+const PAUSE: Pause = Pause::doubling(POLL, Duration::from_millis(500));
+/// A shorter wait, as for a slot that moves, is not worth a message.
+const QUIET_WAIT: Duration = Duration::from_millis(500);
 /// How often a write follows a redirection before the cluster is asked for its layout again.
 const REDIRECTIONS_MAX: usize = 5;
 /// A server that is silent for so long may have been replaced. One that was only slow gets the batch again.
@@ -51,22 +56,26 @@ pub struct Target {
 
 /// Runs `step` until it gives anything but a passing error. It is told whether it has failed before.
 fn persist<T>(patience: Duration, mut step: impl FnMut(bool) -> Result<T>) -> Result<T> {
-    let (mut since, mut pause, mut is_told) = (None, PAUSES.0, false);
-    loop {
+    let mut since = None;
+    let mut is_told = false;
+
+    waiting::poll(PAUSE, || {
         let why = match step(since.is_some()) {
             Err(LiveError::Passing(why)) => why,
-            outcome => return outcome,
+            outcome => return outcome.map(Some),
         };
+
         let waited = since.get_or_insert_with(Instant::now).elapsed();
         if waited >= patience {
             return Err(LiveError::Lasting(why, patience.as_secs()));
         }
-        if pause == PAUSES.1 && !std::mem::replace(&mut is_told, true) {
+
+        if waited >= QUIET_WAIT && !is_told {
+            is_told = true;
             eprintln!("Waiting: {why}");
         }
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(PAUSES.1);
-    }
+        Ok(None)
+    })
 }
 
 fn layout_of(topology: &Topology, slots: Option<&Slots>) -> Result<(Layout, Vec<RdbDialect>)> {
@@ -417,7 +426,7 @@ impl Target {
 }
 
 fn lagging_replicas(link: &mut Link, position: &Position, deadline: Instant) -> std::result::Result<usize, Failure> {
-    waiting::poll(PAUSES.0, || {
+    waiting::poll(POLL, || {
         let (done, all) = position.replicated(&link.session.info(&["replication"])?);
         if done == all || Instant::now() >= deadline {
             return Ok(Some(all - done));
