@@ -24,12 +24,20 @@ pub fn write_error(text: Arguments) {
     let _ = io::stderr().write_fmt(text);
 }
 
+/// A write to the standard output has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutputLost;
+
+impl From<OutputLost> for String {
+    /// The message is empty, because [`finish`] reports the cause.
+    fn from(_: OutputLost) -> Self {
+        Self::new()
+    }
+}
+
 /// Ends a loop whose output is lost.
-///
-/// # Errors
-/// A write has failed. The message is empty, because [`finish`] gives it.
-pub fn check() -> Result<(), String> {
-    if FAILURE.get().is_some() { Err(String::new()) } else { Ok(()) }
+pub fn check() -> Result<(), OutputLost> {
+    if FAILURE.get().is_some() { Err(OutputLost) } else { Ok(()) }
 }
 
 /// The exit status of a tool that has returned `status`. A reader may leave early, but any other loss of output, as on

@@ -439,7 +439,7 @@ impl Bench {
                             printed = progress.show(&shared, printed);
                         }
                         if let Err(error) = client::output::check() {
-                            failure.lock().expect("no thread panics with the lock").get_or_insert(error);
+                            failure.lock().expect("no thread panics with the lock").get_or_insert(error.into());
                             shared.issued.store(plan.requests, Ordering::Relaxed);
                         }
                     }
