@@ -361,7 +361,8 @@ pub(super) fn explanation(
     }
     if !plan.silent.is_empty() {
         text += &format!(
-            "If you can start enough of {silent} for a majority, with the data intact, do that instead: it loses nothing. \
+            "If enough of {silent} can return for a majority, with the data intact, that loses nothing: \
+             start a server that has stopped, and wait for one that is frozen or cut off. \
              Of three voters, two are a majority.\n\
              Otherwise make sure that no application reaches {silent}: a machine that is only cut off may still be serving.\n"
         );
