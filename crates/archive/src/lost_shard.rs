@@ -1,8 +1,10 @@
 //! Finds the slots whose shard has begun again without its data, and the last cut that has that data.
 
 use crate::catalog::Catalog;
-use crate::name::{Name, Position};
-use crate::restore::{Goal, Part, Plan, Refusal, View};
+use crate::cut::{Cut, Share};
+use crate::name::{Name, Period, Position};
+use crate::restore::{Goal, Plan, Refusal, View, read_cuts};
+use crate::store::Store;
 use base::slots::SlotSet;
 
 /// A chain that had slots when it ended, and that no shard continues.
@@ -14,24 +16,30 @@ pub struct LostShard {
     pub last_ms: i64,
     /// The slots that another chain has got without their data.
     pub slots: SlotSet,
-    /// The time of the last cut before that other chain. It may lie in a gap, so only [`Goal::Cut`] plans it.
+    /// The last time at which a cut has those slots from it. That may lie in a gap, so only [`Goal::Cut`] plans it.
     pub cut_ms: i64,
 }
 
+/// The chain that had some slots last, and until when.
+struct FormerOwner {
+    position: Position,
+    slots: SlotSet,
+    until_ms: i64,
+}
+
 /// The lost shards whose slots a plan takes from another chain. A shard that has moved its slots away is not lost.
-pub fn lost_shards(view: &mut View, plan: &Plan) -> Result<Vec<LostShard>, Refusal> {
-    let tips = view.catalog().tips();
+pub fn lost_shards(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Result<Vec<LostShard>, Refusal> {
+    let tips = catalog.tips();
+    let mut view = View::new(store, catalog.without(&[]));
     let mut all = Vec::new();
 
     for part in &plan.parts {
-        let Some(begun_ms) = view.catalog().reachable_from_ms(part.route.end()) else { continue };
-        let Some(cut_ms) = last_cut_before(view.catalog(), begun_ms) else { continue };
+        let Some(slots) = &part.slots else { continue };
+        let Some(begun_ms) = catalog.reachable_from_ms(part.route.end()) else { continue };
 
-        for earlier in view.plan(Goal::Cut(cut_ms), None)?.parts {
-            let slots = common_slots(part, &earlier);
-            let from = earlier.route.end();
-            let continues = |end: Position| end.id == from.id || view.catalog().leads(from, end);
-            if slots.is_empty() || continues(part.route.end()) {
+        for FormerOwner { position, slots, until_ms } in former_owners(store, catalog, slots.clone(), begun_ms)? {
+            let continues = |end: Position| end.id == position.id || catalog.leads(position, end);
+            if continues(part.route.end()) {
                 continue;
             }
 
@@ -40,22 +48,68 @@ pub fn lost_shards(view: &mut View, plan: &Plan) -> Result<Vec<LostShard>, Refus
             if let Some(tip) = last
                 && tip.last_ms <= begun_ms
             {
-                all.push(LostShard { end: tip.position, last_ms: tip.last_ms, slots, cut_ms });
+                // The operator must get no advice that a restore would refuse.
+                view.plan(Goal::Cut(until_ms), None)?;
+                all.push(LostShard { end: tip.position, last_ms: tip.last_ms, slots, cut_ms: until_ms });
             }
         }
     }
     Ok(all)
 }
 
-fn last_cut_before(catalog: &Catalog, at_ms: i64) -> Option<i64> {
-    let cuts = catalog.entries().iter().filter(|entry| matches!(entry.name, Name::Cuts(_)));
-    let earlier = cuts.map(|entry| entry.name.period()).filter(|period| period.first_ms < at_ms);
-    earlier.map(|period| period.last_ms.min(at_ms - 1)).max()
+/// The last owners of these slots before a time. The cuts just before it may lack the slots, which have no owner while
+/// a lost shard is built again.
+fn former_owners(
+    store: &dyn Store,
+    catalog: &Catalog,
+    mut wanted: SlotSet,
+    before_ms: i64,
+) -> Result<Vec<FormerOwner>, Refusal> {
+    let objects = catalog.entries().iter().filter(|entry| matches!(entry.name, Name::Cuts(_)));
+    let mut periods: Vec<Period> = objects.map(|entry| entry.name.period()).collect();
+    periods.retain(|period| period.first_ms < before_ms);
+    periods.sort_by_key(|period| period.last_ms);
+
+    let mut owners = Vec::new();
+    while !wanted.is_empty()
+        && let Some(&period) = periods.last()
+    {
+        let Some((cut, until_ms)) = last_cut_with(store, period, &wanted, before_ms)? else {
+            periods.pop();
+            continue;
+        };
+
+        // Of the two shares of a slot that is moving, the source's comes first.
+        for share in cut.shares {
+            let slots: SlotSet = share.slots.iter().filter(|slot| wanted.contains(*slot)).collect();
+            if !slots.is_empty() {
+                wanted = wanted.iter().filter(|slot| !slots.contains(*slot)).collect();
+                owners.push(FormerOwner { position: share.position, slots, until_ms });
+            }
+        }
+    }
+    Ok(owners)
 }
 
-fn common_slots(a: &Part, b: &Part) -> SlotSet {
-    match (&a.slots, &b.slots) {
-        (Some(a), Some(b)) => a.iter().filter(|slot| b.contains(*slot)).collect(),
-        (None, _) | (_, None) => SlotSet::EMPTY,
-    }
+/// The last cut of an object that has any of these slots before a time, and the last moment at which it is in force.
+fn last_cut_with(
+    store: &dyn Store,
+    period: Period,
+    slots: &SlotSet,
+    before_ms: i64,
+) -> Result<Option<(Cut, i64)>, Refusal> {
+    let end_ms = period.last_ms.min(before_ms - 1);
+    let has_any = |share: &Share| share.slots.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0);
+
+    let mut found: Option<(Cut, i64)> = None;
+    read_cuts(store, period, &mut |cut| {
+        if cut.at_ms <= end_ms && cut.shares.iter().any(has_any) {
+            found = Some((cut, end_ms));
+        } else if let Some((_, until_ms)) = &mut found {
+            *until_ms = (*until_ms).min(cut.at_ms - 1);
+        }
+    })?;
+
+    // The first cut repeats the last one of the object before, and may be replaced at once.
+    Ok(found.filter(|(_, until_ms)| *until_ms >= period.first_ms))
 }

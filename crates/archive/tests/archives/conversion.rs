@@ -1,23 +1,14 @@
 //! One chain that is a group's, then a shard's, and then a group's again.
 
+use crate::directed::{Directed, WRITE, time};
 use crate::store::Memory;
 use archive::catalog::Catalog;
-use archive::object::Writer;
 use archive::restore::{Goal, View};
 use archive::upkeep::{RetentionNeeds, Upkeep};
-use archive::{
-    Action, Archiver, FileId, Name, Now, Origin, Position, ReplicationId, Sample, Scope, Settings, ShardId, Slots,
-};
+use archive::{Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
-use std::collections::BTreeMap;
 
 const SHARD: ShardId = ShardId(0);
-const WRITE: &[u8] = b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
-const STEP_MS: i64 = 250;
-
-fn time(step: i64) -> Now {
-    Now { ms: 1_000_000 + step * STEP_MS, steady_ms: step * STEP_MS, agrees_with_system: true }
-}
 
 fn position(step: i64) -> Position {
     Position { id: ReplicationId::parse(&[b'a'; 40]).unwrap(), offset: step as u64 * WRITE.len() as u64 }
@@ -29,21 +20,10 @@ fn scope(step: i64) -> Scope {
 
 /// An archive with one write in each of 60 steps.
 fn record() -> Memory {
-    let store = Memory::new(1);
-    let settings = Settings {
-        scope: Scope::Server,
-        spool_bytes: 1 << 20,
-        segment_ms: 1000,
-        base_ms: i64::MAX,
-        is_command: |_| true,
-    };
-    let mut core = Archiver::new(settings, time(0), &[]);
-    let base = core.name_base(time(0).ms, position(0), Some(position(0)));
-    let mut writer = Writer::default();
-    store.put(&Name::Base(base), [writer.snapshot(b"REDIS"), writer.finish(&Name::Base(base))].concat()).unwrap();
-    core.add_shard(time(0), SHARD, None);
-    core.handle_base(time(0), SHARD, &base, 1, Origin::Link);
+    let mut archiver = Directed::new(Scope::Server);
+    archiver.add_shard(time(0), SHARD, position(0));
 
+    let core = &mut archiver.core;
     let all: SlotSet = (0..SLOTS as Slot).collect();
     for step in 1..=60 {
         let now = time(step);
@@ -59,17 +39,7 @@ fn record() -> Memory {
         );
         core.handle_tick(now);
     }
-    core.handle_stop(time(60));
-
-    let mut drafts: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
-    for action in core.take_actions() {
-        match action {
-            Action::Append { draft, bytes } => drafts.entry(draft).or_default().extend(bytes),
-            Action::Seal { draft, name, .. } => store.put(&name, drafts.remove(&draft).unwrap()).unwrap(),
-            Action::Truncate { .. } | Action::Remove { .. } => unreachable!("no link breaks, and nothing is uploaded"),
-        }
-    }
-    store
+    archiver.stop(time(60))
 }
 
 #[test]

@@ -3,7 +3,9 @@
 
 mod checker;
 mod conversion;
+mod directed;
 mod format;
+mod lost_shards;
 mod network;
 mod process;
 mod source;

@@ -309,7 +309,7 @@ fn new_histories(store: &dyn archive::Store, catalog: &Catalog, plan: &archive::
     };
 
     let is_cluster = plan.parts.iter().all(|part| part.slots.is_some());
-    match lost_shards(&mut View::new(store, catalog.without(&[])), plan) {
+    match lost_shards(store, catalog, plan) {
         Ok(lost) if is_cluster => lost.iter().map(describe).collect(),
         // Nothing shows that the chain had given its slots away.
         Ok(_) | Err(_) => vec![discontinued(old, last_ms, &cure_for_all(last_ms))],

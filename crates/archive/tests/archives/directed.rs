@@ -1,0 +1,53 @@
+//! An archiver that a test drives step by step, and whose objects are stored at the end.
+
+use crate::store::Memory;
+use archive::object::Writer;
+use archive::{Action, Archiver, FileId, Name, Now, Origin, Position, Scope, Settings, ShardId};
+use std::collections::BTreeMap;
+
+pub const WRITE: &[u8] = b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
+const STEP_MS: i64 = 250;
+
+pub fn time(step: i64) -> Now {
+    Now { ms: 1_000_000 + step * STEP_MS, steady_ms: step * STEP_MS, agrees_with_system: true }
+}
+
+pub struct Directed {
+    pub core: Archiver,
+    store: Memory,
+}
+
+impl Directed {
+    pub fn new(scope: Scope) -> Self {
+        let settings =
+            Settings { scope, spool_bytes: 1 << 20, segment_ms: 1000, base_ms: i64::MAX, is_command: |_| true };
+        Self { core: Archiver::new(settings, time(0), &[]), store: Memory::new(1) }
+    }
+
+    /// Adds a shard, with a base at this position.
+    pub fn add_shard(&mut self, now: Now, shard: ShardId, position: Position) {
+        let base = self.core.name_base(now.ms, position, Some(position));
+        let name = Name::Base(base);
+        let mut writer = Writer::default();
+        self.store.put(&name, [writer.snapshot(b"REDIS"), writer.finish(&name)].concat()).unwrap();
+
+        self.core.add_shard(now, shard, None);
+        self.core.handle_base(now, shard, &base, 1, Origin::Link);
+    }
+
+    pub fn stop(mut self, now: Now) -> Memory {
+        self.core.handle_stop(now);
+
+        let mut drafts: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
+        for action in self.core.take_actions() {
+            match action {
+                Action::Append { draft, bytes } => drafts.entry(draft).or_default().extend(bytes),
+                Action::Seal { draft, name, .. } => self.store.put(&name, drafts.remove(&draft).unwrap()).unwrap(),
+                Action::Truncate { .. } | Action::Remove { .. } => {
+                    unreachable!("no link breaks, and nothing is uploaded")
+                }
+            }
+        }
+        self.store
+    }
+}

@@ -1,0 +1,77 @@
+//! A shard loses all its disks, and an empty one takes its slots.
+
+use crate::directed::{Directed, WRITE, time};
+use crate::store::Memory;
+use archive::catalog::Catalog;
+use archive::lost_shard::lost_shards;
+use archive::restore::{Goal, View};
+use archive::{Position, ReplicationId, Sample, Scope, ShardId, Slots};
+use base::slots::{SLOTS, Slot, SlotSet};
+
+const OLD: u8 = 0;
+const OTHER: u8 = 1;
+const NEW: u8 = 2;
+/// The last step in which the old shard runs.
+const LOSS: i64 = 20;
+/// The first step of the new shard.
+const REBUILD: i64 = 60;
+const END: i64 = 80;
+
+/// Each running shard has one write in each step.
+fn position(shard: u8, step: i64) -> Position {
+    Position { id: ReplicationId::parse(&[b'a' + shard; 40]).unwrap(), offset: step as u64 * WRITE.len() as u64 }
+}
+
+fn slots_of(shard: u8) -> SlotSet {
+    if shard == OTHER { (100..SLOTS as Slot).collect() } else { (0..100).collect() }
+}
+
+/// The first bases arrive in the step `first`, and the cluster forgets the old shard in the step `forgotten`.
+fn record(first: i64, forgotten: i64) -> Memory {
+    let mut archiver = Directed::new(Scope::Shard);
+    let all: SlotSet = (0..SLOTS as Slot).collect();
+
+    for step in 1..=END {
+        let now = time(step);
+        if step == forgotten {
+            archiver.core.remove_shard(now, ShardId(OLD.into()));
+        }
+
+        let assigned = if (forgotten..REBUILD).contains(&step) { slots_of(OTHER) } else { all.clone() };
+        for (shard, life) in [(OLD, first..=LOSS), (OTHER, first..=END), (NEW, REBUILD..=END)] {
+            let id = ShardId(shard.into());
+            let position = position(shard, step);
+            if step == *life.start() {
+                archiver.add_shard(now, id, position);
+            } else if life.contains(&step) {
+                archiver.core.handle_bytes(now, id, WRITE).unwrap();
+            } else {
+                continue;
+            }
+
+            let slots = Slots { owned: slots_of(shard), assigned: assigned.clone(), ..Slots::default() };
+            archiver.core.handle_sample(now, id, Sample { asked_ms: now.ms, answered_ms: now.ms, position, slots });
+        }
+        archiver.core.handle_tick(now);
+    }
+    archiver.stop(time(END))
+}
+
+#[test]
+fn the_last_data_of_a_lost_shard_is_found_however_long_its_slots_had_no_owner() {
+    for first in [1, 4, 10] {
+        for forgotten in [LOSS + 1, LOSS + 4, LOSS + 20, REBUILD - 1, REBUILD] {
+            let store = record(first, forgotten);
+            let catalog = Catalog::load(&store).unwrap();
+            let mut view = View::new(&store, catalog.without(&[]));
+            let latest = view.plan(Goal::Latest, None).unwrap();
+
+            let lost = lost_shards(&store, &catalog, &latest).unwrap();
+            assert_eq!(lost.len(), 1, "{first}, {forgotten}");
+            assert_eq!(lost[0].slots, slots_of(OLD));
+
+            let before = view.plan(Goal::Cut(lost[0].cut_ms), None).unwrap();
+            assert!(before.ends().contains(&position(OLD, LOSS)), "{first}, {forgotten}");
+        }
+    }
+}
