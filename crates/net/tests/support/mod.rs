@@ -23,7 +23,13 @@ pub fn each(body: impl Fn(&dyn Fn(Limits) -> Net)) {
 
 /// What is received from `conn` is bytes that differ from place to place.
 pub fn pattern(len: usize) -> Vec<u8> {
-    (0..len).map(|i| ((i * 31) ^ (i >> 8) ^ (i >> 16)) as u8).collect()
+    // Copying is far quicker than computing in a build for tests. The period is prime, so it matches no buffer's size.
+    const PERIOD: usize = 100_003;
+    let first: Vec<u8> = (0..len.min(PERIOD)).map(|i| ((i * 31) ^ (i >> 8) ^ (i >> 16)) as u8).collect();
+
+    let mut bytes = first.repeat(len.div_ceil(PERIOD));
+    bytes.truncate(len);
+    bytes
 }
 
 /// Polls until `done` says so; gives each event to it.
