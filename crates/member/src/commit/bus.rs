@@ -98,3 +98,28 @@ impl BusMessages {
         self.bytes = self.ready.iter().map(Published::bytes).sum();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn half_of_limit() -> Published {
+        Published { is_sharded: false, channel: Box::default(), message: vec![0; BYTES_MAX / 2].into() }
+    }
+
+    #[test]
+    fn messages_beyond_the_limit_are_dropped_until_others_have_left() {
+        let mut bus = BusMessages::default();
+        assert_eq!([(); 3].map(|()| bus.push(half_of_limit())), [true, true, false]);
+
+        bus.place(ReplyBarrier::default());
+        bus.release(&Aof::default(), CommitPoint::ALL);
+        assert!(bus.take_ready().is_some());
+        assert!(bus.push(half_of_limit()));
+
+        // Only the message that was released outlasts a step-down.
+        bus.give_up();
+        assert!(bus.take_ready().is_some());
+        assert!(bus.is_empty());
+    }
+}
