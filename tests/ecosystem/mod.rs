@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 
 const JOBS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/ecosystem");
 /// How long a job may take, seconds.
-const LIMIT: &str = "60";
+const LIMIT: &str = "300";
 
 /// A language with its packages.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -212,9 +212,9 @@ fn the_commands_of_the_document_work() {
     let script: String = blocks("```sh\n").collect();
     let script = script.replace("9121", "$1").replace("6379", "$2");
     let script = format!("PATH=$PWD:$PATH; trap 'jobs -p | xargs -r kill -9 || true' EXIT\n{script}");
-    let mut bash = Command::new("timeout");
-    bash.args(["120", "bash", "-eo", "pipefail", "-c", &script, "bash"])
-        .args([(); 2].map(|()| free_port().to_string()));
+    // The tests of the rules compute for 15 s, and far longer on a shared core, so only the watchdog limits them.
+    let mut bash = Command::new("bash");
+    bash.args(["-eo", "pipefail", "-c", &script, "bash"]).args([(); 2].map(|()| free_port().to_string()));
     let output = bash.current_dir(folder.path()).output().unwrap();
     assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("SUCCESS"), "{output:?}");
 }
