@@ -361,7 +361,7 @@ pub(super) fn explanation(
     }
     if !plan.silent.is_empty() {
         text += &format!(
-            "If enough of {silent} can return for a majority, with the data intact, that loses nothing: \
+            "Nothing is lost if a majority returns with its data. So look at {silent} first: \
              start a server that has stopped, and wait for one that is frozen or cut off. \
              Of three voters, two are a majority.\n\
              Otherwise make sure that no application reaches {silent}: a machine that is only cut off may still be serving.\n"
