@@ -360,6 +360,8 @@ pub enum Mutant {
     QuorumTrustsDroppingLink,
     /// A large check asks for a small answer.
     QuorumChecksOneWay,
+    /// A primary whose checks get no connection tries no other way.
+    QuorumIgnoresSilentHandshakes,
     /// A voter counts as up while its acknowledgements arrive, whether or not they advance.
     QuorumCountsStalledVoter,
     /// A candidate fetches only from the furthest voter, although that one sends nothing.

@@ -80,5 +80,6 @@ pub use relays::{
 pub use sites::{SITES_FAIL, SiteTrial};
 pub use slow_work::{Cost, SLOW_WORK_FAILS, Trial};
 pub use store::Command;
+pub use wire::Handshakes;
 pub use world::{Backup, World};
 pub use zones::{ZONES_FAIL, ZoneTrial};

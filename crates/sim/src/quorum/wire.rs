@@ -101,6 +101,17 @@ impl Parcel {
     }
 }
 
+/// How a server answers a new connection of another server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handshakes {
+    /// With small packets.
+    Small,
+    /// With a packet that a narrow link drops, as with TLS.
+    Large,
+    /// Not at all, while its open connections work.
+    Stalled,
+}
+
 /// What will happen.
 #[derive(Debug)]
 pub enum Happening {
@@ -166,6 +177,7 @@ pub struct Wire {
     pub bandwidths: [Option<u64>; NODES],
     /// The nodes whose large packets vanish, and in which direction.
     pub narrow: [Option<Way>; NODES],
+    pub handshakes: Handshakes,
     /// How long a parcel waits at most behind those of its sender's other connections.
     pub queue_ms: u64,
     /// The zone of each server, and the [delays](super::Plan::zone_delays_ms) between the zones.
@@ -197,6 +209,7 @@ impl Wire {
             uncallable: [(0, false); NODES],
             bandwidths: [None; NODES],
             narrow: [None; NODES],
+            handshakes: Handshakes::Small,
             queue_ms: 0,
             zones: [None; NODES],
             zone_delays_ms: [0; 3],
@@ -381,6 +394,19 @@ impl Wire {
             || self.narrow[self.node(from.peer())].is_some_and(|way| way != Way::Out)
     }
 
+    /// Whether this parcel does not get through, although others do.
+    fn drops(&self, from: Socket, parcel: &Parcel) -> bool {
+        if !matches!(parcel, Parcel::SynAck) {
+            return self.is_narrow(from) && parcel.is_large();
+        }
+
+        match self.handshakes {
+            Handshakes::Small => false,
+            Handshakes::Large => self.is_called_by_server(from) && self.is_narrow(from),
+            Handshakes::Stalled => self.is_called_by_server(from),
+        }
+    }
+
     fn crosses_sites(&self, socket: Socket) -> bool {
         self.sites[self.node(socket)].zip(self.sites[self.node(socket.peer())]).is_some_and(|(one, other)| one != other)
     }
@@ -410,7 +436,7 @@ impl Wire {
         let sending_ms = self.bandwidth(from).map_or(0, |bytes_per_ms| bytes / bytes_per_ms);
         let crosses_sites = self.crosses_sites(from);
         self.crossed.1 += u64::from(crosses_sites && matches!(parcel, Parcel::Snapshot(_)));
-        let is_dropped = self.is_narrow(from) && parcel.is_large();
+        let is_dropped = self.drops(from, &parcel);
         // A connection has its own bandwidth here, so a large check delays no other connection, and nor does its answer.
         let is_check = matches!(&parcel, Parcel::Bytes(line) if line.starts_with(b"+CHECKED"));
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
@@ -461,7 +487,7 @@ impl Wire {
             if self.ends[to.0].stalled.is_empty() || !self.net.reaches(self.node(to.peer()), self.node(to)) {
                 continue;
             }
-            if self.is_narrow(to.peer()) && self.ends[to.0].stalled.iter().any(Parcel::is_large) {
+            if self.ends[to.0].stalled.iter().any(|parcel| self.drops(to.peer(), parcel)) {
                 continue;
             }
             let waiting = std::mem::take(&mut self.ends[to.0].stalled);

@@ -9,7 +9,7 @@ use super::machine::Machine;
 use super::plan::{Plan, SENTINELS, SERVERS_MAX, Sentinels};
 use super::sentinels::Watcher;
 use super::store::{Command, KEYS, Value};
-use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Happening, NAME_PREFIX, NODES, Parcel, Socket, Wire};
+use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Handshakes, Happening, NAME_PREFIX, NODES, Parcel, Socket, Wire};
 use crate::net::Network;
 use crate::{Time, Violation};
 use base::rng::Rng;
@@ -433,6 +433,11 @@ impl World {
     pub fn repair_between(&mut self, these: &[usize], those: &[usize]) {
         self.repair(Repair::Cut(mask(these), mask(those)));
         self.repair(Repair::Cut(mask(those), mask(these)));
+    }
+
+    /// Changes how the servers answer each other's new connections.
+    pub fn set_handshakes(&mut self, handshakes: Handshakes) {
+        self.wire.handshakes = handshakes;
     }
 
     /// Repairs all cuts, and loses no more messages.

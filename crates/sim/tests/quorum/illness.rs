@@ -2,7 +2,9 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{Ailment, State};
-use sim::quorum::{Command, Cost, FaultKind, Illness, IllnessTrial, Loss, NEEDLESS_FAILOVER, Order, Plan, Way, World};
+use sim::quorum::{
+    Command, Cost, FaultKind, Handshakes, Illness, IllnessTrial, Loss, NEEDLESS_FAILOVER, Order, Plan, Way, World,
+};
 
 const LARGE: Cost = Cost { bytes: 3000, ms: 0 };
 
@@ -105,6 +107,37 @@ fn a_primary_that_hears_no_voter_is_replaced() -> Verdict {
 
     assert!(stage.longest_outage(20_000) < 3000);
     assert_eq!(stage.finish()?.elections, 1);
+    Ok(())
+}
+
+/// The earlier faults come before the checks have their connections.
+#[test]
+pub fn a_primary_whose_link_drops_handshakes_too_is_replaced() -> Verdict {
+    for (voters, way) in [(3, Way::In), (3, Way::Both), (5, Way::In)] {
+        for healthy_ms in [2000, 9000, 12_000] {
+            let mut stage = Stage::new(preferring_server_0(voters))?;
+            stage.set_handshakes(Handshakes::Large);
+            stage.run_for(healthy_ms);
+            stage.strike(0, FaultKind::NarrowLink(way), FOR_EVER);
+            stage.run_for(25_000 - healthy_ms);
+
+            let is_written = stage.try_write(LARGE);
+            stage.expect(is_written, &format!("{way:?} after {healthy_ms} ms stops the writes of {voters} voters"))?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_primary_that_only_gets_no_new_connections_keeps_its_role() -> Verdict {
+    let mut stage = Stage::new(plan(3))?;
+    stage.run_for(2000);
+    stage.set_handshakes(Handshakes::Stalled);
+    stage.run_for(40_000);
+
+    assert!(stage.try_write(LARGE));
+    assert_eq!(ailment(&stage, 0), None);
+    assert_eq!(stage.finish()?.elections, 0);
     Ok(())
 }
 

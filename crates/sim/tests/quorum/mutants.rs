@@ -261,6 +261,11 @@ const BY_SCENARIO: &[Directed] = &[
         illness::writes_resume_beside_a_link_that_drops_only_incoming_packets,
         "stops the writes",
     ),
+    (
+        Mutant::QuorumIgnoresSilentHandshakes,
+        illness::a_primary_whose_link_drops_handshakes_too_is_replaced,
+        "stops the writes",
+    ),
     (Mutant::QuorumCandidateHangs, illness::a_candidate_whose_disk_hangs_withdraws, "nobody is elected"),
     (Mutant::QuorumCountsStalledVoter, illness::a_voter_whose_acknowledgements_never_advance_is_not_up, "still counts"),
     (Mutant::QuorumLeavesForNobody, disks::reads_continue_when_all_disks_are_full, "nobody serves"),

@@ -342,9 +342,18 @@ impl Leader {
 
     /// Rule 56: whether the voters that answer the probes, and lose the large checks, leave no majority.
     pub fn loses_large_checks(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
+        self.lacks_majority_without(now_ms, local, |id| local.checks.is_lossy(id))
+    }
+
+    /// Rule 56: whether the voters that answer the probes, and are silent on new links, leave no majority.
+    pub fn cannot_begin_checks(&self, now_ms: FreshTime, local: &LocalVoter) -> bool {
+        self.lacks_majority_without(now_ms, local, |id| local.checks.is_silent(id))
+    }
+
+    fn lacks_majority_without(&self, now_ms: FreshTime, local: &LocalVoter, fails_check: impl Fn(Id) -> bool) -> bool {
         let record = local.affiliation.record().expect("a primary has its record");
         let answers = |id| self.probes.answered_ms(id) >= Some(now_ms + -Timer::PrimaryAlive.ms());
-        let loses = |id| local.checks.is_lossy(id) && answers(id);
+        let loses = |id| fails_check(id) && answers(id);
 
         // The empty list after `FORCE` has no majority either.
         record.voters.iter().any(|voter| loses(voter.id)) && !record.has_majority(|id| !loses(id))

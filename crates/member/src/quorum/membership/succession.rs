@@ -50,6 +50,25 @@ pub fn examine(now_ms: FreshTime, is_awake: bool, role_state: &mut RoleState, ao
         for voter in local.found_voters() {
             local.checks.ask_routinely(now_ms, voter, group, signs.syncs, cx);
         }
+        check_beside_probes(now_ms, role_state, Check { group, is_large: true, own: signs.syncs }, cx);
+    }
+}
+
+/// Rule 56: a link that drops the packets of a TLS handshake lets no check begin, and so do faults that harm no write.
+/// A large check on the links of the probes tells them apart. If it is dropped, it blocks the probes, and the voters
+/// replace this primary.
+fn check_beside_probes(now_ms: FreshTime, role_state: &mut RoleState, check: Check, cx: &mut Context) {
+    let RoleState { role: Role::Leader(leader), local, .. } = role_state else { return };
+    let fails_over = cx.settings.quorum.failover_after_ms > 0;
+    if !fails_over || !leader.cannot_begin_checks(now_ms, local) || !is_replaceable(local) {
+        return;
+    }
+    if breaks(Mutant::QuorumIgnoresSilentHandshakes) {
+        return;
+    }
+
+    for address in local.checks.take_silent() {
+        local.peers.ask(now_ms, cx, &address, check.request());
     }
 }
 

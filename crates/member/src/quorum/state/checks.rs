@@ -41,10 +41,19 @@ pub struct Comparison {
 enum Path {
     /// No open link has brought an answer. Silence then says nothing about the size of packets.
     Untried,
+    /// A new link has stayed silent. Large packets of its TLS handshake may have vanished, or the voter's name may not
+    /// resolve, or the voter may have too many handshakes to do.
+    Silent,
     /// The open link has brought an answer.
     Open,
     /// A large check has vanished on a link that had brought an answer, and nothing has been answered since.
     Lossy,
+}
+
+impl Path {
+    fn has_worked(self) -> bool {
+        matches!(self, Self::Open | Self::Lossy)
+    }
 }
 
 #[derive(Debug)]
@@ -69,7 +78,7 @@ pub struct Checks {
 }
 
 impl Check {
-    fn request(self) -> Request {
+    pub fn request(self) -> Request {
         let large = if breaks(Mutant::QuorumChecksOneWay) { Padding::Request } else { Padding::Both };
         Request::Check { group: self.group, padding: if self.is_large { large } else { Padding::None } }
     }
@@ -86,9 +95,13 @@ impl Checked {
 
     /// Gives up the open check, which has no answer.
     fn time_out(&mut self, cx: &mut Context) {
-        let is_lost = self.path != Path::Untried && self.open.is_some_and(|check| check.is_large);
+        let has_worked = self.path.has_worked();
+        let is_large = self.open.is_some_and(|check| check.is_large);
         self.close(cx);
-        if is_lost {
+
+        if !has_worked {
+            self.path = Path::Silent;
+        } else if is_large {
             self.path = Path::Lossy;
         }
     }
@@ -137,7 +150,7 @@ impl Checks {
             return;
         }
 
-        let is_large = checked.is_some_and(|checked| checked.path != Path::Untried);
+        let is_large = checked.is_some_and(|checked| checked.path.has_worked());
         self.ask(now_ms, voter, Check { group, is_large, own }, cx);
     }
 
@@ -197,6 +210,21 @@ impl Checks {
     /// Whether the last large check of a voter has vanished on a link that worked.
     pub fn is_lossy(&self, id: Id) -> bool {
         self.voters.get(&id).is_some_and(|checked| checked.path == Path::Lossy)
+    }
+
+    /// Whether the last new link to a voter has stayed silent.
+    pub fn is_silent(&self, id: Id) -> bool {
+        self.voters.get(&id).is_some_and(|checked| checked.path == Path::Silent)
+    }
+
+    /// Returns the voters whose new links have stayed silent, and forgets that until the next link does.
+    pub fn take_silent(&mut self) -> Vec<HostPort> {
+        let mut addresses = Vec::new();
+        for checked in self.voters.values_mut().filter(|checked| checked.path == Path::Silent) {
+            checked.path = Path::Untried;
+            addresses.push(checked.address.clone());
+        }
+        addresses
     }
 
     /// Whether a voter has received a large check that was sent at `since_ms` or later.

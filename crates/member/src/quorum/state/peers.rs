@@ -306,6 +306,8 @@ impl Peers {
                 peer.dialect = Dialect::WithoutPeers;
             } else if matches!(request, Request::Leave { .. }) && line.starts_with(b"-ERR expected") {
                 // An earlier release does not know `LEAVE`, and does not replace a voter before that voter stops.
+            } else if matches!(request, Request::Check { .. }) && line.starts_with(b"-ERR expected") {
+                // An earlier release does not know `CHECK`, which is no fault of the link.
             } else {
                 let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
                 let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
