@@ -1,6 +1,6 @@
 //! The faults, each over groups of different makers.
 
-use crate::faults::world::{Plan, SENTINEL, SERVER, World};
+use crate::faults::world::{Plan, SENTINEL, World};
 use crate::faults::writer::{Outcome, Writer};
 use crate::support::Product::{Ours, Redis};
 use crate::support::sentinel::NAME;
@@ -293,7 +293,7 @@ fn mixed_groups_fail_over_with_either_maker_as_leader() {
             println!("by hand, leader {maker:?}, {name}: agreed after {} ms", began.elapsed().as_millis());
             world.sentinels[leader].expect_log("+elected-leader");
             let (settled, _) = await_agreement(name, &world, new);
-            assert_eq!(world.call(settled, SERVER, &["SET", "k", "1"]), Some(resp::Value::Simple(b"OK".to_vec())));
+            assert_eq!(world.demand(settled, &["SET", "k", "1"]), resp::Value::Simple(b"OK".to_vec()));
         }
     });
 }

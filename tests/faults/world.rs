@@ -3,6 +3,7 @@
 use crate::faults::net::{Net, ip};
 use crate::support::admission::admit;
 use crate::support::sentinel::NAME;
+use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{Client, Folder, PATIENCE, Product, client, holds_within, missing, program, signals, wait_until};
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};
@@ -255,6 +256,14 @@ impl World {
         let mut client = Client::over(self.net.connect(host, port).ok()?);
         client.set_limit(Duration::from_secs(1));
         client.try_call(words).ok()
+    }
+
+    /// The reply of a server that must answer, however slowly.
+    #[track_caller]
+    pub fn demand(&self, host: usize, words: &[&str]) -> resp::Value {
+        let mut client = Client::over(self.net.connect(host, SERVER).unwrap());
+        client.set_limit(SILENCE_LIMIT);
+        client.call(words)
     }
 
     fn knows_all(&self, host: usize) -> bool {

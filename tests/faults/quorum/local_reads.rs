@@ -99,9 +99,9 @@ fn local_reads_are_fresh_on_a_replica_whose_stream_is_slow() {
         let slow = others(round.primary)[0];
         for _ in 0..5 {
             let before = count(round, &[slow], "relayed_reads_lag");
-            round.world.call(slow, SERVER, &["CLIENT", "PAUSE", "60000", "WRITE"]).unwrap();
+            round.world.demand(slow, &["CLIENT", "PAUSE", "60000", "WRITE"]);
             wait_until(PATIENCE, || count(round, &[slow], "relayed_reads_lag") > before);
-            round.world.call(slow, SERVER, &["CLIENT", "UNPAUSE"]).unwrap();
+            round.world.demand(slow, &["CLIENT", "UNPAUSE"]);
             wait_for_local_reads(round, &[slow]);
         }
     });

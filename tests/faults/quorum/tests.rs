@@ -3,7 +3,7 @@
 use super::history::History;
 use super::load::HOSTS;
 use super::round::{ALL, Failover, Round, others, rounds};
-use crate::faults::world::{Node, SERVER};
+use crate::faults::world::Node;
 use resp::Value;
 use std::ops::Range;
 use std::time::Instant;
@@ -108,8 +108,8 @@ fn two_primaries_die_in_a_row_while_a_replica_lags() {
         let first = round.primary;
         let [lagging, current] = others(first);
         // The preferred successor is the one that lacks acknowledged writes.
-        let reply = round.world.call(lagging, SERVER, &["CONFIG", "SET", "replica-priority", "1"]);
-        assert_eq!(reply, Some(Value::Simple(b"OK".to_vec())));
+        let reply = round.world.demand(lagging, &["CONFIG", "SET", "replica-priority", "1"]);
+        assert_eq!(reply, Value::Simple(b"OK".to_vec()));
         round.world.net.cut(&[lagging], &[first]);
         round.wait_for_service(&ALL);
         round.world.servers[first].kill();

@@ -57,7 +57,7 @@ fn haproxy_closes_the_clients_of_a_lost_machine_and_no_others() {
         assert_eq!(client.text(&["PING"]), "PONG");
     }
     let relayed_by = |host| {
-        let info = client::Info::of(&site.as_admin(host).unwrap().call(&["INFO", "clients"]));
+        let info = client::Info::of(&site.admin(host).call(&["INFO", "clients"]));
         info.get("relayed_clients").parse::<usize>().unwrap()
     };
     let relayed = relayed_by((primary + 1) % 3) + relayed_by((primary + 2) % 3);

@@ -22,13 +22,13 @@ fn application(site: &Site, host: usize) -> Client {
 }
 
 fn blocked_clients(site: &Site, host: usize) -> usize {
-    let info = text(&site.as_admin(host).unwrap().call(&["INFO", "clients"]));
+    let info = text(&site.admin(host).call(&["INFO", "clients"]));
     info.lines().find_map(|line| line.strip_prefix("blocked_clients:")).unwrap().parse().unwrap()
 }
 
 #[test]
 fn the_workers_of_a_replica_without_power_get_no_job() {
-    let Some(site) = Site::found() else { return };
+    let Some(site) = Site::found_patient() else { return };
     let primary = site.settle();
     let replica = (primary + 1) % 3;
     let mut workers: Vec<Client> = (0..10).map(|_| application(&site, replica)).collect();
@@ -81,8 +81,7 @@ fn a_replica_that_is_cut_off_closes_its_clients_and_their_writes_never_run() {
 
         site.net.heal();
         assert_eq!(idle.call(&["CLIENT", "GETNAME"]), bulk("idle"));
-        let links =
-            || text(&site.as_admin(site.settle()).unwrap().call(&["CLIENT", "LIST"])).matches("user=app").count();
+        let links = || text(&site.admin(site.settle()).call(&["CLIENT", "LIST"])).matches("user=app").count();
         wait_for("the end of all other links", || (links() == 1).then_some(()));
         assert_eq!(idle.call(&["GET", "k"]), bulk("newer"));
     }

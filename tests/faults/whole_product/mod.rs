@@ -60,7 +60,7 @@ fn round(site: &Site, seed: u64) {
     });
     assert!(refusals.into_inner() > 0, "no server has answered the deleted user");
     for host in site.machines() {
-        let users = client::texts(&site.as_admin(host).unwrap().call(&["ACL", "USERS"]));
+        let users = client::texts(&site.admin(host).call(&["ACL", "USERS"]));
         assert!(users.contains(&"app".into()) && !users.contains(&LEAVER.0.into()), "host {host}: {users:?}");
     }
 
@@ -84,7 +84,7 @@ fn round(site: &Site, seed: u64) {
 
 /// A replica stores the user, and is switched off before the user is deleted.
 fn delete_user_behind_a_dead_machine(site: &Site) {
-    let on_primary = |words: &[&str]| site.as_admin(site.settle()).ok()?.try_call(words).ok();
+    let on_primary = |words: &[&str]| site.try_admin(site.settle()).ok()?.try_call(words).ok();
     let is_done = |reply: &Value| !matches!(reply, Value::Error(_));
     let password = format!(">{}", LEAVER.1);
     wait_for("a new user", || on_primary(&["ACL", "SETUSER", LEAVER.0, "on", &password, "~*", "+get"]).filter(is_done));
@@ -93,7 +93,7 @@ fn delete_user_behind_a_dead_machine(site: &Site) {
     wait_for("the user's login", || site.log_in(replica, site::PORT, LEAVER).ok());
     site.switch_off(replica);
     wait_for("the deletion", || {
-        let mut primary = site.as_admin(site.primary()?).ok()?;
+        let mut primary = site.try_admin(site.primary()?).ok()?;
         primary.try_call(&["ACL", "DELUSER", LEAVER.0]).ok().filter(is_done)
     });
 }
@@ -117,7 +117,7 @@ fn values_of(client: &mut Client) -> Option<Vec<Value>> {
 
 fn read_all(site: &Site) -> Option<(Vec<Call>, Vec<Value>)> {
     let host = site.primary()?;
-    let (mut client, sent) = (site.as_admin(host).ok()?, Instant::now());
+    let (mut client, sent) = (site.try_admin(host).ok()?, Instant::now());
     // The primary runs commands in order, so this write follows all that the clients have left unanswered.
     client.try_call(&["SET", "end", "1"]).ok().filter(|reply| client::text(reply) == "OK")?;
     let (values, ended) = (values_of(&mut client)?, Instant::now());

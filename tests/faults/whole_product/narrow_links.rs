@@ -28,9 +28,9 @@ fn a_preferred_primary_whose_large_packets_vanish_loses_its_role_until_the_repai
     let Some(site) = Site::found() else { return };
     let ill = site.settle();
     let others = [(ill + 1) % 3, (ill + 2) % 3];
-    site.as_admin(ill).unwrap().ok(&["CONFIG", "SET", "replica-priority", "1"]);
+    site.admin(ill).ok(&["CONFIG", "SET", "replica-priority", "1"]);
     // The members share this option, so only the primary takes it.
-    site.as_admin(ill).unwrap().ok(&["CONFIG", "SET", "quorum-return-after", "1000"]);
+    site.admin(ill).ok(&["CONFIG", "SET", "quorum-return-after", "1000"]);
 
     site.net.limit_packets(ill, NARROW_BYTES);
     let began = Instant::now();
@@ -69,8 +69,7 @@ fn a_primary_that_no_large_write_reaches_loses_its_role() {
 
 #[test]
 fn a_voter_that_gets_no_large_packets_is_neither_ready_nor_counted_on() {
-    let Some(site) = Site::found() else { return };
-    super::probes::set_patience(&site, Duration::from_secs(60));
+    let Some(site) = Site::found_patient() else { return };
     let primary = site.settle();
     let ill = (primary + 1) % 3;
 

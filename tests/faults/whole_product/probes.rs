@@ -58,18 +58,9 @@ fn assert_cut_is_noticed(site: &Site, lost: &[usize], others: &[usize]) {
     println!("{lost:?} noticed the cut after {:.1?}", began.elapsed());
 }
 
-/// Sets how long the voters wait for a silent primary, and the primary for its voters.
-pub fn set_patience(site: &Site, patience: Duration) {
-    let ms = patience.as_millis().to_string();
-    for host in site.machines() {
-        site.as_admin(host).unwrap().ok(&["CONFIG", "SET", "quorum-failover-after", &ms]);
-    }
-}
-
 /// A group with a fourth machine that `rekindle group add` has added with these flags. Returns the primary and the other voters too.
 fn with_fourth_machine(flags: &[&str]) -> Option<(Site, usize, [usize; 2])> {
-    let site = Site::found()?;
-    set_patience(&site, Duration::from_secs(60));
+    let site = Site::found_patient()?;
     let mut adding = site.begin(&[&["group", "add", &ip(3).to_string()], flags].concat());
     // The command writes the folder before it adds the site to it.
     let log = site.folder().file("operator.log");
@@ -114,7 +105,7 @@ fn the_survivors_take_clients_throughout_a_long_election_but_not_without_a_major
         assert_pass(&site, &survivors, FOR_CLIENTS);
         voters.iter().all(|host| probe(&site, *host, READY).is_some_and(|body| body.contains("electing"))).then_some(())
     });
-    set_patience(&site, Duration::from_secs(3));
+    site.set_patience(Duration::from_secs(3));
     let successor = wait_for("a successor", || {
         assert_pass(&site, &survivors, FOR_CLIENTS);
         site.leader_among(&voters)
@@ -127,8 +118,7 @@ fn the_survivors_take_clients_throughout_a_long_election_but_not_without_a_major
 
 #[test]
 fn a_link_that_is_full_for_seconds_is_no_cut() {
-    let Some(site) = Site::found() else { return };
-    set_patience(&site, Duration::from_secs(60));
+    let Some(site) = Site::found_patient() else { return };
     let primary = site.settle();
     wait_until_all_pass(&site);
     // Probes and their answers wait behind the write, which both replicas get at 250 kB/s.
@@ -136,12 +126,12 @@ fn a_link_that_is_full_for_seconds_is_no_cut() {
     shape.args(["-n", &site.net.namespace(primary)]);
     shape.args("qdisc add dev eth0 root tbf rate 4mbit burst 16kb latency 3s".split(' '));
     assert!(shape.status().unwrap().success());
-    site.as_admin(primary).unwrap().send(&["SET", "big", &"x".repeat(250_000 * LONG.as_secs() as usize)]);
+    site.admin(primary).send(&["SET", "big", &"x".repeat(250_000 * LONG.as_secs() as usize)]);
     wait_for("the write on the replicas", || {
         assert_pass(&site, &site.machines(), FOR_CLIENTS);
         let has_write = |host| {
             assert_pass(&site, &[host], READY);
-            site.as_admin(host).unwrap().call(&["EXISTS", "big"]).as_int() == Some(1)
+            site.admin(host).call(&["EXISTS", "big"]).as_int() == Some(1)
         };
         [(primary + 1) % 3, (primary + 2) % 3].into_iter().all(has_write).then_some(())
     });

@@ -3,6 +3,7 @@
 use crate::faults::net::{Net, ip};
 use crate::faults::quorum::load::{Load, Reach};
 use crate::support::admission::admit;
+use crate::support::waiting::{SILENCE_LIMIT, is_late};
 use crate::support::{Client, Folder, Killed, client, have, missing, program};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{SocketAddr, TcpStream};
@@ -20,17 +21,18 @@ pub const PORT: u16 = 6379;
 pub const APP_PORT: u16 = 6380;
 /// How long a step may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
-const REPLY_LIMIT: Duration = Duration::from_millis(500);
+/// After this long, a caller that can try again gives a login up, since the server may be frozen or cut off.
+const ATTEMPT_LIMIT: Duration = Duration::from_millis(500);
 
 /// Waits until `find` gives something.
 #[track_caller]
 pub fn wait_for<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + LIMIT;
+    let began = Instant::now();
     loop {
         if let Some(found) = find() {
             return found;
         }
-        assert!(Instant::now() < deadline, "waited in vain for {what}");
+        assert!(!is_late(began.elapsed(), LIMIT), "waited in vain for {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
@@ -88,6 +90,13 @@ impl Site {
     /// Also starts the servers, founds the group and starts the archiver.
     pub fn found() -> Option<Self> {
         Self::init().map(Self::start)
+    }
+
+    /// The same for a test without a failover: a busy machine causes none in this group.
+    pub fn found_patient() -> Option<Self> {
+        let site = Self::found()?;
+        site.set_patience(Duration::from_secs(60));
+        Some(site)
     }
 
     /// Starts the servers, founds the group and starts the archiver.
@@ -191,6 +200,14 @@ impl Site {
         self.switch_off(host);
     }
 
+    /// Sets how long the voters wait for a silent primary, and the primary for its voters.
+    pub fn set_patience(&self, patience: Duration) {
+        let ms = patience.as_millis().to_string();
+        for host in self.machines() {
+            self.admin(host).ok(&["CONFIG", "SET", "quorum-failover-after", &ms]);
+        }
+    }
+
     pub fn signal(&self, host: usize, name: &str) {
         let running = self.running.lock().unwrap();
         let pid = running[&host].process.0.id().to_string();
@@ -209,15 +226,23 @@ impl Site {
         tls::ClientSettings { authority, ..tls::ClientSettings::default() }
     }
 
-    /// Logs in from the server's own host, which no cut concerns.
+    /// Logs in from the server's own host, which no cut concerns. A slow server makes it fail, so it is for the condition of a wait.
     pub fn log_in(&self, host: usize, port: u16, login: (&str, &str)) -> Result<Client, String> {
-        let client = log_in(self.net.connect(host, port).map_err(|error| error.to_string())?, &self.trust(), login)?;
-        client.set_limit(10 * REPLY_LIMIT);
+        let socket = self.net.connect(host, port).map_err(|error| error.to_string())?;
+        let client = log_in(socket, &self.trust(), login, ATTEMPT_LIMIT)?;
+        client.set_limit(10 * ATTEMPT_LIMIT);
         Ok(client)
     }
 
-    pub fn as_admin(&self, host: usize) -> Result<Client, String> {
+    pub fn try_admin(&self, host: usize) -> Result<Client, String> {
         self.log_in(host, PORT, ("admin", &self.secret("admin.password")))
+    }
+
+    /// The administrator's connection to a server that must answer, however slowly.
+    #[track_caller]
+    pub fn admin(&self, host: usize) -> Client {
+        let socket = self.net.connect(host, PORT).unwrap();
+        log_in(socket, &self.trust(), ("admin", &self.secret("admin.password")), SILENCE_LIMIT).unwrap()
     }
 
     /// How an application connects: to any machine, as behind a load balancer.
@@ -225,15 +250,15 @@ impl Site {
         let (members, trust, password) = (self.members.clone(), self.trust(), self.secret("app.password"));
         Box::new(move |attempt| {
             let host = members.lock().unwrap().iter().copied().cycle().nth(attempt)?;
-            let socket = TcpStream::connect_timeout(&SocketAddr::from((ip(host), APP_PORT)), REPLY_LIMIT).ok()?;
-            Some((host, log_in(socket, &trust, ("app", &password)).ok()?))
+            let socket = TcpStream::connect_timeout(&SocketAddr::from((ip(host), APP_PORT)), ATTEMPT_LIMIT).ok()?;
+            Some((host, log_in(socket, &trust, ("app", &password), ATTEMPT_LIMIT).ok()?))
         })
     }
 
     // The group's state.
 
     fn info(&self, host: usize) -> Option<BTreeMap<String, String>> {
-        let text = client::text(&self.as_admin(host).ok()?.try_call(&["INFO", "replication"]).ok()?);
+        let text = client::text(&self.try_admin(host).ok()?.try_call(&["INFO", "replication"]).ok()?);
         Some(
             text.lines()
                 .filter_map(|line| line.split_once(':'))
@@ -282,8 +307,13 @@ impl Site {
     }
 }
 
-fn log_in(socket: TcpStream, trust: &tls::ClientSettings, (user, password): (&str, &str)) -> Result<Client, String> {
-    let mut client = Client::secure_over(socket, trust, REPLY_LIMIT)?;
+fn log_in(
+    socket: TcpStream,
+    trust: &tls::ClientSettings,
+    (user, password): (&str, &str),
+    limit: Duration,
+) -> Result<Client, String> {
+    let mut client = Client::secure_over(socket, trust, limit)?;
     let reply = client::text(&client.try_call(&["AUTH", user, password]).map_err(|error| error.to_string())?);
     if reply == "OK" { Ok(client) } else { Err(reply) }
 }
