@@ -204,6 +204,8 @@ pub enum Mutant {
     QuorumScriptMessagesLeave,
     /// A former primary stops giving output up when it becomes a replica, although its script still runs.
     QuorumForgetsLostScript,
+    /// A former primary that is told whom to follow keeps the clients that have connected during its script.
+    QuorumKeepsLateClients,
     /// A message for the cluster bus waits for nothing.
     QuorumBusMessagesLeave,
     /// A reply whose outcome is unknown becomes an error.

@@ -410,6 +410,14 @@ impl RoleState {
         }
     }
 
+    /// Rule 10: call it before a deposed primary becomes a replica. During a script the server has still called itself a
+    /// primary, so the clients that have connected since its step-down must not read from it either.
+    fn close_late_clients(&self, cx: &mut Context) {
+        if self.is_bound() && !cx.node.is_replica() && !breaks(Mutant::QuorumKeepsLateClients) {
+            cx.push(api::Action::Quorum(Action::CloseClients));
+        }
+    }
+
     /// Carries out [`Choice::Follow`].
     pub fn follow(&mut self, now: Now, (host, port): HostPort, reason: Reason, cx: &mut Context) {
         let Role::Follower(follower, election) = &mut self.role else { unreachable!("a primary steps down first") };
@@ -624,6 +632,7 @@ impl RoleState {
             self.stop_waiting(cx);
         }
         self.step_down(now, "it was told to follow another server", None, cx);
+        self.close_late_clients(cx);
         if let Role::Follower(follower, election) = &mut self.role {
             follower.note_operator_choice();
             follower.note_followed(self.local.affiliation.record().map_or(0, |record| record.epoch));
@@ -717,6 +726,7 @@ impl RoleState {
     /// The data has a change that is in no log, so it has no position.
     pub fn data_differs(&mut self, now: Now, cx: &mut Context) {
         self.step_down(now, "its data has a change that is not in the stream", None, cx);
+        self.close_late_clients(cx);
         if self.is_bound() && !cx.node.is_replica() {
             cx.node.resign(now.ms, None);
         }

@@ -1,13 +1,16 @@
 //! No subscriber, tracking client or other node hears of a write before it is committed (rule 65).
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
+use member::quorum::State;
 use repl::mutants::{self, Mutant};
 use sim::quorum::{
-    Command, Counts, FaultKind, HEARS_OF_LOST_WRITE, Listener, Loss, NO_TIME_LIMIT_MS, Order, Plan, run,
+    Command, Counts, FaultKind, HEARS_OF_LOST_WRITE, Listener, Loss, NO_TIME_LIMIT_MS, Order, Plan, Sentinels, run,
 };
 
 /// The client that listens. Client 0 writes.
 const LISTENER: usize = 3;
+/// A client that only reads.
+const READER: usize = 2;
 const KEY: usize = 1;
 
 /// A group of three whose primary has a listener, which has read the key.
@@ -81,6 +84,30 @@ pub fn a_script_outlasts_a_primary_that_was_ending_its_group() -> Verdict {
     assert_eq!(stage.ask(1, Command::Get(KEY))?, 0);
     assert_eq!(stage.heard(LISTENER), 0);
     stage.end()
+}
+
+/// A deposed primary calls itself a primary until its script ends. A sentinel makes it a replica before that.
+pub fn a_client_connects_during_a_lost_script() -> Verdict {
+    let mut stage = Stage::new(Plan { sentinels: Sentinels::Ours, ..plan() })?;
+    stage.run_for(3000);
+    begin_script(&mut stage, 5000, NO_TIME_LIMIT_MS)?;
+    stage.order(1, Order::Promote);
+    stage.wait(|world| !world.is(0, State::Leading))?;
+
+    stage.connect(READER, 0);
+    stage.wait(|world| world.follows(0) == Some(1))?;
+    stage.run_for(7000);
+
+    stage.split(&[0], &[1, 2]);
+    stage.write(1, KEY)?;
+    stage.call(READER, Command::Get(KEY));
+    stage.run_for(100);
+    stage.end()
+}
+
+#[test]
+fn a_client_that_has_connected_during_a_lost_script_reads_nothing_old() {
+    a_client_connects_during_a_lost_script().unwrap();
 }
 
 #[test]

@@ -103,6 +103,7 @@ const BY_SCENARIO: &[Directed] = &[
         listeners::a_script_outlasts_a_primary_that_was_ending_its_group,
         "hears of a write",
     ),
+    (Mutant::QuorumKeepsLateClients, listeners::a_client_connects_during_a_lost_script, "not linearizable"),
     (Mutant::QuorumBusMessagesLeave, listeners::the_bus_gets_no_message_before_its_commit, "hears of a write"),
     (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),
