@@ -78,14 +78,17 @@ fn main() -> ExitCode {
     let mut args: Vec<OsString> = std::env::args_os().collect();
     let called =
         args.first().map_or(String::new(), |a| a.to_string_lossy().rsplit('/').next().unwrap_or("").to_owned());
-    let compatible = ["redis-", "valkey-"].iter().find_map(|prefix| called.strip_prefix(prefix));
-    let started_as = if compatible.is_some() { Name::Compatible } else { Name::Own };
+    let (started_as, command) = match called.split_once('-') {
+        Some(("redis", command)) => (Name::Redis, Some(command)),
+        Some(("valkey", command)) => (Name::Valkey, Some(command)),
+        Some(("rekindle", command)) => (Name::Own, Some(command)),
+        _ => (Name::Own, None),
+    };
 
-    let command = compatible.or_else(|| called.strip_prefix("rekindle-")).map(str::to_owned);
     let command = match command {
         Some(command) => {
             args.remove(0);
-            command
+            command.to_owned()
         }
         None if args.len() > 1 => {
             let command = args.remove(1).to_string_lossy().into_owned();

@@ -35,3 +35,6 @@ pub mod zone;
 
 /// A host and a port.
 pub type HostPort = (alloc::string::String, u16);
+
+/// The version of Valkey that Rekindle reports: to a primary, and under Valkey's names.
+pub const VALKEY_VERSION: &str = "9.0.0";

@@ -38,7 +38,7 @@ pub enum FieldFormat {
 impl FieldFormat {
     /// The version that this server announces to a primary. Valkey sends expiring fields only to version 9 or later; Redis ignores the
     /// version.
-    pub const ANNOUNCED: &str = "9.0.0";
+    pub const ANNOUNCED: &str = base::VALKEY_VERSION;
 
     /// The format for the argument of `REPLCONF version`.
     pub fn of_version(version: &[u8]) -> Self {

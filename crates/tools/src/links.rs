@@ -15,8 +15,10 @@ pub const LINKED: [&str; 6] = ["server", "sentinel", "cli", "benchmark", "check-
 pub enum Name {
     /// `rekindle`, or a link such as `rekindle-cli`.
     Own,
-    /// A link such as `redis-cli` or `valkey-cli`.
-    Compatible,
+    /// A link such as `redis-cli`.
+    Redis,
+    /// A link such as `valkey-cli`.
+    Valkey,
 }
 
 impl Name {
@@ -24,7 +26,7 @@ impl Name {
     ///
     /// Whoever types `redis-cli flushall` means 127.0.0.1. Such a call gets neither the group's primary nor its login.
     pub(crate) fn group(self, has_address: bool) -> Result<Option<KnownGroup>, AccessError> {
-        if self == Self::Compatible && !has_address {
+        if self != Self::Own && !has_address {
             return Ok(None);
         }
         KnownGroup::from_env(Role::Admin)

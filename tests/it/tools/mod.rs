@@ -5,6 +5,7 @@ mod cli_terminal;
 mod closed_output;
 mod diff;
 mod programs;
+mod scripts;
 mod top;
 pub mod up;
 mod usage;

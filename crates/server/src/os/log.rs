@@ -112,14 +112,18 @@ pub fn set_program(path: &str) {
     IS_VALKEY.store(path.rsplit('/').next().is_some_and(|name| name.starts_with("valkey-")), Ordering::Relaxed);
 }
 
+/// Whether the server was started under a name such as `valkey-server`.
+pub fn is_named_valkey() -> bool {
+    IS_VALKEY.load(Ordering::Relaxed)
+}
+
 /// Writes a line.
 pub fn write(level: Level, text: &str) {
     if !enabled(level) {
         return;
     }
-    let reworded = IS_VALKEY
-        .load(Ordering::Relaxed)
-        .then(|| VALKEY_WORDS.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
+    let reworded =
+        is_named_valkey().then(|| VALKEY_WORDS.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new)));
     let mut text = base::text::as_line(reworded.as_deref().unwrap_or(text));
     if base::private::is_hidden() && text.contains(base::private::REDACTED) {
         text += " (redacted by hide-user-data-from-log)";

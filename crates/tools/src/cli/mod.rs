@@ -116,7 +116,14 @@ pub fn main(args: &[OsString], started_as: Name, save: SaveData) -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(Stop::Version) => {
-            client::version::print(&format!("redis-cli 7.4.0 (rekindle {})", env!("CARGO_PKG_VERSION")));
+            // Scripts, such as Pacemaker's agent, take the last word of a peer's line for its version.
+            match started_as {
+                Name::Own => {
+                    client::version::print(&format!("redis-cli 7.4.0 (rekindle {})", env!("CARGO_PKG_VERSION")))
+                }
+                Name::Redis => println!("redis-cli 7.4.0"),
+                Name::Valkey => println!("valkey-cli {}", base::VALKEY_VERSION),
+            }
             return ExitCode::SUCCESS;
         }
         Err(Stop::Error(error)) => {

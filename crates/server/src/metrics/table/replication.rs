@@ -106,6 +106,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
     }
     for (i, (id, replica)) in listed.into_iter().enumerate() {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
+        let lag_s = if replica.is_online() { (now_ms - replica.acknowledged_ms()) / 1000 } else { 0 };
         out.record("slave", i, |out| {
             rows!(out,
                 "ip" => ip.to_owned();
@@ -113,7 +114,7 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
                 "state" => replica.state_name();
                 "offset" => replica.acknowledged(),
                     Gauge "redis_connected_slave_offset_bytes" by REPLICA_STATE: "The offset that a replica has acknowledged.";
-                "lag" => if replica.is_online() { (now_ms - replica.acknowledged_ms()) / 1000 } else { 0 },
+                "lag" => lag_s,
                     Gauge "redis_connected_slave_lag_seconds" by REPLICA_STATE: "Whole seconds since a replica's last acknowledgement.";
                 "lag_ms" => if replica.is_online() { replica.lag_ms(now_ms) } else { 0 },
                     Gauge "rekindle_replica_lag_milliseconds" by REPLICA: "Age of a replica's data.";
@@ -125,6 +126,8 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             if replicas.contact(id).is_some_and(|contact| contact.is_compressed) {
                 rows!(out, "compression" => "zstd";);
             }
+            // Shell scripts take what follows the last `lag=`, which would otherwise be the value of `offset_lag`.
+            rows!(out, "lag" => lag_s;);
         });
     }
     let backlog = report.has_backlog;

@@ -31,6 +31,14 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "redis_mode" => services.mode.name();
         "server_name" => "rekindle";
         "rekindle_version" => env!("CARGO_PKG_VERSION");
+    );
+    if crate::os::log::is_named_valkey() {
+        rows!(out,
+            "valkey_version" => base::VALKEY_VERSION;
+            "server_mode" => services.mode.name();
+        );
+    }
+    rows!(out,
         "os" => (*process.system).clone();
         "arch_bits" => 64;
         "monotonic_clock" => "POSIX clock_gettime";
