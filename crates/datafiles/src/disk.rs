@@ -3,6 +3,7 @@
 //! [`RealDisk`] implements [`persist::Disk`]. The free functions cover what has no bearing on durability and so needs no simulation:
 //! permissions, the log file, the pid file and the kernel's files under `/proc`.
 
+use crate::linked_copies;
 use persist::disk::{Contents, Disk, File, Handle, Mode, Stat, found};
 use rustix::fs::{Access, Advice, FallocateFlags, StatVfsMountFlags};
 use std::ffi::OsString;
@@ -94,6 +95,13 @@ impl Disk for RealDisk {
         let file = OpenOptions::new().append(true).create(true).mode(0o644).open(path)?;
         sys::lock::try_lock(&file)?;
         Ok(Arc::new(RealFile(file)))
+    }
+
+    fn lock_directory(&self, lock: &Path, is_written: &dyn Fn(&str) -> bool) -> io::Result<Handle> {
+        linked_copies::separate(lock, is_written)?;
+        let file = self.lock(lock)?;
+        linked_copies::record_owner(lock);
+        Ok(file)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

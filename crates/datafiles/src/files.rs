@@ -155,7 +155,12 @@ pub fn put_in_place(new: &Path, old: &Path) -> io::Result<()> {
     rename_over(new, old, Contents::Data)
 }
 
-fn rename_over(new: &Path, old: &Path, contents: Contents) -> io::Result<()> {
+fn rename_over(new: &Path, old: &Path, mut contents: Contents) -> io::Result<()> {
+    // The operator may have chosen the mode of an existing snapshot for a backup job.
+    if contents == Contents::Data && RealDisk.stat(old).is_ok() {
+        contents = RealDisk.open(new, Mode::Read).map_or(contents, |file| Contents::of_snapshot(Cursor::new(file)));
+    }
+
     if let (Err(error), Some(report)) = (disk::inherit_rights(new, old, 0o666, contents), RIGHTS_NOT_KEPT.get()) {
         report(old, &error);
     }

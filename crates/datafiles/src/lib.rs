@@ -6,6 +6,7 @@ pub mod disk;
 pub mod files;
 pub mod headroom;
 pub mod leftovers;
+mod linked_copies;
 #[cfg(test)]
 mod quorum_tests;
 pub mod replay;

@@ -9,6 +9,7 @@
 //!
 //! A rename is atomic. After a failed `sync` the unsynced bytes may be lost for good, even if the next `sync` succeeds.
 
+use crate::format::{AUX_SHARED, opcode};
 use crate::{Sink, SinkError, Source, SourceError};
 use alloc::string::ToString;
 use alloc::sync::Arc;
@@ -18,6 +19,9 @@ use std::ffi::OsString;
 use std::io::{self, Read};
 use std::path::Path;
 use std::time::SystemTime;
+
+/// How much of a snapshot is searched for the end of its header.
+const HEADER_BYTES_MAX: u64 = 16 << 10;
 
 /// What a file holds, which decides who may read it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +34,22 @@ pub enum Contents {
 }
 
 impl Contents {
+    /// What the snapshot in `file` holds. It counts as [`Self::Text`] only if its header proves that it has no shared users.
+    pub fn of_snapshot(file: impl Read) -> Self {
+        let mut header = Vec::new();
+        if file.take(HEADER_BYTES_MAX).read_to_end(&mut header).is_err() {
+            return Self::Data;
+        }
+
+        let position = |name: &[u8]| {
+            let field = [&[opcode::AUX, name.len() as u8], name].concat();
+            header.windows(field.len()).position(|bytes| bytes == field)
+        };
+        // Redis before 7.0 has another name for the last field.
+        let Some(last_field) = position(b"aof-base").or_else(|| position(b"aof-preamble")) else { return Self::Data };
+        if position(AUX_SHARED).is_some_and(|shared| shared < last_field) { Self::Data } else { Self::Text }
+    }
+
     /// The part of these permissions that such a file may have.
     pub fn restrict(self, mode: u32) -> u32 {
         match self {
@@ -122,6 +142,12 @@ pub trait Disk: Debug + Send + Sync {
     fn list(&self, path: &Path) -> io::Result<Vec<OsString>>;
     /// The metadata of what `path` names, following links.
     fn stat(&self, path: &Path) -> io::Result<Stat>;
+
+    /// As [`Disk::lock`], for a lock that guards its neighbours. If the directory is a hard-linked copy of another one,
+    /// it first gets a lock of its own, and its own copy of each file for whose name `is_written` holds.
+    fn lock_directory(&self, lock: &Path, _is_written: &dyn Fn(&str) -> bool) -> io::Result<Handle> {
+        self.lock(lock)
+    }
 
     /// Renames a finished [private](Mode::CreatePrivate) file over `old`. It gets the owner and the permissions of `old`, or those of a new
     /// file, where the disk keeps any.

@@ -173,5 +173,8 @@ pub fn kind_name(kind: u8) -> &'static str {
     }
 }
 
+/// The name of the auxiliary field with the users and options that a group shares. It precedes `aof-base`.
+pub const AUX_SHARED: &[u8] = b"rekindle-shared";
+
 /// The name of the auxiliary field as which a visitor gets each [`opcode::SLOT_IMPORT`].
 pub const AUX_SLOT_IMPORT: &str = "slot-import";

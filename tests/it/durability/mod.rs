@@ -1,5 +1,6 @@
 //! The append-only file, backups and disk faults, with real processes. The rules themselves are checked by the crash simulator.
 
+mod backup_jobs;
 mod crashes;
 mod faults;
 mod files;

@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 /// Valkey's aux field for the open slots of a cluster's primary, in a full sync.
 const AUX_OPEN_SLOTS: &str = "cluster-slot-states";
 /// The aux field with the record of the users and options that the group shares.
-const AUX_SHARED: &[u8] = b"rekindle-shared";
+const AUX_SHARED: &[u8] = persist::format::AUX_SHARED;
 /// The aux field of a [deviation] other than 0.
 const AUX_DEVIATION: &[u8] = b"rekindle-deviation";
 /// The aux field of a base whose incremental files hold no command that failed on a read-only replica.

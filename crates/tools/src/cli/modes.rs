@@ -128,12 +128,20 @@ pub fn rdb(session: &mut Session, path: &str, functions_only: bool) -> Result<()
         }
         Snapshot::Length(length) => eprintln!("SYNC sent to master, writing {length} bytes to '{path}'"),
     }
+    let earlier_rights = std::fs::metadata(path).ok().filter(|facts| path != "-" && facts.is_file());
     let mut file: Box<dyn Write> = match path {
         "-" => Box::new(io::stdout()),
         path => Box::new(create_data_file(path).map_err(|e| format!("Error opening '{path}': {e}"))?),
     };
     snapshot.copy(connection, &mut file)?;
     file.flush().map_err(|e| format!("Error writing data to disk: {e}"))?;
+    if let Some(earlier) = earlier_rights
+        && let Ok(written) = File::open(path)
+        && Contents::of_snapshot(&written) == Contents::Text
+    {
+        // This fails only where `create_data_file` could not take the permissions away either.
+        let _ = written.set_permissions(earlier.permissions());
+    }
     eprintln!("Transfer finished with success.");
     Ok(())
 }
