@@ -71,7 +71,7 @@ impl Loading {
     pub fn awaits_data(self) -> bool {
         match self {
             Self::Files | Self::AwaitingSentinels | Self::FullSync(OldData::Dropped) | Self::Missing => true,
-            Self::No | Self::FullSync(OldData::Hidden | OldData::Kept | OldData::Served) => false,
+            Self::No | Self::FullSync(OldData::Hidden | OldData::Kept | OldData::Served | OldData::Absent) => false,
         }
     }
 

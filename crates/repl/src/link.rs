@@ -89,6 +89,8 @@ pub enum OldData {
     Hidden,
     /// The old data is dropped.
     Dropped,
+    /// There is no old data. The server answers as an empty one, while the new data is built.
+    Absent,
 }
 
 impl OldData {

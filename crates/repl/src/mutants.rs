@@ -30,6 +30,8 @@ pub enum Mutant {
     DroppedIsKnown,
     /// The old data goes before the new data is there.
     OldDataGoesFirst,
+    /// An empty replica answers `LOADING` during the whole transfer.
+    EmptyReplicaIsLoading,
     /// Old data of any history is served while a full sync is received.
     OldDataIsServed,
     /// A full sync keeps no copy of what it replaces.

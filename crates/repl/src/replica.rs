@@ -464,6 +464,12 @@ impl Node {
         // A voter without its position can neither vote nor campaign, so it keeps the position as long as it can, even without keys.
         let keeps_position = self.is_elective && self.lineage.position().is_some();
         let mut policy = self.settings.data_policy;
+        // Redis answers until the file has arrived, and liveness probes rely on that. A voter must not look ready.
+        let is_simply_empty = is_empty && !self.is_elective && !self.lineage.is_missing();
+        if policy == DataPolicy::Disabled && is_simply_empty && !breaks(Mutant::EmptyReplicaIsLoading) {
+            return OldData::Absent;
+        }
+
         if policy == DataPolicy::FlushBeforeLoad && (keeps_position || needs_copy) {
             policy = DataPolicy::Disabled;
         }

@@ -11,7 +11,7 @@ const SEEDS: u64 = 100;
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
 
 /// Every rule that can be broken.
-const MUTANTS: [Mutant; 39] = [
+const MUTANTS: [Mutant; 40] = [
     Mutant::AskOneByteTooFar,
     Mutant::AdoptOneByteTooMuch,
     Mutant::SecondIdForEver,
@@ -24,6 +24,7 @@ const MUTANTS: [Mutant; 39] = [
     Mutant::BrokenStreamIsKnown,
     Mutant::DroppedIsKnown,
     Mutant::OldDataGoesFirst,
+    Mutant::EmptyReplicaIsLoading,
     Mutant::OldDataIsServed,
     Mutant::SyncKeepsNothing,
     Mutant::SyncIgnoresFork,

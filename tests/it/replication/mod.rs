@@ -3,6 +3,7 @@
 mod compression;
 mod current_redis;
 mod cut_streams;
+mod empty_replicas;
 mod failed_writes;
 mod failover;
 mod field_expiry;

@@ -97,6 +97,8 @@ fn replication(config: &Config) -> repl::Settings {
         tcp_merges: config.repl_disable_tcp_nodelay,
         keeps_replaced,
         data_policy: match config.repl_diskless_load {
+            // Test suites set this option in order to see a replica answer `LOADING`.
+            DisklessLoad::Disabled if config.key_load_delay.get() != 0 => DataPolicy::OnEmptyDb,
             DisklessLoad::Disabled => DataPolicy::Disabled,
             DisklessLoad::OnEmptyDb => DataPolicy::OnEmptyDb,
             DisklessLoad::SwapDb => DataPolicy::SwapDb,

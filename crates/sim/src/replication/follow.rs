@@ -112,6 +112,7 @@ impl World {
         let (now, server) = (self.clock(), &mut self.servers[s]);
         let Some(member) = server.node.as_mut().map(DataNode::member_mut) else { return };
         let (is_empty, had) = (server.data == Data::EMPTY, member.position());
+        let was_answering = !member.status(now.ms).loading.hides_data();
         let Some(member::Reception { sync: begun, .. }) = member.begin_reception(now, attempt, is_empty) else {
             return;
         };
@@ -127,6 +128,13 @@ impl World {
         };
         if old_data == OldData::Served && had.map(|had| had.0) != comes {
             self.checker.fail(self.now, format!("server {s} serves data of another history as if it were current"));
+        }
+        if old_data == OldData::Absent && !is_empty {
+            self.checker.fail(self.now, format!("server {s} takes its data for none"));
+        }
+        let answers_as_redis = is_empty && was_answering && server.settings.data_policy == DataPolicy::Disabled;
+        if answers_as_redis && member.status(now.ms).loading.hides_data() {
+            self.checker.fail(self.now, format!("the empty server {s} answers LOADING before its data has arrived"));
         }
         if old_data == OldData::Dropped {
             if !is_empty && server.settings.data_policy != DataPolicy::FlushBeforeLoad {
