@@ -5,6 +5,7 @@
 pub mod disk;
 pub mod files;
 pub mod headroom;
+pub mod last_save;
 pub mod leftovers;
 mod linked_copies;
 #[cfg(test)]

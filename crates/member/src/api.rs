@@ -111,6 +111,8 @@ pub struct Loaded {
     pub aof: Option<aof::Opened>,
     /// The data has keys, and they came from the RDB file.
     pub has_snapshot_keys: bool,
+    /// That file is provably the last one that this server has written, and so no operator's backup.
+    pub is_own_save: bool,
     /// The data came from the append-only file.
     pub is_replayed: bool,
     /// The voter file was damaged, or the data files were and have been set aside.
@@ -328,6 +330,8 @@ pub struct Reception {
     pub sync: repl::Reception,
     /// How the data file must be preserved before the sync replaces it, if at all. Report [`Event::StartFileKept`] afterwards.
     pub keeps: Option<Keep>,
+    /// The copy of [`repl::Reception::to_keep`] would save so little that it must not stop the sync on a full disk.
+    pub is_copy_dispensable: bool,
 }
 
 /// Why [`Action::Reload`] brings no data.

@@ -88,12 +88,13 @@ pub(crate) fn is_whole(stopped_at: Option<u64>, offset: u64) -> bool {
 /// The name under which a full sync keeps the data file that a primary started from.
 ///
 /// Sentinels cannot tell a restore from a loss of data: they promote a replica, and the restored server takes a full sync from that
-/// replica. The server cannot always tell either, so it keeps every file that it did not save itself at a clean stop.
+/// replica. The server cannot always tell either, so it keeps every file that it has not provably saved itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
     /// `dump.rdb.restored-N`, which is never replaced. The file has no replication position, like those of `rekindle restore`.
     Restored,
-    /// `dump.rdb.replaced`, which the next such copy overwrites. The file is a backup, or the last save before a crash.
+    /// `dump.rdb.replaced`, or the name of a restored file if that is taken. The file is a backup, or a save with writes
+    /// that neither the primary nor a kept copy has.
     Replaced,
 }
 
@@ -103,11 +104,19 @@ pub(crate) struct StartFile {
     /// The replication offset of its data, if it has one.
     pub offset: Option<u64>,
     pub loaded_ms: i64,
+    /// The server itself has written the file, and no later one.
+    pub is_own_save: bool,
 }
 
 impl StartFile {
     /// How a full sync that begins now has to keep the file.
-    pub fn keep(self, now_ms: i64) -> Option<Keep> {
+    pub fn keep(self, now_ms: i64, sync: &repl::Reception) -> Option<Keep> {
+        // The data in memory has all the writes of the server's own save.
+        let is_memory_safe = sync.lacking_bytes == Some(0) || sync.to_keep.is_some();
+        if self.is_own_save && is_memory_safe {
+            return None;
+        }
+
         let name = if self.offset.is_some() { Keep::Replaced } else { Keep::Restored };
         (now_ms - self.loaded_ms < Timer::KeepStartFile.ms()).then_some(name)
     }
@@ -135,6 +144,24 @@ mod tests {
         ] {
             let chosen = choose(aof, modified, || Ok::<_, ()>(header.map(|header| ((), header))));
             assert_eq!(chosen, Ok(expected), "{aof:?} {modified:?} {header:?}");
+        }
+    }
+
+    #[test]
+    fn a_full_sync_keeps_the_start_file_unless_it_is_the_own_save_and_its_writes_are_safe() {
+        let copied = Some(repl::AtRisk::Memory);
+        for (is_own_save, lacking_bytes, to_keep, expected) in [
+            (true, Some(0), None, None),
+            (true, Some(1), copied, None),
+            (true, Some(1), None, Some(Keep::Replaced)),
+            (true, None, None, Some(Keep::Replaced)),
+            (false, Some(0), None, Some(Keep::Replaced)),
+            (false, Some(1), copied, Some(Keep::Replaced)),
+        ] {
+            let old_data = repl::OldData::Kept;
+            let sync = repl::Reception { input: Vec::new(), old_data, was_refused: true, to_keep, lacking_bytes };
+            let file = StartFile { offset: Some(500), loaded_ms: 0, is_own_save };
+            assert_eq!(file.keep(1000, &sync), expected, "{file:?} {sync:?}");
         }
     }
 

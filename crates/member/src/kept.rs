@@ -11,6 +11,20 @@ use std::time::{Duration, SystemTime};
 /// After this long without a copy, the next one begins a series.
 const SERIES_GAP: Duration = Duration::from_secs(24 * 3600);
 
+/// A copy may be left out if the primary lacks at most so many bytes of the stream, as after any crash of a primary.
+const DISPENSABLE_BYTES_MAX: u64 = 1 << 20;
+
+/// Whether the copy of this full sync may be left out for lack of room. In a commit quorum, no copy may.
+pub(crate) fn is_dispensable(sync: &repl::Reception, is_in_quorum: bool) -> bool {
+    !is_in_quorum && sync.lacking_bytes.is_some_and(|bytes| bytes <= DISPENSABLE_BYTES_MAX)
+}
+
+/// Whether this ends the name under which a full sync has kept the file that a primary started from.
+pub fn is_start_file_suffix(text: &str) -> bool {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+    text == ".replaced" || text.strip_prefix(".restored-").is_some_and(is_number)
+}
+
 /// What follows the data file's name: `.kept-SERIES-NUMBER`. Later copies compare greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Suffix {

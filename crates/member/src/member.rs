@@ -10,6 +10,7 @@ use crate::discovery::{Discovery, Verdict};
 use crate::feeder::Feeder;
 use crate::files::{self, StartFile};
 use crate::founder::Founder;
+use crate::kept;
 use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardRole, shard};
 use crate::report::ReplicationReport;
 use crate::restart::{LastRun, Restart};
@@ -703,7 +704,9 @@ impl Member {
     /// The driver begins to receive the primary's data.
     pub fn begin_reception(&mut self, now: Now, attempt: u64, is_empty: bool) -> Option<Reception> {
         let sync = self.cx.node.receive_data(now.ms, attempt, is_empty)?;
-        Some(Reception { sync, keeps: self.start_file.and_then(|file| file.keep(now.ms)) })
+        let keeps = self.start_file.and_then(|file| file.keep(now.ms, &sync));
+        let is_copy_dispensable = kept::is_dispensable(&sync, self.quorum.role_state.is_bound());
+        Some(Reception { sync, keeps, is_copy_dispensable })
     }
 
     /// The primary's data is complete in a file, and the driver is about to drop the old data.
@@ -784,14 +787,15 @@ impl Member {
     fn install(&mut self, now: Now, files: Loaded) {
         let started_as_primary = self.restart.started_as_primary(&self.cx);
         self.quorum.loaded(now, &files, &mut self.cx);
-        let Loaded { position, aof, has_snapshot_keys, is_replayed, .. } = files;
+        let Loaded { position, aof, has_snapshot_keys, is_own_save, is_replayed, .. } = files;
 
         self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
             self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
         }
         if has_snapshot_keys && started_as_primary {
-            self.start_file = Some(StartFile { offset: position.map(|(_, offset)| offset), loaded_ms: now.ms });
+            let offset = position.map(|(_, offset)| offset);
+            self.start_file = Some(StartFile { offset, loaded_ms: now.ms, is_own_save });
         }
 
         if let Some(opened) = aof {

@@ -44,6 +44,25 @@ impl Offer {
         let is_at_fork = i128::from(offset) + 1 == i128::from(history.second_offset);
         self.reaches(history.id, offset) || (is_at_fork && self.reaches(history.second_id, offset))
     }
+
+    /// How many bytes of the stream up to this position the offered data lacks. `None` without a common history.
+    pub(crate) fn lacks(&self, history: &History, offset: u64) -> Option<u64> {
+        let mut common = None;
+        for (own_id, own_end) in ends(history, offset) {
+            for (offered_id, offered_end) in ends(&self.history, self.offset) {
+                if own_id == offered_id {
+                    common = common.max(Some(own_end.min(offered_end)));
+                }
+            }
+        }
+        common.map(|common| offset.saturating_sub(common))
+    }
+}
+
+/// The replication IDs of the data at this position, each with the offset up to which it names that data.
+fn ends(history: &History, offset: u64) -> impl Iterator<Item = (ReplicationId, u64)> {
+    let fork = u64::try_from(history.second_offset.saturating_sub(1)).ok();
+    [(history.id, offset)].into_iter().chain(fork.map(|fork| (history.second_id, fork)))
 }
 
 /// Where the data is that a full sync could erase for good.
@@ -199,6 +218,24 @@ mod tests {
             lineage.record(writes);
             lineage.follow();
         })
+    }
+
+    #[test]
+    fn the_lacking_bytes_are_counted_from_the_end_of_the_common_history() {
+        let known = replica(|_| ());
+        for (case, own, offer, expected) in [
+            ("primary is ahead", &known, offer(1, 900), Some(0)),
+            ("primary is behind", &known, offer(1, 400), Some(100)),
+            ("fork after our end", &known, fork(600), Some(0)),
+            ("fork before our end", &known, fork(470), Some(30)),
+            ("foreign history", &known, offer(2, 900), None),
+            ("primary is empty", &known, offer(2, 0), None),
+            ("idle former primary", &former_primary(b""), fork(600), Some(0)),
+            ("both have left the history", &former_primary(b"write"), fork(490), Some(15)),
+            ("former primary and a stranger", &former_primary(b"write"), offer(4, 900), None),
+        ] {
+            assert_eq!(offer.lacks(own.history(), own.offset()), expected, "{case}");
+        }
     }
 
     #[test]

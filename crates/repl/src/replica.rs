@@ -26,6 +26,8 @@ pub struct Reception {
     /// The old data that must be saved durably to a separate file before [`Node::data_is_whole`] and [`Node::data_is_built`]. If saving
     /// fails, the reception fails too.
     pub to_keep: Option<AtRisk>,
+    /// How many bytes of this server's stream the primary lacks. `None` if their replication IDs show no common history.
+    pub lacking_bytes: Option<u64>,
 }
 
 impl Node {
@@ -446,6 +448,7 @@ impl Node {
         let input = core::mem::take(input);
         let to_keep = self.data_to_keep(&offer, is_empty);
         let was_refused = self.lineage.position().is_some();
+        let lacking_bytes = self.lineage.position().and_then(|(_, offset)| offer.lacks(self.lineage.history(), offset));
         let old_data = self.choose_old_data(&offer, is_empty, to_keep.is_some());
         self.link.as_mut()?.state = LinkState::Receiving { offer, old_data, since_ms: now_ms };
         if old_data == OldData::Dropped {
@@ -456,7 +459,7 @@ impl Node {
             }
         }
         self.check_role();
-        Some(Reception { input, old_data, was_refused, to_keep })
+        Some(Reception { input, old_data, was_refused, to_keep, lacking_bytes })
     }
 
     /// Applies `repl-diskless-load`, except that data which must be copied first, and a voter's position, are never flushed early.

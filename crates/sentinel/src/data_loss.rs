@@ -28,8 +28,8 @@
 //! has only just started. The history that it had is then the one in its data file; or, if it has loaded nothing, any but its present one.
 //!
 //! Limits: such a sentinel misses a loss if the data file is older than the last change of primary. A replica that has copied the primary before it
-//! is asked has nothing to be saved: servers have to wait a moment before they do so. Whoever restores an older file on purpose stops the
-//! sentinels until the replicas have copied it.
+//! is asked has nothing to be saved: servers have to wait a moment before they do so. Whoever restores an older file on purpose gives
+//! it to all servers.
 
 use crate::api::LogLevel;
 use crate::info::{InfoReport, NEVER_LINKED, Role};

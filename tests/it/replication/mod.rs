@@ -21,3 +21,4 @@ mod streams;
 mod sync_fallback;
 mod sync_options;
 mod thresholds;
+mod tight_disks;

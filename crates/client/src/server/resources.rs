@@ -27,6 +27,8 @@ pub struct Disk {
     pub rewriting_s: Option<u64>,
     /// The copies of data that a full sync has replaced.
     pub kept_copies: Option<KeptCopies>,
+    /// The files that the server started from as a primary, and that a full sync has kept.
+    pub kept_start_files: Option<KeptStartFiles>,
 }
 
 /// The room on a file system.
@@ -47,6 +49,15 @@ pub struct KeptCopies {
     pub bytes: u64,
     /// The file name of the newest.
     pub newest: String,
+}
+
+/// Files such as `dump.rdb.replaced`.
+#[derive(Clone, Debug)]
+pub struct KeptStartFiles {
+    /// Their names, with commas between them.
+    pub names: String,
+    /// The size of all of them.
+    pub bytes: u64,
 }
 
 /// A server's memory.
@@ -130,6 +141,9 @@ impl Disk {
                 bytes: info.count("kept_copies_bytes"),
                 newest: info.get("kept_copy_newest").into(),
             }),
+            kept_start_files: info
+                .text("kept_start_files")
+                .map(|names| KeptStartFiles { names, bytes: info.count("kept_start_files_bytes") }),
         }
     }
 

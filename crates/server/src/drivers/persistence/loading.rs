@@ -409,6 +409,7 @@ impl Loading {
         files.aof = opened;
         files.is_replayed = is_replayed;
         files.has_snapshot_keys = !is_replayed && loaded.keys > 0;
+        files.is_own_save = files.has_snapshot_keys && datafiles::last_save::is_recorded(&dataset::data_path(engine));
 
         self.lacks_position = is_replayed && loaded.replication.is_none();
         self.data = Some(loaded);

@@ -11,8 +11,8 @@ use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process, signals};
 use datafiles::disk::{BackgroundFile, RealDisk};
-use datafiles::files;
 use datafiles::headroom::Headroom;
+use datafiles::{files, last_save};
 use engine::engine::{Action, Engine};
 use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
 use keyspace::Snapshot;
@@ -324,6 +324,9 @@ impl Saving {
             let old = RealDisk.open(&data_path, Mode::Read);
             let result = files::put_in_place(path, &data_path);
             self.freer.free(old, Size::default());
+            if result.is_ok() && engine.config().quorum_voters.get() == 0 {
+                last_save::record(&data_path);
+            }
             result
         } else {
             // A save of the old data is about to replace the file, so the new data is saved after it.
@@ -377,7 +380,13 @@ fn save_snapshot(
     }
     replacement.finish().map_err(|e| {
         format!("Error moving temp DB file {} on the final destination {}: {e}", temporary.display(), path.display())
-    })
+    })?;
+
+    // Only a server that replicates needs the record, and a member of a commit quorum keeps its file in any case.
+    if options.replication.as_ref().is_some_and(|position| position.quorum.is_none()) {
+        last_save::record(path);
+    }
+    Ok(())
 }
 
 /// Claims the data file for as long as the result lives, and warns if another server on this machine has claimed it. The claim is a

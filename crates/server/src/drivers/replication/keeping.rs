@@ -15,8 +15,9 @@ use engine::engine::Engine;
 use engine::rdb::{CancelToken, SaveOptions, write_snapshot};
 use keyspace::Snapshot;
 use member::kept::{self, Suffix};
+use options::values::KeepReplaced;
 use persist::disk::{Appender, Cursor, Disk, Mode, found};
-use repl::AtRisk;
+use repl::{AtRisk, OldData};
 use std::io::{self, Read};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,6 +30,9 @@ const POLL: Duration = Duration::from_millis(100);
 /// Bytes of a data file that are copied at once.
 const CHUNK_BYTES: usize = 256 << 10;
 
+/// A write that leaves less room than this has failed for lack of room.
+const FULL_DISK_BYTES: u64 = 1 << 20;
+
 /// The lock of the temporary file. The file has a fixed name, so that kills do not leave many such files behind, and the thread of a
 /// cancelled attempt may still be using it.
 static TEMPORARY_FILE: Mutex<()> = Mutex::new(());
@@ -40,20 +44,33 @@ pub struct Keeping {
     options: SaveOptions,
     place: Place,
     files_max: usize,
+    /// The bytes of the stream that only the copy would have, if it may be left out for lack of room.
+    dispensable_bytes: Option<u64>,
+    /// The new data is in a file before the copy is written.
+    is_through_file: bool,
     threads: LoopHandle<WorkerEvent>,
 }
 
 impl Keeping {
-    /// Prepares a copy of the current data, and takes a snapshot if that data is in memory.
-    pub fn prepare(engine: &mut Engine, at_risk: AtRisk, threads: LoopHandle<WorkerEvent>) -> Self {
-        let snapshot = match at_risk {
+    /// Prepares a copy of the current data if this full sync needs one, and takes a snapshot if that data is in memory.
+    pub fn prepare(engine: &mut Engine, begun: &member::Reception, threads: &LoopHandle<WorkerEvent>) -> Option<Self> {
+        let snapshot = match begun.sync.to_keep? {
             AtRisk::Memory => Some(engine.store().keyspace.snapshot()),
             AtRisk::DataFile => None,
         };
         // The copy gets no replication position, so a server that opens it belongs to no group.
         let options = engine.save_options(keyspace::memory::used_memory(), None);
         let files_max = engine.config().repl_keep_replaced_files.get() as usize;
-        Self { snapshot, options, place: Place::of(engine), files_max, threads }
+        let is_dispensable = begun.is_copy_dispensable && engine.config().repl_keep_replaced == KeepReplaced::Auto;
+        Some(Self {
+            snapshot,
+            options,
+            place: Place::of(engine),
+            files_max,
+            dispensable_bytes: begun.sync.lacking_bytes.filter(|_| is_dispensable),
+            is_through_file: begun.sync.old_data == OldData::Kept,
+            threads: threads.clone(),
+        })
     }
 
     /// Returns when the copy is durable. Another thread writes the copy, so that this thread can call `beat` however slow the disk is.
@@ -95,8 +112,22 @@ impl Keeping {
         let suffix = Suffix::after(&self.place.list()?, SystemTime::now());
         let path = self.place.path(suffix.ok_or_else(|| io::Error::other("the newest copy has the last number"))?);
         let temporary = self.place.path(".keeping");
+        let written = self.write(&temporary);
+        if let Some(bytes) = self.dispensable_bytes
+            && self.is_room_short(&temporary, written.is_ok())
+        {
+            found(RealDisk.remove(&temporary))?;
+            log!(
+                Warning,
+                "The primary lacks the last {bytes} bytes of this server's replication stream. No copy of the old data \
+                 is kept, because {} has no room for it. To keep the data in such a case, set repl-keep-replaced to yes",
+                self.place.folder().display()
+            );
+            return Ok(());
+        }
+
         // After a failure the old data stays, and no attempt may leave a file behind.
-        self.write(&temporary, &path).inspect_err(|_| _ = RealDisk.remove(&temporary))?;
+        written.and_then(|()| RealDisk.rename(&temporary, &path)).inspect_err(|_| _ = RealDisk.remove(&temporary))?;
         RealDisk.sync_dir(self.place.folder()).inspect_err(|_| _ = RealDisk.remove(&path))?;
         log!(
             Warning,
@@ -110,7 +141,21 @@ impl Keeping {
         Ok(())
     }
 
-    fn write(&mut self, temporary: &Path, path: &Path) -> io::Result<()> {
+    /// Whether the copy has filled the disk, or leaves no room for the saves after this full sync.
+    fn is_room_short(&self, temporary: &Path, is_written: bool) -> bool {
+        let Some((free, _)) = disk::room(self.place.folder()) else { return false };
+        if !is_written {
+            return free < FULL_DISK_BYTES;
+        }
+
+        // The new data is about as large as the old. Its file replaces the data file, and each save needs a second one.
+        let len = |path: &Path| RealDisk.stat(path).map_or(0, |stat| stat.len);
+        let file_bytes = len(temporary);
+        let available = free + len(&self.place.path(""));
+        if self.is_through_file { available < file_bytes } else { free < file_bytes || available < 2 * file_bytes }
+    }
+
+    fn write(&mut self, temporary: &Path) -> io::Result<()> {
         let data_file = self.place.path("");
         let file = RealDisk.open(temporary, Mode::CreatePrivate)?;
         let appender = Appender::new(file.clone(), self.options.syncs_incrementally);
@@ -126,7 +171,7 @@ impl Keeping {
         if RealDisk.stat(temporary)?.identity != file.stat()?.identity {
             return Err(io::Error::other("another server uses the same dir and dbfilename"));
         }
-        RealDisk.rename(temporary, path)
+        Ok(())
     }
 
     fn remove_surplus(&self) -> io::Result<()> {

@@ -5,8 +5,9 @@ use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use datafiles::disk::RealDisk;
 use engine::engine::Engine;
-use member::kept::{KeptCopy, Suffix};
+use member::kept::{self, KeptCopy, Suffix};
 use persist::disk::{Disk, found};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -48,6 +49,20 @@ impl Place {
         Ok(copies)
     }
 
+    /// The files that this server started from as a primary, and that a full sync has kept: their names and sizes.
+    fn list_start_files(&self) -> io::Result<BTreeMap<String, u64>> {
+        let mut files = BTreeMap::new();
+        for name in RealDisk.list(&self.folder)? {
+            let name = name.to_string_lossy();
+            if let Some(suffix) = name.strip_prefix(&self.stem).filter(|suffix| kept::is_start_file_suffix(suffix))
+                && let Some(stat) = found(RealDisk.stat(&self.path(suffix)))?
+            {
+                files.insert(name.into_owned(), stat.len);
+            }
+        }
+        Ok(files)
+    }
+
     pub fn summarize(&self) -> io::Result<Summary> {
         let copies = self.list()?;
         let newest = copies.iter().map(|copy| copy.suffix).max();
@@ -55,6 +70,7 @@ impl Place {
             count: copies.len(),
             bytes: copies.iter().map(|copy| copy.bytes).sum(),
             newest: newest.map(|suffix| format!("{}{suffix}", self.stem)),
+            start_files: self.list_start_files()?,
         })
     }
 }
@@ -68,6 +84,14 @@ pub struct Summary {
     pub bytes: u64,
     /// The file name of the newest copy.
     pub newest: Option<String>,
+    /// The kept files that this server started from, by name, with their sizes. They do not count as copies.
+    pub start_files: BTreeMap<String, u64>,
+}
+
+impl Summary {
+    fn has_files(&self) -> bool {
+        self.count > 0 || !self.start_files.is_empty()
+    }
 }
 
 /// The copies as they were last seen.
@@ -98,11 +122,11 @@ impl KeptFiles {
     /// Takes the result of a read of the folder. `summary` is `None` if the read failed.
     pub(super) fn seen(&mut self, now_ms: i64, summary: Option<Summary>) {
         // Read once more after the last copy has gone, in case that report has overtaken the report of a new copy.
-        let had_copies = self.summary.count > 0;
+        let had_copies = self.summary.has_files();
         if let Some(summary) = summary {
             self.summary = summary;
         }
-        self.look_at_ms = (had_copies || self.summary.count > 0).then_some(now_ms + LOOK_MS);
+        self.look_at_ms = (had_copies || self.summary.has_files()).then_some(now_ms + LOOK_MS);
     }
 
     pub(super) fn tick(&mut self, engine: &Engine, threads: &LoopHandle<WorkerEvent>) {

@@ -8,6 +8,7 @@
 use super::candidates::Candidates;
 use super::compressing::Announced;
 use super::keeping::Keeping;
+use super::kept_files::Place;
 use super::new_base::{self, Header};
 use super::product::{Finding, Product};
 use super::receive::{self, Arrival, Failure, Reception};
@@ -538,7 +539,9 @@ impl PrimaryLink {
         let is_empty = !cx.engine.has_data();
         let now_ms = cx.engine.steady_ms();
         let begun = cx.membership.change(cx.engine, |member, now| member.begin_reception(now, attempt, is_empty));
-        let Some(member::Reception { sync, keeps }) = begun else { return };
+        let Some(begun) = begun else { return };
+        let keeping = Keeping::prepare(cx.engine, &begun, &self.threads);
+        let member::Reception { sync, keeps, .. } = begun;
 
         let input = [sync.input, detached.received].concat();
         let folder = (sync.old_data == OldData::Kept).then(|| cx.engine.config().dir.get().into());
@@ -554,7 +557,6 @@ impl PrimaryLink {
             file: None,
         });
 
-        let keeping = sync.to_keep.map(|at_risk| Keeping::prepare(cx.engine, at_risk, self.threads.clone()));
         if sync.old_data == OldData::Dropped {
             dataset::drop_data(cx.engine);
         }
@@ -579,13 +581,17 @@ impl PrimaryLink {
 
         let nice = config.background_nice.get();
         let data_path = self.start_file.clone();
+        let place = Place::of(cx.engine);
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
             process::lower_priority(nice);
             let kept = keeps.map_or(Ok(()), |keep| {
-                start_file::keep(&data_path, keep).map(|()| handle.send(WorkerEvent::StartFileKept))
+                start_file::keep(&data_path, keep)?;
+                handle.send(WorkerEvent::StartFileKept);
+                handle.send(WorkerEvent::CopiesSeen(place.summarize().ok()));
+                Ok(())
             });
-            let kept = kept.map_err(|error| {
+            let kept = kept.map_err(|error: std::io::Error| {
                 Failure::Lasting(format!(
                     "no copy can be kept of the data file, which may be a restored one: {error}. Move it away"
                 ))

@@ -18,14 +18,18 @@ pub fn keep(path: &Path, keep: Keep) -> io::Result<()> {
     let named = |end: &str| PathBuf::from(format!("{}.{end}", path.display()));
     let mut numbered = (1u64..).map(|number| named(&format!("restored-{number}")));
     let copy = match keep {
-        Keep::Replaced => named("replaced"),
-        Keep::Restored => numbered.find(|name| RealDisk.stat(name).is_err()).expect("a directory is finite"),
+        // An earlier copy may be the only one of an operator's backup.
+        Keep::Replaced if RealDisk.stat(&named("replaced")).is_err() => named("replaced"),
+        Keep::Replaced | Keep::Restored => {
+            numbered.find(|name| RealDisk.stat(name).is_err()).expect("a directory is finite")
+        }
     };
     disk::link_or_copy(path, &copy)?;
     RealDisk.sync_dir(parent(&copy))?;
     log!(
         Warning,
-        "A full sync replaces the data that this server started with as a primary. To restore a group, stop its sentinels first; to restore a cluster, stop its replicas. The file is kept as {}",
+        "A full sync replaces the data that this server started with as a primary. To restore a group, stop all its \
+         servers and give each of them the file; to restore a cluster, stop its replicas. The file is kept as {}",
         copy.display()
     );
     Ok(())

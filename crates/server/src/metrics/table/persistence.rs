@@ -134,6 +134,13 @@ pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot
             "kept_copy_newest" => newest.replace(['\r', '\n'], " ");
         );
     }
+    if !kept.start_files.is_empty() {
+        let names: Vec<&str> = kept.start_files.keys().map(String::as_str).collect();
+        rows!(out,
+            "kept_start_files" => names.join(",");
+            "kept_start_files_bytes" => kept.start_files.values().sum::<u64>();
+        );
+    }
     rows!(out,
         "_" => &e.stats().fsyncs,
             Histogram "rekindle_aof_fsync_seconds": "Duration of the syncs of the append-only file.";

@@ -20,6 +20,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
         persistence(facts, server, found);
         save_points(facts, server, found);
         kept_copies(server, found);
+        kept_start_files(server, found);
         machine_memory(facts, server, found);
         memory(server, found);
         backlog(server, found);
@@ -93,6 +94,17 @@ fn kept_copies(server: Server, found: &mut Findings) {
     );
     let cure = "Open each copy in the server's dir with rekindle restore, take what you need, and delete it.";
     found.add(Warning, "replaced-data-kept", &[server.at], &reason, cure);
+}
+
+fn kept_start_files(server: Server, found: &mut Findings) {
+    let Some(files) = &server.own.disk.kept_start_files else { return };
+    let reason = format!(
+        "A full sync has replaced a data file that the server started from, and has kept it. Such files take {}: {:.1000}.",
+        size(files.bytes),
+        files.names
+    );
+    let cure = "A file may be a backup that somebody has tried to restore. If not, delete it from the server's dir.";
+    found.add(Note, "start-file-kept", &[server.at], &reason, cure);
 }
 
 /// `maxmemory` applies to each server, and a machine with shards has several.

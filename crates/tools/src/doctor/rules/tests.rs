@@ -36,7 +36,7 @@ fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
 #[test]
 fn a_primary_and_a_replica_have_the_findings_of_the_table() {
     let lag = |parts: &str| format!("slave0:ip=b,port=1,state=online,offset=0,{parts}");
-    let cases: [(&str, &str, &[&str]); 26] = [
+    let cases: [(&str, &str, &[&str]); 27] = [
         ("", "", &[]),
         ("connected_archivers:0", "", &[]),
         ("connected_archivers:1 archive_lag_ms:60000 archive_lag_bytes:9", "", &[]),
@@ -52,6 +52,7 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
         ("connected_archivers:0 archive_lag_ms:20000 archive_lag_bytes:-1", "", &["warning archiver-gone"]),
         ("", "kept_copies:0", &[]),
         ("", "kept_copies:1", &["warning replaced-data-kept"]),
+        ("", "kept_start_files:dump.rdb.replaced", &["note start-file-kept"]),
         (&lag("lag=9"), "", &[]),
         (&lag("lag=10"), "", &["warning replica-lagging"]),
         (&lag("lag=0,lag_ms=10000"), "", &["warning replica-lagging"]),
