@@ -15,12 +15,15 @@
 //! since a Redis primary waits for its replicas to acknowledge, which they do once a second. An old server that knows no such pause is failed over
 //! as by Redis, but told at once.
 //!
+//! The plain form is a forced failover. So it goes on without a primary that cannot take part, because it is silent or loads its data.
+//! Such a primary acknowledges no writes, and the pause still awaits it.
+//!
 //! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a fail-over. Then our own hello may be
 //! held back, and our request behind it: that is sent again on a new connection.
 
 use crate::api::{LogLevel, Reply};
 use crate::failover::FailoverStep;
-use crate::info::Role;
+use crate::info::{InfoReport, Role};
 use crate::instance::InstanceId;
 use crate::links::Asked;
 use crate::state::{NEVER, Sentinel};
@@ -35,6 +38,12 @@ const PAUSE_MIN_MS: u64 = 100;
 const COORDINATED_MIN_MS: u64 = 1500;
 /// How much longer than its time limit a coordinated hand-over is waited for.
 const GRACE_MS: u64 = 500;
+/// A plain failover goes on without a primary that is silent for this long. A primary of ours notices a stall of this length.
+const SILENCE_MS: u64 = 1500;
+/// A request that has waited behind a hello for this long is sent again, well before the primary counts as silent.
+const STUCK_MS_MAX: u64 = 500;
+
+const LAGS: &str = "the replica could not catch up with the primary in time; try again when its lag is small";
 
 /// What a hand-over waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -112,6 +121,31 @@ impl Sentinel {
             HandOver::Pausing | HandOver::Reconnecting | HandOver::CatchingUp => until - pause / 4,
             HandOver::Accepting | HandOver::Switching => until + GRACE_MS,
         };
+        if self.failover(id).manual.is_some_and(|manual| manual.coordinated) {
+            return self.advance_handover(id, stage, pause, limit);
+        }
+
+        let began = until.saturating_sub(self.pause_ms(id));
+        let heard_at = self.link(id).last_pong.max(self.at(id).primary().reports.at.unwrap_or(0)).max(began);
+        let silent_at = heard_at + SILENCE_MS;
+        if self.now >= silent_at {
+            self.force_failover(id, "does not answer");
+            return NEVER;
+        }
+        // Only an answer shows that the replica is to blame.
+        if self.now > limit && heard_at <= limit {
+            return silent_at;
+        }
+        if self.now <= limit && !self.is_open(id) && stage != HandOver::Reconnecting {
+            self.enter(id, FailoverStep::HandOver(HandOver::Reconnecting));
+            return silent_at;
+        }
+        self.advance_handover(id, stage, pause, limit).min(silent_at)
+    }
+
+    /// Takes the next step with a primary that takes part. `pause` is the time that this stage began with.
+    fn advance_handover(&mut self, id: InstanceId, stage: HandOver, pause: u64, limit: u64) -> u64 {
+        let until = self.failover(id).paused_until.expect("set when it began");
         if stage == HandOver::Reconnecting && self.now <= limit {
             if self.is_open(id) {
                 self.ask_primary(id, until);
@@ -123,8 +157,9 @@ impl Sentinel {
             return NEVER;
         }
         if self.now > limit {
-            let why = "the replica could not catch up with the primary in time; try again when its lag is small";
-            return self.give_up_handover(id, why);
+            let has_paused = !matches!(stage, HandOver::Pausing | HandOver::Reconnecting);
+            return self
+                .give_up_handover(id, if has_paused { LAGS } else { "the primary has paused its writers too late" });
         }
         if matches!(stage, HandOver::Pausing | HandOver::CatchingUp) && self.is_leaving_role(id) {
             return self.give_up_handover(id, "the primary is handing over by itself");
@@ -134,7 +169,7 @@ impl Sentinel {
             return NEVER;
         }
         if matches!(stage, HandOver::Pausing | HandOver::Accepting) && self.is_hello_pending(id) {
-            let stuck_at = until - pause / 2;
+            let stuck_at = (until - pause / 2).min(self.failover(id).step_since + STUCK_MS_MAX);
             if self.now < stuck_at {
                 return stuck_at;
             }
@@ -153,6 +188,13 @@ impl Sentinel {
     /// Whether a hello awaits its reply. Somebody else's pause blocks it, and with it every later request on that connection.
     fn is_hello_pending(&self, id: InstanceId) -> bool {
         self.link(id).command.asked.contains(&Asked::Publish(id))
+    }
+
+    /// Promotes the replica without waiting for what the primary has.
+    fn force_failover(&mut self, id: InstanceId, why: &str) {
+        let text = format!("The primary '{}' {why}, so it cannot hand over: failing over without it", self.at(id).name);
+        self.log(LogLevel::Warning, text);
+        self.enter_promotion(id);
     }
 
     fn give_up_handover(&mut self, id: InstanceId, why: &str) -> u64 {
@@ -233,11 +275,15 @@ impl Sentinel {
     }
 
     /// The primary answered to INFO. Replies come in order, so what it says after its answer to the pause is true during the pause.
-    pub(crate) fn note_offset(&mut self, id: InstanceId) {
-        if self.is_in(id, HandOver::CatchingUp) {
-            let primary = self.at_mut(id).primary_mut();
-            let offset = primary.reports.offset;
-            primary.failover.as_mut().expect("checked above").end_offset = offset;
+    pub(crate) fn note_offset(&mut self, id: InstanceId, report: &InfoReport) {
+        if !self.is_in(id, HandOver::CatchingUp) {
+            return;
+        }
+
+        if report.loading && report.role == Role::Primary {
+            self.force_failover(id, "is loading its data");
+        } else {
+            self.failover_mut(id).end_offset = report.offset;
         }
     }
 

@@ -65,7 +65,7 @@ impl Sentinel {
         self.note_membership(id, report);
         self.note_restart_report(id, report);
         self.learn_replicas(id, report);
-        self.note_offset(id);
+        self.note_offset(id, report);
         self.note_whom_it_follows(id, report);
         // Now that the primary is known to be one, whoever else says so is to be told.
         for replica in self.at(id).primary().replicas.clone() {
