@@ -20,8 +20,9 @@
 //!
 //! A *replica of another primary* is set right after `failover-timeout`, as in Redis: the leader of a fail-over may just be at it, and it may
 //! do so for `parallel-syncs` replicas at a time only. One that was unreachable during the fail-over is set right as soon as it is back and a
-//! majority confirms our epoch: the leader has skipped it.
+//! majority confirms our epoch: the leader has skipped it. The same goes for a server that follows itself, which no leader has asked for.
 
+use crate::addr::Addr;
 use crate::api::LogLevel;
 use crate::info::Role;
 use crate::instance::{InstanceId, Kind};
@@ -73,7 +74,7 @@ impl Sentinel {
     }
 
     /// Whether more than half of the sentinels have told lately that they know no newer configuration.
-    fn majority_agrees(&self, primary: InstanceId) -> bool {
+    pub(crate) fn majority_agrees(&self, primary: InstanceId) -> bool {
         let (epoch, lately) = (self.at(primary).primary().config_epoch, self.periods.publish + 1000);
         let sentinels = &self.at(primary).primary().sentinels;
         let told = |s: &&InstanceId| {
@@ -86,11 +87,15 @@ impl Sentinel {
     pub(crate) fn repoint_if_misconfigured(&mut self, id: InstanceId) {
         let owner = self.at(id).owner;
         let (instance, replica) = (self.at(owner), self.at(id).replica());
-        let right = replica.primary_port == instance.addr.port
-            && replica.primary_host.as_ref().is_some_and(|host| self.is_host_of(&instance.addr, host));
+        let follows = |addr: &Addr| {
+            replica.primary_port == addr.port
+                && replica.primary_host.as_ref().is_some_and(|host| self.is_host_of(addr, host))
+        };
+        let right = follows(&instance.addr);
         let wait = instance.primary().failover_timeout_ms;
         let slow = self.not_down_for(id, wait) && self.now > replica.conf_changed_at + wait;
-        let soon = replica.missed_failover && !self.at(id).s_down && self.majority_agrees(owner);
+        let is_skipped = replica.missed_failover || follows(&self.at(id).addr);
+        let soon = is_skipped && !self.at(id).s_down && self.majority_agrees(owner);
         if right {
             self.at_mut(id).replica_mut().missed_failover = false;
         } else if self.may_repair(id) && (slow || soon) {

@@ -674,7 +674,11 @@ impl Sentinel {
             });
         }
         if !old.addr.same(to) {
-            kept.push(KeptReplica { addr: old.addr.clone(), deposed: Some(Deposed::of(old)), missed_failover: false });
+            kept.push(KeptReplica {
+                addr: old.addr.clone(),
+                deposed: Some(Deposed::of(old)),
+                missed_failover: old.s_down || self.link(id).disconnected(),
+            });
         }
         kept
     }
