@@ -98,6 +98,8 @@ pub struct Start {
     pub hint: Option<(String, Vec<HostPort>)>,
     /// The sentinels and replicas that the server's last run stored.
     pub recalled: Recalled,
+    /// The file that has them, for the log.
+    pub sentinels_file: String,
     /// What the server knows about its commit quorum.
     pub quorum: quorum::Start,
 }
@@ -210,6 +212,8 @@ pub enum Event {
         /// Where it listens.
         address: HostPort,
     },
+    /// A sentinel says that this server is the primary of this name.
+    SentinelConfirms(String),
     /// [`Action::StoreSentinels`] is done.
     SentinelsStored {
         /// The `at_once` of the action.

@@ -67,6 +67,8 @@ pub(crate) struct Discovery {
     is_timed_out: bool,
     /// The only servers that may be followed. `None` with `sentinel-hint`, whose sentinels may name any server.
     replicas: Option<Vec<HostPort>>,
+    /// The file that names the remembered sentinels.
+    file: String,
     answers: Vec<Answer>,
     /// The primary that a majority of the sentinels has named.
     /// It is kept here while the driver resolves host names to compare it with `replicas`.
@@ -81,15 +83,27 @@ fn majority(answers: &[Answer], from: usize) -> Option<Answer> {
 
 impl Discovery {
     /// Asks the sentinels, if there are any to ask.
-    pub fn begin(cx: &mut Context, hint: Option<(String, Vec<HostPort>)>, known: &KnownSentinels) -> Option<Self> {
+    pub fn begin(
+        cx: &mut Context,
+        hint: Option<(String, Vec<HostPort>)>,
+        known: &KnownSentinels,
+        file: String,
+    ) -> Option<Self> {
         let (name, sentinels, replicas) = match hint {
             Some((name, sentinels)) => (name, sentinels, None),
             None if known.was_watched_primary() => (known.name().to_owned(), known.sentinels(), Some(known.replicas())),
             None => return None,
         };
         let asked = sentinels.len();
-        let this =
-            Self { name: name.clone(), asked, is_timed_out: false, replicas, answers: Vec::new(), matching: None };
+        let this = Self {
+            name: name.clone(),
+            asked,
+            is_timed_out: false,
+            replicas,
+            file,
+            answers: Vec::new(),
+            matching: None,
+        };
         let limit_ms = this.timer().ms();
         cx.notice(format!("{}: asking {asked} sentinels for the primary of '{name}'", this.source()));
         cx.push(Action::AskSentinels { name, sentinels, limit_ms });
@@ -150,6 +164,13 @@ impl Discovery {
                 cx.warn(format!(
                     "{source}: no sentinel named the primary of '{name}' within {seconds} s: serving as one"
                 ));
+                // The server cannot tell retired sentinels from those behind a partition, so it never forgets all of them.
+                if self.replicas.is_some() {
+                    cx.warn(format!(
+                        "{source}: if they are retired, stop this server and delete {}, so that no start waits for them",
+                        self.file
+                    ));
+                }
                 Verdict::Silent
             }
         })

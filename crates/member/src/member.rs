@@ -172,6 +172,8 @@ impl Member {
             Event::StartFileKept => self.start_file = None,
 
             Event::SentinelHello { name, run_id, address } => sentinels.hear(now.ms, cx, &name, &run_id, address),
+            Event::SentinelConfirms(name) if sentinels.known().is_for(&name) => restart.confirm(now.ms, cx),
+            Event::SentinelConfirms(_) => {}
             Event::SentinelsStored { at_once, is_stored } => sentinels.stored(at_once, is_stored),
 
             Event::Saving(state) => cx.saving = state,
@@ -321,7 +323,7 @@ impl Member {
 
     /// The rest of the state of replication.
     pub fn replication_report(&self, now_ms: i64) -> ReplicationReport {
-        ReplicationReport::of(&self.cx.node, now_ms)
+        ReplicationReport::of(&self.cx.node, now_ms, self.restart.awaits_sentinels())
     }
 
     /// The offset up to which the append-only file is synced, unless the data has had a change since that is in no log.
@@ -754,7 +756,7 @@ impl Member {
         is_wanted
     }
 
-    fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, quorum }: Start) {
+    fn start(&mut self, now: Now, Start { follows, mut hint, mut recalled, sentinels_file, quorum }: Start) {
         let has_voter_file = self.quorum.start(now, quorum);
         if has_voter_file {
             // In a commit quorum the voters know who leads, so no sentinel is asked.
@@ -770,7 +772,7 @@ impl Member {
         match follows {
             Some((host, port)) => self.cx.node.follow(now.ms, host, port),
             None => {
-                let discovery = Discovery::begin(&mut self.cx, hint, self.sentinels.known());
+                let discovery = Discovery::begin(&mut self.cx, hint, self.sentinels.known(), sentinels_file);
                 self.restart.begin(discovery, is_unreadable);
             }
         }
@@ -818,7 +820,7 @@ impl Member {
 
         let last = LastRun {
             was_watched_primary: sentinels.known().was_watched_primary(),
-            replicas: sentinels.known().replicas().len(),
+            replicas: sentinels.known().replicas_at_once(),
             is_whole: files::is_whole(stopped_at, cx.node.offset()),
         };
         self.restart.serve(now.ms, cx, is_empty, last);
@@ -884,7 +886,7 @@ impl Member {
         if let Some(contact) = contact
             && !self.cx.node.is_replica()
         {
-            self.sentinels.add_replica(now.ms, (contact.ip().to_owned(), contact.port));
+            self.sentinels.add_replica(now.ms, &self.cx, (contact.ip().to_owned(), contact.port));
         }
     }
 

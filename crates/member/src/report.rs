@@ -11,6 +11,8 @@ pub struct ReplicationReport {
     pub has_backlog: bool,
     /// Sentinels watch this server.
     pub is_watched: bool,
+    /// The server has restarted, and refuses writes until a sentinel confirms its role.
+    pub awaits_sentinels: bool,
     /// A manual failover of the cluster has paused writes.
     pub is_paused_by_cluster: bool,
     /// The data was dropped for a full sync, which has not brought the new data yet.
@@ -30,8 +32,9 @@ pub struct ReplicationReport {
 }
 
 impl ReplicationReport {
-    pub(crate) fn of(node: &Node, now_ms: i64) -> Self {
+    pub(crate) fn of(node: &Node, now_ms: i64, awaits_sentinels: bool) -> Self {
         Self {
+            awaits_sentinels,
             settings: *node.settings(),
             has_backlog: node.lineage().has_backlog(),
             is_watched: node.is_watched(),

@@ -44,11 +44,20 @@ struct WriteFence {
     until_ms: i64,
     /// The fence ends early when this many replicas are online.
     replicas: usize,
+    /// The server could not ask its sentinels. This becomes `until_ms` when one of them confirms its role.
+    if_confirmed_ms: Option<i64>,
 }
 
 impl WriteFence {
     fn new(since_ms: i64, timer: Timer, replicas: usize) -> Self {
-        Self { since_ms, until_ms: since_ms + timer.ms(), replicas }
+        Self { since_ms, until_ms: since_ms + timer.ms(), replicas, if_confirmed_ms: None }
+    }
+
+    /// The same fence, lasting at least as long as this timer.
+    fn extended(self, timer: Timer) -> Self {
+        let end_ms = self.since_ms + timer.ms();
+        let if_confirmed_ms = self.if_confirmed_ms.map(|until_ms| until_ms.max(end_ms));
+        Self { until_ms: self.until_ms.max(end_ms), if_confirmed_ms, ..self }
     }
 }
 
@@ -73,6 +82,7 @@ struct EmptyStart {
 pub(crate) struct LastRun {
     /// Sentinels watched the server, and it had replicas.
     pub was_watched_primary: bool,
+    /// How many replicas it had at once.
     pub replicas: usize,
     /// The server stopped cleanly, and the loaded data includes everything up to that stop.
     pub is_whole: bool,
@@ -205,10 +215,12 @@ impl Restart {
 _ if cx.node.is_replica() => None,
             Some(Verdict::Unconfirmed) => {
                 cx.warn(format!(
-                    "Writes are refused until the replicas are back or a sentinel demotes this server, for {} s at most",
+                    "Writes are refused until the replicas are back or a sentinel confirms or demotes this server, for {} s at most",
                     Timer::FenceUnconfirmed.ms() / 1000
                 ));
-                fence(Timer::FenceUnconfirmed)
+                let data_wait_ms = if last.is_whole { 0 } else { Timer::FenceReplicaMayBeAhead.ms() };
+                let if_confirmed_ms = Some(now_ms + data_wait_ms);
+                fence(Timer::FenceUnconfirmed).map(|fence| WriteFence { if_confirmed_ms, ..fence })
             }
             _ if !last.was_watched_primary => None,
             Some(Verdict::Stranger) => fence(Timer::FenceContradicted),
@@ -279,6 +291,21 @@ _ if cx.node.is_replica() => None,
         self.set_fence(self.fence().or(late_fence).filter(holds));
     }
 
+    /// Whether writes are refused because the sentinels could not be asked.
+    pub fn awaits_sentinels(&self) -> bool {
+        self.fence().is_some_and(|fence| fence.if_confirmed_ms.is_some())
+    }
+
+    /// A sentinel has confirmed that this server is the primary. The fence remains only as far as the data needs it.
+    pub fn confirm(&mut self, now_ms: i64, cx: &mut Context) {
+        let Some(fence) = self.fence() else { return };
+        let Some(until_ms) = fence.if_confirmed_ms else { return };
+
+        cx.notice("A sentinel has confirmed that this server is still the primary");
+        self.set_fence(Some(WriteFence { until_ms, if_confirmed_ms: None, ..fence }));
+        self.review_fence(now_ms, cx);
+    }
+
     /// Notes that a full sync has replaced the data, so the server no longer counts as having started empty.
     pub fn data_replaced(&mut self) {
         self.empty_start = None;
@@ -333,10 +360,7 @@ _ if cx.node.is_replica() => None,
         cx.warn(format!(
             "Replica {name} {has}: it is to ask again, so that a sentinel has time to name a server with the data"
         ));
-        self.set_fence(self.fence().map(|fence| WriteFence {
-            until_ms: fence.until_ms.max(fence.since_ms + Timer::FenceReplicaIsAhead.ms()),
-            ..fence
-        }));
+        self.set_fence(self.fence().map(|fence| fence.extended(Timer::FenceReplicaIsAhead)));
         if let Some(start) = &mut self.empty_start {
             start.is_behind = true;
         }

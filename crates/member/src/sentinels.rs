@@ -26,6 +26,9 @@ const FIRST_LINE: &str =
 /// The line of a server that stopped cleanly.
 const STOPPED: &str = "stopped-properly";
 
+/// The line that says how many of the listed replicas were connected at once. Earlier releases skip it as a comment.
+const AT_ONCE: &str = "# replicas-at-once ";
+
 /// What the last run of a server stored.
 #[derive(Debug, Default)]
 pub enum Recalled {
@@ -60,6 +63,7 @@ impl Sentinels {
         self.known = known;
         if is_replica {
             self.known.replicas.clear();
+            self.known.at_once = AtOnce::default();
         }
     }
 
@@ -82,20 +86,20 @@ impl Sentinels {
     }
 
     pub fn hear(&mut self, now_ms: i64, cx: &Context, name: &str, run_id: &str, address: HostPort) {
-        let replicas = cx.node.replicas();
-        let contacts = replicas.iter().filter(|_| !cx.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
-        let replicas = contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect();
-        self.is_changed |= self.known.hear(name, run_id, address, replicas, now_ms);
+        self.is_changed |= self.known.hear(name, run_id, address, connected_replicas(cx), now_ms);
     }
 
-    pub fn add_replica(&mut self, now_ms: i64, replica: HostPort) {
+    pub fn add_replica(&mut self, now_ms: i64, cx: &Context, replica: HostPort) {
         self.is_changed |= self.known.add_replica(replica, now_ms);
+        if !self.known.is_empty() {
+            self.is_changed |= self.known.at_once.note(connected_replicas(cx).len(), now_ms);
+        }
     }
 
     /// This server takes over from `old_primary`. The file lists the old primary as a replica before the first write is acknowledged,
     /// because after a crash the server has to ask its sentinels and wait for its replicas.
     pub fn take_over_from(&mut self, now_ms: i64, cx: &mut Context, old_primary: HostPort) {
-        self.add_replica(now_ms, old_primary);
+        self.add_replica(now_ms, cx, old_primary);
         if self.is_changed && !self.known.is_empty() && !self.is_storing {
             self.store(cx, true);
         }
@@ -135,6 +139,31 @@ impl Sentinels {
     }
 }
 
+/// The addresses of a primary's replicas.
+fn connected_replicas(cx: &Context) -> Vec<HostPort> {
+    let replicas = cx.node.replicas();
+    let contacts = replicas.iter().filter(|_| !cx.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
+    contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect()
+}
+
+/// The most replicas that were connected at once lately. One that is back under a new address is listed twice, but counts once here.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+struct AtOnce {
+    count: usize,
+    seen_ms: i64,
+}
+
+impl AtOnce {
+    /// So many replicas are connected now. Returns whether the count has changed.
+    fn note(&mut self, count: usize, now_ms: i64) -> bool {
+        let before = self.count;
+        if count >= self.count || now_ms >= self.seen_ms + KEPT_MS {
+            *self = Self { count, seen_ms: now_ms };
+        }
+        self.count != before
+    }
+}
+
 /// The sentinels that watch a server, and the replicas that have followed it.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct KnownSentinels {
@@ -144,6 +173,7 @@ pub struct KnownSentinels {
     sentinels: BTreeMap<String, (HostPort, i64)>,
     /// When each replica was last connected.
     replicas: BTreeMap<HostPort, i64>,
+    at_once: AtOnce,
     /// The server stopped cleanly, and saved its data up to this offset. The value is 0 in files of earlier releases, which lack the
     /// offset.
     stopped_at: Option<u64>,
@@ -164,10 +194,11 @@ impl KnownSentinels {
         if self.sentinels.len() < SENTINELS_MAX || self.sentinels.contains_key(run_id) {
             self.sentinels.insert(run_id.to_owned(), (address, now_ms));
         }
+        let has_new_count = self.at_once.note(replicas.len(), now_ms);
         for replica in replicas.into_iter().filter(is_plain).take(REPLICAS_MAX) {
             self.replicas.insert(replica, now_ms);
         }
-        before != self.addresses()
+        has_new_count || before != self.addresses()
     }
 
     /// A replica has connected. Returns whether it is new.
@@ -195,6 +226,16 @@ impl KnownSentinels {
         self.replicas.keys().cloned().collect()
     }
 
+    /// How many replicas a restarted primary can expect back.
+    pub(crate) fn replicas_at_once(&self) -> usize {
+        self.at_once.count.min(self.replicas.len())
+    }
+
+    /// Whether a sentinel with this name for the primary may be one of this server's.
+    pub(crate) fn is_for(&self, name: &str) -> bool {
+        self.is_empty() || self.name == name
+    }
+
     /// Whether there is nothing to store.
     pub fn is_empty(&self) -> bool {
         self.name.is_empty()
@@ -213,6 +254,9 @@ impl KnownSentinels {
         }
         for (host, port) in self.replicas.keys() {
             let _ = writeln!(text, "replica {host} {port}");
+        }
+        if self.at_once.count < self.replicas.len() {
+            let _ = writeln!(text, "{AT_ONCE}{}", self.at_once.count);
         }
         if let Some(offset) = self.stopped_at {
             let _ = writeln!(text, "{STOPPED} {offset}");
@@ -241,6 +285,9 @@ impl KnownSentinels {
                 _ => return None,
             }
         }
+
+        let at_once = text.lines().find_map(|line| line.strip_prefix(AT_ONCE)?.parse().ok());
+        known.at_once = AtOnce { count: at_once.unwrap_or(known.replicas.len()), seen_ms: now_ms };
         Some(known)
     }
 }
@@ -273,6 +320,18 @@ mod tests {
         assert!(!hear(&mut known, 2, "m", vec![], 30_000));
         assert!(!known.add_replica(replica(1), 40_000) && !KnownSentinels::default().add_replica(replica(1), 0));
         assert_eq!((known.sentinels().len(), known.replicas()), (2, vec![replica(1)]));
+    }
+
+    #[test]
+    fn a_replica_that_is_back_under_a_new_address_is_expected_once() {
+        let mut known = KnownSentinels::default();
+        hear(&mut known, 1, "m", vec![replica(1), replica(2)], 0);
+        hear(&mut known, 1, "m", vec![replica(1)], 10_000);
+        assert_eq!(known.replicas_at_once(), 2, "one that is away may still be promoted");
+
+        hear(&mut known, 1, "m", vec![replica(1), replica(3)], 20_000);
+        let read = KnownSentinels::read(&known.write("a:6379"), "a:6379", 0).unwrap();
+        assert_eq!((read.replicas().len(), read.replicas_at_once()), (3, 2));
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub struct InfoReport {
     pub offset: Option<u64>,
     /// It is one of ours, which remembers its sentinels: see `hello.rs`.
     pub remembers: bool,
+    /// `awaits_sentinels`: see `confirmation.rs`.
+    pub awaits_sentinels: bool,
     /// `loading`.
     pub loading: bool,
     /// `master_failover_state`: it is handing its role over by itself.
@@ -102,6 +104,7 @@ impl InfoReport {
             second_replid: None,
             offset: None,
             remembers: false,
+            awaits_sentinels: false,
             loading: false,
             hands_over: false,
             second_offset: None,
@@ -163,6 +166,7 @@ impl InfoReport {
             "second_repl_offset" => self.second_offset = offset(value),
             "rekindle_version" => self.remembers = true,
             "started_as_primary_ms_ago" => self.served_ms = value.parse().ok(),
+            "awaits_sentinels" => self.awaits_sentinels = value == "1",
             "loading" => self.loading = value != "0",
             "master_failover_state" => self.hands_over = value != "no-failover",
             _ if name.starts_with("quorum_") => self.quorum.take(&name["quorum_".len()..], value),

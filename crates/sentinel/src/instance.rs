@@ -81,6 +81,8 @@ pub(crate) struct Reports {
     pub offset: Option<u64>,
     /// It is handing its role over by itself.
     pub hands_over: bool,
+    /// It has restarted, and refuses writes until a sentinel confirms its role.
+    pub awaits_sentinels: bool,
     /// The next hello is also given to the server itself.
     pub introduce: bool,
     /// It has been since we are connected to it.
@@ -107,6 +109,7 @@ impl Reports {
             second_replid: None,
             second_offset: None,
             hands_over: false,
+            awaits_sentinels: false,
             offset: None,
             introduce: false,
             greeted: false,

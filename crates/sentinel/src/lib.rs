@@ -47,6 +47,7 @@ mod api;
 mod commands;
 mod complaints;
 mod config;
+mod confirmation;
 mod data_loss;
 mod elect;
 mod events;

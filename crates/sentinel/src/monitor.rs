@@ -3,7 +3,7 @@
 //! | what | how often | tighter |
 //! |---|---|---|
 //! | PING | a tenth of `down-after-milliseconds`, 100 ms at least and 1 s at most, so that silence is found a tenth of it late; while one has no answer: 500 ms | |
-//! | INFO | 10 s | 1 s: a primary without replicas, replicas of a primary that is down or failed over, replicas without link, old primaries; 100 ms: the replica being promoted, replicas being pointed at it, a primary that restarted and loads; 20 ms: both sides of a hand-over; at once: after connecting, when the primary goes down |
+//! | INFO | 10 s | 1 s: a primary without replicas, replicas of a primary that is down or failed over, replicas without link, old primaries; 100 ms: the replica being promoted, replicas being pointed at it, a primary that restarted and loads or awaits us; 20 ms: both sides of a hand-over; at once: after connecting, when the primary goes down |
 //! | hello | 2 s | 1 s during a fail-over; at once: after connecting and with each new configuration |
 //! | asking others about a primary that is down | 1 s | at once when it goes down, then 200 ms for five seconds |
 //!
@@ -139,7 +139,7 @@ impl Sentinel {
     fn info_period(&self, id: InstanceId) -> u64 {
         let tight = match &self.at(id).kind {
             Kind::Primary(_) if self.is_paused(id) => INFO_PAUSED_MS,
-            Kind::Primary(p) if p.data_loss.is_open() => INFO_WAITING_MS,
+            Kind::Primary(p) if p.data_loss.is_open() || p.reports.awaits_sentinels => INFO_WAITING_MS,
             Kind::Primary(p) if p.reports.role != Role::Primary || p.replicas.is_empty() => INFO_ATTENTIVE_MS,
             Kind::Primary(_) | Kind::Sentinel(_) => NEVER,
             Kind::Replica(replica) => self.info_period_of_replica(id, replica),

@@ -10,6 +10,8 @@ pub enum Mutant {
     WatchesAnyGroup,
     /// The hellos of a sentinel with another `group-name` count.
     HearsAnyGroup,
+    /// A restarted primary is confirmed by a sentinel that has missed its replacement.
+    ConfirmsAnyPrimary,
 }
 
 base::mutant_switch!(Mutant);

@@ -43,6 +43,7 @@ impl Sentinel {
         reports.offset = report.offset;
         reports.second_offset = report.second_offset;
         reports.hands_over = report.hands_over;
+        reports.awaits_sentinels = report.awaits_sentinels;
         if is_new {
             // Until it knows us, it can't tell us that it hands its role over.
             self.at_mut(id).hello_at = now;
@@ -195,7 +196,7 @@ impl Sentinel {
     fn act_on_info(&mut self, id: InstanceId, role: Role) {
         // A primary that says it is a replica is not repaired: it counts as down after a while.
         if self.at(id).is_primary() {
-            return;
+            return self.confirm_primary(id);
         }
         let owner = self.at(id).owner;
         let failover = self.at(owner).primary().failover.as_ref();

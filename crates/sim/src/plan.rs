@@ -61,6 +61,8 @@ pub struct Plan {
     pub full_sync_ms: u64,
     /// Servers notice that sentinels watch them: a replica keeps its data for a while before it copies a primary that came back with less.
     pub watched: bool,
+    /// The sentinels have a password that the servers lack, so they refuse a starting primary's question.
+    pub has_sentinel_password: bool,
     /// `appendfsync`, if the servers keep an append-only file.
     pub aof: Option<aof::Fsync>,
     /// How often servers save their data.
@@ -107,6 +109,7 @@ impl Plan {
             replication_timeout_ms: 5000,
             full_sync_ms: 200,
             watched: false,
+            has_sentinel_password: false,
             aof: None,
             save_every_ms: 2000,
             load_ms: 0,
@@ -172,6 +175,7 @@ impl Plan {
         // A file may be older than several changes of primary.
         plan.save_every_ms = if rng.below(2) == 0 { 2000 } else { 20_000 };
         plan.aof = replication::draw_aof(&mut rng).filter(|_| !plan.old_servers);
+        plan.has_sentinel_password = rng.below(3) == 0;
         plan
     }
 

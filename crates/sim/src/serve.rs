@@ -94,6 +94,10 @@ impl World {
                 self.group.handle(server, Event::SentinelHello { name, run_id, address: (host, port) });
                 ok()
             }
+            ["REPLCONF", "sentinel-confirms", name] => {
+                self.group.handle(server, Event::SentinelConfirms((*name).to_owned()));
+                ok()
+            }
             ["CONFIG", "REWRITE"] => {
                 self.group.save_role(server);
                 ok()
@@ -158,6 +162,9 @@ impl World {
         );
         if self.plan.watched {
             text.push_str("rekindle_version:0.1.0\r\n");
+        }
+        if member.replication_report(now_ms).awaits_sentinels {
+            text.push_str("awaits_sentinels:1\r\n");
         }
         if let Some(link) = member.link() {
             let ((host, port), status) = (link.primary(), if link.is_up() { "up" } else { "down" });
@@ -283,7 +290,13 @@ impl World {
         };
         let Reply::Bulk(host) = &parts[0] else { unreachable!("a sentinel names a host") };
         let host = String::from_utf8_lossy(host).into_owned();
-        let answer = if host == address(server) { Answer::Ours } else { Answer::Other((host, PORT)) };
+        let answer = if self.plan.has_sentinel_password {
+            Answer::Refused("NOAUTH".into())
+        } else if host == address(server) {
+            Answer::Ours
+        } else {
+            Answer::Other((host, PORT))
+        };
         self.group.handle(server, Event::SentinelAnswered(question.sentinel, answer));
         self.look_at_servers(None);
     }

@@ -9,6 +9,7 @@ mod replies;
 mod restart_guards;
 mod rolling_restarts;
 mod servers;
+mod service;
 mod stopping;
 mod successors;
 pub mod upgrades;

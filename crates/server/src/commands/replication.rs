@@ -300,6 +300,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             () if is(option, "auth-on-link") => {}
             () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
+            () if is(option, "sentinel-confirms") => confirmed(services, e, value)?,
             () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,
             () if is(option, "rdb-filter-only") => {
                 let names = resp::split_args(value).map_err(|_| Error::fixed("ERR Missing rdb-filter-only values"))?;
@@ -385,6 +386,17 @@ fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Resul
     Err(Error::new(format!("{} its group-name is '{own}', not '{theirs}'", group_name::REFUSAL)))
 }
 
+const NO_SENTINEL: &str = "NOPERM this user may not run 'replicaof', as a sentinel has to";
+
+/// A sentinel tells this server, which could not ask at its start, that it is still the primary of this name.
+fn confirmed(services: &mut Services, e: &mut Engine, name: &[u8]) -> Result {
+    if !e.may_replace_primary() {
+        return Err(Error::fixed(NO_SENTINEL));
+    }
+    services.membership.handle(e, Event::SentinelConfirms(String::from_utf8_lossy(name).into_owned()));
+    Ok(())
+}
+
 /// A sentinel that watches this server introduces itself, with the hello that it also publishes.
 fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     if e.config().is_cluster() {
@@ -395,7 +407,7 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
     };
     // This needs the right to run `REPLICAOF`, because at the next start the remembered sentinels decide which primary this server follows.
     if !e.may_replace_primary() {
-        return Err(Error::fixed("NOPERM this user may not run 'replicaof', as a sentinel has to"));
+        return Err(Error::fixed(NO_SENTINEL));
     }
     e.client().flags.set(ClientFlags::SENTINEL, true);
     let sentinel::Hello { name, run_id, host, port, .. } = hello;

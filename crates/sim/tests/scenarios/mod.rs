@@ -2,6 +2,7 @@
 
 mod bad_timing;
 mod restarts;
+mod service;
 
 use sentinel::Reply;
 use sim::plan::Plan;

@@ -80,6 +80,11 @@ impl Files {
         &self.own
     }
 
+    /// The file that [`Files::recall`] reads.
+    pub fn existing_path(&self) -> &Path {
+        if RealDisk.stat(&self.own).is_ok() { &self.own } else { &self.shared }
+    }
+
     /// What the last run of this server stored.
     pub fn recall(&self, now_ms: i64) -> Recalled {
         let Ok(own) = self.read(&self.own, now_ms) else {

@@ -25,8 +25,14 @@ pub fn recall(engine: &Engine) -> Start {
     if config.sentinel || config.is_cluster() {
         return Start::default();
     }
-    let recalled = Files::of(engine).recall(engine.steady_ms());
-    Start { follows: config.replicaof.0.clone(), hint: config.sentinel_hint.0.clone(), recalled, ..Start::default() }
+    let files = Files::of(engine);
+    Start {
+        follows: config.replicaof.0.clone(),
+        hint: config.sentinel_hint.0.clone(),
+        recalled: files.recall(engine.steady_ms()),
+        sentinels_file: files.existing_path().display().to_string(),
+        ..Start::default()
+    }
 }
 
 impl Discovery {

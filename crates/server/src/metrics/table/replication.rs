@@ -157,6 +157,9 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
             Counter "rekindle_backpressure_seconds_total" / 1e3: "Time for which writers waited for a slow replica.";
         "repl_write_bytes_per_sec" => report.written_bytes_per_s;
     );
+    if report.awaits_sentinels {
+        rows!(out, "awaits_sentinels" => 1;);
+    }
     if let Some(ms) = report.started_as_primary_ms_ago {
         rows!(out, "started_as_primary_ms_ago" => ms;);
     }

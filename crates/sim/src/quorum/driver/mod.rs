@@ -329,6 +329,7 @@ impl Process {
         let start = member::Start {
             follows,
             hint: None,
+            sentinels_file: String::new(),
             recalled: machine
                 .sentinels_file
                 .as_ref()
