@@ -1,9 +1,10 @@
 //! What the Debian package needs of the program and of its own files. `tests/containers` installs the package itself.
 
 use crate::support::groups::shop::{Running, Shop};
-use crate::support::have;
 use crate::support::session::document;
 use crate::support::small_disk::SmallDisk;
+use crate::support::{Folder, have};
+use std::fs;
 use std::process::Command;
 
 /// needrestart evaluates each file of its `conf.d` as Perl, and skips a service whose pattern has the value 0.
@@ -51,4 +52,56 @@ fn a_read_only_archive_or_data_folder_is_refused_with_the_line_for_the_unit() {
     archiver.finish().expect(1, &["install -d", &format!("ReadWritePaths=\"{archive}\"")]);
 
     shop.run(&["server", &shop.file(0, "rekindle.conf")]).expect(1, &["install -d", "ReadWritePaths="]);
+}
+
+/// What `apt-get install redis-server` would do on a system that has our package, with or without our preferences.
+fn simulate_installing_redis(has_preferences: bool) -> String {
+    let root = Folder::new();
+    let manifest = document("Cargo.toml");
+    let field = |name: &str| {
+        let line = manifest.lines().find_map(|line| line.strip_prefix(&format!("{name} = "))).unwrap();
+        line.trim_matches('"').to_owned()
+    };
+    for folder in
+        ["etc/apt/preferences.d", "etc/apt/apt.conf.d", "var/lib/apt/lists/partial", "var/cache/apt", "debian"]
+    {
+        fs::create_dir_all(root.file(folder)).unwrap();
+    }
+
+    let status = format!(
+        "Package: rekindle\nStatus: install ok installed\nArchitecture: all\nVersion: 1\nConflicts: {}\nReplaces: {}\nProvides: {}\n",
+        field("conflicts"),
+        field("replaces"),
+        field("provides")
+    );
+    fs::write(root.file("status"), status).unwrap();
+    let redis = "Package: redis-server\nArchitecture: all\nVersion: 5:7.0.15-1\nFilename: redis.deb\nSize: 1\n";
+    fs::write(root.file("debian/Packages"), redis).unwrap();
+    fs::write(root.file("etc/apt/sources.list"), format!("deb [trusted=yes] copy:{} ./\n", root.file("debian")))
+        .unwrap();
+    if has_preferences {
+        fs::write(root.file("etc/apt/preferences.d/rekindle"), document("deploy/debian/apt-preferences")).unwrap();
+    }
+
+    let settings = format!("Dir \"{}\";\nDir::State::Status \"{}\";\n", root.file(""), root.file("status"));
+    fs::write(root.file("apt.conf"), settings + "APT::Sandbox::User \"root\";\n").unwrap();
+    let apt = |words: &[&str]| {
+        let mut command = Command::new("apt-get");
+        let output = command.args(words).env("APT_CONFIG", root.file("apt.conf")).env("LC_ALL", "C").output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    apt(&["update"]);
+    apt(&["--simulate", "install", "redis-server"])
+}
+
+#[test]
+fn installing_redis_leaves_the_package_in_place() {
+    if !have("apt-get") {
+        return;
+    }
+
+    assert!(simulate_installing_redis(false).contains("Remv rekindle"));
+    let plan = simulate_installing_redis(true);
+    assert!(plan.contains("0 newly installed, 0 to remove"), "{plan}");
 }
