@@ -2,10 +2,11 @@
 #   arch     the architecture; this machine's by default
 #   work     the folder for what is built
 #   sysroot  where its BusyBox and OpenSSL are; empty for this machine's
+#   shell_root  the same for its bash and getent, with their libraries
 #   cross    the prefix of its gcc and strip; empty for this machine's
 arch=${1:-$(dpkg --print-architecture)}
 work=$(realpath -m "${CARGO_TARGET_DIR:-target}/image")
-sysroot='' cross=''
+sysroot='' shell_root='' cross=''
 case $arch in
   amd64) cpu=x86_64 ;;
   arm64)
@@ -17,14 +18,14 @@ case $arch in
 esac
 
 if [[ $arch != "$(dpkg --print-architecture)" ]]; then
-  sysroot=$work/sysroot-$arch cross=$cpu-linux-gnu-
+  sysroot=$work/sysroot-$arch shell_root=$work/sysroot-$arch/shell cross=$cpu-linux-gnu-
   if ! command -v "${cross}gcc" >/dev/null; then
     echo "${cross}gcc not found: apt-get install crossbuild-essential-$arch; rustup target add $cpu-unknown-linux-gnu" >&2
     exit 1
   fi
-  if [[ ! -e $sysroot/complete ]]; then
+  if [[ ! -e $shell_root/complete ]]; then
     # Unpacked here, with package lists of their own, so that the machine need not become a multi-arch one.
-    mkdir -p "$sysroot/lists/partial"
+    mkdir -p "$sysroot/lists/partial" "$shell_root"
     (
       cd "$sysroot"
       apt=(apt-get -qq -o "APT::Architecture=$arch" -o "APT::Architectures=$arch" -o "Dir::State::Lists=$sysroot/lists"
@@ -33,6 +34,10 @@ if [[ $arch != "$(dpkg --print-architecture)" ]]; then
       "${apt[@]}" download busybox-static libssl-dev
       for package in *.deb; do dpkg-deb -x "$package" .; done
       cp -r "usr/include/$cpu-linux-gnu/openssl" usr/include
+      # These stay apart, so that the linker takes the cross compiler's C library.
+      cd "$shell_root"
+      "${apt[@]}" download bash libc-bin libc6 libtinfo6
+      for package in *.deb; do dpkg-deb -x "$package" .; done
       touch complete
     ) >&2
   fi
