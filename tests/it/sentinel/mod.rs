@@ -1,5 +1,6 @@
 //! Servers under sentinels, ours and those of Redis.
 
+mod beside_valkey;
 mod clients;
 mod failover;
 mod group_names;
