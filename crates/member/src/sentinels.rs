@@ -335,6 +335,13 @@ mod tests {
     }
 
     #[test]
+    fn the_released_file_of_a_primary_whose_one_replica_has_moved_is_read() {
+        let text = include_str!("../../../tests/fixtures/released/886f1662/moved.sentinels");
+        let known = KnownSentinels::read(text, "127.0.0.1:7801", 0).unwrap();
+        assert_eq!((known.replicas().len(), known.replicas_at_once()), (2, 1));
+    }
+
+    #[test]
     fn silent_sentinels_and_absent_replicas_are_forgotten() {
         let mut known = KnownSentinels::default();
         hear(&mut known, 1, "m", vec![replica(1)], 0);
