@@ -26,7 +26,7 @@ fn sizes(server: &Server, direction: &str) -> (i64, i64) {
 }
 
 fn is_compressed(primary: &Server) -> bool {
-    primary.info("slave0").ends_with(",compression=zstd")
+    primary.info("slave0").contains(",compression=zstd,")
 }
 
 #[test]

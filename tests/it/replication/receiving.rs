@@ -182,10 +182,12 @@ fn an_empty_replica_needs_no_file() {
         impostor.be_followed_by(&replica);
         let mut stream = impostor.grant(ID);
         stream.write_all(b"$100000\r\nREDIS0010").unwrap();
-        wait_until(PATIENCE, || replica.number("loading") == 1);
+        wait_until(PATIENCE, || replica.info("master_sync_total_bytes") == "100000");
         assert_eq!(temporary_files(&replica), 0, "{mode}");
+        assert_eq!(replica.number("loading"), i64::from(mode != "disabled"), "{mode}");
         drop(stream);
-        assert!(holds_within(PATIENCE, || replica.number("loading") == 0));
+        assert!(holds_within(PATIENCE, || replica.number("master_sync_in_progress") == 0));
+        assert_eq!(replica.number("loading"), 0, "{mode}");
     }
 }
 

@@ -102,7 +102,9 @@ fn one_full_sync_suffices_when_the_writes_fit_the_link() {
     let mut link_rate = 0;
     write_until(&primary, || {
         let line = primary.info_lines("replication").into_iter().find(|(name, _)| name == "slave0");
-        let rate = line.and_then(|(_, line)| line.rsplit_once("link_bytes_per_sec=")?.1.parse().ok());
+        let rate = line.and_then(|(_, line)| {
+            line.split(',').find_map(|field| field.strip_prefix("link_bytes_per_sec="))?.parse().ok()
+        });
         link_rate = link_rate.max(rate.unwrap_or(0));
         replica.info("master_link_status") == "up"
             && primary.number("master_repl_offset") - replica.number("master_repl_offset") < 500_000
