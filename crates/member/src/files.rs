@@ -109,11 +109,11 @@ pub(crate) struct StartFile {
 }
 
 impl StartFile {
-    /// How a full sync that begins now has to keep the file.
-    pub fn keep(self, now_ms: i64, sync: &repl::Reception) -> Option<Keep> {
+    /// How a full sync that begins now has to keep the file. `wants_copies` is false under `repl-keep-replaced no`.
+    pub fn keep(self, now_ms: i64, sync: &repl::Reception, wants_copies: bool) -> Option<Keep> {
         // The data in memory has all the writes of the server's own save.
         let is_memory_safe = sync.lacking_bytes == Some(0) || sync.to_keep.is_some();
-        if self.is_own_save && is_memory_safe {
+        if self.is_own_save && (is_memory_safe || !wants_copies) {
             return None;
         }
 
@@ -161,7 +161,9 @@ mod tests {
             let old_data = repl::OldData::Kept;
             let sync = repl::Reception { input: Vec::new(), old_data, was_refused: true, to_keep, lacking_bytes };
             let file = StartFile { offset: Some(500), loaded_ms: 0, is_own_save };
-            assert_eq!(file.keep(1000, &sync), expected, "{file:?} {sync:?}");
+            assert_eq!(file.keep(1000, &sync, true), expected, "{file:?} {sync:?}");
+            // An operator who gives the server's data up does not mean a backup.
+            assert_eq!(file.keep(1000, &sync, false).is_none(), is_own_save, "{file:?} {sync:?}");
         }
     }
 

@@ -706,7 +706,8 @@ impl Member {
     /// The driver begins to receive the primary's data.
     pub fn begin_reception(&mut self, now: Now, attempt: u64, is_empty: bool) -> Option<Reception> {
         let sync = self.cx.node.receive_data(now.ms, attempt, is_empty)?;
-        let keeps = self.start_file.and_then(|file| file.keep(now.ms, &sync));
+        let wants_copies = self.cx.settings.quorum.may_keep_copy;
+        let keeps = self.start_file.and_then(|file| file.keep(now.ms, &sync, wants_copies));
         let is_copy_dispensable = kept::is_dispensable(&sync, self.quorum.role_state.is_bound());
         Some(Reception { sync, keeps, is_copy_dispensable })
     }

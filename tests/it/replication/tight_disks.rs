@@ -132,3 +132,18 @@ fn each_file_that_an_operator_has_put_in_place_is_kept_and_shown() {
     }
     wait_until(PATIENCE, || former.info("kept_start_files").is_empty());
 }
+
+#[test]
+fn a_former_primary_whose_data_is_given_up_keeps_no_copy_of_its_own_save() {
+    let Some(disk) = SmallDisk::of_megabytes(VOLUME_MB) else { return };
+    let (mut former, _) = crashed_primary_and_successor(&disk);
+    let stranger = ours(&[]);
+    fill(&stranger);
+    former.restart();
+    wait_until(PATIENCE, || former.info("loading") == "0");
+
+    former.ok(&["CONFIG", "SET", "repl-keep-replaced", "no"]);
+    former.follow(&stranger);
+
+    save(&former);
+}

@@ -29,7 +29,7 @@ pub fn keep(path: &Path, keep: Keep) -> io::Result<()> {
     log!(
         Warning,
         "A full sync replaces the data that this server started with as a primary. To restore a group, stop all its \
-         servers and give each of them the file; to restore a cluster, stop its replicas. The file is kept as {}",
+         servers, give each of them the file, and move their append-only files away; to restore a cluster, stop its replicas. The file is kept as {}",
         copy.display()
     );
     Ok(())
