@@ -8,6 +8,8 @@
 //! | the sentinels that `sentinel-hint` names | a majority of the sentinels that answer | [`Timer::AskNamedSentinels`] |
 //! | otherwise, its earlier sentinels | a majority of *all* of them, if that primary was its replica | [`Timer::AskKnownSentinels`] |
 //!
+//! The server asks while it loads its files. A failover can happen during a long load, so a server that was confirmed early asks again.
+//!
 //! Without a decision the server serves as configured, because a start must never need a sentinel. But a sentinel that refuses to answer
 //! is running and may have chosen another primary, so the role is [`Verdict::Unconfirmed`] then.
 
@@ -62,9 +64,10 @@ pub(crate) enum Verdict {
 pub(crate) struct Discovery {
     /// The sentinels' name for the primary.
     name: String,
-    /// How many sentinels were asked.
-    asked: usize,
+    sentinels: Vec<HostPort>,
     is_timed_out: bool,
+    /// When the question was repeated.
+    repeated_ms: Option<i64>,
     /// The only servers that may be followed. `None` with `sentinel-hint`, whose sentinels may name any server.
     replicas: Option<Vec<HostPort>>,
     /// The file that names the remembered sentinels.
@@ -94,25 +97,38 @@ impl Discovery {
             None if known.was_watched_primary() => (known.name().to_owned(), known.sentinels(), Some(known.replicas())),
             None => return None,
         };
-        let asked = sentinels.len();
         let this = Self {
-            name: name.clone(),
-            asked,
+            name,
+            sentinels,
             is_timed_out: false,
+            repeated_ms: None,
             replicas,
             file,
             answers: Vec::new(),
             matching: None,
         };
-        let limit_ms = this.timer().ms();
-        cx.notice(format!("{}: asking {asked} sentinels for the primary of '{name}'", this.source()));
-        cx.push(Action::AskSentinels { name, sentinels, limit_ms });
+        this.ask(cx);
         Some(this)
     }
 
-    /// No further answer counts.
-    pub fn time_out(&mut self) {
-        self.is_timed_out = true;
+    fn ask(&self, cx: &mut Context) {
+        let Self { name, sentinels, .. } = self;
+        cx.notice(format!("{}: asking {} sentinels for the primary of '{name}'", self.source(), sentinels.len()));
+        cx.push(Action::AskSentinels { name: name.clone(), sentinels: sentinels.clone(), limit_ms: self.timer().ms() });
+    }
+
+    /// Asks the same sentinels again, and forgets their earlier answers.
+    pub fn repeat(&mut self, now_ms: i64, cx: &mut Context) {
+        self.answers.clear();
+        self.is_timed_out = false;
+        self.repeated_ms = Some(now_ms);
+        self.ask(cx);
+    }
+
+    /// No further answer counts, unless the timer is that of the first question.
+    pub fn time_out(&mut self, now_ms: i64) {
+        let is_early = |repeated_ms| now_ms + Timer::Tick.ms() < repeated_ms + self.timer().ms();
+        self.is_timed_out |= !self.repeated_ms.is_some_and(is_early);
     }
 
     pub fn hear(&mut self, cx: &mut Context, (host, port): &HostPort, answer: Answer) {
@@ -128,8 +144,10 @@ impl Discovery {
 
     /// The verdict, once a majority agrees or no further answer can come.
     pub fn decide(&mut self, cx: &mut Context) -> Option<Verdict> {
-        let agreed = majority(&self.answers, self.asked);
-        if self.matching.is_some() || agreed.is_none() && self.answers.len() < self.asked && !self.is_timed_out {
+        let agreed = majority(&self.answers, self.sentinels.len());
+        if self.matching.is_some()
+            || agreed.is_none() && self.answers.len() < self.sentinels.len() && !self.is_timed_out
+        {
             return None;
         }
         let (source, name, of, named) = (self.source(), &self.name, self.turnout(), self.named());
@@ -210,7 +228,7 @@ impl Discovery {
     }
 
     fn turnout(&self) -> String {
-        format!("{} of {} sentinels have answered", self.named(), self.asked)
+        format!("{} of {} sentinels have answered", self.named(), self.sentinels.len())
     }
 }
 

@@ -89,14 +89,14 @@ impl Member {
                 discovery.decide(cx)
             }),
             Event::SentinelsTimedOut => self.discover(now, |discovery, cx| {
-                discovery.time_out();
+                discovery.time_out(now.ms);
                 discovery.decide(cx)
             }),
             Event::PrimaryMatched { was_replica } => {
                 self.discover(now, |discovery, cx| discovery.matched(cx, was_replica));
             }
             Event::Loaded(loaded) => {
-                if let Some(loaded) = restart.loaded(loaded) {
+                if let Some(loaded) = restart.loaded(now.ms, cx, loaded) {
                     self.install(now, *loaded);
                 }
             }

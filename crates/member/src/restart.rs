@@ -7,6 +7,8 @@
 //!   Serving or Fenced ── a stall ─► CheckingLeadership ────────┴ a replica has left     │
 //!                                          └── all replicas answer, or time up ─────────┘
 //! ```
+//! A server that the sentinels confirm during a long load goes through `Confirmed`, and asks them again when it has loaded.
+//!
 //! **The write fence.** A primary that did not stop cleanly may have less data than a replica, and a primary that stalled may have been
 //! replaced. Its writes would be lost when a sentinel demotes it, so it refuses writes until the sentinels have had time to decide.
 //!
@@ -27,6 +29,8 @@ use repl::{Decision, Refusal, ReplicaId, Signal};
 enum State {
     /// The sentinels have not decided. The files may have been read meanwhile.
     AskingSentinels(Box<Discovery>, Option<Box<Loaded>>),
+    /// The files are being read, and the sentinels have confirmed this server's role at this time.
+    Confirmed(Box<Discovery>, i64),
     /// The files are being read. There is a verdict if the sentinels were asked, or should have been.
     Loading(Option<Verdict>),
     /// The driver is giving the data to the engine.
@@ -113,7 +117,9 @@ impl Restart {
     pub fn loading(&self) -> Option<Loading> {
         match self.state {
             State::AskingSentinels(_, Some(_)) => Some(Loading::AwaitingSentinels),
-            State::AskingSentinels(_, None) | State::Loading(_) | State::Installing(_) => Some(Loading::Files),
+            State::AskingSentinels(_, None) | State::Confirmed(..) | State::Loading(_) | State::Installing(_) => {
+                Some(Loading::Files)
+            }
             State::Serving | State::Fenced(_) | State::CheckingLeadership(..) => None,
         }
     }
@@ -135,7 +141,11 @@ impl Restart {
         match self.state {
             State::Fenced(fence) => Some(fence),
             State::CheckingLeadership(_, fence) => fence,
-            State::AskingSentinels(..) | State::Loading(_) | State::Installing(_) | State::Serving => None,
+            State::AskingSentinels(..)
+            | State::Confirmed(..)
+            | State::Loading(_)
+            | State::Installing(_)
+            | State::Serving => None,
         }
     }
 
@@ -143,7 +153,7 @@ impl Restart {
         match &mut self.state {
             State::Serving | State::Fenced(_) => self.state = new.map_or(State::Serving, State::Fenced),
             State::CheckingLeadership(_, fence) => *fence = new,
-            State::AskingSentinels(..) | State::Loading(_) | State::Installing(_) => {
+            State::AskingSentinels(..) | State::Confirmed(..) | State::Loading(_) | State::Installing(_) => {
                 assert!(new.is_none(), "a server that does not serve needs no fence");
             }
         }
@@ -176,20 +186,32 @@ impl Restart {
         if let Verdict::Follow((host, port)) = &verdict {
             cx.node.follow(now_ms, host.clone(), *port);
         }
+
         let loaded = loaded.take();
-        self.state = State::Loading(Some(verdict));
-        self.loaded(loaded?)
+        let asking = std::mem::replace(&mut self.state, State::Loading(Some(verdict.clone())));
+        if let (State::AskingSentinels(discovery, _), Verdict::Primary, None) = (asking, verdict, &loaded) {
+            self.state = State::Confirmed(discovery, now_ms);
+        }
+        self.loaded(now_ms, cx, loaded?)
     }
 
     /// The files of the start have been read. Returns them if the role is known, so that they can be installed.
-    pub fn loaded(&mut self, loaded: Box<Loaded>) -> Option<Box<Loaded>> {
-        match &mut self.state {
-            State::AskingSentinels(_, waiting) => {
-                *waiting = Some(loaded);
+    pub fn loaded(&mut self, now_ms: i64, cx: &mut Context, loaded: Box<Loaded>) -> Option<Box<Loaded>> {
+        match std::mem::replace(&mut self.state, State::Installing(Some(Verdict::Primary))) {
+            State::AskingSentinels(discovery, _) => {
+                self.state = State::AskingSentinels(discovery, Some(loaded));
+                None
+            }
+            State::Confirmed(_, at_ms) if now_ms - at_ms < Timer::Tick.ms() || breaks(Mutant::TrustsEarlyVerdict) => {
+                Some(loaded)
+            }
+            State::Confirmed(mut discovery, _) => {
+                discovery.repeat(now_ms, cx);
+                self.state = State::AskingSentinels(discovery, Some(loaded));
                 None
             }
             State::Loading(verdict) => {
-                self.state = State::Installing(verdict.take());
+                self.state = State::Installing(verdict);
                 Some(loaded)
             }
             State::Installing(_) | State::Serving | State::Fenced(_) | State::CheckingLeadership(..) => {

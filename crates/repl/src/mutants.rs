@@ -138,6 +138,8 @@ pub enum Mutant {
     GateReleasesLaterReplies,
     /// A restarted primary keeps its role, whatever its sentinels say.
     IgnoresVerdict,
+    /// A primary trusts what its sentinels said before a long load.
+    TrustsEarlyVerdict,
     /// A restarted primary takes writes at once.
     NoFenceAfterRestart,
     /// A primary takes writes at once after a stall.

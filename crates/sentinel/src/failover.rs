@@ -89,6 +89,8 @@ pub(crate) struct Failover {
     pub paused_until: Option<u64>,
     /// The end of its history during the pause: what the replica must have.
     pub end_offset: Option<u64>,
+    /// The old primary loads its data, and refuses a new role until it has finished.
+    pub awaits_load: bool,
 }
 
 impl Sentinel {
@@ -177,6 +179,7 @@ impl Sentinel {
             promoted: None,
             paused_until: None,
             end_offset: None,
+            awaits_load: false,
         });
 
         self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());

@@ -16,7 +16,7 @@
 //! as by Redis, but told at once.
 //!
 //! The plain form is a forced failover. So it goes on without a primary that cannot take part, because it is silent or loads its data.
-//! Such a primary acknowledges no writes, and the pause still awaits it.
+//! Such a primary acknowledges no writes. A silent one finds the pause and its new role waiting, and one that loads is told afterwards.
 //!
 //! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a fail-over. Then our own hello may be
 //! held back, and our request behind it: that is sent again on a new connection.
@@ -281,9 +281,21 @@ impl Sentinel {
         }
 
         if report.loading && report.role == Role::Primary {
+            self.failover_mut(id).awaits_load = true;
             self.force_failover(id, "is loading its data");
         } else {
             self.failover_mut(id).end_offset = report.offset;
+        }
+    }
+
+    /// The primary answered to INFO. If it was replaced during its load and has finished that, it gets its new role.
+    pub(crate) fn note_load(&mut self, id: InstanceId, report: &InfoReport) {
+        let failover = self.at_mut(id).primary_mut().failover.as_mut();
+        let Some(failover) = failover.filter(|failover| failover.awaits_load && !report.loading) else { return };
+
+        failover.awaits_load = false;
+        if failover.step == FailoverStep::ReconfReplicas && report.role == Role::Primary {
+            self.repoint_old_primary(id);
         }
     }
 
@@ -300,7 +312,11 @@ impl Sentinel {
         else {
             return;
         };
-        if !manual.adopts && self.send_slaveof(id, self.new_primary(id), paused) {
+        let is_sent = !manual.adopts && self.send_slaveof(id, self.new_primary(id), paused);
+        if is_sent && self.failover(id).awaits_load {
+            // The order will most likely be refused. The pause would then block the sentinels that are to repeat it.
+            self.send(id, false, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
+        } else if is_sent {
             let text = format!("The old primary of '{}' was told to follow the new one", self.at(id).name);
             self.log(LogLevel::Notice, text);
         }

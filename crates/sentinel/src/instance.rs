@@ -71,7 +71,7 @@ pub(crate) struct Reports {
     pub restarted_at: Option<u64>,
     /// Replication id of its history.
     pub replid: Option<String>,
-    /// It has never been a replica since it started: no second replication id.
+    /// It has never been a replica since it started: it says so, or has no second replication id.
     pub never_replica: bool,
     /// Replication id of the history that its own one goes on from.
     pub second_replid: Option<String>,

@@ -140,6 +140,7 @@ impl Sentinel {
         let tight = match &self.at(id).kind {
             Kind::Primary(_) if self.is_paused(id) => INFO_PAUSED_MS,
             Kind::Primary(p) if p.data_loss.is_open() || p.reports.awaits_sentinels => INFO_WAITING_MS,
+            Kind::Primary(p) if p.failover.as_ref().is_some_and(|failover| failover.awaits_load) => INFO_WAITING_MS,
             Kind::Primary(p) if p.reports.role != Role::Primary || p.replicas.is_empty() => INFO_ATTENTIVE_MS,
             Kind::Primary(_) | Kind::Sentinel(_) => NEVER,
             Kind::Replica(replica) => self.info_period_of_replica(id, replica),

@@ -39,7 +39,7 @@ impl Sentinel {
         reports.introduce = report.remembers;
         let is_new = report.remembers && !core::mem::replace(&mut reports.greeted, report.remembers);
         reports.second_replid.clone_from(&report.second_replid);
-        reports.never_replica = report.never_replica;
+        reports.never_replica = report.never_replica || report.served_ms.is_some();
         reports.offset = report.offset;
         reports.second_offset = report.second_offset;
         reports.hands_over = report.hands_over;
@@ -66,6 +66,7 @@ impl Sentinel {
         self.note_membership(id, report);
         self.note_restart_report(id, report);
         self.learn_replicas(id, report);
+        self.note_load(id, report);
         self.note_offset(id, report);
         self.note_whom_it_follows(id, report);
         // Now that the primary is known to be one, whoever else says so is to be told.

@@ -9,7 +9,7 @@
 //!
 //! 1. It has the replication id that it had as the primary that we replaced. A server that becomes a replica takes the id of its new
 //!    primary, and one that is promoted makes a new id. So it has been a primary without a break since before our epoch.
-//! 2. It was restarted and has not been a replica since: it has no second replication id, or the second one is the id that it had as the
+//! 2. It was restarted and has not been a replica since: it says so, or has no second replication id, or the second one is the id that it had as the
 //!    primary that we replaced, or the one that this went on from: its data file has kept it. It could have been promoted in a newer
 //!    epoch all the same (before it had heard from its new primary, or before the restart); so we also need to know that our epoch is
 //!    the newest: a majority of the sentinels, which any newer election would have needed, has told us within a hello period that it

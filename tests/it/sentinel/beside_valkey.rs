@@ -45,7 +45,7 @@ impl Situation {
     }
 }
 
-const SITUATIONS: [Situation; 18] = [
+const SITUATIONS: [Situation; 19] = [
     Situation::new("the primary dies", SNAPSHOTS, SOON_MS, |setup| setup.lose(0)),
     Situation::new("it crashes back to a snapshot", SNAPSHOTS, LATE_MS, |setup| setup.crash(0)),
     Situation::new("it crashes back to its append-only file", APPENDS, LATE_MS, |setup| setup.crash(0)),
@@ -64,6 +64,11 @@ const SITUATIONS: [Situation; 18] = [
     Situation::new("it dies during a long first sync", SNAPSHOTS, SOON_MS, die_during_long_sync),
     Situation::new("a forced failover", SNAPSHOTS, LATE_MS, |setup| setup.force_failover(0)),
     Situation::new("a forced failover during a long load", SNAPSHOTS, LATE_MS, force_during_load),
+    Situation::new("the same while a replica is away", SNAPSHOTS, LATE_MS, |setup| {
+        setup.servers[2].kill();
+        wait_until(PATIENCE, || setup.sentinels[0].list("REPLICAS").iter().any(|known| known["flags"] != "slave"));
+        force_during_load(setup);
+    }),
     Situation::new("a forced failover while it is frozen", SNAPSHOTS, LATE_MS, force_while_frozen),
     Situation::new("tight disks: it crashes and gets its role back", SNAPSHOTS, SOON_MS, regain_role).on_tight_disks(),
 ];
@@ -147,7 +152,7 @@ fn die_during_long_sync(setup: &mut Setup) {
 fn force_during_load(setup: &mut Setup) {
     let file = setup.servers[0].options[0].clone();
     setup.servers[0].shutdown(&[]);
-    let slow = ["--key-load-delay", "30000", "--loading-process-events-interval-bytes", "1024"];
+    let slow = ["--key-load-delay", "15000", "--loading-process-events-interval-bytes", "1024"];
     setup.servers[0].spawn_with(&[&[file.as_str()], &slow[..]].concat());
     wait_until(PATIENCE, || Client::tcp(setup.servers[0].port).is_ok() && setup.servers[0].info("loading") == "1");
     wait_until(PATIENCE, || setup.sentinels[0].primary("flags") == "master");

@@ -1,6 +1,7 @@
 //! Without a commit quorum, a protection costs service only while it saves the last copy of some data.
 
 use super::{agreed, ask, ok, settled, when};
+use member::StopMode;
 use sentinel::mutants::{self, Mutant};
 use sim::World;
 use sim::plan::Plan;
@@ -54,6 +55,71 @@ fn a_forced_failover_goes_on_while_the_primary_loads() {
         let primary = agreed(&mut world, 60_000);
         assert_eq!((primary == 0, world.lost_on(primary)), (false, 0), "seed {seed}");
     }
+}
+
+/// The writes that are lost if a client keeps to a primary that is replaced during its load, and the longest time for
+/// which that server then still calls itself a primary. A replica that is away keeps the failover from ending.
+fn replaced_during_load(plan: Plan, load_ms: u64) -> (usize, u64) {
+    let mut world = written(Plan { down_after_ms: 30_000, failover_timeout_ms: 60_000, ..plan });
+    world.crash_server(2, true);
+    world.run_for(6000);
+    world.group.plan.load_ms = load_ms;
+    world.crash_server(0, true);
+    world.start_server(0, Disk::Whole);
+    world.group.plan.load_ms = 0;
+    let loaded_at = world.now + load_ms;
+    world.run_for(400);
+
+    assert_eq!(ask(&mut world, 0, &["SENTINEL", "FAILOVER", "mymaster"]), ok());
+    while world.group.follows(0).is_none() {
+        assert!(world.now < loaded_at + 30_000, "the old primary is never demoted");
+        write_for(&mut world, 0, 10);
+    }
+    let demoted_after_ms = world.now.saturating_sub(loaded_at);
+
+    world.start_server(2, Disk::Whole);
+    let primary = agreed(&mut world, 120_000);
+    (world.lost_on(primary), demoted_after_ms)
+}
+
+#[test]
+fn a_primary_that_is_replaced_during_its_load_takes_no_write_and_follows_at_once() {
+    for (seed, load_ms) in (1..=SEEDS).zip([900, 3000, 12_000].into_iter().cycle()) {
+        let plan = Plan { seed, has_sentinel_password: seed > SEEDS / 2, ..Plan::quiet(3, 3) };
+        let (lost, demoted_after_ms) = replaced_during_load(plan, load_ms);
+        assert!(lost == 0 && demoted_after_ms < 300, "seed {seed}: {lost} lost, demoted after {demoted_after_ms} ms");
+    }
+}
+
+/// The writes that are lost if a primary that has stopped cleanly is replaced during its load, and the sentinels can
+/// answer its question but give no order.
+fn lost_without_an_order(seed: u64) -> usize {
+    let mut world = written(Plan { seed, down_after_ms: 30_000, ..Plan::quiet(3, 3) });
+    world.group.plan.load_ms = 5000;
+    world.remember_data(0);
+    world.group.stop(0, StopMode { save: true, ..StopMode::default() }, 1000, None);
+    assert!(world.run_until_so(2000, |world| !world.server_runs(0)));
+    world.start_server(0, Disk::Old);
+    world.run_for(1000);
+    time_to_force(&mut world);
+
+    world.run_for(20);
+    let until = world.now + 4000;
+    for sentinel in &mut world.nodes {
+        sentinel.hung_until = until;
+    }
+    write_for(&mut world, 0, 3000);
+    let primary = agreed(&mut world, 60_000);
+    world.lost_on(primary)
+}
+
+#[test]
+fn a_primary_asks_its_sentinels_again_after_a_long_load() {
+    for seed in 1..=SEEDS {
+        assert_eq!(lost_without_an_order(seed), 0, "seed {seed}");
+    }
+    let broken = repl::mutants::Mutant::TrustsEarlyVerdict;
+    assert!(repl::mutants::with(broken, || (1..=SEEDS).any(|seed| lost_without_an_order(seed) > 0)));
 }
 
 #[test]
