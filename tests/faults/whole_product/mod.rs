@@ -117,7 +117,8 @@ fn values_of(client: &mut Client) -> Option<Vec<Value>> {
 
 fn read_all(site: &Site) -> Option<(Vec<Call>, Vec<Value>)> {
     let host = site.primary()?;
-    let (mut client, sent) = (site.try_admin(host).ok()?, Instant::now());
+    let mut client = site.try_admin(host).ok()?;
+    let sent = Instant::now();
     // The primary runs commands in order, so this write follows all that the clients have left unanswered.
     client.try_call(&["SET", "end", "1"]).ok().filter(|reply| client::text(reply) == "OK")?;
     let (values, ended) = (values_of(&mut client)?, Instant::now());

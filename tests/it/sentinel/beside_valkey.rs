@@ -86,8 +86,12 @@ fn freeze_until_replaced(setup: &mut Setup) {
 }
 
 fn crash_all_servers(setup: &mut Setup) {
-    setup.servers.iter_mut().for_each(Server::kill);
-    setup.servers.iter_mut().for_each(Server::restart);
+    for server in &mut setup.servers {
+        server.kill();
+    }
+    for server in &mut setup.servers {
+        server.restart();
+    }
 }
 
 fn restart_everything(setup: &mut Setup) {
@@ -98,7 +102,9 @@ fn restart_everything(setup: &mut Setup) {
         server.shutdown(&[]);
     }
 
-    setup.servers.iter_mut().for_each(Server::restart);
+    for server in &mut setup.servers {
+        server.restart();
+    }
     for sentinel in &mut setup.sentinels {
         sentinel.restart();
     }
@@ -220,7 +226,9 @@ impl Setup {
         }
 
         let value_bytes = if situation.has_tight_disks { "50000" } else { "1000" };
-        servers[1..].iter().for_each(Server::wait_for_link);
+        for replica in &servers[1..] {
+            replica.wait_for_link();
+        }
         let script = "for n = 1, 200 do redis.call('SET', 'data:' .. n, string.rep('x', ARGV[1])) end";
         servers[0].call(&["EVAL", script, "0", value_bytes]);
         for server in &servers {

@@ -143,7 +143,9 @@ fn an_older_file_on_each_server_restores_a_group_whose_sentinels_start_with_it()
     for sentinel in &mut sentinels {
         sentinel.restart();
     }
-    group.0.iter_mut().for_each(Server::restart);
+    for server in &mut group.0 {
+        server.restart();
+    }
 
     group.wait_for_replicas(0);
     wait_until(PATIENCE, || group.0[0].text(&["SET", "other", "1"]) == "OK");

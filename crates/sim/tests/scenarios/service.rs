@@ -185,7 +185,8 @@ fn sentinels_with_a_password_confirm_a_restarted_primary_whose_replica_is_away()
 /// The writes that are lost if a replaced primary returns beside the one sentinel that has missed the failover.
 fn lost_beside_a_minority(seed: u64) -> usize {
     let mut world = with_password(seed, 1000);
-    let (first_sentinel, first_server) = (1, 1 << 3);
+    let first_sentinel = 1;
+    let first_server = 1 << 3;
     world.crash_server(0, true);
     world.partition(first_sentinel | first_server, false, false);
     world.run_for(10_000);
