@@ -65,7 +65,7 @@ impl Location {
     /// If another process holds the lock, or the directory is not writable.
     pub fn lock(&self, disk: &dyn Disk, is_required: bool) -> Result<Handle, AofError> {
         let path = self.lock_file();
-        // A snapshot is never changed, so a hard-linked copy of the directory may go on sharing it.
+        // A snapshot is never changed, so a hard-linked copy of the directory may keep sharing it.
         let is_written = |name: &str| self.owns(name) && name.ends_with(".aof") || name == self.stem;
         match disk.lock_directory(&path, &is_written) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(AofError::Locked(path)),

@@ -141,8 +141,12 @@ impl Sentinels {
 
 /// The addresses of a primary's replicas.
 fn connected_replicas(cx: &Context) -> Vec<HostPort> {
+    if cx.node.is_replica() {
+        return Vec::new();
+    }
+
     let replicas = cx.node.replicas();
-    let contacts = replicas.iter().filter(|_| !cx.node.is_replica()).filter_map(|(id, _)| replicas.contact(id));
+    let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
     contacts.filter(|contact| contact.port != 0).map(|c| (c.ip().to_owned(), c.port)).collect()
 }
 

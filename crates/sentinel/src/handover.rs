@@ -15,8 +15,8 @@
 //! since a Redis primary waits for its replicas to acknowledge, which they do once a second. An old server that knows no such pause is failed over
 //! as by Redis, but told at once.
 //!
-//! The plain form is a forced failover. So it goes on without a primary that cannot take part, because it is silent or loads its data.
-//! Such a primary acknowledges no writes. A silent one finds the pause and its new role waiting, and one that loads is told afterwards.
+//! The plain form is a forced failover, so it does not wait for a primary that is silent or is loading its data. A
+//! silent primary finds the pause and its new role waiting. A loading one gets its new role after the load.
 //!
 //! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a fail-over. Then our own hello may be
 //! held back, and our request behind it: that is sent again on a new connection.
@@ -38,7 +38,7 @@ const PAUSE_MIN_MS: u64 = 100;
 const COORDINATED_MIN_MS: u64 = 1500;
 /// How much longer than its time limit a coordinated hand-over is waited for.
 const GRACE_MS: u64 = 500;
-/// A plain failover goes on without a primary that is silent for this long. A primary of ours notices a stall of this length.
+/// A plain failover stops waiting for a primary that is silent for this long. Our primaries notice such a stall.
 const SILENCE_MS: u64 = 1500;
 /// A request that has waited behind a hello for this long is sent again, well before the primary counts as silent.
 const STUCK_MS_MAX: u64 = 500;

@@ -67,7 +67,7 @@ impl Keeping {
             options,
             place: Place::of(engine),
             files_max,
-            dispensable_bytes: begun.sync.lacking_bytes.filter(|_| is_dispensable),
+            dispensable_bytes: if is_dispensable { begun.sync.lacking_bytes } else { None },
             is_through_file: begun.sync.old_data == OldData::Kept,
             threads: threads.clone(),
         })
