@@ -3,6 +3,7 @@
 use super::admission::admit;
 use super::client::{text, texts};
 pub use super::groups::replicas::Group;
+use super::small_disk::SmallDisk;
 use super::{Client, PATIENCE, Product, Server, holds_within, wait_until};
 use resp::Value;
 use std::collections::BTreeMap;
@@ -46,6 +47,22 @@ impl Sentinel {
         sentinel.0.options.extend(options.iter().map(|o| (*o).to_owned()));
         assert!(sentinel.launch(), "the sentinel did not start:\n{}", sentinel.log());
         sentinel
+    }
+
+    /// Starts three whose files are on a disk that is full.
+    pub fn start_on_full_disk(product: Product, lines: &str, disk: &SmallDisk) -> Vec<Self> {
+        let mut sentinels: Vec<Self> = (0..3).map(|_| Self::prepare(product, lines)).collect();
+        for sentinel in &mut sentinels {
+            let file = disk.0.file(&format!("sentinel-{}.conf", sentinel.port));
+            std::fs::copy(&sentinel.options[0], &file).unwrap();
+            sentinel.options[0] = file;
+        }
+
+        disk.fill();
+        for sentinel in &mut sentinels {
+            assert!(sentinel.launch(), "the sentinel did not start:\n{}", sentinel.log());
+        }
+        sentinels
     }
 
     /// One that is not started yet.

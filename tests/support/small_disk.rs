@@ -16,6 +16,13 @@ impl SmallDisk {
         }
         Some(SmallDisk(folder))
     }
+
+    /// Takes all the room that is left.
+    pub fn fill(&self) {
+        let mut filler = std::fs::File::create(self.0.file("filler")).unwrap();
+        let error = std::io::copy(&mut std::io::repeat(1), &mut filler).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
+    }
 }
 
 impl Drop for SmallDisk {

@@ -87,7 +87,7 @@ impl Sentinel {
         Inquiry {
             is_down: instance.s_down,
             // A candidate's epoch is not shown before it is saved.
-            vote_epoch: if self.epochs_are_saved() { epoch } else { 0 },
+            vote_epoch: if self.may_show_epochs() { epoch } else { 0 },
             is_manual: candidacy.is_some_and(|f| f.manual.is_some()),
             period: if is_newly_down || epoch != 0 { self.periods.ask.min(ASK_FAST_MS) } else { self.periods.ask },
         }
@@ -195,7 +195,7 @@ impl Sentinel {
     }
 
     /// Votes for `candidate`, or says how we voted before: for whom, in which epoch. The answer must wait until
-    /// [`Self::epochs_are_saved`].
+    /// [`Self::may_show_epochs`].
     pub(crate) fn vote(&mut self, id: InstanceId, epoch: u64, candidate: &str) -> Vote {
         if !self.observe_epoch(id, epoch) {
             self.log_refusal(format!("request for a vote in the impossible epoch {epoch}"));
@@ -249,7 +249,7 @@ impl Sentinel {
         let favourite = counts.iter().max_by_key(|(_, n)| **n).map_or(self.my_id.clone(), |(l, _)| (*l).to_string());
         let mut ours = counts.get(self.my_id.as_str()).copied().unwrap_or(0);
         let vote = self.vote(id, epoch, &favourite);
-        if !self.epochs_are_saved() {
+        if !self.may_show_epochs() {
             return Election::Open;
         }
         if vote.epoch == epoch && vote.leader.as_deref() == Some(&self.my_id) {

@@ -256,7 +256,7 @@ impl Sentinel {
             self.take_random_epoch(id, manual);
             return NEVER;
         }
-        if self.epochs_are_saved() {
+        if self.may_show_epochs() {
             return self.become_leader(id);
         }
 

@@ -270,7 +270,7 @@ impl Sentinel {
             return at;
         }
         // While the primary's writes are paused for a hand-over, so would be our link: PUBLISH counts as a write.
-        if !self.epochs_are_saved() || !self.may_send(id) || self.is_paused(id) {
+        if !self.may_show_epochs() || !self.may_send(id) || self.is_paused(id) {
             return NEVER;
         }
         let Some(local) = self.link(id).local else { return NEVER };

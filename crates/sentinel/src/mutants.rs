@@ -12,6 +12,8 @@ pub enum Mutant {
     HearsAnyGroup,
     /// A restarted primary is confirmed by a sentinel that has missed its replacement.
     ConfirmsAnyPrimary,
+    /// A sentinel that cannot save its file does not vote.
+    VotesNeedDisk,
 }
 
 base::mutant_switch!(Mutant);

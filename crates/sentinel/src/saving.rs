@@ -9,10 +9,11 @@
 //!   saved         3       6      answers wait for the number they depend on
 //! ```
 //!
-//! When a save fails it is tried again each second; until then this sentinel asks for no votes, gives none, and publishes no
-//! hello with a new epoch. It still watches, answers clients and follows the configuration of others.
+//! A failed save is tried again each second. Until one succeeds, nothing waits for the disk, as in Redis: a second vote
+//! would also need a crash during an election, while sentinels that do not vote would prevent every failover.
 
 use crate::api::{Action, LogLevel, SaveId};
+use crate::mutants::{Mutant, breaks};
 use crate::state::{NEVER, Sentinel};
 use alloc::format;
 use alloc::string::String;
@@ -44,6 +45,8 @@ pub(crate) struct Saving {
     under_way: Option<Save>,
     next: u64,
     retry_at: Option<u64>,
+    /// If the last save has failed, the number of the last change that it contained.
+    failed: Option<u64>,
 }
 
 impl Saving {
@@ -66,9 +69,10 @@ impl Sentinel {
         change
     }
 
-    /// Whether our epochs and votes are on the disk and may be shown.
-    pub(crate) fn epochs_are_saved(&self) -> bool {
-        self.saving.saved >= self.saving.last_epoch_change
+    /// Whether our epochs and votes may be shown: they are on the disk, or the disk fails.
+    pub(crate) fn may_show_epochs(&self) -> bool {
+        let gives_way = self.saving.failed.is_some() && !breaks(Mutant::VotesNeedDisk);
+        gives_way || self.saving.saved >= self.saving.last_epoch_change
     }
 
     /// Starts a save if there are changes and none is under way.
@@ -97,21 +101,28 @@ impl Sentinel {
             None => {
                 self.saving.saved = changes;
                 self.saving.saved_epoch = epoch;
+                self.saving.failed = None;
                 self.log(LogLevel::Notice, "Sentinel new configuration saved on disk".into());
                 self.finish_saved_answers(changes, true);
-                for id in self.primary_ids() {
-                    self.touch(id);
-                    self.touch_others(id);
-                }
             }
             Some(error) => {
+                let is_repeated = self.saving.failed == Some(changes);
+                self.saving.failed = Some(changes);
                 self.saving.retry_at = Some(self.now + RETRY_MS);
-                self.log(
-                    LogLevel::Warning,
-                    format!("WARNING: Sentinel was not able to save the new configuration on disk!!!: {error}"),
-                );
-                self.finish_saved_answers(changes, false);
+                if !is_repeated {
+                    let text = format!(
+                        "WARNING: Sentinel was not able to save the new configuration on disk!!!: {error} \
+                         This sentinel still votes, and a restart would make it forget its votes."
+                    );
+                    self.log(LogLevel::Warning, text);
+                }
+                self.finish_saved_answers(self.saving.changes, false);
             }
+        }
+
+        for id in self.primary_ids() {
+            self.touch(id);
+            self.touch_others(id);
         }
     }
 

@@ -9,9 +9,11 @@
 //! | one primary for a configuration epoch | every sentinel's view after every event, every hello |
 //! | nothing is shown before it is synced | epochs in hellos, votes and requests, against the durable file |
 //! | a promoted replica follows the rules | `+selected-slave`, against what `INFO` told that sentinel |
+//!
+//! A sentinel whose disk fails shows epochs that are not synced. If it then crashes, those epochs are not judged.
 
 use crate::Time;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A property that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +94,12 @@ pub struct Checker {
     primaries: BTreeMap<u64, String>,
     told: BTreeMap<(usize, usize), Told>,
     durable: BTreeMap<usize, Durable>,
+    /// The sentinels whose last save has failed.
+    failing: BTreeSet<usize>,
+    /// The sentinels that have had a failed save since they started.
+    forgetful: BTreeSet<usize>,
+    /// One of those has crashed in this epoch.
+    forgotten_epoch: u64,
     /// What was found.
     pub violations: Vec<Violation>,
     /// Not to be judged in tests of other properties.
@@ -108,7 +116,7 @@ impl Checker {
     /// A sentinel was seen to vote.
     pub fn vote(&mut self, at: Time, voter: &str, epoch: u64, leader: &str) {
         let first = self.votes.entry((voter.into(), epoch)).or_insert_with(|| leader.into());
-        if first != leader {
+        if first != leader && epoch > self.forgotten_epoch {
             let what = format!("two votes in epoch {epoch}: {voter} voted for {first} and for {leader}");
             self.fail(at, what);
         }
@@ -117,7 +125,7 @@ impl Checker {
     /// A sentinel says that it was elected.
     pub fn elected(&mut self, at: Time, leader: &str, epoch: u64) {
         let first = self.leaders.entry(epoch).or_insert_with(|| leader.into());
-        if first != leader && !self.allow_two_leaders {
+        if first != leader && epoch > self.forgotten_epoch && !self.allow_two_leaders {
             let what = format!("two leaders in epoch {epoch}: {first} and {leader}");
             self.fail(at, what);
         }
@@ -125,7 +133,7 @@ impl Checker {
 
     /// A sentinel has, or tells, this configuration. Epoch 0 is what users wrote.
     pub fn configuration(&mut self, at: Time, epoch: u64, primary: &str) {
-        if epoch == 0 {
+        if epoch <= self.forgotten_epoch {
             return;
         }
         let first = self.primaries.entry(epoch).or_insert_with(|| primary.into());
@@ -147,6 +155,17 @@ impl Checker {
             leader_epoch: value("leader-epoch"),
         };
         self.durable.insert(sentinel, durable);
+        self.failing.remove(&sentinel);
+    }
+
+    /// A sentinel's save has failed.
+    pub fn save_failed(&mut self, sentinel: usize) {
+        self.failing.insert(sentinel);
+        self.forgetful.insert(sentinel);
+    }
+
+    fn must_sync_first(&self, sentinel: usize) -> bool {
+        !self.allow_unsynced && !self.failing.contains(&sentinel)
     }
 
     /// A hello leaves a sentinel.
@@ -156,7 +175,7 @@ impl Checker {
         let (epoch, config_epoch) = (number(3), number(7));
         self.configuration(at, config_epoch, &format!("{}:{}", parts[5], parts[6]));
         let durable = self.durable.get(&sentinel).copied().unwrap_or_default();
-        if !self.allow_unsynced && (epoch > durable.current_epoch || config_epoch > durable.config_epoch) {
+        if self.must_sync_first(sentinel) && (epoch > durable.current_epoch || config_epoch > durable.config_epoch) {
             self.fail(at, format!("sentinel {sentinel} shows an epoch before it is synced: {message}, {durable:?}"));
         }
     }
@@ -164,7 +183,7 @@ impl Checker {
     /// A vote leaves a sentinel.
     pub fn shown_vote(&mut self, at: Time, sentinel: usize, epoch: u64) {
         let durable = self.durable.get(&sentinel).copied().unwrap_or_default();
-        if !self.allow_unsynced && epoch > durable.leader_epoch {
+        if self.must_sync_first(sentinel) && epoch > durable.leader_epoch {
             self.fail(
                 at,
                 format!("sentinel {sentinel} shows its vote in epoch {epoch} before it is synced, {durable:?}"),
@@ -175,7 +194,7 @@ impl Checker {
     /// A request for a vote, or a question, leaves a sentinel.
     pub fn shown_epoch(&mut self, at: Time, sentinel: usize, epoch: u64) {
         let durable = self.durable.get(&sentinel).copied().unwrap_or_default();
-        if !self.allow_unsynced && epoch > durable.current_epoch {
+        if self.must_sync_first(sentinel) && epoch > durable.current_epoch {
             self.fail(at, format!("sentinel {sentinel} shows epoch {epoch} before it is synced, {durable:?}"));
         }
     }
@@ -200,8 +219,11 @@ impl Checker {
         self.told.insert((sentinel, server), told);
     }
 
-    /// A sentinel was restarted: it knows nothing of what it was told.
-    pub fn forget(&mut self, sentinel: usize) {
+    /// A sentinel has crashed in this epoch: it knows nothing of what it was told.
+    pub fn forget(&mut self, sentinel: usize, epoch: u64) {
+        if self.forgetful.remove(&sentinel) {
+            self.forgotten_epoch = self.forgotten_epoch.max(epoch);
+        }
         self.told.retain(|(s, _), _| *s != sentinel);
     }
 

@@ -461,7 +461,7 @@ impl World {
             n.durable = text;
         }
         self.down[node] = false;
-        self.checker.forget(node);
+        self.checker.forget(node, self.newest_epoch[node]);
         self.pongs.retain(|(s, _), _| *s != node);
         for conn in 0..self.conns.len() {
             if self.conns[conn].from == node {
@@ -642,7 +642,9 @@ impl World {
             return self.plan_at(at, Happening::SaveEnds { node, run, save });
         }
         let error = n.disk_fails.then(|| "No space left on device".to_owned());
-        if error.is_none() && self.plan.sabotage != Some(Sabotage::LyingDisk) {
+        if error.is_some() {
+            self.checker.save_failed(node);
+        } else if self.plan.sabotage != Some(Sabotage::LyingDisk) {
             if let Some(text) = n.unsynced.take() {
                 n.durable = text;
             }

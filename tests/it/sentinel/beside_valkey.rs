@@ -28,16 +28,30 @@ struct Situation {
     down_after_ms: u32,
     /// Each server has 10 MB of data on a volume of 26 MB.
     has_tight_disks: bool,
+    /// The sentinels cannot save their files.
+    has_full_sentinel_disk: bool,
     play: fn(&mut Setup),
 }
 
 impl Situation {
     const fn new(name: &'static str, server_lines: &'static str, down_after_ms: u32, play: fn(&mut Setup)) -> Self {
-        Self { name, server_lines, sentinel_lines: "", down_after_ms, has_tight_disks: false, play }
+        Self {
+            name,
+            server_lines,
+            sentinel_lines: "",
+            down_after_ms,
+            has_tight_disks: false,
+            has_full_sentinel_disk: false,
+            play,
+        }
     }
 
     const fn with_password(self) -> Self {
         Self { sentinel_lines: PASSWORD, ..self }
+    }
+
+    const fn on_full_sentinel_disk(self) -> Self {
+        Self { has_full_sentinel_disk: true, ..self }
     }
 
     const fn on_tight_disks(self) -> Self {
@@ -45,7 +59,7 @@ impl Situation {
     }
 }
 
-const SITUATIONS: [Situation; 19] = [
+const SITUATIONS: [Situation; 20] = [
     Situation::new("the primary dies", SNAPSHOTS, SOON_MS, |setup| setup.lose(0)),
     Situation::new("it crashes back to a snapshot", SNAPSHOTS, LATE_MS, |setup| setup.crash(0)),
     Situation::new("it crashes back to its append-only file", APPENDS, LATE_MS, |setup| setup.crash(0)),
@@ -71,6 +85,8 @@ const SITUATIONS: [Situation; 19] = [
     }),
     Situation::new("a forced failover while it is frozen", SNAPSHOTS, LATE_MS, force_while_frozen),
     Situation::new("tight disks: it crashes and gets its role back", SNAPSHOTS, SOON_MS, regain_role).on_tight_disks(),
+    Situation::new("it dies while the sentinels' disk is full", SNAPSHOTS, SOON_MS, |setup| setup.lose(0))
+        .on_full_sentinel_disk(),
 ];
 
 fn crash_without_files(setup: &mut Setup) {
@@ -244,7 +260,14 @@ impl Setup {
              sentinel failover-timeout {NAME} 5000\n",
             situation.sentinel_lines, servers[0].port, situation.down_after_ms
         );
-        let sentinels: Vec<Sentinel> = (0..3).map(|_| Sentinel::start(product, &lines)).collect();
+        let sentinels = if situation.has_full_sentinel_disk {
+            let disk = SmallDisk::of_megabytes(1)?;
+            let sentinels = Sentinel::start_on_full_disk(product, &lines, &disk);
+            disks.push(disk);
+            sentinels
+        } else {
+            (0..3).map(|_| Sentinel::start(product, &lines)).collect()
+        };
         for sentinel in &sentinels {
             sentinel.wait_to_know(2, 2);
         }

@@ -6,6 +6,8 @@ use crate::support::data::fill;
 use crate::support::sentinel::{Group, NAME, Published, Sentinel, event_of_line};
 use crate::support::waiting::StopAtEnd;
 use crate::support::{Folder, PATIENCE, Product, Server, holds_within, ours, products, program, wait_until};
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -125,32 +127,25 @@ fn our_sentinel(words: &[&str]) -> Command {
 }
 
 #[test]
-fn a_sentinel_that_cannot_keep_its_state_does_not_start() {
+fn a_sentinel_without_a_writable_file_does_not_start() {
     let (status, said) = start_in_vain(our_sentinel(&[]));
     assert!(status == 1 && said.contains("Sentinel needs a config file on disk"), "{status} {said}");
     let folder = Folder::new();
     let missing = folder.file("missing.conf");
     let (status, said) = start_in_vain(our_sentinel(&[&missing]));
     assert!(status == 1 && said.contains(&format!("can't open config file '{missing}'")), "{status} {said}");
-    // A file, or its folder, that may be read only. What root may do says nothing, so somebody else tries.
+
+    // What root may do says nothing, so somebody else tries a file that may only be read.
     let file = folder.file("sentinel.conf");
     let lines = format!("port 26379\ndir {}\nsentinel monitor mymaster 127.0.0.1 1 1\n", folder.path().display());
     std::fs::write(&file, lines).unwrap();
-    let mode = |path: &std::path::Path, mode: u32| {
-        use std::os::unix::fs::PermissionsExt;
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
-    };
-    for (file_mode, folder_mode, complaint) in
-        [(0o444, 0o777, "sentinel.conf is not writable"), (0o666, 0o555, "cannot be replaced")]
-    {
-        mode(std::path::Path::new(&file), file_mode);
-        mode(folder.path(), folder_mode);
-        let mut command = Command::new("setpriv");
-        command.args(["--reuid", "65534", "--clear-groups", program(), "sentinel", &file]);
-        let (status, said) = start_in_vain(command);
-        mode(folder.path(), 0o777);
-        assert!(status == 1 && said.contains(complaint), "{status} {said}");
-    }
+    std::fs::set_permissions(&file, Permissions::from_mode(0o444)).unwrap();
+    std::fs::set_permissions(folder.path(), Permissions::from_mode(0o777)).unwrap();
+
+    let mut command = Command::new("setpriv");
+    command.args(["--reuid", "65534", "--clear-groups", program(), "sentinel", &file]);
+    let (status, said) = start_in_vain(command);
+    assert!(status == 1 && said.contains("sentinel.conf is not writable"), "{status} {said}");
 }
 
 #[test]

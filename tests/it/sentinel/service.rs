@@ -2,6 +2,7 @@
 
 use crate::support::client::bulk;
 use crate::support::sentinel::{Group, NAME, Sentinel, remembered};
+use crate::support::small_disk::SmallDisk;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, wait_until};
 use std::fs;
 
@@ -156,4 +157,26 @@ fn an_older_file_on_each_server_restores_a_group_whose_sentinels_start_with_it()
     for server in &group.0 {
         assert_eq!(server.call(&["GET", "k"]), bulk("yesterday"));
     }
+}
+
+#[test]
+fn sentinels_start_on_a_full_disk_and_replace_a_dead_primary() {
+    let Some(disk) = SmallDisk::of_megabytes(1) else { return };
+    let mut group = Group::start(Product::Ours, 1, &SAVES);
+    let sentinels = Sentinel::start_on_full_disk(Product::Ours, &group.watched(2, 1000, ""), &disk);
+    for sentinel in &sentinels {
+        sentinel.wait_to_know(1, 2);
+        sentinel.expect_log("This sentinel still votes");
+    }
+
+    let old = group.0[0].port;
+    group.0[0].kill();
+    for sentinel in &sentinels {
+        assert_eq!(sentinel.wait_for_switch_from(old), group.0[1].port);
+    }
+    wait_for_write(&group.0[1]);
+
+    fs::remove_file(disk.0.file("filler")).unwrap();
+    let monitor = format!("sentinel monitor {NAME} 127.0.0.1 {}", group.0[1].port);
+    wait_until(PATIENCE, || fs::read_to_string(&sentinels[0].options[0]).unwrap().contains(&monitor));
 }

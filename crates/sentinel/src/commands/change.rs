@@ -7,6 +7,7 @@ use crate::api::{ClientId, LogLevel, Reply};
 use crate::config::is_name;
 use crate::failover::Manual;
 use crate::instance::InstanceId;
+use crate::mutants::{Mutant, breaks};
 use crate::state::{Sentinel, Simulated};
 use alloc::format;
 use alloc::vec;
@@ -34,13 +35,13 @@ impl Sentinel {
         }
         let vote = self.vote(id, epoch, candidate);
         let reply = Self::vote_reply(down, vote.leader, vote.epoch);
-        // A vote that a crash could make us forget is none.
-        Ok(match self.epochs_are_saved() {
-            true => Outcome::Reply(reply),
-            false => {
-                Outcome::AfterSave { change: self.saving.last_epoch_change, saved: reply, failed: Self::no_vote(down) }
-            }
-        })
+        if self.may_show_epochs() {
+            return Ok(Outcome::Reply(reply));
+        }
+
+        // The vote waits for the disk, so that a crash cannot make us forget it. It is also given if the save fails.
+        let failed = if breaks(Mutant::VotesNeedDisk) { Self::no_vote(down) } else { reply.clone() };
+        Ok(Outcome::AfterSave { change: self.saving.last_epoch_change, saved: reply, failed })
     }
 
     fn primary_at(&self, host: &str, port: i64) -> Option<InstanceId> {

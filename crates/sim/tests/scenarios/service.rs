@@ -206,3 +206,27 @@ fn a_sentinel_that_is_cut_off_from_the_majority_confirms_no_primary() {
     }
     assert!(mutants::with(Mutant::ConfirmsAnyPrimary, || lost_beside_a_minority(1)) > 0);
 }
+
+/// The milliseconds from the primary's crash to a promotion, if one comes.
+fn time_to_promotion(seed: u64, do_disks_fail: bool) -> Option<u64> {
+    let mut world = written(Plan { seed, ..Plan::quiet(3, 3) });
+    for node in &mut world.nodes {
+        node.disk_fails = do_disks_fail;
+    }
+
+    let began = world.now;
+    world.crash_server(0, true);
+    world.run_for(15_000);
+    super::no_violations(&world);
+    when(&world, "+promoted-slave", "").map(|at| at - began)
+}
+
+#[test]
+fn sentinels_that_cannot_save_replace_a_dead_primary_as_fast_as_others() {
+    for seed in 1..=SEEDS {
+        let usual_ms = time_to_promotion(seed, false).unwrap();
+        let without_disk_ms = time_to_promotion(seed, true).unwrap();
+        assert!(without_disk_ms < usual_ms + 1000, "seed {seed}: {without_disk_ms} ms against {usual_ms}");
+    }
+    assert_eq!(mutants::with(Mutant::VotesNeedDisk, || time_to_promotion(1, true)), None);
+}

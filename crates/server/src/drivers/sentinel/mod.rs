@@ -59,7 +59,8 @@ pub struct Driver {
 /// Writes the configuration file, and returns the result as an event.
 fn saved(save: SaveId, file: &Path, dir: &Path, text: &[u8]) -> Event {
     let error = datafiles::files::replace_or_overwrite(file, text, dir).err();
-    Event::Saved { save, error: error.map(|e| format!("{}: {e}", file.display())) }
+    let error = error.map(|e| format!("{}: {e}.{}", file.display(), datafiles::files::cure(dir, &e)));
+    Event::Saved { save, error }
 }
 
 /// The current time on the state machine's clock.

@@ -13,7 +13,7 @@ use std::path::Path;
 /// Reads the `sentinel` lines of the file that the settings came from.
 ///
 /// # Errors
-/// A message for the operator: the file is missing, cannot be rewritten, or has an invalid line.
+/// A message for the operator: the file is missing, is not writable, or has an invalid line.
 pub fn read(config: &Config) -> Result<Box<Driver>, String> {
     let Some(file) = config.file.as_deref().map(Path::new) else {
         return Err("Sentinel needs a config file on disk, since it keeps what it learns there: \
@@ -26,12 +26,7 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
         let cure = files::cure(file, &e);
         format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there.{cure}")
     })?;
-    // A sentinel cannot vote without saving its file, so this tries a save instead of trusting the permissions.
-    let dir = std::path::Path::new(config.dir.get());
-    files::replace_or_overwrite(file, &text, dir).map_err(|e| {
-        let cure = files::cure(dir, &e);
-        format!("Sentinel config file {shown} cannot be replaced: {e}. Sentinel keeps its state there, and writes a new file first, beside it or in `dir`.{cure}")
-    })?;
+    let dir = Path::new(config.dir.get());
     let mut seed = [0; 8];
     fill_random(&mut seed);
     let password = config.requirepass.get();
