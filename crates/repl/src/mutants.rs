@@ -38,6 +38,8 @@ pub enum Mutant {
     SyncKeepsNothing,
     /// A primary is believed to have all of the history that it has left.
     SyncIgnoresFork,
+    /// The writes that a replica took as a primary do not count among the bytes that a full sync erases.
+    SkipIgnoresOwnWrites,
     /// An operator's `REPLICAOF` excuses all later full syncs.
     SyncConsentLasts,
     /// A server's replicas stay connected when its data is replaced.

@@ -51,6 +51,7 @@ impl Offer {
         for (own_id, own_end) in ends(history, offset) {
             for (offered_id, offered_end) in ends(&self.history, self.offset) {
                 if own_id == offered_id {
+                    let own_end = if breaks(Mutant::SkipIgnoresOwnWrites) { offset } else { own_end };
                     common = common.max(Some(own_end.min(offered_end)));
                 }
             }

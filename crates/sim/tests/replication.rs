@@ -11,7 +11,7 @@ const SEEDS: u64 = 100;
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
 
 /// Every rule that can be broken.
-const MUTANTS: [Mutant; 40] = [
+const MUTANTS: [Mutant; 41] = [
     Mutant::AskOneByteTooFar,
     Mutant::AdoptOneByteTooMuch,
     Mutant::SecondIdForEver,
@@ -28,6 +28,7 @@ const MUTANTS: [Mutant; 40] = [
     Mutant::OldDataIsServed,
     Mutant::SyncKeepsNothing,
     Mutant::SyncIgnoresFork,
+    Mutant::SkipIgnoresOwnWrites,
     Mutant::SyncConsentLasts,
     Mutant::ReplicasOutliveData,
     Mutant::ReplicasOutliveName,

@@ -147,6 +147,8 @@ pub const MULTI: &[u8] = b"*1\r\n$5\r\nMULTI\r\n";
 pub const EXEC: &[u8] = b"*1\r\n$4\r\nEXEC\r\n";
 /// How `W number filler` begins.
 const WRITE: &[u8] = b"*3\r\n$1\r\nW\r\n$4\r\n";
+/// A write without filler takes so many bytes of the stream.
+pub const WRITE_BYTES_MIN: u64 = (WRITE.len() + 4 + "\r\n$0\r\n\r\n".len()) as u64;
 /// How `PING number record` begins.
 const SHARED: &[u8] = b"*3\r\n$4\r\nPING\r\n$4\r\n";
 

@@ -113,13 +113,13 @@ impl World {
         let Some(member) = server.node.as_mut().map(DataNode::member_mut) else { return };
         let (is_empty, had) = (server.data == Data::EMPTY, member.position());
         let was_answering = !member.status(now.ms).loading.hides_data();
-        let Some(member::Reception { sync: begun, .. }) = member.begin_reception(now, attempt, is_empty) else {
+        let Some(begun) = member.begin_reception(now, attempt, is_empty) else {
             return;
         };
         let link = server.link.as_mut().expect("an attempt that is wanted has a connection");
         let conn = link.conn;
         let replaced = Replaced::new(server.data, server.unloaded, &begun, server.is_ordered);
-        let (input, old_data) = (begun.input, begun.old_data);
+        let repl::Reception { input, old_data, .. } = begun.sync;
         link.reader =
             Reader::Reception(Reception { input, old_data, replaced, whole: None, by_mark: false, heard: self.now });
         let comes = match member.link().map(repl::Link::state) {

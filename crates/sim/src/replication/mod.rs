@@ -41,7 +41,7 @@ mod stranger;
 mod world;
 
 pub use check::{Checker, Judged};
-pub use data::{Data, Tree};
+pub use data::{Data, Tree, WRITE_BYTES_MIN};
 pub(crate) use driver::take_sendable;
 pub use faults::{Disk, Fault, FaultKind};
 pub use phases::run;

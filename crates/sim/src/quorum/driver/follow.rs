@@ -143,7 +143,7 @@ impl Driver<'_> {
         };
         self.link_of(attempt).expect("the attempt is wanted").reader = Reader::Reception(begun.sync.old_data, now_ms);
         let old = if is_empty { Version::EMPTY } else { self.p.store.version };
-        let replaced = Replaced::new(old, None, &begun.sync, self.p.is_ordered);
+        let replaced = Replaced::new(old, None, &begun, self.p.is_ordered);
         self.link_of(attempt).expect("the attempt is wanted").replaced = (replaced, self.check.group_of(&self.p.store));
         self.check.counts.full_syncs += u64::from(self.p.store.record.is_some());
         self.reach(Moment::FullSync);
