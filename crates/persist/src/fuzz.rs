@@ -13,6 +13,8 @@ use base::listpack::{Elem, Listpack};
 use base::num::{I64_TEXT_MAX, format_i64, parse_f64};
 use base::stream::{Counters, Node, SavedGroup, SavedIdempotence, StreamFormat};
 
+use crate::disk;
+use crate::format::{AUX_SHARED, opcode};
 use crate::payload::{Payload, decode_functions, decode_value};
 use crate::reader::{Options, Reader};
 use crate::visitor::{KeyMeta, Visit, VisitError, Visitor};
@@ -24,6 +26,7 @@ use crate::writer::{SinkError, Writer, WriterOptions};
 /// The reader or the writer has a fault.
 pub fn fuzz_rdb(data: &[u8]) {
     read_as_payload(data);
+    judge_header(data);
     for checksum in [false, true] {
         let mut contents = Contents::default();
         let mut reader = Reader::new(data, Options { checksum, ..Options::default() });
@@ -46,6 +49,14 @@ pub fn fuzz_rdb(data: &[u8]) {
             );
         }
     }
+}
+
+/// A file gets strict permissions if its header begins with shared users, whatever follows them.
+fn judge_header(data: &[u8]) {
+    let _ = disk::Contents::of_snapshot(data);
+
+    let with_users = [b"REDIS0010", &[opcode::AUX, AUX_SHARED.len() as u8][..], AUX_SHARED, data].concat();
+    assert_eq!(disk::Contents::of_snapshot(&with_users[..]), disk::Contents::Data);
 }
 
 /// Reads the bytes as the body of a `DUMP` payload. Mutation alone would never get past a payload's checksum.
