@@ -101,3 +101,19 @@ fn a_hard_linked_copy_does_not_let_a_second_server_into_the_original() {
     assert!(!second.wait_for_end().success());
     second.expect_log("appendonly.aof.lock");
 }
+
+#[test]
+fn a_linked_lock_of_an_earlier_release_still_keeps_a_second_server_out() {
+    let mut original = appending(&[]);
+    original.ok(&["SET", "k", "1"]);
+    original.shutdown(&[]);
+    // Earlier releases left the lock empty, so nothing tells the original from the copy.
+    fs::write(original.folder.file("appendonlydir/appendonly.aof.lock"), "").unwrap();
+    let mut copy = on_linked_copy(&original);
+    original.restart();
+
+    copy.launch();
+
+    assert!(!copy.wait_for_end().success());
+    copy.expect_log("appendonly.aof.lock");
+}
