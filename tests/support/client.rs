@@ -106,21 +106,27 @@ impl Client {
     }
 
     /// Connects to a port of this machine, encrypted.
-    pub fn secure(port: u16, settings: &tls::ClientSettings) -> Result<Self, String> {
-        let socket = TcpStream::connect(("127.0.0.1", port)).map_err(|e| e.to_string())?;
+    pub fn secure(port: u16, settings: &tls::ClientSettings) -> io::Result<Self> {
+        let socket = TcpStream::connect(("127.0.0.1", port))?;
         Self::secure_over(socket, settings, REPLY_LIMIT)
     }
 
     /// The same over a connection that was made elsewhere. `limit` bounds the handshake too.
-    pub fn secure_over(socket: TcpStream, settings: &tls::ClientSettings, limit: Duration) -> Result<Self, String> {
+    pub fn secure_over(socket: TcpStream, settings: &tls::ClientSettings, limit: Duration) -> io::Result<Self> {
         socket.set_nodelay(true).unwrap();
         socket.set_read_timeout(Some(limit)).unwrap();
         socket.set_write_timeout(Some(limit)).unwrap();
         Ok(Self {
-            socket: Socket::Tls(Box::new(settings.connect(socket).map_err(|error| error.to_string())?)),
+            socket: Socket::Tls(Box::new(settings.connect(socket).map_err(io::Error::other)?)),
             input: Vec::new(),
             at: 0,
         })
+    }
+
+    /// Logs in. A refusal is an error of the kind `PermissionDenied`, with the server's reply.
+    pub fn logged_in(mut self, user: &str, password: &str) -> io::Result<Self> {
+        let reply = text(&self.try_call(&["AUTH", user, password])?);
+        if reply == "OK" { Ok(self) } else { Err(io::Error::new(io::ErrorKind::PermissionDenied, reply)) }
     }
 
     /// Connects to a Unix socket.

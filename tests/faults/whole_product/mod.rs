@@ -103,7 +103,7 @@ fn try_deleted_user(site: &Site, is_over: &AtomicBool, refusals: &AtomicUsize) {
     for host in site::MACHINE_HOSTS.cycle().take_while(|_| !is_over.load(Relaxed)) {
         match site.log_in(host, site::APP_PORT, LEAVER) {
             Ok(_) => panic!("the deleted user has logged in at {}", ip(host)),
-            Err(why) => refusals.fetch_add(usize::from(why.starts_with("WRONGPASS")), Relaxed),
+            Err(why) => refusals.fetch_add(usize::from(why.to_string().starts_with("WRONGPASS")), Relaxed),
         };
         std::thread::sleep(Duration::from_millis(50));
     }

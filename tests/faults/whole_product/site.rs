@@ -6,6 +6,7 @@ use crate::support::admission::admit;
 use crate::support::waiting::{SILENCE_LIMIT, is_late};
 use crate::support::{Client, Folder, Killed, client, have, missing, program};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::process::{Child, Command, Stdio};
@@ -227,14 +228,14 @@ impl Site {
     }
 
     /// Logs in from the server's own host, which no cut concerns. A slow server makes it fail, so it is for the condition of a wait.
-    pub fn log_in(&self, host: usize, port: u16, login: (&str, &str)) -> Result<Client, String> {
-        let socket = self.net.connect(host, port).map_err(|error| error.to_string())?;
+    pub fn log_in(&self, host: usize, port: u16, login: (&str, &str)) -> io::Result<Client> {
+        let socket = self.net.connect(host, port)?;
         let client = log_in(socket, &self.trust(), login, ATTEMPT_LIMIT)?;
         client.set_limit(10 * ATTEMPT_LIMIT);
         Ok(client)
     }
 
-    pub fn try_admin(&self, host: usize) -> Result<Client, String> {
+    pub fn try_admin(&self, host: usize) -> io::Result<Client> {
         self.log_in(host, PORT, ("admin", &self.secret("admin.password")))
     }
 
@@ -312,10 +313,8 @@ fn log_in(
     trust: &tls::ClientSettings,
     (user, password): (&str, &str),
     limit: Duration,
-) -> Result<Client, String> {
-    let mut client = Client::secure_over(socket, trust, limit)?;
-    let reply = client::text(&client.try_call(&["AUTH", user, password]).map_err(|error| error.to_string())?);
-    if reply == "OK" { Ok(client) } else { Err(reply) }
+) -> io::Result<Client> {
+    Client::secure_over(socket, trust, limit)?.logged_in(user, password)
 }
 
 impl Drop for Site {

@@ -11,12 +11,12 @@ use std::net::TcpStream;
 const FULL: &str = "ERR max number of clients reached";
 
 /// Connects until the server refuses. Returns the connections, and the refusal.
-fn leak(connect: impl Fn() -> Result<Client, String>) -> (Vec<Client>, String) {
+fn leak(connect: impl Fn() -> std::io::Result<Client>) -> (Vec<Client>, String) {
     let mut leaked = Vec::new();
     loop {
         match connect() {
             Ok(client) => leaked.push(client),
-            Err(refusal) => return (leaked, refusal),
+            Err(refusal) => return (leaked, refusal.to_string()),
         }
         assert!(leaked.len() < 500, "nothing limits the connections");
     }

@@ -17,7 +17,7 @@ fn start(product: Product, options: &[String], more: &[&str]) -> Server {
     Server::start(product, &words)
 }
 
-fn connect(port: u16, settings: &tls::ClientSettings) -> Result<Client, String> {
+fn connect(port: u16, settings: &tls::ClientSettings) -> std::io::Result<Client> {
     Client::secure(port, settings)
 }
 

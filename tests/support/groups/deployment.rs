@@ -292,19 +292,17 @@ impl<L: Layout> Deployment<L> {
     // Connections.
 
     /// A connection that is logged in as a user whose password the admin folder has.
-    pub(super) fn log_in(&self, address: SocketAddrV4, user: &str) -> Result<Client, String> {
-        let socket = TcpStream::connect(address).map_err(|error| error.to_string())?;
+    pub(super) fn log_in(&self, address: SocketAddrV4, user: &str) -> std::io::Result<Client> {
+        let socket = TcpStream::connect(address)?;
         let file = self.admin_file("ca.crt");
-        let mut client = if fs::exists(&file).unwrap() {
+        let client = if fs::exists(&file).unwrap() {
             let authority = tls::Authority { file, folder: String::new() };
             Client::secure_over(socket, &tls::ClientSettings { authority, ..Default::default() }, SILENCE_LIMIT)?
         } else {
             Client::over(socket)
         };
 
-        let reply = client.try_call(&["AUTH", user, &self.read(&format!("{user}.password"))]);
-        let reply = text(&reply.map_err(|error| error.to_string())?);
-        if reply == "OK" { Ok(client) } else { Err(reply) }
+        client.logged_in(user, &self.read(&format!("{user}.password")))
     }
 
     /// A server's reply to the operator, if it gives one.

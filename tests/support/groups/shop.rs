@@ -114,7 +114,7 @@ impl Shop {
     }
 
     /// A connection to a port, logged in as a user whose password the admin folder has.
-    pub fn connect(&self, port: u16, user: &str) -> Result<Client, String> {
+    pub fn connect(&self, port: u16, user: &str) -> std::io::Result<Client> {
         self.log_in(SocketAddrV4::new(Ipv4Addr::LOCALHOST, port), user)
     }
 
