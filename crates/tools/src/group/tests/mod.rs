@@ -6,4 +6,5 @@ mod progress;
 mod shards;
 mod shop;
 mod silence;
+mod slots;
 mod tend;

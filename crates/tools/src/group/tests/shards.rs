@@ -1,4 +1,4 @@
-//! The tables of the decisions about shards that need no cluster bus. tests/it/shards has the others.
+//! The tables of the decisions about shards that concern no slot. `slots.rs` has the others.
 
 use super::commands::{DB3_DOWN, SITES};
 use super::shop::{Shop, table};

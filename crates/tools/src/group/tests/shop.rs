@@ -3,12 +3,17 @@
 //! The group `shop` has the voters db1, db2 and db3, and db1 leads. A description changes that: it has parts such as
 //! `db2 down` or `db1 quorum_voters_up:2`, with semicolons between them, and `all` stands for every machine. A word is a field of `INFO`,
 //! an option such as `replica-votes:no`, or one of the abbreviations of [`expand`].
+//!
+//! A group with shards has one description for each, with `||` between them. The word `slots:0-99` gives a primary its
+//! slots, and the servers of a shard with the word `apart` have not met the others.
 
 use crate::group::decision::{Decision, Next, Replies, Request};
 use crate::group::words::name;
+use base::shard::ShardNumber;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Named, Picture, Tracker};
-use client::listing::Address;
+use client::listing::{Address, Line};
+use client::shard_line::ShardLine;
 use client::topology::{Answer, Crawl, Question, Standing, Topology};
 use client::{Admission, Cause, Failure, Refusal, Unreached};
 use resp::Value;
@@ -69,7 +74,7 @@ pub fn address(host: &str) -> Address {
 }
 
 pub struct Shop {
-    /// The fields and options of each machine.
+    /// The fields and options of each server, by its name.
     machines: BTreeMap<String, BTreeMap<String, String>>,
     /// The admin folder's file. It lists the first three machines.
     pub file: GroupFile,
@@ -77,6 +82,36 @@ pub struct Shop {
 
 impl Shop {
     pub fn new(description: &str) -> Self {
+        if description.contains("||") { Self::with_shards(description) } else { Self::without_shards(description) }
+    }
+
+    fn with_shards(description: &str) -> Self {
+        let mut shop = Self { machines: BTreeMap::new(), ..Self::without_shards("") };
+        for (number, description) in ShardNumber::all().zip(description.split("||")) {
+            let mut line = ShardLine::new(number, shop.file.machines.clone()).unwrap();
+            let id = format!("{:016}", number.get());
+            let port = line.addresses()[0].port.to_string();
+
+            for (host, mut fields) in Self::without_shards(description).machines {
+                let server = name(&address(&format!("{host}:{port}")));
+                for value in fields.values_mut() {
+                    *value = value.replace("6379", &port);
+                }
+                if fields["quorum_group"] == "g" {
+                    fields.insert("quorum_group".into(), id.clone());
+                }
+                let own = format!("cluster_enabled:1 group_shard:{number} group_machine:{server} run_id:{server}");
+                set_fields(&mut fields, &own);
+                shop.machines.insert(server, fields);
+            }
+
+            line.id = Some(id);
+            shop.file.set_shard(line);
+        }
+        shop
+    }
+
+    fn without_shards(description: &str) -> Self {
         let parts: Vec<(&str, &str)> = description.split(';').filter_map(|part| part.trim().split_once(' ')).collect();
         let hosts = ["db1", "db2", "db3"].into_iter().chain(parts.iter().map(|(host, _)| *host));
         let mut machines = BTreeMap::new();
@@ -125,7 +160,7 @@ impl Shop {
 
     /// The words `down`, `hidden` and `locked` stand for a closed port, a path that is closed only from here, and a wrong password.
     fn answer(&self, address: &Address) -> Result<Answer, Failure> {
-        let fields = self.machines.get(&address.host).filter(|fields| !fields.contains_key("down"));
+        let fields = self.machines.get(&name(address)).filter(|fields| !fields.contains_key("down"));
         let fields = fields.ok_or(Failure::Unreachable(Unreached::new(Cause::Closed, "refused")))?;
         if fields.contains_key("hidden") {
             return Err(Failure::Unreachable("timed out".into()));
@@ -133,7 +168,36 @@ impl Shop {
             return Err(Failure::LoginRefused);
         }
         let lines: Vec<String> = fields.iter().map(|(name, value)| format!("{name}:{value}")).collect();
-        Ok(Answer::new(&Value::Bulk(lines.join("\n").into()), Admission::ByPassword))
+        let mut answer = Answer::new(&Value::Bulk(lines.join("\n").into()), Admission::ByPassword);
+        if fields.contains_key("cluster_enabled") {
+            answer.add_cluster(&Value::Bulk(self.nodes_known_to(&name(address)).into()), &Value::Bulk("".into()));
+        }
+        Ok(answer)
+    }
+
+    /// A server's line in `CLUSTER NODES`, without the flag `myself`. A node's ID is its address.
+    fn node_line(&self, server: &str) -> String {
+        let fields = &self.machines[server];
+        let Address { host, port } = address(server);
+        let role = match fields["master_host"].as_str() {
+            "" => "master -".to_owned(),
+            primary => format!("slave {primary}:{port}"),
+        };
+        let slots = fields.get("slots").map_or(String::new(), |slots| slots.replace(',', " "));
+        format!("{host}:{port} {host}:{port}@{} {role} 0 0 1 connected {slots}", port + 10_000)
+    }
+
+    fn nodes_known_to(&self, server: &str) -> String {
+        let own = &self.machines[server];
+        let mut lines =
+            vec![self.node_line(server).replace(" master ", " myself,master ").replace(" slave ", " myself,slave ")];
+        for (other, fields) in self.machines.iter().filter(|(other, _)| *other != server) {
+            let are_apart = own.contains_key("apart") || fields.contains_key("apart");
+            if !are_apart || own["group_shard"] == fields["group_shard"] {
+                lines.push(self.node_line(other));
+            }
+        }
+        lines.join("\n")
     }
 
     pub fn topology(&self) -> Topology {
@@ -147,13 +211,17 @@ impl Shop {
         crawl.finish()
     }
 
+    /// The picture of the group, or of its last shard.
     pub fn picture(&self) -> Picture<'static> {
-        Tracker::new(Named::Folder(self.file.clone())).picture(self.topology()).unwrap()
+        Tracker::new(Named::all_in(&self.file).pop().unwrap()).picture(self.topology()).unwrap()
     }
 
     /// The field `preview` has the lines of `FORCE PREVIEW`, with `|` between them and `_` for a space.
+    /// The field `job` has the state and the message of a move of slots, in the same way. Each slot has one key.
     fn reply(&self, request: &Request) -> Result<Value, Failure> {
-        let (fields, bulk) = (&self.machines[&request.to.host], |text: &str| Value::Bulk(text.into()));
+        let server = name(&request.to);
+        let fields = &self.machines[&server];
+        let bulk = |text: &str| Value::Bulk(text.into());
         if fields.contains_key("no-rights") {
             return Err(Refusal::new(request.name, b"NOPERM no permissions to run this").into());
         }
@@ -170,6 +238,18 @@ impl Shop {
             "acl|list" => {
                 fields["users"].split(',').map(|user| bulk(&format!("user {user} on {}", passwords(user)))).collect()
             }
+            "cluster|nodes" => return Ok(bulk(&self.nodes_known_to(&server))),
+            "cluster|getslotmigrations" => Vec::from_iter(fields.get("job").map(|job| {
+                let job = job.replace('_', " ");
+                let (state, message) = job.split_once('|').unwrap_or((&job, ""));
+                Value::Array(["name", "j", "state", state, "message", message].map(bulk).into())
+            })),
+            "cluster|slot-stats" => {
+                let one_key = Value::Array(vec![bulk("key-count"), Value::Int(1)]);
+                let slots = Line::parse(&self.node_line(&server)).unwrap().slots;
+                slots.iter().map(|slot| Value::Array(vec![Value::Int(slot.into()), one_key.clone()])).collect()
+            }
+            "function|list" => Vec::new(),
             _ if last == "PREVIEW" => fields["preview"].replace('_', " ").split('|').map(bulk).collect(),
             _ => panic!("{request:?} changes the group, so it is no question"),
         }))
