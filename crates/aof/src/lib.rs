@@ -14,41 +14,25 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
-mod adoption;
-mod api;
-mod archive;
-mod cut_files;
-mod damage;
-mod directory;
-mod doubt;
-mod error;
-#[cfg(any(test, feature = "fuzz"))]
-pub mod fuzz;
-mod group_commit;
-mod jobs;
-mod manifest;
-mod reader;
-mod record;
+mod files;
+mod format;
 mod recovery;
-mod retention;
-mod rewrite;
-mod rollback;
-mod scrub;
-mod tail;
 mod writer;
 
-pub use adoption::{ReceivedFile, Unsuitable};
-pub use api::{Action, CommitSeq, Context, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict};
-pub use archive::Archive;
-pub use damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};
-pub use directory::{Directory, Location, finish_base};
-pub use doubt::Doubt;
-pub use error::{AofError, Damage, Operation};
-pub use group_commit::{GroupCommit, Writer};
-pub use manifest::{Entry, Manifest, ManifestFault};
-pub use reader::{Append, End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
-pub use record::{Position, crc32c, timestamp};
-pub use recovery::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
-pub use rollback::{Forks, Rollback};
-pub use scrub::Scrub;
+pub use files::directory::{Directory, Location, finish_base};
+pub use files::doubt::Doubt;
+pub use files::scrub::Scrub;
+pub use format::error::{AofError, Damage, Operation};
+#[cfg(any(test, feature = "fuzz"))]
+pub use format::fuzz;
+pub use format::manifest::{Entry, Manifest, ManifestFault};
+pub use format::reader::{Append, End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
+pub use format::record::{Position, crc32c, timestamp};
+pub use format::stream_index::Archive;
+pub use recovery::damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};
+pub use recovery::rollback::{Forks, Rollback};
+pub use recovery::start::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
 pub use writer::Aof;
+pub use writer::adoption::{ReceivedFile, Unsuitable};
+pub use writer::api::{Action, CommitSeq, Context, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict};
+pub use writer::group_commit::{GroupCommit, Writer};

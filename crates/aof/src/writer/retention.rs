@@ -2,7 +2,7 @@
 //!
 //! Those files are a convenience, and appending is not. So they are deleted before the disk fills.
 
-use crate::api::Settings;
+use crate::writer::api::Settings;
 
 /// The room that a disk keeps beyond a rewrite's base and the size of the old files, bytes. It covers the writes until those are deleted.
 const MARGIN_BYTES: u64 = 64 << 20;

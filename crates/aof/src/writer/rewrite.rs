@@ -7,9 +7,9 @@
 //! ```
 //! There is no rewrite buffer: what arrives meanwhile is appended once, to the file that follows the new base.
 
-use crate::api::{Action, Context, Increment, Keep, Work};
-use crate::error::AofError;
-use crate::tail::Tail;
+use crate::files::increment::Tail;
+use crate::format::error::AofError;
+use crate::writer::api::{Action, Context, Increment, Keep, Work};
 use crate::writer::{Aof, State};
 use persist::SinkError;
 use persist::disk::Handle;

@@ -3,10 +3,10 @@
 //! Commands reach the caller in batches, so that it can prefetch their keys. The reader looks ahead for a transaction's `EXEC` before it
 //! passes on the first command, so the caller never sees half a transaction. The buffer grows only with bytes that are in the file.
 
-use crate::archive::{Archive, STRETCH_BYTES};
-use crate::error::{AofError, Damage, Operation};
-use crate::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
-use crate::rollback::Forks;
+use crate::format::error::{AofError, Damage, Operation};
+use crate::format::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
+use crate::format::stream_index::{Archive, STRETCH_BYTES};
+use crate::recovery::rollback::Forks;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use repl::ReplicationId;
@@ -419,7 +419,7 @@ impl Reader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fuzz::{Commands, read_bytes};
+    use crate::format::fuzz::{Commands, read_bytes};
 
     /// Builds a file from lines: a command, or `@` for a mark that covers the commands since the last one.
     fn file(lines: &[&str]) -> Vec<u8> {
@@ -493,7 +493,7 @@ mod tests {
     #[test]
     fn no_bit_that_flips_after_loading_leaves_the_index() {
         let bytes = file(&["SET first 0123456789", "@", "SET other 0123456789", "@"]);
-        let (open, mut archive) = (crate::fuzz::file_of, Archive::default());
+        let (open, mut archive) = (crate::format::fuzz::file_of, Archive::default());
         read_file(&open(&bytes), "file".as_ref(), &mut Commands::default(), &mut archive).unwrap();
         let stretch = archive.stretches().next().unwrap();
         let stream = file(&["SET first 0123456789", "SET other 0123456789"]);

@@ -1,7 +1,7 @@
 //! The files `NAME.cut-N`, which keep the bytes that were cut off the end of the file `NAME`.
 
-use crate::directory::Directory;
-use crate::error::{AofError, Operation};
+use crate::files::directory::Directory;
+use crate::format::error::{AofError, Operation};
 use persist::disk::{Appender, Cursor, Disk, Mode, found, parent};
 use std::path::{Path, PathBuf};
 

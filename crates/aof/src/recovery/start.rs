@@ -5,18 +5,18 @@
 //!                    └─ none: load RDB ──► create ──┘
 //! ```
 
-use crate::api::Increment;
-use crate::archive::Archive;
-use crate::cut_files;
-use crate::damage::{self, Claim, ClaimedEnd, Marks};
-use crate::directory::Directory;
-use crate::doubt::{self, Doubt};
-use crate::error::{AofError, Damage, Operation};
-use crate::manifest::{Entry, Manifest};
-use crate::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
-use crate::record::{Position, unexpected};
-use crate::rollback::{self, Rollback};
-use crate::tail::Tail;
+use crate::files::cut_files;
+use crate::files::directory::Directory;
+use crate::files::doubt::{self, Doubt};
+use crate::files::increment::Tail;
+use crate::format::error::{AofError, Damage, Operation};
+use crate::format::manifest::{Entry, Manifest};
+use crate::format::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
+use crate::format::record::{Position, unexpected};
+use crate::format::stream_index::Archive;
+use crate::recovery::damage::{self, Claim, ClaimedEnd, Marks};
+use crate::recovery::rollback::{self, Rollback};
+use crate::writer::api::Increment;
 use persist::SinkError;
 use persist::disk::{Cursor, Disk, Handle, Mode, parent};
 use repl::mutants::{Mutant, breaks};

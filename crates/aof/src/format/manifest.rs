@@ -7,8 +7,8 @@
 //! ```
 //! The format and the error texts are those of Redis 7.2, which skips unknown pairs and lines that start with `#`.
 
-use crate::error::{AofError, Operation};
-use crate::record::{Position, number};
+use crate::format::error::{AofError, Operation};
+use crate::format::record::{Position, number};
 use base::text::quoted;
 use persist::Disk;
 use repl::ReplicationId;

@@ -1,8 +1,8 @@
 //! The incremental file that is being appended to. It turns a range of the log into records.
 
-use crate::archive::Archive;
-use crate::error::{AofError, Operation};
-use crate::record::{Checksum, Mark, NO_POSITION, Position, timestamp};
+use crate::format::error::{AofError, Operation};
+use crate::format::record::{Checksum, Mark, NO_POSITION, Position, timestamp};
+use crate::format::stream_index::Archive;
 use persist::disk::Handle;
 use repl::mutants::{Mutant, breaks};
 use repl::{Log, ReplicationId};

@@ -8,11 +8,11 @@
 //! The stream continues meanwhile, and the log keeps it until the new incremental file exists. The old files stay listed
 //! until the last step. If the file cannot be moved, a rewrite writes the base from memory.
 
-use crate::api::{Context, Work};
-use crate::error::AofError;
-use crate::record::Position;
-use crate::rewrite::Stage;
-use crate::tail::Tail;
+use crate::files::increment::Tail;
+use crate::format::error::AofError;
+use crate::format::record::Position;
+use crate::writer::api::{Context, Work};
+use crate::writer::rewrite::Stage;
 use crate::writer::{Aof, State, UNWRITTEN_BYTES_MAX};
 use persist::disk::Handle;
 use repl::mutants::{Mutant, breaks};

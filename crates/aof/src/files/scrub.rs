@@ -1,12 +1,12 @@
 //! A *scrub* reads a running member's files back from the disk, and compares them with their checksums. It finds damage while the data is
 //! still in memory, so that a rewrite can repair it.
 
-use crate::damage::{Marks, is_bad_sector};
-use crate::directory::Directory;
-use crate::error::{AofError, Damage, Operation};
-use crate::manifest::Manifest;
-use crate::reader::End;
-use crate::record::{Checksum, unexpected};
+use crate::files::directory::Directory;
+use crate::format::error::{AofError, Damage, Operation};
+use crate::format::manifest::Manifest;
+use crate::format::reader::End;
+use crate::format::record::{Checksum, unexpected};
+use crate::recovery::damage::{Marks, is_bad_sector};
 use crc_fast::{CrcAlgorithm, Digest};
 use persist::disk::{Disk, Handle, Mode};
 use std::io::{self, ErrorKind};

@@ -11,17 +11,24 @@
 //! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
 //! retried, because the kernel may have dropped the pages: only a new base ends the failure. Rewrites are in `rewrite.rs`.
 
-use crate::adoption::Adoptions;
-use crate::api::{Action, CommitSeq, Context, Done, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict, Work};
-use crate::archive::Archive;
-use crate::error::AofError;
-use crate::jobs::{HANG_MS, Jobs};
-use crate::record::Position;
-use crate::recovery::Opened;
-use crate::retention::Retention;
-use crate::rewrite::Rewrites;
-use crate::scrub::Schedule;
-use crate::tail::{Batch, Tail};
+pub(crate) mod adoption;
+pub(crate) mod api;
+pub(crate) mod group_commit;
+mod retention;
+mod rewrite;
+mod running;
+
+use crate::files::increment::{Batch, Tail};
+use crate::files::scrub::Schedule;
+use crate::format::error::AofError;
+use crate::format::record::Position;
+use crate::format::stream_index::Archive;
+use crate::recovery::start::Opened;
+use crate::writer::adoption::Adoptions;
+use crate::writer::api::{Action, CommitSeq, Context, Done, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict, Work};
+use crate::writer::retention::Retention;
+use crate::writer::rewrite::Rewrites;
+use crate::writer::running::{HANG_MS, Jobs};
 use repl::mutants::{Mutant, breaks};
 use repl::{AofReader, Level, Node};
 use std::collections::VecDeque;

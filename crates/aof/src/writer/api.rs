@@ -1,10 +1,10 @@
 //! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
 
-use crate::adoption::ReceivedFile;
-use crate::error::AofError;
-use crate::record::{Checksum, Position};
-use crate::scrub::Scrub;
-use crate::tail::{Tail, TailFile};
+use crate::files::increment::{Tail, TailFile};
+use crate::files::scrub::Scrub;
+use crate::format::error::AofError;
+use crate::format::record::{Checksum, Position};
+use crate::writer::adoption::ReceivedFile;
 use persist::disk::Handle;
 use std::path::PathBuf;
 

@@ -7,14 +7,14 @@
 //! The files shrink from their end, and after each step they end in a mark at or beyond the fork. So a power loss leaves
 //! data with a position, and no doubt. A fork inside an append needs a new mark, which comes with a copy of that file.
 
-use crate::archive::Archive;
-use crate::cut_files;
-use crate::damage::Marks;
-use crate::directory::Directory;
-use crate::error::{AofError, Operation};
-use crate::manifest::Entry;
-use crate::reader::{Append, End, LastMark, Preamble, Refusal, Replay, read_file};
-use crate::record::{Checksum, Mark, Position, unexpected};
+use crate::files::cut_files;
+use crate::files::directory::Directory;
+use crate::format::error::{AofError, Operation};
+use crate::format::manifest::Entry;
+use crate::format::reader::{Append, End, LastMark, Preamble, Refusal, Replay, read_file};
+use crate::format::record::{Checksum, Mark, Position, unexpected};
+use crate::format::stream_index::Archive;
+use crate::recovery::damage::Marks;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle, Mode};
 use repl::mutants::{Mutant, breaks};

@@ -1,6 +1,6 @@
 //! The entry point of the fuzz target `aof`: any bytes as a manifest, as a doubt, and as a file of commands and annotations.
 
-use crate::record::{self, Checksum, Record};
+use crate::format::record::{self, Checksum, Record};
 use crate::{AofError, Archive, End, Manifest, ManifestFault, Preamble, Refusal, Replay, Scan, read_file};
 use persist::RdbError;
 use persist::disk::{Cursor, File, Handle, Stat};
@@ -101,7 +101,7 @@ pub fn fuzz_aof(data: &[u8]) {
     let doubt = crate::Doubt::from_file(data);
     assert!(doubt == crate::Doubt::END || doubt.to_file().as_bytes() == data);
     for bytes in [data, &with_valid_marks(data)] {
-        let last = crate::damage::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");
+        let last = crate::recovery::damage::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");
         assert!(last.is_none_or(|last| bytes[..last.end as usize].ends_with(b"\r\n")));
         let (intact, commands) = match read_bytes(bytes) {
             Ok((scan, commands)) => (scan.intact, Some(commands)),

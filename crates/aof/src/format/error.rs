@@ -1,7 +1,7 @@
 //! What can go wrong with the files, each error with the file and the place.
 
-use crate::manifest::ManifestFault;
-use crate::reader::Refusal;
+use crate::format::manifest::ManifestFault;
+use crate::format::reader::Refusal;
 use base::private::Private;
 use base::text::quoted;
 use persist::RdbError;

@@ -5,14 +5,14 @@
 //! | ends in a torn or damaged append | it is cut back to its last mark, and the end is in doubt |
 //! | has a whole append after the damage, or another file is damaged | all files are set aside, and their last mark is remembered |
 
-use crate::archive::Archive;
-use crate::directory::Directory;
-use crate::doubt::{self, Doubt};
-use crate::error::{AofError, Damage, Operation};
-use crate::manifest::{Manifest, ManifestFault};
-use crate::reader::{Append, LastMark, Preamble, Refusal, Replay, Scan, read_file};
-use crate::record::{self, Checksum, MARK_END_BYTES, Record, unexpected};
-use crate::scrub::Scrub;
+use crate::files::directory::Directory;
+use crate::files::doubt::{self, Doubt};
+use crate::files::scrub::Scrub;
+use crate::format::error::{AofError, Damage, Operation};
+use crate::format::manifest::{Manifest, ManifestFault};
+use crate::format::reader::{Append, LastMark, Preamble, Refusal, Replay, Scan, read_file};
+use crate::format::record::{self, Checksum, MARK_END_BYTES, Record, unexpected};
+use crate::format::stream_index::Archive;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle, Mode};
 use std::io::{self, BufRead, BufReader, Read};

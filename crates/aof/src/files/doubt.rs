@@ -5,10 +5,10 @@
 //! ```
 //! Epoch and offset are those of the last mark of files that were set aside, or 0. Redis and earlier releases ignore the file.
 
-use crate::damage::is_bad_sector;
-use crate::directory::{Directory, Location};
-use crate::error::{AofError, Operation};
-use crate::record::crc32c;
+use crate::files::directory::{Directory, Location};
+use crate::format::error::{AofError, Operation};
+use crate::format::record::crc32c;
+use crate::recovery::damage::is_bad_sector;
 use persist::disk::{Cursor, Mode, found};
 use std::fmt;
 use std::io::Read;
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn the_file_of_a_released_build_is_read() {
-        let bytes = include_bytes!("../../../tests/fixtures/released/31c3f379/appendonly.aof.doubt");
+        let bytes = include_bytes!("../../../../tests/fixtures/released/31c3f379/appendonly.aof.doubt");
         assert_eq!(Doubt::from_file(bytes), Doubt { may_lack_end: false, last_mark: Some((7, 9120)) });
     }
 

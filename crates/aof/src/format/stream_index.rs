@@ -8,7 +8,7 @@
 //! The index has one entry for about 256 KiB of file. Reading a stretch keeps the bytes that its marks cover and drops the rest.
 //! Each entry has the checksum of the file before it, so that every mark in it can be verified.
 
-use crate::record::{self, Checksum, MARK_END_BYTES, Record};
+use crate::format::record::{self, Checksum, MARK_END_BYTES, Record};
 use persist::disk::{Disk, Handle, Mode};
 use repl::mutants::{Mutant, breaks};
 use std::collections::VecDeque;

@@ -9,15 +9,15 @@
 //! a file that it no longer needs is removed. Writers wait for `prepare`. Under `always` they do not wait for `install`, which then
 //! leaves the sync of incr.2 to the other [`Lane`].
 
-use crate::adoption::ReceivedFile;
-use crate::api::{Done, Increment, Job, Keep, Lane, Outcome, Work};
-use crate::cut_files;
-use crate::doubt;
-use crate::error::{AofError, Operation};
-use crate::manifest::{Entry, Manifest};
-use crate::record::{Checksum, Position};
-use crate::scrub::Scrub;
-use crate::tail::Tail;
+use crate::files::cut_files;
+use crate::files::doubt;
+use crate::files::increment::Tail;
+use crate::files::scrub::Scrub;
+use crate::format::error::{AofError, Operation};
+use crate::format::manifest::{Entry, Manifest};
+use crate::format::record::{Checksum, Position};
+use crate::writer::adoption::ReceivedFile;
+use crate::writer::api::{Done, Increment, Job, Keep, Lane, Outcome, Work};
 use persist::SinkError;
 use persist::disk::{Disk, Handle, Mode, found, parent};
 use repl::mutants::{Mutant, breaks};

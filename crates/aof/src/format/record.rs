@@ -12,7 +12,7 @@
 //! offset. Its checksum is the CRC-32C of the whole file before the checksum itself. Nobody derives an offset by counting: commands that
 //! no valid mark follows, because Redis appended them or a person edited the file, leave the position unknown.
 
-use crate::error::Damage;
+use crate::format::error::Damage;
 use base::num::{format_i64, parse_i64};
 use crc_fast::{CrcAlgorithm, Digest};
 use repl::{OFFSET_MAX, ReplicationId};
