@@ -7,7 +7,7 @@
 //!                       Directory ── syncs, renames ──► appendonly.aof.manifest ───┘
 //! ```
 //! [`Aof`] decides when to write, sync and rewrite, and which replies may leave. It runs on the event loop and never waits for a sync:
-//! everything slow is a [`Job`] that the driver hands to [`Directory::run`] on another thread. [`recover`] reads the files back.
+//! everything slow is a [`Job`] that the driver runs on another thread. [`recover`] reads the files back.
 //!
 //! The crate owns no thread or clock, knows no keyspace, and reaches files only through [`persist::Disk`]. `docs/durability.md` lists the
 //! promises; `crates/sim/src/durability` checks them.
@@ -16,23 +16,27 @@
 
 mod files;
 mod format;
+mod jobs;
 mod recovery;
 mod writer;
 
-pub use files::directory::{Directory, Location, finish_base};
-pub use files::doubt::Doubt;
+pub use files::directory::{Directory, Found, ReceivedFile, finish_base};
+pub use files::location::Location;
 pub use files::scrub::Scrub;
-pub use format::error::{AofError, Damage, Operation};
+pub use format::doubt::Doubt;
+pub use format::error::{AofError, Damage, ManifestFault, Operation, Refusal};
 #[cfg(any(test, feature = "fuzz"))]
 pub use format::fuzz;
-pub use format::manifest::{Entry, Manifest, ManifestFault};
-pub use format::reader::{Append, End, Preamble, Refusal, Replay, Scan, has_preamble, read_file};
+pub use format::manifest::{Entry, Manifest};
+pub use format::marks::verify_marks;
+pub use format::reader::{Append, End, Forks, Preamble, Replay, Scan, has_preamble, read_file};
 pub use format::record::{Position, crc32c, timestamp};
 pub use format::stream_index::Archive;
-pub use recovery::damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside, verify_marks};
-pub use recovery::rollback::{Forks, Rollback};
-pub use recovery::start::{Cut, Found, Opened, RecoverOptions, create, cut, open_listed, recover};
+pub use jobs::{Job, Lane, Outcome};
+pub use recovery::damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside};
+pub use recovery::rollback::Rollback;
+pub use recovery::start::{Cut, Opened, RecoverOptions, create, cut, open_listed, recover};
 pub use writer::Aof;
-pub use writer::adoption::{ReceivedFile, Unsuitable};
-pub use writer::api::{Action, CommitSeq, Context, Fsync, Job, Lane, Outcome, Settings, Stats, Verdict};
+pub use writer::adoption::Unsuitable;
+pub use writer::api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Verdict};
 pub use writer::group_commit::{GroupCommit, Writer};

@@ -73,7 +73,7 @@ impl AofFiles {
             None => self.attach(),
         };
         let is_sync = job.is_sync();
-        Some((directory.run(job), is_sync))
+        Some((job.run(directory), is_sync))
     }
 
     /// Writes the base that is due.

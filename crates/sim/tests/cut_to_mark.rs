@@ -108,7 +108,7 @@ impl Voter {
             match action {
                 Action::Run(job) => match &mut self.held {
                     Some(held) if job.lane() == Lane::Background => held.push(job),
-                    Some(_) | None => self.aof.job_done(self.directory.run(job), &context),
+                    Some(_) | None => self.aof.job_done(job.run(&mut self.directory), &context),
                 },
                 Action::Snapshot { .. } => self.snapshot.clone_from(&self.data),
                 Action::WriteBase { rewrite, file } => {
@@ -296,7 +296,7 @@ fn writes_are_synced_while_a_new_base_is_installed_and_survive_a_crash_at_any_st
     assert!(voter.aof.is_rewriting());
     let [install] = <[Job; 1]>::try_from(voter.held.take().unwrap()).unwrap();
     voter.disk.take_images();
-    voter.aof.job_done(voter.directory.run(install), &Context::default());
+    voter.aof.job_done(install.run(&mut voter.directory), &Context::default());
     assert!(!voter.aof.is_rewriting());
     let images = voter.disk.take_images();
     assert!(images.len() > 3);

@@ -7,86 +7,19 @@
 //! ```
 //! Replacing the manifest is the only commit point. A file is durable before the manifest lists it, and the manifest is durable before
 //! a file that it no longer needs is removed. Writers wait for `prepare`. Under `always` they do not wait for `install`, which then
-//! leaves the sync of incr.2 to the other [`Lane`].
+//! leaves the sync of incr.2 to the other [`Lane`](crate::Lane).
 
-use crate::files::cut_files;
-use crate::files::doubt;
 use crate::files::increment::Tail;
-use crate::files::scrub::Scrub;
+use crate::files::location::Location;
 use crate::format::error::{AofError, Operation};
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::record::{Checksum, Position};
-use crate::writer::adoption::ReceivedFile;
-use crate::writer::api::{Done, Increment, Job, Keep, Lane, Outcome, Work};
 use persist::SinkError;
 use persist::disk::{Disk, Handle, Mode, found, parent};
 use repl::mutants::{Mutant, breaks};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// Where the files are.
-#[derive(Clone, Debug)]
-pub struct Location {
-    /// The directory: `appenddirname` inside `dir`.
-    pub dir: PathBuf,
-    /// The start of every file name: `appendfilename`.
-    pub stem: String,
-}
-
-impl Location {
-    /// Where Redis 6 and older keep their only file.
-    pub fn single_file(&self) -> PathBuf {
-        parent(&self.dir).join(&self.stem)
-    }
-
-    /// The path of the manifest.
-    pub fn manifest(&self) -> PathBuf {
-        self.dir.join(format!("{}.manifest", self.stem))
-    }
-
-    /// While this file exists, files without a manifest are leftovers of a first base, not data whose manifest was lost.
-    pub(crate) fn first_base_marker(&self) -> PathBuf {
-        self.dir.join(format!("temp-{}.first", self.stem))
-    }
-
-    fn next_manifest(&self) -> PathBuf {
-        self.dir.join(format!("temp-{}.manifest", self.stem))
-    }
-
-    fn lock_file(&self) -> PathBuf {
-        self.dir.join(format!("{}.lock", self.stem))
-    }
-
-    /// Keeps other servers and tools from changing the files until the handle is dropped. Unless the lock `is_required`, a file system
-    /// without locks is used unprotected.
-    ///
-    /// # Errors
-    /// If another process holds the lock, or the directory is not writable.
-    pub fn lock(&self, disk: &dyn Disk, is_required: bool) -> Result<Handle, AofError> {
-        let path = self.lock_file();
-        // A snapshot is never changed, so a hard-linked copy of the directory may keep sharing it.
-        let is_written = |name: &str| self.owns(name) && name.ends_with(".aof") || name == self.stem;
-        match disk.lock_directory(&path, &is_written) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(AofError::Locked(path)),
-            Err(error) if error.kind() == io::ErrorKind::Unsupported && is_required => {
-                Err(AofError::NoLocks(path, error))
-            }
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                disk.open(&path, Mode::Write).map_err(Operation::Open.on(&path))
-            }
-            result => result.map_err(Operation::Open.on(&path)),
-        }
-    }
-
-    /// Whether a server with this `appendfilename` could have created a base or incremental file with this name.
-    pub(crate) fn owns(&self, name: &str) -> bool {
-        let parts = name.strip_prefix(&self.stem).and_then(|rest| rest.strip_prefix('.')?.split_once('.'));
-        parts.is_some_and(|(seq, suffix)| {
-            seq.parse::<u64>().is_ok() && ["base.rdb", "base.aof", "incr.aof"].contains(&suffix)
-        })
-    }
-}
 
 /// Makes a new base durable. Its writer calls this, so that no write of a client waits for it.
 ///
@@ -97,6 +30,46 @@ pub fn finish_base(file: &Handle) -> Result<(), SinkError> {
         return Ok(());
     }
     file.sync().map_err(|error| SinkError::new(error.to_string()))
+}
+
+/// An append-only file that exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Found {
+    /// `appendonly` was off since it was written, and its new base was not finished.
+    pub is_outdated: bool,
+    /// When a listed file last changed.
+    pub last_write: Option<std::time::SystemTime>,
+}
+
+/// A file that holds exactly the data of a full sync. Its end need not be synced, but no sync of it may have failed.
+#[derive(Clone, Debug)]
+pub struct ReceivedFile {
+    /// Its temporary name.
+    pub path: PathBuf,
+    /// The open file.
+    pub file: Handle,
+    /// Whether it is RDB data, or commands.
+    pub is_rdb: bool,
+    /// The position that it states, and the stream's database there.
+    pub position: Option<(Position, usize)>,
+}
+
+/// What follows a new base.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Increment {
+    /// Nothing: `appendonly` is off.
+    None,
+    /// A file that also continues the old files, so the manifest lists it at once.
+    Continuing,
+    /// A file that does not continue the old files, so the manifest lists it only together with the new base.
+    AfterGap { was_off: bool },
+}
+
+/// The history files that stay.
+#[derive(Debug)]
+pub(crate) enum Keep {
+    All,
+    Only(Vec<PathBuf>),
 }
 
 /// A file that is open for writing. The manifest may not list it yet.
@@ -215,50 +188,72 @@ impl Directory {
         }
     }
 
-    /// Runs a job of [`Aof`](crate::Aof).
-    pub fn run(&mut self, job: Job) -> Outcome {
-        let result = match job.work {
-            Work::Sync(file) => file.sync().map(|()| Done::Synced),
-            Work::Verify(len) => self.verify().and_then(|()| self.verify_lengths(len)).map(|()| Done::Nothing),
-            Work::PlanScrub(len, checksum) => Ok(Done::Planned(Scrub::of(self, len, checksum))),
-            Work::EndDoubt => doubt::remove(self).map(|()| Done::Nothing),
-            Work::RemoveOldCuts => cut_files::remove_surplus(self).map(|()| Done::Nothing),
-            Work::Prepare { increment, rdb, position } => {
-                self.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
-            }
-            Work::Adopt { received, was_off } => {
-                let adopted = self.adopt(&received, was_off);
-                if adopted.is_err() {
-                    self.discard(received);
-                }
-                adopted.map(|tail| Done::Adopted { tail })
-            }
-            Work::Discard(received) => {
-                self.discard(received);
-                Ok(Done::Nothing)
-            }
-            Work::Install(keep) => {
-                let installed = self.install(job.lane);
-                let base_offset = self.manifest.base_offset();
-                installed.map(|base_bytes| Done::Installed {
-                    base_bytes,
-                    base_offset,
-                    cleanup: self.remove_history(&keep),
-                })
-            }
-            Work::Tidy(keep) => {
-                self.remove_unlisted();
-                self.remove_history(&keep).map(|()| Done::Nothing)
-            }
-            Work::Release => {
-                self.remove_unlisted();
-                self.increment = None;
-                self.lock = None;
-                Ok(Done::Nothing)
-            }
-        };
+    /// Attaches the directory, moves a single-file AOF of Redis 6 into it, and returns what it holds.
+    ///
+    /// # Errors
+    /// As [`Directory::attach`], and if files hold data but have no manifest.
+    pub fn find(&mut self) -> Result<Option<Found>, AofError> {
+        self.attach()?;
+        self.upgrade()?;
+        if self.manifest().is_empty() {
+            return self.refuse_unlisted().map(|()| None);
+        }
+        let written = self.manifest().files().filter_map(|entry| self.disk().stat(&self.path(entry)).ok());
+        Ok(Some(Found {
+            is_outdated: self.manifest().is_outdated,
+            last_write: written.map(|stat| stat.modified).max(),
+        }))
+    }
 
-        Outcome { lane: job.lane, result, removed: std::mem::take(&mut self.removed) }
+    /// The manifest is written before the file moves, so the next start can finish an interrupted upgrade.
+    fn upgrade(&mut self) -> Result<(), AofError> {
+        let location = self.location().clone();
+        let (old, new, upgraded) = (location.single_file(), location.dir.join(&location.stem), self.upgraded());
+        let is_due = self.manifest().is_empty() || *self.manifest() == upgraded;
+        let is_the_directory = old.file_name() == location.dir.file_name();
+        if !is_due || is_the_directory || !self.exists(&old)? || self.exists(&new)? {
+            return Ok(());
+        }
+        self.refuse_unlisted()?;
+        self.store(upgraded)?;
+        self.disk().rename(&old, &new).map_err(Operation::Rename.on(&old))?;
+        self.sync_dir(&location.dir)?;
+        self.sync_dir(parent(&location.dir))
+    }
+
+    fn upgraded(&self) -> Manifest {
+        let name = self.location().stem.clone();
+        Manifest { base: Some(Entry { name, seq: 1, position: None }), ..Manifest::default() }
+    }
+
+    /// Moves a single-file AOF back that [`Directory::find`] has just moved and that does not load: Redis 6 would start empty without it.
+    ///
+    /// # Errors
+    /// Those of the disk. The next start then finds the file in either place.
+    pub fn undo_upgrade(&self) -> Result<(), AofError> {
+        let location = self.location();
+        let (old, new, manifest) = (location.single_file(), location.dir.join(&location.stem), location.manifest());
+        if *self.manifest() != self.upgraded() || self.exists(&old)? {
+            return Ok(());
+        }
+        self.disk().rename(&new, &old).map_err(Operation::Rename.on(&new))?;
+        self.sync_dir(parent(&location.dir))?;
+        self.sync_dir(&location.dir)?;
+        self.disk().remove(&manifest).map_err(Operation::Remove.on(&manifest))
+    }
+
+    fn refuse_unlisted(&self) -> Result<(), AofError> {
+        let location = self.location();
+        if !self.manifest().is_empty() || self.exists(&location.first_base_marker())? {
+            return Ok(());
+        }
+        let names = self.disk().list(&location.dir).map_err(Operation::Read.on(&location.dir))?;
+        let ours =
+            names.iter().filter_map(|name| name.to_str()).filter(|name| location.owns(name) || *name == location.stem);
+        let mut paths = ours.map(|name| location.dir.join(name));
+        paths
+            .find(|path| self.disk().stat(path).is_ok_and(|stat| stat.len > 0))
+            .map_or(Ok(()), |path| Err(AofError::Unlisted(path)))
     }
 
     pub(crate) fn prepare(
@@ -296,7 +291,7 @@ impl Directory {
     }
 
     /// Prepares the files of a rewrite, and puts a received file in the place of the empty base.
-    fn adopt(&mut self, received: &ReceivedFile, was_off: bool) -> Result<Option<Tail>, AofError> {
+    pub(crate) fn adopt(&mut self, received: &ReceivedFile, was_off: bool) -> Result<Option<Tail>, AofError> {
         if !breaks(Mutant::AofAdoptsUnsynced) {
             received.file.sync().map_err(Operation::Sync.on(&received.path))?;
         }
@@ -312,7 +307,7 @@ impl Directory {
     }
 
     /// If the file cannot be removed, the next start removes it with the other temporary snapshots.
-    fn discard(&mut self, received: ReceivedFile) {
+    pub(crate) fn discard(&mut self, received: ReceivedFile) {
         if self.check_name(&received.file, &received.path).is_ok() {
             let _ = self.disk.remove(&received.path);
         }
@@ -343,19 +338,19 @@ impl Directory {
         tail
     }
 
-    /// Makes the new base current, after [`finish_base`], and returns its size in bytes.
-    pub(crate) fn install(&mut self, lane: Lane) -> Result<u64, AofError> {
+    /// Makes the new base current, after [`finish_base`], and returns its size in bytes. With `is_beside_syncs`, the
+    /// other lane is syncing the incremental file.
+    pub(crate) fn install(&mut self, is_beside_syncs: bool) -> Result<u64, AofError> {
         let base = self.base.clone().expect("a rewrite is prepared before it is installed");
         for open in self.increment.iter().chain([&base]) {
             self.check_name(&open.file, &self.path(&open.entry))?;
         }
-        match lane {
-            Lane::Commit => self.sync(&self.increment)?,
-            // The other lane syncs that file. Of two syncs at once, the kernel might report an error to the wrong one.
-            Lane::Background => assert!(
-                self.increment.as_ref().is_some_and(|open| self.manifest.lists(&open.entry.name)),
-                "the old and the new manifest lead to the same data"
-            ),
+        if is_beside_syncs {
+            // Of two syncs at once, the kernel might report an error to the wrong one.
+            let is_listed = self.increment.as_ref().is_some_and(|open| self.manifest.lists(&open.entry.name));
+            assert!(is_listed, "the old and the new manifest lead to the same data");
+        } else {
+            self.sync(&self.increment)?;
         }
 
         let bytes = base.file.stat().map_err(Operation::Read.on(&self.path(&base.entry)))?.len;
@@ -376,7 +371,7 @@ impl Directory {
         Ok(bytes)
     }
 
-    fn remove_history(&mut self, keep: &Keep) -> Result<(), AofError> {
+    pub(crate) fn remove_history(&mut self, keep: &Keep) -> Result<(), AofError> {
         let Keep::Only(kept) = keep else { return Ok(()) };
         if self.lock.is_none() {
             return Ok(());
@@ -407,7 +402,7 @@ impl Directory {
     }
 
     /// Removes what an abandoned rewrite left. A file that cannot be removed is replaced by the next rewrite.
-    fn remove_unlisted(&mut self) {
+    pub(crate) fn remove_unlisted(&mut self) {
         let increment = self.increment.take_if(|open| !self.manifest.lists(&open.entry.name));
         for OpenFile { entry, file } in self.base.take().into_iter().chain(increment) {
             let path = self.path(&entry);
@@ -416,6 +411,18 @@ impl Directory {
             }
             self.removed.push(file);
         }
+    }
+
+    /// Removes what an abandoned rewrite left, and unlocks the directory.
+    pub(crate) fn release(&mut self) {
+        self.remove_unlisted();
+        self.increment = None;
+        self.lock = None;
+    }
+
+    /// The files that were unlinked since the last call.
+    pub(crate) fn take_removed(&mut self) -> Vec<Handle> {
+        std::mem::take(&mut self.removed)
     }
 
     /// Replaces the manifest. After an error from a sync, either version may be the durable one.
@@ -463,7 +470,7 @@ impl Directory {
     }
 
     /// Writes to an unlinked file succeed, so only a look at the names shows that the directory is gone.
-    fn verify(&self) -> Result<(), AofError> {
+    pub(crate) fn verify(&self) -> Result<(), AofError> {
         self.check_lock()?;
         for path in self.manifest.files().map(|entry| self.path(entry)).chain([self.location.manifest()]) {
             if !self.exists(&path)? {
@@ -475,7 +482,7 @@ impl Directory {
     }
 
     /// Notices that somebody emptied a file, as log rotation does. Appends since then have left a hole at its start.
-    fn verify_lengths(&self, len: u64) -> Result<(), AofError> {
+    pub(crate) fn verify_lengths(&self, len: u64) -> Result<(), AofError> {
         if self.disk.stat(&self.location.manifest()).is_ok_and(|stat| stat.len == 0) {
             return Err(AofError::Gone(self.location.manifest()));
         }

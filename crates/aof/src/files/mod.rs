@@ -2,6 +2,7 @@
 
 pub(crate) mod cut_files;
 pub(crate) mod directory;
-pub(crate) mod doubt;
+pub(crate) mod doubt_file;
 pub(crate) mod increment;
+pub(crate) mod location;
 pub(crate) mod scrub;

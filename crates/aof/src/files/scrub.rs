@@ -2,11 +2,11 @@
 //! still in memory, so that a rewrite can repair it.
 
 use crate::files::directory::Directory;
-use crate::format::error::{AofError, Damage, Operation};
+use crate::format::error::{AofError, Damage, Operation, is_bad_sector};
 use crate::format::manifest::Manifest;
+use crate::format::marks::Marks;
 use crate::format::reader::End;
 use crate::format::record::{Checksum, unexpected};
-use crate::recovery::damage::{Marks, is_bad_sector};
 use crc_fast::{CrcAlgorithm, Digest};
 use persist::disk::{Disk, Handle, Mode};
 use std::io::{self, ErrorKind};
@@ -14,10 +14,6 @@ use std::path::{Path, PathBuf};
 
 /// The bytes of one read.
 const STEP_BYTES: u64 = 256 << 10;
-/// The shortest pause before a scrub, milliseconds.
-const PAUSE_MS_MIN: i64 = 10_000;
-/// The pause after a scrub is this many times as long as the scrub, which keeps the reads of a large file rare.
-const PAUSE_FACTOR: i64 = 9;
 
 /// What a file is compared with.
 #[derive(Clone, Copy, Debug)]
@@ -151,43 +147,4 @@ fn read_slowly(
         at += count;
     }
     Ok(())
-}
-
-/// When the next scrub begins.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum Schedule {
-    #[default]
-    Unplanned,
-    DueAt(i64),
-    /// It began at this time, after the rewrite with this number.
-    Running(i64, u64),
-}
-
-impl Schedule {
-    /// Whether a scrub begins now. `rewrite` is the number of the last rewrite.
-    pub(crate) fn begin(&mut self, now_ms: i64, rewrite: u64) -> bool {
-        match *self {
-            Self::Unplanned => *self = Self::DueAt(now_ms + PAUSE_MS_MIN),
-            Self::DueAt(due_ms) if now_ms >= due_ms => {
-                *self = Self::Running(now_ms, rewrite);
-                return true;
-            }
-            Self::DueAt(_) | Self::Running(..) => {}
-        }
-        false
-    }
-
-    /// The scrub has ended. Returns whether it has read the present files.
-    pub(crate) fn end(&mut self, now_ms: i64, rewrite: u64) -> bool {
-        let Self::Running(began_ms, after) = *self else { return false };
-        *self = Self::DueAt(now_ms + (PAUSE_FACTOR * (now_ms - began_ms)).max(PAUSE_MS_MIN));
-        after == rewrite
-    }
-
-    /// Makes the next scrub due at once.
-    pub(crate) fn hurry(&mut self) {
-        if !matches!(self, Self::Running(..)) {
-            *self = Self::DueAt(i64::MIN);
-        }
-    }
 }

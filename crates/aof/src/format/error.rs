@@ -1,12 +1,13 @@
 //! What can go wrong with the files, each error with the file and the place.
 
-use crate::format::manifest::ManifestFault;
-use crate::format::reader::Refusal;
 use base::private::Private;
 use base::text::quoted;
 use persist::RdbError;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
+
+/// The error number of a sector that cannot be read.
+const EIO: i32 = 5;
 
 /// The disk operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,6 +31,56 @@ impl Operation {
     pub(crate) fn on(self, path: &Path) -> impl Fn(io::Error) -> AofError {
         move |error| AofError::Disk { operation: self, path: path.to_owned(), error }
     }
+}
+
+/// What is wrong with a line of a manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ManifestFault {
+    /// The manifest names no file to load.
+    Empty,
+    /// The line is longer than 1024 bytes or has no end.
+    LongLine,
+    /// The line is not `file NAME seq N type T`.
+    Format(Vec<u8>),
+    /// The name leads out of the directory.
+    Escapes(String),
+    /// An earlier line has the same name.
+    Doubled(String),
+    /// This file is a second base.
+    SecondBase(String),
+    /// This file's sequence number is not above the previous one.
+    OutOfOrder(String),
+    /// This file's type is not `b`, `i` or `h`.
+    UnknownType(String),
+    /// The manifest of a member of a commit quorum leaves a file out, or its files do not join.
+    Gap,
+}
+
+impl fmt::Display for ManifestFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Empty => f.write_str("Found an empty AOF manifest"),
+            Self::LongLine => f.write_str("The AOF manifest file contains too long line, or one without a line feed"),
+            Self::Format(line) => {
+                write!(f, "Invalid AOF manifest file format: expected `file NAME seq N type T`, got {}", quoted(line))
+            }
+            Self::Escapes(name) => write!(f, "File can't be a path, just a filename: {name:?}"),
+            Self::Doubled(name) => write!(f, "Found a file that is listed twice: {name:?}"),
+            Self::SecondBase(name) => write!(f, "Found duplicate base file information: {name:?}"),
+            Self::OutOfOrder(name) => write!(f, "Found a non-monotonic sequence number: {name:?}"),
+            Self::UnknownType(name) => write!(f, "Unknown AOF file type: {name:?}"),
+            Self::Gap => f.write_str("The listed files do not hold the whole history of this voter"),
+        }
+    }
+}
+
+/// Why a command cannot be replayed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// No command has this name.
+    UnknownCommand(Vec<u8>),
+    /// The command failed in a way that makes the rest of the file meaningless. The text is for the operator.
+    Failed(String),
 }
 
 /// What is wrong with the contents of a file.
@@ -192,3 +243,7 @@ impl fmt::Display for AofError {
 }
 
 impl std::error::Error for AofError {}
+
+pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(EIO)
+}

@@ -1,7 +1,11 @@
 //! The entry point of the fuzz target `aof`: any bytes as a manifest, as a doubt, and as a file of commands and annotations.
 
+use crate::format::doubt::Doubt;
+use crate::format::error::{AofError, ManifestFault, Refusal};
+use crate::format::manifest::Manifest;
+use crate::format::reader::{End, Preamble, Replay, Scan, read_file};
 use crate::format::record::{self, Checksum, Record};
-use crate::{AofError, Archive, End, Manifest, ManifestFault, Preamble, Refusal, Replay, Scan, read_file};
+use crate::format::stream_index::Archive;
 use persist::RdbError;
 use persist::disk::{Cursor, File, Handle, Stat};
 use resp::Args;
@@ -98,10 +102,10 @@ pub fn fuzz_aof(data: &[u8]) {
         },
         Err((_, fault)) => assert!(!fault.to_string().is_empty()),
     }
-    let doubt = crate::Doubt::from_file(data);
-    assert!(doubt == crate::Doubt::END || doubt.to_file().as_bytes() == data);
+    let doubt = Doubt::from_file(data);
+    assert!(doubt == Doubt::END || doubt.to_file().as_bytes() == data);
     for bytes in [data, &with_valid_marks(data)] {
-        let last = crate::recovery::damage::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");
+        let last = crate::format::marks::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");
         assert!(last.is_none_or(|last| bytes[..last.end as usize].ends_with(b"\r\n")));
         let (intact, commands) = match read_bytes(bytes) {
             Ok((scan, commands)) => (scan.intact, Some(commands)),

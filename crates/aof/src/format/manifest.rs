@@ -7,13 +7,11 @@
 //! ```
 //! The format and the error texts are those of Redis 7.2, which skips unknown pairs and lines that start with `#`.
 
-use crate::format::error::{AofError, Operation};
+use crate::format::error::{AofError, ManifestFault, Operation};
 use crate::format::record::{Position, number};
-use base::text::quoted;
 use persist::Disk;
 use repl::ReplicationId;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::path::Path;
 
 /// The longest line in bytes.
@@ -50,47 +48,6 @@ pub struct Manifest {
     pub history: Vec<Entry>,
     /// The server took writes without appending them, so the RDB file may be newer.
     pub is_outdated: bool,
-}
-
-/// What is wrong with a line of a manifest.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ManifestFault {
-    /// The manifest names no file to load.
-    Empty,
-    /// The line is longer than 1024 bytes or has no end.
-    LongLine,
-    /// The line is not `file NAME seq N type T`.
-    Format(Vec<u8>),
-    /// The name leads out of the directory.
-    Escapes(String),
-    /// An earlier line has the same name.
-    Doubled(String),
-    /// This file is a second base.
-    SecondBase(String),
-    /// This file's sequence number is not above the previous one.
-    OutOfOrder(String),
-    /// This file's type is not `b`, `i` or `h`.
-    UnknownType(String),
-    /// The manifest of a member of a commit quorum leaves a file out, or its files do not join.
-    Gap,
-}
-
-impl fmt::Display for ManifestFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("Found an empty AOF manifest"),
-            Self::LongLine => f.write_str("The AOF manifest file contains too long line, or one without a line feed"),
-            Self::Format(line) => {
-                write!(f, "Invalid AOF manifest file format: expected `file NAME seq N type T`, got {}", quoted(line))
-            }
-            Self::Escapes(name) => write!(f, "File can't be a path, just a filename: {name:?}"),
-            Self::Doubled(name) => write!(f, "Found a file that is listed twice: {name:?}"),
-            Self::SecondBase(name) => write!(f, "Found duplicate base file information: {name:?}"),
-            Self::OutOfOrder(name) => write!(f, "Found a non-monotonic sequence number: {name:?}"),
-            Self::UnknownType(name) => write!(f, "Unknown AOF file type: {name:?}"),
-            Self::Gap => f.write_str("The listed files do not hold the whole history of this voter"),
-        }
-    }
 }
 
 impl Manifest {

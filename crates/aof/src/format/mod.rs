@@ -1,9 +1,11 @@
 //! The bytes of the files: records and marks, the manifest, and the reader of one file. Nothing here changes a file.
 
+pub(crate) mod doubt;
 pub(crate) mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 pub(crate) mod manifest;
+pub(crate) mod marks;
 pub(crate) mod reader;
 pub(crate) mod record;
 pub(crate) mod stream_index;

@@ -3,10 +3,9 @@
 //! Commands reach the caller in batches, so that it can prefetch their keys. The reader looks ahead for a transaction's `EXEC` before it
 //! passes on the first command, so the caller never sees half a transaction. The buffer grows only with bytes that are in the file.
 
-use crate::format::error::{AofError, Damage, Operation};
+use crate::format::error::{AofError, Damage, Operation, Refusal};
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
 use crate::format::stream_index::{Archive, STRETCH_BYTES};
-use crate::recovery::rollback::Forks;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use repl::ReplicationId;
@@ -20,15 +19,6 @@ use std::path::Path;
 const READ_BYTES: usize = 256 << 10;
 /// The commands in a batch.
 const BATCH: usize = 64;
-
-/// Why a command cannot be replayed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// No command has this name.
-    UnknownCommand(Vec<u8>),
-    /// The command failed in a way that makes the rest of the file meaningless. The text is for the operator.
-    Failed(String),
-}
 
 /// What [`Replay::preamble`] found.
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +40,28 @@ pub struct Append {
     pub start: u64,
     /// The byte at which its mark ends.
     pub end: u64,
+}
+
+/// Where the files may have to be cut.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Forks {
+    /// Nothing is known.
+    #[default]
+    Unknown,
+    /// The data in these files leaves the group's stream here.
+    Own(Position),
+    /// The group's stream has left each of these histories at this offset. Only that of the files' last mark counts.
+    OfGroup(Vec<Position>),
+}
+
+impl Forks {
+    pub(crate) fn all(&self) -> &[Position] {
+        match self {
+            Self::Unknown => &[],
+            Self::Own(fork) => std::slice::from_ref(fork),
+            Self::OfGroup(forks) => forks,
+        }
+    }
 }
 
 /// Receives the contents of the files.

@@ -9,12 +9,12 @@
 
 use crate::files::cut_files;
 use crate::files::directory::Directory;
-use crate::format::error::{AofError, Operation};
+use crate::format::error::{AofError, Operation, Refusal};
 use crate::format::manifest::Entry;
-use crate::format::reader::{Append, End, LastMark, Preamble, Refusal, Replay, read_file};
+use crate::format::marks::Marks;
+use crate::format::reader::{Append, End, Forks, LastMark, Preamble, Replay, read_file};
 use crate::format::record::{Checksum, Mark, Position, unexpected};
 use crate::format::stream_index::Archive;
-use crate::recovery::damage::Marks;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle, Mode};
 use repl::mutants::{Mutant, breaks};
@@ -40,28 +40,6 @@ pub enum Rollback {
     },
     /// The files are whole, and still end beyond the fork.
     Failed(AofError),
-}
-
-/// Where the files may have to be cut.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Forks {
-    /// Nothing is known.
-    #[default]
-    Unknown,
-    /// The data in these files leaves the group's stream here.
-    Own(Position),
-    /// The group's stream has left each of these histories at this offset. Only that of the files' last mark counts.
-    OfGroup(Vec<Position>),
-}
-
-impl Forks {
-    fn all(&self) -> &[Position] {
-        match self {
-            Self::Unknown => &[],
-            Self::Own(fork) => std::slice::from_ref(fork),
-            Self::OfGroup(forks) => forks,
-        }
-    }
 }
 
 /// The first append that reaches a fork.

@@ -5,20 +5,20 @@
 //!                    └─ none: load RDB ──► create ──┘
 //! ```
 
-use crate::files::cut_files;
-use crate::files::directory::Directory;
-use crate::files::doubt::{self, Doubt};
+use crate::files::directory::{Directory, Increment, finish_base};
 use crate::files::increment::Tail;
+use crate::files::{cut_files, doubt_file};
+use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, Damage, Operation};
 use crate::format::manifest::{Entry, Manifest};
+use crate::format::marks::{Marks, last_whole_append};
 use crate::format::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
 use crate::format::record::{Position, unexpected};
 use crate::format::stream_index::Archive;
-use crate::recovery::damage::{self, Claim, ClaimedEnd, Marks};
+use crate::recovery::damage::{self, Claim, ClaimedEnd};
 use crate::recovery::rollback::{self, Rollback};
-use crate::writer::api::Increment;
 use persist::SinkError;
-use persist::disk::{Cursor, Disk, Handle, Mode, parent};
+use persist::disk::{Cursor, Disk, Handle, Mode};
 use repl::mutants::{Mutant, breaks};
 use std::path::{Path, PathBuf};
 
@@ -76,85 +76,6 @@ pub struct Opened {
     pub(crate) base_bytes: u64,
     /// The files do not join where the manifest says, so they prove no position until they are rewritten.
     pub(crate) is_disjointed: bool,
-}
-
-/// An append-only file that exists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Found {
-    /// `appendonly` was off since it was written, and its new base was not finished.
-    pub is_outdated: bool,
-    /// When a listed file last changed.
-    pub last_write: Option<std::time::SystemTime>,
-}
-
-impl Directory {
-    /// Attaches the directory, moves a single-file AOF of Redis 6 into it, and returns what it holds.
-    ///
-    /// # Errors
-    /// As [`Directory::attach`], and if files hold data but have no manifest.
-    pub fn find(&mut self) -> Result<Option<Found>, AofError> {
-        self.attach()?;
-        self.upgrade()?;
-        if self.manifest().is_empty() {
-            return self.refuse_unlisted().map(|()| None);
-        }
-        let written = self.manifest().files().filter_map(|entry| self.disk().stat(&self.path(entry)).ok());
-        Ok(Some(Found {
-            is_outdated: self.manifest().is_outdated,
-            last_write: written.map(|stat| stat.modified).max(),
-        }))
-    }
-
-    /// The manifest is written before the file moves, so the next start can finish an interrupted upgrade.
-    fn upgrade(&mut self) -> Result<(), AofError> {
-        let location = self.location().clone();
-        let (old, new, upgraded) = (location.single_file(), location.dir.join(&location.stem), self.upgraded());
-        let is_due = self.manifest().is_empty() || *self.manifest() == upgraded;
-        let is_the_directory = old.file_name() == location.dir.file_name();
-        if !is_due || is_the_directory || !self.exists(&old)? || self.exists(&new)? {
-            return Ok(());
-        }
-        self.refuse_unlisted()?;
-        self.store(upgraded)?;
-        self.disk().rename(&old, &new).map_err(Operation::Rename.on(&old))?;
-        self.sync_dir(&location.dir)?;
-        self.sync_dir(parent(&location.dir))
-    }
-
-    fn upgraded(&self) -> Manifest {
-        let name = self.location().stem.clone();
-        Manifest { base: Some(Entry { name, seq: 1, position: None }), ..Manifest::default() }
-    }
-
-    /// Moves a single-file AOF back that [`Directory::find`] has just moved and that does not load: Redis 6 would start empty without it.
-    ///
-    /// # Errors
-    /// Those of the disk. The next start then finds the file in either place.
-    pub fn undo_upgrade(&self) -> Result<(), AofError> {
-        let location = self.location();
-        let (old, new, manifest) = (location.single_file(), location.dir.join(&location.stem), location.manifest());
-        if *self.manifest() != self.upgraded() || self.exists(&old)? {
-            return Ok(());
-        }
-        self.disk().rename(&new, &old).map_err(Operation::Rename.on(&new))?;
-        self.sync_dir(parent(&location.dir))?;
-        self.sync_dir(&location.dir)?;
-        self.disk().remove(&manifest).map_err(Operation::Remove.on(&manifest))
-    }
-
-    fn refuse_unlisted(&self) -> Result<(), AofError> {
-        let location = self.location();
-        if !self.manifest().is_empty() || self.exists(&location.first_base_marker())? {
-            return Ok(());
-        }
-        let names = self.disk().list(&location.dir).map_err(Operation::Read.on(&location.dir))?;
-        let ours =
-            names.iter().filter_map(|name| name.to_str()).filter(|name| location.owns(name) || *name == location.stem);
-        let mut paths = ours.map(|name| location.dir.join(name));
-        paths
-            .find(|path| self.disk().stat(path).is_ok_and(|stat| stat.len > 0))
-            .map_or(Ok(()), |path| Err(AofError::Unlisted(path)))
-    }
 }
 
 /// Opens the files that a manifest lists, so that a missing one is reported before any time is spent on loading.
@@ -291,7 +212,7 @@ pub fn recover(
     }
     let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);
     if position.is_some_and(|(at, _)| at.offset < stored_offset) {
-        doubt::add(directory, Doubt::END)?;
+        doubt_file::add(directory, Doubt::END)?;
     }
     let backlog = read_backlog(directory.disk(), &mut archive, options.backlog_bytes).unwrap_or_default();
     Ok(Opened {
@@ -301,7 +222,7 @@ pub fn recover(
         rollback,
         has_old_cuts: !cut_files::surplus(directory).is_empty(),
         base_offset: directory.manifest().base_offset(),
-        doubt: doubt::read(directory)?,
+        doubt: doubt_file::read(directory)?,
         closed_bytes: bytes - tail.len(),
         base_bytes,
         tail,
@@ -322,7 +243,7 @@ fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: boo
         }
         (Ok(_), _) => return Ok(None),
         (Err(error @ AofError::Damaged { .. }), Some(len)) => {
-            let last = damage::last_whole_append(file).map_err(Operation::Read.on(path))?;
+            let last = last_whole_append(file).map_err(Operation::Read.on(path))?;
             if last.is_some_and(|last| last.end > len) {
                 return Err(error);
             }
@@ -330,7 +251,7 @@ fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: boo
         }
         (Err(error), _) => return Err(error),
     };
-    doubt::add(directory, Doubt::END)?;
+    doubt_file::add(directory, Doubt::END)?;
     Ok(Some(Cut { is_to_mark: true, ..cut(directory.disk(), path, len)? }))
 }
 
@@ -372,9 +293,8 @@ pub fn create(
     write_base: impl FnOnce(Handle) -> Result<(), SinkError>,
 ) -> Result<Opened, AofError> {
     let (base, tail) = directory.prepare(Increment::AfterGap { was_off: false }, rdb, None)?;
-    write_base(base.clone()).and_then(|()| crate::finish_base(&base)).map_err(AofError::Base)?;
-    let (closed_bytes, tail) =
-        (directory.install(crate::Lane::Commit)?, tail.expect("an incremental file was asked for"));
+    write_base(base.clone()).and_then(|()| finish_base(&base)).map_err(AofError::Base)?;
+    let (closed_bytes, tail) = (directory.install(false)?, tail.expect("an incremental file was asked for"));
     Ok(Opened {
         position: None,
         backlog: Vec::new(),
@@ -382,7 +302,7 @@ pub fn create(
         rollback: Rollback::None,
         has_old_cuts: !cut_files::surplus(directory).is_empty(),
         base_offset: 0,
-        doubt: doubt::read(directory)?,
+        doubt: doubt_file::read(directory)?,
         tail,
         archive: Archive::default(),
         closed_bytes,

@@ -8,30 +8,16 @@
 //! The stream continues meanwhile, and the log keeps it until the new incremental file exists. The old files stay listed
 //! until the last step. If the file cannot be moved, a rewrite writes the base from memory.
 
+use crate::files::directory::ReceivedFile;
 use crate::files::increment::Tail;
 use crate::format::error::AofError;
-use crate::format::record::Position;
-use crate::writer::api::{Context, Work};
+use crate::jobs::Work;
+use crate::writer::api::Context;
 use crate::writer::rewrite::Stage;
 use crate::writer::{Aof, State, UNWRITTEN_BYTES_MAX};
-use persist::disk::Handle;
 use repl::mutants::{Mutant, breaks};
 use repl::{Level, Node};
 use std::fmt;
-use std::path::PathBuf;
-
-/// A file that holds exactly the data of a full sync. Its end need not be synced, but no sync of it may have failed.
-#[derive(Clone, Debug)]
-pub struct ReceivedFile {
-    /// Its temporary name.
-    pub path: PathBuf,
-    /// The open file.
-    pub file: Handle,
-    /// Whether it is RDB data, or commands.
-    pub is_rdb: bool,
-    /// The position that it states, and the stream's database there.
-    pub position: Option<(Position, usize)>,
-}
 
 /// Why the file of a full sync cannot be the base: a rewrite would write something else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,12 +1,9 @@
 //! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
 
-use crate::files::increment::{Tail, TailFile};
 use crate::files::scrub::Scrub;
-use crate::format::error::AofError;
-use crate::format::record::{Checksum, Position};
-use crate::writer::adoption::ReceivedFile;
+use crate::format::record::Position;
+use crate::jobs::Job;
 use persist::disk::Handle;
-use std::path::PathBuf;
 
 /// When the file is synced: `appendfsync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -82,7 +79,7 @@ pub enum Verdict {
 /// What the driver must do, in order, before another command runs.
 #[derive(Debug)]
 pub enum Action {
-    /// Pass the job to [`Directory::run`](crate::Directory::run), and the outcome to [`Aof::job_done`](crate::Aof::job_done).
+    /// Call [`Job::run`], and pass the outcome to [`Aof::job_done`](crate::Aof::job_done).
     Run(Job),
     /// Take a snapshot for a new base. A primary's stream must select its database again before the next command.
     Snapshot {
@@ -106,121 +103,6 @@ pub enum Action {
     Close(Vec<Handle>),
     /// Write a line to the log.
     Log(repl::Level, String),
-}
-
-/// Where a [`Job`] runs. Each lane runs one job at a time, and the driver runs the two lanes side by side.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Lane {
-    /// Syncs of the incremental file, and the jobs that come between two of them. Under `always` writers wait for these.
-    Commit,
-    /// Changes of the manifest that no writer waits for. Meanwhile the other lane only syncs.
-    Background,
-}
-
-impl Lane {
-    /// Both lanes, in the order of their numbers.
-    pub const ALL: [Self; 2] = [Self::Commit, Self::Background];
-}
-
-/// Disk work that may block.
-#[derive(Debug)]
-pub struct Job {
-    pub(crate) work: Work,
-    pub(crate) lane: Lane,
-}
-
-impl Job {
-    /// Whether it is a plain sync of the incremental file.
-    pub fn is_sync(&self) -> bool {
-        matches!(self.work, Work::Sync(_))
-    }
-
-    /// Where it runs.
-    pub fn lane(&self) -> Lane {
-        self.lane
-    }
-
-    /// Runs a plain sync without the directory, which a job of the other lane may be using. Returns `None` for any other job.
-    pub fn sync(&self) -> Option<Outcome> {
-        let Work::Sync(file) = &self.work else { return None };
-        Some(Outcome { lane: self.lane, result: file.sync().map(|()| Done::Synced), removed: Vec::new() })
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum Work {
-    Sync(TailFile),
-    /// Check that the files are still in the directory, and that the incremental one still has this many bytes.
-    Verify(u64),
-    /// List the files for a scrub. The incremental one has this length and checksum.
-    PlanScrub(u64, Checksum),
-    /// Remove the stored [`Doubt`](crate::Doubt).
-    EndDoubt,
-    /// Remove all cut files but the newest few.
-    RemoveOldCuts,
-    /// Create the files of a rewrite.
-    Prepare {
-        increment: Increment,
-        rdb: bool,
-        position: Option<Position>,
-    },
-    /// As `Prepare` after a gap, with this file as the finished base. The file is removed if that fails.
-    Adopt {
-        received: ReceivedFile,
-        was_off: bool,
-    },
-    /// Remove a received file that is no longer wanted.
-    Discard(ReceivedFile),
-    /// Make the new base current, then remove the history that is not kept.
-    Install(Keep),
-    /// Remove the files of an abandoned rewrite and the history that is not kept.
-    Tidy(Keep),
-    /// Remove the files of an abandoned rewrite and unlock the directory.
-    Release,
-}
-
-/// What follows a new base.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Increment {
-    /// Nothing: `appendonly` is off.
-    None,
-    /// A file that also continues the old files, so the manifest lists it at once.
-    Continuing,
-    /// A file that does not continue the old files, so the manifest lists it only together with the new base.
-    AfterGap { was_off: bool },
-}
-
-/// The history files that stay.
-#[derive(Debug)]
-pub(crate) enum Keep {
-    All,
-    Only(Vec<PathBuf>),
-}
-
-/// How a [`Job`] ended.
-#[derive(Debug)]
-pub struct Outcome {
-    pub(crate) lane: Lane,
-    pub(crate) result: Result<Done, AofError>,
-    /// Files that the job unlinked.
-    pub(crate) removed: Vec<Handle>,
-}
-
-impl Outcome {
-    /// The outcome of a job whose thread could not start, or panicked.
-    pub fn lost(lane: Lane) -> Self {
-        Self { lane, result: Err(AofError::Thread), removed: Vec::new() }
-    }
-}
-
-#[derive(Debug)]
-pub(crate) enum Done {
-    Nothing,
-    Synced,
-    Planned(Scrub),
-    Prepared { base: Handle, tail: Option<Tail> },
-    Adopted { tail: Option<Tail> },
-    Installed { base_bytes: u64, base_offset: u64, cleanup: Result<(), AofError> },
 }
 
 /// Figures for `INFO`.

@@ -7,9 +7,11 @@
 //! ```
 //! There is no rewrite buffer: what arrives meanwhile is appended once, to the file that follows the new base.
 
+use crate::files::directory::{Increment, Keep};
 use crate::files::increment::Tail;
 use crate::format::error::AofError;
-use crate::writer::api::{Action, Context, Increment, Keep, Work};
+use crate::jobs::Work;
+use crate::writer::api::{Action, Context};
 use crate::writer::{Aof, State};
 use persist::SinkError;
 use persist::disk::Handle;

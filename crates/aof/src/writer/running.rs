@@ -1,7 +1,7 @@
 //! The jobs that are running: at most one in each [`Lane`].
 
+use crate::jobs::Lane;
 use crate::writer::Point;
-use crate::writer::api::Lane;
 
 /// A member's disk hangs when one job has run for this long, milliseconds. The longest job has six syncs.
 pub(crate) const HANG_MS: i64 = 10_000;

@@ -48,7 +48,7 @@ impl SharedDirectory {
         let began_ns = monotonic_ns();
         match job.sync() {
             Some(outcome) => Finished { outcome, sync_ns: Some(monotonic_ns().saturating_sub(began_ns)) },
-            None => Finished { outcome: self.lock().run(job), sync_ns: None },
+            None => Finished { outcome: job.run(&mut self.lock()), sync_ns: None },
         }
     }
 }
