@@ -1,7 +1,7 @@
 //! The work that may block, and its outcomes. The writer asks for a [`Job`], and the driver runs it on a thread.
 
-use crate::files::directory::{Directory, Increment, Keep, ReceivedFile};
-use crate::files::increment::{Tail, TailFile};
+use crate::files::directory::{Directory, Keep, NextIncrement, ReceivedFile};
+use crate::files::increment::{OpenIncrement, SyncHandle};
 use crate::files::scrub::Scrub;
 use crate::files::{cut_files, doubt_file};
 use crate::format::error::AofError;
@@ -56,15 +56,15 @@ impl Job {
             Work::PlanScrub(len, checksum) => Ok(Done::Planned(Scrub::of(directory, len, checksum))),
             Work::EndDoubt => doubt_file::remove(directory).map(|()| Done::Nothing),
             Work::RemoveOldCuts => cut_files::remove_surplus(directory).map(|()| Done::Nothing),
-            Work::Prepare { increment, rdb, position } => {
-                directory.prepare(increment, rdb, position).map(|(base, tail)| Done::Prepared { base, tail })
+            Work::Prepare { next, rdb, position } => {
+                directory.prepare(next, rdb, position).map(|(base, increment)| Done::Prepared { base, increment })
             }
             Work::Adopt { received, was_off } => {
                 let adopted = directory.adopt(&received, was_off);
                 if adopted.is_err() {
                     directory.discard(received);
                 }
-                adopted.map(|tail| Done::Adopted { tail })
+                adopted.map(|increment| Done::Adopted { increment })
             }
             Work::Discard(received) => {
                 directory.discard(received);
@@ -95,7 +95,7 @@ impl Job {
 
 #[derive(Debug)]
 pub(crate) enum Work {
-    Sync(TailFile),
+    Sync(SyncHandle),
     /// Check that the files are still in the directory, and that the incremental one still has this many bytes.
     Verify(u64),
     /// List the files for a scrub. The incremental one has this length and checksum.
@@ -106,7 +106,7 @@ pub(crate) enum Work {
     RemoveOldCuts,
     /// Create the files of a rewrite.
     Prepare {
-        increment: Increment,
+        next: NextIncrement,
         rdb: bool,
         position: Option<Position>,
     },
@@ -146,7 +146,7 @@ pub(crate) enum Done {
     Nothing,
     Synced,
     Planned(Scrub),
-    Prepared { base: Handle, tail: Option<Tail> },
-    Adopted { tail: Option<Tail> },
+    Prepared { base: Handle, increment: Option<OpenIncrement> },
+    Adopted { increment: Option<OpenIncrement> },
     Installed { base_bytes: u64, base_offset: u64, cleanup: Result<(), AofError> },
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!   repl::Node ─ log ─► Aof ── appends ───────────────► appendonly.aof.7.incr.aof ─┐
 //!                        │ Job  ▲ Outcome                                          │ recover,
-//!                        ▼      │                       appendonly.aof.7.base.rdb ─┤ Archive
+//!                        ▼      │                       appendonly.aof.7.base.rdb ─┤ StreamIndex
 //!                       Directory ── syncs, renames ──► appendonly.aof.manifest ───┘
 //! ```
 //! [`Aof`] decides when to write, sync and rewrite, and which replies may leave. It runs on the event loop and never waits for a sync:
@@ -31,7 +31,7 @@ pub use format::manifest::{Entry, Manifest};
 pub use format::marks::verify_marks;
 pub use format::reader::{Append, End, Forks, Preamble, Replay, Scan, has_preamble, read_file};
 pub use format::record::{Position, crc32c, timestamp};
-pub use format::stream_index::Archive;
+pub use format::stream_index::StreamIndex;
 pub use jobs::{Job, Lane, Outcome};
 pub use recovery::damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_aside};
 pub use recovery::rollback::Rollback;

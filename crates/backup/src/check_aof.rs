@@ -4,7 +4,7 @@
 //! beside the original. Limit: the data is built in memory.
 
 use crate::tool::{ServerOptions, ToolError, file_error, find_manifest, location_of, open, progress_of};
-use aof::{AofError, Archive, Damage, End, Manifest};
+use aof::{AofError, Damage, End, Manifest, StreamIndex};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Rebuild;
 use persist::disk::{Cursor, Handle, parent};
@@ -73,7 +73,7 @@ pub fn main(args: &[String]) -> ExitCode {
             } else if Some(index) == bases {
                 bar.suspend(|| println!("Start to check INCR files."));
             }
-            let scan = aof::read_file(file, path, &mut rebuild, &mut Archive::default());
+            let scan = aof::read_file(file, path, &mut rebuild, &mut StreamIndex::default());
             if rebuild.until_s.is_some_and(|until_s| rebuild.base_s > Some(until_s)) {
                 return Err(ToolError::TooEarly);
             }

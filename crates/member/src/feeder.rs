@@ -43,7 +43,7 @@ impl Feeder<'_> {
         len: usize,
         buf: &mut Vec<u8>,
     ) -> std::io::Result<usize> {
-        let read = self.aof.archive().read(disk, position, len, buf);
+        let read = self.aof.stream_index().read(disk, position, len, buf);
         if read.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidData) {
             self.aof.scrub_soon();
         }

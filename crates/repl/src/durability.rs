@@ -1,7 +1,7 @@
 //! The append-only file as a reader of the log.
 //!
 //! ```text
-//!   archived          first             released   unwritten      end
+//!   retained          first             released   unwritten      end
 //!      │ in AOF files   │ in the log        │          │            │
 //!      └────────────────┴───────────────────┴──────────┴────────────┘
 //!       a partial resync may start anywhere │ replicas get none of this yet
@@ -22,7 +22,7 @@ pub struct AofReader {
     /// Replicas are sent nothing from this offset on, except as [`Node::set_settled`] allows. `None` does not hold them back.
     pub released: Option<u64>,
     /// The files hold the stream from here to at least the start of the log.
-    pub archived: Option<u64>,
+    pub retained: Option<u64>,
 }
 
 impl Node {
@@ -71,12 +71,12 @@ impl Node {
 
     /// The lowest offset from which the log or the files have the stream.
     pub fn first_resumable(&self) -> u64 {
-        self.aof_reader().archived.unwrap_or(u64::MAX).min(self.log().first())
+        self.aof_reader().retained.unwrap_or(u64::MAX).min(self.log().first())
     }
 
     /// Answers `PSYNC id offset` from the log and the files.
     pub fn decide(&self, id: &[u8], offset: i64) -> Decision {
-        match self.aof_reader().archived.filter(|first| *first < self.log().first() && self.lineage.has_backlog()) {
+        match self.aof_reader().retained.filter(|first| *first < self.log().first() && self.lineage.has_backlog()) {
             Some(first) => self.history().decide(id, offset, Some((first, self.offset()))),
             None => self.lineage.decide(id, offset),
         }
@@ -144,7 +144,7 @@ mod tests {
             node.record(b"defg");
             node.contact_mut(REPLICA, "").is_member = is_member;
             node.set_settled(is_settled);
-            node.set_aof_reader(Some(AofReader { released: Some(101), unwritten: Some(103), archived: None }));
+            node.set_aof_reader(Some(AofReader { released: Some(101), unwritten: Some(103), retained: None }));
             assert_eq!(sent(&mut node), expected.as_bytes());
             assert_eq!(node.next_due(None, true), None);
         }
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_replica_that_is_served_from_files_is_not_cut_off_for_their_size() {
         let mut node = restarted(1 << 40, b"");
-        node.set_aof_reader(Some(AofReader { archived: Some(10), ..AofReader::default() }));
+        node.set_aof_reader(Some(AofReader { retained: Some(10), ..AofReader::default() }));
         assert!(matches!(node.decide(OLD, 10), Decision::FullResync(_)));
         assert!(matches!(node.psync(0, REPLICA, "::1", OLD, 11), Ok(PsyncAnswer::Continue(_))));
         node.begin_feeding(0, 0);

@@ -9,7 +9,7 @@
 //! a file that it no longer needs is removed. Writers wait for `prepare`. Under `always` they do not wait for `install`, which then
 //! leaves the sync of incr.2 to the other [`Lane`](crate::Lane).
 
-use crate::files::increment::Tail;
+use crate::files::increment::OpenIncrement;
 use crate::files::location::Location;
 use crate::format::error::{AofError, Operation};
 use crate::format::manifest::{Entry, Manifest};
@@ -56,7 +56,7 @@ pub struct ReceivedFile {
 
 /// What follows a new base.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Increment {
+pub(crate) enum NextIncrement {
     /// Nothing: `appendonly` is off.
     None,
     /// A file that also continues the old files, so the manifest lists it at once.
@@ -258,12 +258,12 @@ impl Directory {
 
     pub(crate) fn prepare(
         &mut self,
-        increment: Increment,
+        next: NextIncrement,
         rdb: bool,
         position: Option<Position>,
-    ) -> Result<(Handle, Option<Tail>), AofError> {
+    ) -> Result<(Handle, Option<OpenIncrement>), AofError> {
         self.remove_unlisted();
-        if increment == Increment::Continuing {
+        if next == NextIncrement::Continuing {
             self.verify()?;
             if !breaks(Mutant::AofRotateUnsynced) {
                 self.sync(&self.increment)?;
@@ -278,32 +278,32 @@ impl Directory {
                 self.create(&self.location.first_base_marker())?;
             }
             self.sync_dir(&self.location.dir)?;
-        } else if increment == (Increment::AfterGap { was_off: true }) {
+        } else if next == (NextIncrement::AfterGap { was_off: true }) {
             self.store(Manifest { is_outdated: true, ..self.manifest.clone() })?;
         }
 
         let base =
             self.create_after(self.manifest.base.as_ref(), if rdb { "base.rdb" } else { "base.aof" }, position)?;
         let file = self.base.insert(base).file.clone();
-        let is_listed = Self::is_listed_at_once(increment);
-        let tail = (increment != Increment::None).then(|| self.add_increment(is_listed, position)).transpose()?;
-        Ok((file, tail))
+        let is_listed = Self::is_listed_at_once(next);
+        let increment = (next != NextIncrement::None).then(|| self.add_increment(is_listed, position)).transpose()?;
+        Ok((file, increment))
     }
 
     /// Prepares the files of a rewrite, and puts a received file in the place of the empty base.
-    pub(crate) fn adopt(&mut self, received: &ReceivedFile, was_off: bool) -> Result<Option<Tail>, AofError> {
+    pub(crate) fn adopt(&mut self, received: &ReceivedFile, was_off: bool) -> Result<Option<OpenIncrement>, AofError> {
         if !breaks(Mutant::AofAdoptsUnsynced) {
             received.file.sync().map_err(Operation::Sync.on(&received.path))?;
         }
 
         let position = received.position.map(|(position, _)| position);
-        let (_, tail) = self.prepare(Increment::AfterGap { was_off }, received.is_rdb, position)?;
+        let (_, increment) = self.prepare(NextIncrement::AfterGap { was_off }, received.is_rdb, position)?;
         let entry = self.base.as_ref().expect("it was just created").entry.clone();
 
         self.check_name(&received.file, &received.path)?;
         self.disk.replace(&received.path, &self.path(&entry)).map_err(Operation::Rename.on(&received.path))?;
         self.base = Some(OpenFile { entry, file: received.file.clone() });
-        Ok(tail)
+        Ok(increment)
     }
 
     /// If the file cannot be removed, the next start removes it with the other temporary snapshots.
@@ -315,14 +315,18 @@ impl Directory {
     }
 
     /// The manifest lists a new incremental file before the new base only if that file continues the listed ones.
-    fn is_listed_at_once(increment: Increment) -> bool {
+    fn is_listed_at_once(next: NextIncrement) -> bool {
         if breaks(Mutant::AofListsAfterGap) {
             return true;
         }
-        increment == Increment::Continuing
+        next == NextIncrement::Continuing
     }
 
-    pub(crate) fn add_increment(&mut self, is_listed: bool, position: Option<Position>) -> Result<Tail, AofError> {
+    pub(crate) fn add_increment(
+        &mut self,
+        is_listed: bool,
+        position: Option<Position>,
+    ) -> Result<OpenIncrement, AofError> {
         let OpenFile { entry, file } = self.create_after(self.manifest.increments.last(), "incr.aof", position)?;
         if is_listed {
             let mut manifest = self.manifest.clone();
@@ -332,10 +336,10 @@ impl Directory {
         Ok(self.append_to(entry, file, 0, Checksum::default()))
     }
 
-    pub(crate) fn append_to(&mut self, entry: Entry, file: Handle, len: u64, checksum: Checksum) -> Tail {
-        let tail = Tail::new(file.clone(), self.path(&entry), len, checksum);
+    pub(crate) fn append_to(&mut self, entry: Entry, file: Handle, len: u64, checksum: Checksum) -> OpenIncrement {
+        let increment = OpenIncrement::new(file.clone(), self.path(&entry), len, checksum);
         self.increment = Some(OpenFile { entry, file });
-        tail
+        increment
     }
 
     /// Makes the new base current, after [`finish_base`], and returns its size in bytes. With `is_beside_syncs`, the

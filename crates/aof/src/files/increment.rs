@@ -2,7 +2,7 @@
 
 use crate::format::error::{AofError, Operation};
 use crate::format::record::{Checksum, Mark, NO_POSITION, Position, timestamp};
-use crate::format::stream_index::Archive;
+use crate::format::stream_index::StreamIndex;
 use persist::disk::Handle;
 use repl::mutants::{Mutant, breaks};
 use repl::{Log, ReplicationId};
@@ -42,12 +42,12 @@ pub(crate) struct Batch<'a> {
 
 /// The incremental file, for the thread that syncs it.
 #[derive(Debug)]
-pub(crate) struct TailFile {
+pub(crate) struct SyncHandle {
     file: Handle,
     path: Arc<Path>,
 }
 
-impl TailFile {
+impl SyncHandle {
     pub(crate) fn sync(&self) -> Result<(), AofError> {
         if breaks(Mutant::AofNoSync) {
             return Ok(());
@@ -57,7 +57,7 @@ impl TailFile {
 }
 
 #[derive(Debug)]
-pub(crate) struct Tail {
+pub(crate) struct OpenIncrement {
     file: Handle,
     path: Arc<Path>,
     end: End,
@@ -66,7 +66,7 @@ pub(crate) struct Tail {
     segments: Vec<(Range<u64>, Checksum, Range<u64>)>,
 }
 
-impl Tail {
+impl OpenIncrement {
     pub(crate) fn new(file: Handle, path: PathBuf, len: u64, checksum: Checksum) -> Self {
         Self {
             file,
@@ -77,8 +77,8 @@ impl Tail {
         }
     }
 
-    pub(crate) fn file(&self) -> TailFile {
-        TailFile { file: self.file.clone(), path: self.path.clone() }
+    pub(crate) fn file(&self) -> SyncHandle {
+        SyncHandle { file: self.file.clone(), path: self.path.clone() }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -103,7 +103,7 @@ impl Tail {
     }
 
     /// Appends all of the batch. On a full disk the file is left as it was, so the caller can retry.
-    pub(crate) fn append(&mut self, batch: &Batch, archive: &mut Archive) -> Result<(), AofError> {
+    pub(crate) fn append(&mut self, batch: &Batch, stream_index: &mut StreamIndex) -> Result<(), AofError> {
         let before = self.end;
         self.buffer.clear();
         self.segments.clear();
@@ -116,10 +116,10 @@ impl Tail {
         }
 
         for (bytes, before, offsets) in self.segments.drain(..) {
-            archive.add(&self.path, bytes, before, offsets);
+            stream_index.add(&self.path, bytes, before, offsets);
         }
         if batch.id.is_none() && before.marked.is_some() {
-            archive.clear();
+            stream_index.clear();
         }
         Ok(())
     }

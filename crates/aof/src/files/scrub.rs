@@ -23,7 +23,7 @@ enum Expected {
     /// The checksums in its marks.
     Marks,
     /// The file is being appended to. This many bytes of it have this checksum.
-    Tail(u64, Checksum),
+    Open(u64, Checksum),
 }
 
 /// The files of one scrub.
@@ -42,7 +42,7 @@ impl Scrub {
         let mut files = Vec::new();
         for entry in manifest.files() {
             if Some(entry) == manifest.increments.last() {
-                files.push((directory.path(entry), Expected::Tail(len, checksum)));
+                files.push((directory.path(entry), Expected::Open(len, checksum)));
             } else if entry.name.ends_with(".base.rdb") {
                 files.push((directory.path(entry), Expected::Rdb));
             } else if directory.location().owns(&entry.name) {
@@ -110,7 +110,7 @@ fn check(disk: &dyn Disk, path: &Path, expected: Expected, pace: &mut impl FnMut
             // With `rdbchecksum no` the checksum is 0, and only the opcode of the end can be checked.
             before_trailer == 0xff && [0, digest.finalize()].contains(&u64::from_le_bytes(trailer))
         }
-        Expected::Tail(len, checksum) => {
+        Expected::Open(len, checksum) => {
             let mut actual = Checksum::default();
             read_slowly(open, len, pace, |bytes| actual.add(bytes)).map_err(&failed)?;
             actual == checksum

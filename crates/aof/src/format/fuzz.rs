@@ -5,7 +5,7 @@ use crate::format::error::{AofError, ManifestFault, Refusal};
 use crate::format::manifest::Manifest;
 use crate::format::reader::{End, Preamble, Replay, Scan, read_file};
 use crate::format::record::{self, Checksum, Record};
-use crate::format::stream_index::Archive;
+use crate::format::stream_index::StreamIndex;
 use persist::RdbError;
 use persist::disk::{Cursor, File, Handle, Stat};
 use resp::Args;
@@ -67,9 +67,9 @@ pub(crate) fn file_of(bytes: &[u8]) -> Handle {
 
 pub(crate) fn read_bytes(bytes: &[u8]) -> Result<(Scan, Commands), AofError> {
     let file = file_of(bytes);
-    let (mut commands, mut archive) = (Commands::default(), Archive::default());
-    let scan = read_file(&file, "file".as_ref(), &mut commands, &mut archive)?;
-    for stretch in archive.stretches() {
+    let (mut commands, mut stream_index) = (Commands::default(), StreamIndex::default());
+    let scan = read_file(&file, "file".as_ref(), &mut commands, &mut stream_index)?;
+    for stretch in stream_index.stretches() {
         // A forged mark may point into a command: that must end in an error, not in a panic.
         let _ = stretch.read(&file);
     }

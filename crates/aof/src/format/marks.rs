@@ -3,7 +3,7 @@
 use crate::format::error::{AofError, Refusal};
 use crate::format::reader::{Append, LastMark, Preamble, Replay, Scan, read_file};
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Record, unexpected};
-use crate::format::stream_index::Archive;
+use crate::format::stream_index::StreamIndex;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use std::io::{self, BufRead, BufReader, Read};
@@ -36,7 +36,7 @@ impl Replay for Marks {
 impl Marks {
     /// Verifies a file of commands. Unlike a single server, a member takes a last mark that does not match for damage, and not for an edit.
     pub(crate) fn verify(&mut self, file: &Handle, path: &Path) -> Result<Scan, AofError> {
-        let scan = read_file(file, path, self, &mut Archive::default())?;
+        let scan = read_file(file, path, self, &mut StreamIndex::default())?;
         if scan.last_mark == LastMark::Invalid {
             let (intact, damage) =
                 (self.end.unwrap_or(0), unexpected("a position mark with the right checksum", b"#POS"));

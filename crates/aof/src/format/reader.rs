@@ -5,7 +5,7 @@
 
 use crate::format::error::{AofError, Damage, Operation, Refusal};
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
-use crate::format::stream_index::{Archive, STRETCH_BYTES};
+use crate::format::stream_index::{STRETCH_BYTES, StreamIndex};
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use repl::ReplicationId;
@@ -151,11 +151,16 @@ pub fn has_preamble(file: &Handle) -> bool {
     file.read_exact_at(&mut magic, 0).is_ok() && (magic.starts_with(b"REDIS") || magic == *b"VALKEY")
 }
 
-/// Replays a file and records in `archive` where it holds the replication stream.
+/// Replays a file and records in `stream_index` where it holds the replication stream.
 ///
 /// # Errors
 /// If the file is unreadable, or damaged in any other way than an incomplete end.
-pub fn read_file(file: &Handle, path: &Path, replay: &mut dyn Replay, archive: &mut Archive) -> Result<Scan, AofError> {
+pub fn read_file(
+    file: &Handle,
+    path: &Path,
+    replay: &mut dyn Replay,
+    stream_index: &mut StreamIndex,
+) -> Result<Scan, AofError> {
     let preamble =
         has_preamble(file).then(|| replay.preamble(Cursor::new(file.clone()))).transpose().map_err(|error| {
             AofError::Damaged {
@@ -180,7 +185,7 @@ pub fn read_file(file: &Handle, path: &Path, replay: &mut dyn Replay, archive: &
     let mut reader = Reader {
         path,
         replay,
-        archive,
+        stream_index,
         scan,
         db: 0,
         id: None,
@@ -231,7 +236,7 @@ fn len_without_zeros(file: &Handle, mut part: Range<u64>) -> io::Result<u64> {
 struct Reader<'a> {
     path: &'a Path,
     replay: &'a mut dyn Replay,
-    archive: &'a mut Archive,
+    stream_index: &'a mut StreamIndex,
     /// `scan.intact` is the place in the file where the buffer starts.
     scan: Scan,
     db: usize,
@@ -381,9 +386,9 @@ impl Reader<'_> {
         // A stretch must begin where the checksum is known. Before the first mark that can be gigabytes away.
         let (anchor, before) = std::mem::replace(&mut self.anchor, (place.end, self.scan.checksum));
         if follows_mark || start.saturating_sub(anchor) <= STRETCH_BYTES {
-            self.archive.add(self.path, anchor..place.end, before, mark.offset - mark.len..mark.offset);
+            self.stream_index.add(self.path, anchor..place.end, before, mark.offset - mark.len..mark.offset);
         } else {
-            self.archive.add(self.path, place.end..place.end, self.scan.checksum, mark.offset..mark.offset);
+            self.stream_index.add(self.path, place.end..place.end, self.scan.checksum, mark.offset..mark.offset);
         }
         Ok(())
     }
@@ -399,7 +404,7 @@ impl Reader<'_> {
         self.id = None;
         self.segment = None;
         self.scan.last_mark = last_mark;
-        self.archive.clear();
+        self.stream_index.clear();
     }
 
     /// Only the start of a valid record or transaction is a torn end.
@@ -505,9 +510,9 @@ mod tests {
     #[test]
     fn no_bit_that_flips_after_loading_leaves_the_index() {
         let bytes = file(&["SET first 0123456789", "@", "SET other 0123456789", "@"]);
-        let (open, mut archive) = (crate::format::fuzz::file_of, Archive::default());
-        read_file(&open(&bytes), "file".as_ref(), &mut Commands::default(), &mut archive).unwrap();
-        let stretch = archive.stretches().next().unwrap();
+        let (open, mut stream_index) = (crate::format::fuzz::file_of, StreamIndex::default());
+        read_file(&open(&bytes), "file".as_ref(), &mut Commands::default(), &mut stream_index).unwrap();
+        let stretch = stream_index.stretches().next().unwrap();
         let stream = file(&["SET first 0123456789", "SET other 0123456789"]);
         assert_eq!(stretch.read(&open(&bytes)).unwrap(), stream);
         for (at, bit) in (0..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {

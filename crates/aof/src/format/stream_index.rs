@@ -59,13 +59,13 @@ impl Stretch {
 
 /// An index of one gapless range of the stream.
 #[derive(Debug, Default)]
-pub struct Archive {
+pub struct StreamIndex {
     stretches: VecDeque<Stretch>,
     /// The first offset and the stream of the stretch that a reader is in the middle of.
     cache: (u64, Vec<u8>),
 }
 
-impl Archive {
+impl StreamIndex {
     /// These `bytes` of a file hold these `offsets` and their mark, and the file has the checksum `before` up to them. After a gap the
     /// index starts again.
     pub(crate) fn add(&mut self, path: &Path, bytes: Range<u64>, before: Checksum, offsets: Range<u64>) {

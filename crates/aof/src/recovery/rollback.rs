@@ -14,7 +14,7 @@ use crate::format::manifest::Entry;
 use crate::format::marks::Marks;
 use crate::format::reader::{Append, End, Forks, LastMark, Preamble, Replay, read_file};
 use crate::format::record::{Checksum, Mark, Position, unexpected};
-use crate::format::stream_index::Archive;
+use crate::format::stream_index::StreamIndex;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle, Mode};
 use repl::mutants::{Mutant, breaks};
@@ -133,7 +133,7 @@ fn find(directory: &Directory, forks: &Forks) -> Option<(Place, u64)> {
     for (index, entry) in directory.manifest().increments.iter().enumerate() {
         search.file = index;
         let file = open(directory, entry, Mode::Read).ok()?;
-        let scan = read_file(&file, &directory.path(entry), &mut search, &mut Archive::default()).ok()?;
+        let scan = read_file(&file, &directory.path(entry), &mut search, &mut StreamIndex::default()).ok()?;
         if matches!(scan.last_mark, LastMark::Void | LastMark::Invalid) {
             return None;
         }

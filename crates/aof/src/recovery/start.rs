@@ -5,8 +5,8 @@
 //!                    └─ none: load RDB ──► create ──┘
 //! ```
 
-use crate::files::directory::{Directory, Increment, finish_base};
-use crate::files::increment::Tail;
+use crate::files::directory::{Directory, NextIncrement, finish_base};
+use crate::files::increment::OpenIncrement;
 use crate::files::{cut_files, doubt_file};
 use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, Damage, Operation};
@@ -14,7 +14,7 @@ use crate::format::manifest::{Entry, Manifest};
 use crate::format::marks::{Marks, last_whole_append};
 use crate::format::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
 use crate::format::record::{Position, unexpected};
-use crate::format::stream_index::Archive;
+use crate::format::stream_index::StreamIndex;
 use crate::recovery::damage::{self, Claim, ClaimedEnd};
 use crate::recovery::rollback::{self, Rollback};
 use persist::SinkError;
@@ -68,9 +68,9 @@ pub struct Opened {
     pub(crate) has_old_cuts: bool,
     /// See [`Manifest::base_offset`].
     pub(crate) base_offset: u64,
-    pub(crate) tail: Tail,
-    pub(crate) archive: Archive,
-    /// The size of the files before the tail, bytes.
+    pub(crate) increment: OpenIncrement,
+    pub(crate) stream_index: StreamIndex,
+    /// The size of the files before the open file, bytes.
     pub(crate) closed_bytes: u64,
     /// The size of the base, bytes. Growth is measured from it, so that restarts do not postpone the automatic rewrite.
     pub(crate) base_bytes: u64,
@@ -120,7 +120,7 @@ pub fn recover(
 
     let mut manifest = directory.manifest().clone();
     let mut files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
-    let mut archive = if options.reads_history { index_history(directory) } else { Archive::default() };
+    let mut stream_index = if options.reads_history { index_history(directory) } else { StreamIndex::default() };
     let (mut position, mut joint, mut is_disjointed) = (None, None, false);
     let mut bytes = 0;
     let mut base_bytes = 0;
@@ -150,7 +150,7 @@ pub fn recover(
             // An empty file would pass for a base of no commands.
             return Err(AofError::Damaged { path: path.clone(), offset: 0, intact: 0, damage: Damage::Changed });
         }
-        let scan = read_file(file, path, replay, &mut archive)?;
+        let scan = read_file(file, path, replay, &mut stream_index)?;
         if scan.end != End::Whole {
             if !options.cuts_torn_end || index + 1 < files.len() {
                 return Err(AofError::Damaged {
@@ -195,7 +195,7 @@ pub fn recover(
     if manifest.is_outdated {
         directory.store(Manifest { is_outdated: false, ..manifest })?;
     }
-    let tail = match last {
+    let increment = match last {
         Some((entry, scan)) => {
             let path = directory.path(&entry);
             let file = directory.disk().open(&path, Mode::Write).map_err(Operation::Open.on(&path))?;
@@ -208,13 +208,13 @@ pub fn recover(
         if options.claim.is_some_and(|claim| claim.end == ClaimedEnd::Forgotten) {
             return Err(damage::gap_in_manifest(directory));
         }
-        archive.clear();
+        stream_index.clear();
     }
     let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);
     if position.is_some_and(|(at, _)| at.offset < stored_offset) {
         doubt_file::add(directory, Doubt::END)?;
     }
-    let backlog = read_backlog(directory.disk(), &mut archive, options.backlog_bytes).unwrap_or_default();
+    let backlog = read_backlog(directory.disk(), &mut stream_index, options.backlog_bytes).unwrap_or_default();
     Ok(Opened {
         position,
         backlog,
@@ -223,10 +223,10 @@ pub fn recover(
         has_old_cuts: !cut_files::surplus(directory).is_empty(),
         base_offset: directory.manifest().base_offset(),
         doubt: doubt_file::read(directory)?,
-        closed_bytes: bytes - tail.len(),
+        closed_bytes: bytes - increment.len(),
         base_bytes,
-        tail,
-        archive,
+        increment,
+        stream_index,
         is_disjointed,
     })
 }
@@ -255,18 +255,18 @@ fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: boo
     Ok(Some(Cut { is_to_mark: true, ..cut(directory.disk(), path, len)? }))
 }
 
-fn read_backlog(disk: &dyn Disk, archive: &mut Archive, bytes: u64) -> Option<Vec<u8>> {
-    let offsets = archive.offsets()?;
+fn read_backlog(disk: &dyn Disk, stream_index: &mut StreamIndex, bytes: u64) -> Option<Vec<u8>> {
+    let offsets = stream_index.offsets()?;
     let (mut backlog, mut at) = (Vec::new(), offsets.end.saturating_sub(bytes).max(offsets.start));
     while at < offsets.end {
-        at += archive.read(disk, at, usize::MAX, &mut backlog).ok()? as u64;
+        at += stream_index.read(disk, at, usize::MAX, &mut backlog).ok()? as u64;
     }
     Some(backlog)
 }
 
 /// Indexes the history files that lead up to the current ones without a gap. The others only cost a replica its partial resync.
-fn index_history(directory: &Directory) -> Archive {
-    let (manifest, mut archive) = (directory.manifest(), Archive::default());
+fn index_history(directory: &Directory) -> StreamIndex {
+    let (manifest, mut stream_index) = (directory.manifest(), StreamIndex::default());
     let history = manifest.history.iter().rev().filter(|entry| entry.is_increment());
     let entries: Vec<_> = history.chain(manifest.increments.first()).collect();
     for pair in entries.windows(2) {
@@ -275,12 +275,12 @@ fn index_history(directory: &Directory) -> Archive {
             .disk()
             .open(&path, Mode::Read)
             .ok()
-            .and_then(|file| read_file(&file, &path, &mut Marks::default(), &mut archive).ok());
+            .and_then(|file| read_file(&file, &path, &mut Marks::default(), &mut stream_index).ok());
         if !scan.is_some_and(|scan| matches!(scan.trail, Trail::Known(end, _) if Some(end) == pair[1].position)) {
-            archive.clear();
+            stream_index.clear();
         }
     }
-    archive
+    stream_index
 }
 
 /// Starts an append-only file with a base that `write_base` fills: RDB data if `rdb`, otherwise commands.
@@ -292,9 +292,9 @@ pub fn create(
     rdb: bool,
     write_base: impl FnOnce(Handle) -> Result<(), SinkError>,
 ) -> Result<Opened, AofError> {
-    let (base, tail) = directory.prepare(Increment::AfterGap { was_off: false }, rdb, None)?;
+    let (base, increment) = directory.prepare(NextIncrement::AfterGap { was_off: false }, rdb, None)?;
     write_base(base.clone()).and_then(|()| finish_base(&base)).map_err(AofError::Base)?;
-    let (closed_bytes, tail) = (directory.install(false)?, tail.expect("an incremental file was asked for"));
+    let (closed_bytes, increment) = (directory.install(false)?, increment.expect("an incremental file was asked for"));
     Ok(Opened {
         position: None,
         backlog: Vec::new(),
@@ -303,8 +303,8 @@ pub fn create(
         has_old_cuts: !cut_files::surplus(directory).is_empty(),
         base_offset: 0,
         doubt: doubt_file::read(directory)?,
-        tail,
-        archive: Archive::default(),
+        increment,
+        stream_index: StreamIndex::default(),
         closed_bytes,
         base_bytes: closed_bytes,
         is_disjointed: false,

@@ -9,7 +9,7 @@
 //! until the last step. If the file cannot be moved, a rewrite writes the base from memory.
 
 use crate::files::directory::ReceivedFile;
-use crate::files::increment::Tail;
+use crate::files::increment::OpenIncrement;
 use crate::format::error::AofError;
 use crate::jobs::Work;
 use crate::writer::api::Context;
@@ -90,7 +90,7 @@ impl Aof {
 
         self.observe(node, &mut Vec::new(), context);
         self.give_up_files_at_gap(node);
-        assert!(self.tail.is_none() && !self.rewrites.is_running(), "a full sync leaves a gap");
+        assert!(self.increment.is_none() && !self.rewrites.is_running(), "a full sync leaves a gap");
 
         self.skip_to_end();
         self.rewrites.begin(Stage::Received, context);
@@ -112,12 +112,12 @@ impl Aof {
         }
     }
 
-    pub(crate) fn adopted(&mut self, tail: Option<Tail>) {
+    pub(crate) fn adopted(&mut self, increment: Option<OpenIncrement>) {
         let Some(Stage::Adopting(db)) = self.rewrites.stage.replace(Stage::Written) else {
             panic!("only a received file is adopted")
         };
 
-        self.tail = tail;
+        self.increment = increment;
         self.select_database(db);
         self.log(Level::Notice, "The file of the full sync becomes the base of the append only file".into());
     }

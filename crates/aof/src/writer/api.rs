@@ -37,9 +37,9 @@ pub struct Settings {
     /// `aof-disable-auto-gc`.
     pub keeps_history: bool,
     /// How many bytes of the stream stay in files for partial resyncs; 0 without `repl-backlog-disk`.
-    pub archive_bytes: u64,
-    /// `repl-backlog-disk auto`: `archive_bytes` applies only while the server is in a commit quorum.
-    pub archives_only_in_quorum: bool,
+    pub backlog_disk_bytes: u64,
+    /// `repl-backlog-disk auto`: `backlog_disk_bytes` applies only while the server is in a commit quorum.
+    pub retains_only_in_quorum: bool,
 }
 
 /// The state of the server at a call.

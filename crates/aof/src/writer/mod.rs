@@ -19,10 +19,10 @@ mod rewrite;
 mod running;
 mod scrub_schedule;
 
-use crate::files::increment::{Batch, Tail};
+use crate::files::increment::{Batch, OpenIncrement};
 use crate::format::error::AofError;
 use crate::format::record::Position;
-use crate::format::stream_index::Archive;
+use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
 use crate::writer::adoption::Adoptions;
@@ -76,12 +76,12 @@ enum Leftover {
 pub struct Aof {
     pub(crate) settings: Settings,
     pub(crate) state: State,
-    pub(crate) tail: Option<Tail>,
-    pub(crate) archive: Archive,
+    pub(crate) increment: Option<OpenIncrement>,
+    pub(crate) stream_index: StreamIndex,
     pub(crate) retention: Retention,
     pub(crate) rewrites: Rewrites,
     pub(crate) adoptions: Adoptions,
-    /// The size of the files before the tail, bytes.
+    /// The size of the files before the open file, bytes.
     pub(crate) closed_bytes: u64,
     pub(crate) failure: Option<AofError>,
     pub(crate) stats: Stats,
@@ -131,14 +131,14 @@ impl Aof {
 
     /// Continues files that were just loaded. `node` has restored their position already.
     pub fn take_files(&mut self, opened: Opened, node: &mut Node, context: &Context) {
-        let Opened { mut tail, archive, closed_bytes, base_bytes, base_offset, is_disjointed, .. } = opened;
+        let Opened { mut increment, stream_index, closed_bytes, base_bytes, base_offset, is_disjointed, .. } = opened;
         node.set_aof_reader(Some(AofReader::default()));
-        tail.select_first(context.stream_db);
+        increment.select_first(context.stream_db);
 
         self.state = State::On;
         self.is_lent = false;
-        self.tail = Some(tail);
-        self.archive = archive;
+        self.increment = Some(increment);
+        self.stream_index = stream_index;
         self.closed_bytes = closed_bytes;
         self.base_offset = base_offset;
         self.stats.base_bytes = base_bytes;
@@ -256,7 +256,10 @@ impl Aof {
         self.register(node, context);
 
         assert!(self.synced.seq <= self.written.seq && self.written.seq <= self.seen.seq);
-        assert!(self.state != State::On || self.tail.is_some(), "a complete append-only file has a tail");
+        assert!(
+            self.state != State::On || self.increment.is_some(),
+            "a complete append-only file has an open incremental file"
+        );
     }
 
     /// Starts over if the data has changed in a way that the log does not show.
@@ -285,8 +288,8 @@ impl Aof {
             _ if running.is_stale => return,
             Ok(Done::Nothing) => return,
             Ok(Done::Synced) => self.stats.fsyncs += 1,
-            Ok(Done::Prepared { base, tail }) => self.prepared(base, tail),
-            Ok(Done::Adopted { tail }) => self.adopted(tail),
+            Ok(Done::Prepared { base, increment }) => self.prepared(base, increment),
+            Ok(Done::Adopted { increment }) => self.adopted(increment),
             Ok(Done::Installed { base_bytes, base_offset, cleanup }) => {
                 self.base_offset = base_offset;
                 self.installed(base_bytes, cleanup, context);
@@ -469,7 +472,7 @@ impl Aof {
 
     /// The size of the base and the incremental files, bytes.
     pub fn size(&self) -> u64 {
-        self.closed_bytes + self.tail.as_ref().map_or(0, Tail::len)
+        self.closed_bytes + self.increment.as_ref().map_or(0, OpenIncrement::len)
     }
 
     /// Figures for `INFO`.
@@ -485,8 +488,8 @@ impl Aof {
     }
 
     /// The part of the stream that the files hold.
-    pub fn archive(&mut self) -> &mut Archive {
-        &mut self.archive
+    pub fn stream_index(&mut self) -> &mut StreamIndex {
+        &mut self.stream_index
     }
 
     /// The bytes of the stream that old files hold for replicas.
@@ -494,7 +497,7 @@ impl Aof {
         if !self.retention.is_on(&self.settings) {
             return 0;
         }
-        self.archive.bytes_before(self.tail.as_ref().map(Tail::path))
+        self.stream_index.bytes_before(self.increment.as_ref().map(OpenIncrement::path))
     }
 
     /// The disk has this much more free space than a rewrite needs. Report it regularly while [`Aof::retained_bytes`] is above 0.
@@ -531,7 +534,7 @@ impl Aof {
     }
 
     pub(crate) fn sync_job(&self) -> Work {
-        Work::Sync(self.tail.as_ref().expect("a complete append-only file has a tail").file())
+        Work::Sync(self.increment.as_ref().expect("a complete append-only file has an open incremental file").file())
     }
 
     fn next_directory_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
@@ -559,18 +562,18 @@ impl Aof {
         }
 
         if context.now_ms >= self.next_verify_ms {
-            if let Some(tail) = &self.tail
+            if let Some(increment) = &self.increment
                 && self.retention.is_in_quorum
                 && !self.is_rewriting()
             {
                 let has_begun = self.scrubs.begin(context.now_ms, self.rewrites.number());
                 if has_begun {
-                    return Some(Work::PlanScrub(tail.len(), tail.checksum()));
+                    return Some(Work::PlanScrub(increment.len(), increment.checksum()));
                 }
             }
 
             self.next_verify_ms = context.now_ms + PERIOD_MS;
-            return Some(Work::Verify(self.tail.as_ref().map_or(0, Tail::len)));
+            return Some(Work::Verify(self.increment.as_ref().map_or(0, OpenIncrement::len)));
         }
         None
     }
@@ -601,14 +604,14 @@ impl Aof {
         node.is_shared().then_some(Position { id, offset })
     }
 
-    /// Writes all changes to the tail. With `is_last` the tail ends with a mark of the current position in any case.
+    /// Writes all changes to the open file. With `is_last` the open file ends with a mark of the current position in any case.
     pub(crate) fn append(&mut self, node: &Node, context: &Context, is_last: bool) {
-        let Some(tail) = &self.tail else { return };
+        let Some(increment) = &self.increment else { return };
 
         let position = Self::position(node);
         // A restarted primary keeps its old id on disk until it uses the new one, so a second restart does not strand its replicas.
-        let uses_id = is_last || tail.len() == 0 || node.is_replica() || node.replicas().has_readers();
-        if self.written == self.seen && uses_id && tail.marked() != position {
+        let uses_id = is_last || increment.len() == 0 || node.is_replica() || node.replicas().has_readers();
+        if self.written == self.seen && uses_id && increment.marked() != position {
             self.note_change(context);
         }
 
@@ -624,7 +627,7 @@ impl Aof {
             id: position.map(|at| at.id),
             unix_s,
         };
-        match self.tail.as_mut().expect("checked above").append(&batch, &mut self.archive) {
+        match self.increment.as_mut().expect("checked above").append(&batch, &mut self.stream_index) {
             Ok(()) => {
                 self.skip_to_end();
                 if self.state == State::On {
@@ -649,7 +652,7 @@ impl Aof {
         self.jobs.note_change(context.now_ms);
     }
 
-    /// The changes so far are in the tail, or will be in the next base.
+    /// The changes so far are in the open file, or will be in the next base.
     pub(crate) fn skip_to_end(&mut self) {
         self.written = self.seen;
         self.local.clear();
@@ -657,7 +660,7 @@ impl Aof {
 
     /// Whether a file waits for the bytes of the log.
     fn follows_log(&self) -> bool {
-        self.tail.is_some() || self.state != State::Off && self.rewrites.is_preparing()
+        self.increment.is_some() || self.state != State::Off && self.rewrites.is_preparing()
     }
 
     fn policy(&self, context: &Context) -> Fsync {
@@ -731,14 +734,14 @@ impl Aof {
     }
 
     pub(crate) fn register(&self, node: &mut Node, context: &Context) {
-        let archived = self
-            .archive
+        let retained = self
+            .stream_index
             .offsets()
             .filter(|offsets| self.retention.is_on(&self.settings) && offsets.end >= node.log().first());
         let reader = AofReader {
             unwritten: self.follows_log().then_some(self.written.offset),
             released: self.feed_limit(context),
-            archived: archived.map(|offsets| offsets.start),
+            retained: retained.map(|offsets| offsets.start),
         };
         node.set_aof_reader((self.state != State::Off).then_some(reader));
     }
@@ -786,10 +789,10 @@ impl Aof {
         self.cancel_rewrite();
         self.jobs.make_stale();
         self.state = state;
-        self.tail = None;
+        self.increment = None;
         self.next_retry_ms = 0;
         self.needs_cleanup = true;
-        self.archive.clear();
+        self.stream_index.clear();
         self.skip_to_end();
     }
 

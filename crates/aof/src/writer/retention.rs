@@ -17,12 +17,12 @@ pub(crate) struct Retention {
 impl Retention {
     /// Whether replicas may resume from the files.
     pub fn is_on(self, settings: &Settings) -> bool {
-        settings.archive_bytes > 0 && (self.is_in_quorum || !settings.archives_only_in_quorum)
+        settings.backlog_disk_bytes > 0 && (self.is_in_quorum || !settings.retains_only_in_quorum)
     }
 
     /// How many bytes of the stream rewrites keep.
     pub fn bytes(self, settings: &Settings) -> u64 {
-        if self.is_on(settings) && !self.is_disk_short { settings.archive_bytes } else { 0 }
+        if self.is_on(settings) && !self.is_disk_short { settings.backlog_disk_bytes } else { 0 }
     }
 
     /// The old files may take half of the room that the disk has to spare.

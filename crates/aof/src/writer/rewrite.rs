@@ -7,8 +7,8 @@
 //! ```
 //! There is no rewrite buffer: what arrives meanwhile is appended once, to the file that follows the new base.
 
-use crate::files::directory::{Increment, Keep};
-use crate::files::increment::Tail;
+use crate::files::directory::{Keep, NextIncrement};
+use crate::files::increment::OpenIncrement;
 use crate::format::error::AofError;
 use crate::jobs::Work;
 use crate::writer::api::{Action, Context};
@@ -182,7 +182,7 @@ impl Aof {
         }
         self.append(node, context, true);
         if self.state == State::On && self.failure.is_some() {
-            // The old tail cannot be completed, so the next file does not continue it.
+            // The old open file cannot be completed, so the next file does not continue it.
             self.start_over();
         }
         self.rewrites.begin(Stage::Preparing(context.stream_db), context);
@@ -190,20 +190,20 @@ impl Aof {
         let (position, rdb) = (Self::position(node), requested_rdb.unwrap_or(self.settings.rdb_base));
         self.actions.push_back(Action::Snapshot { position, rdb });
         self.log(Level::Notice, "Background append only file rewriting started by thread rk-rewrite".into());
-        let increment = match self.state {
-            State::Off => Increment::None,
-            State::Starting { was_off } => Increment::AfterGap { was_off },
-            State::On => Increment::Continuing,
+        let next = match self.state {
+            State::Off => NextIncrement::None,
+            State::Starting { was_off } => NextIncrement::AfterGap { was_off },
+            State::On => NextIncrement::Continuing,
         };
-        Work::Prepare { increment, rdb, position }
+        Work::Prepare { next, rdb, position }
     }
 
-    pub(crate) fn prepared(&mut self, base: Handle, tail: Option<Tail>) {
+    pub(crate) fn prepared(&mut self, base: Handle, increment: Option<OpenIncrement>) {
         let Some(Stage::Preparing(db)) = self.rewrites.stage.replace(Stage::Writing) else {
             panic!("only a rewrite prepares files")
         };
         self.closed_bytes = self.size();
-        self.tail = tail;
+        self.increment = increment;
         self.select_database(db);
         self.actions.push_back(Action::WriteBase { rewrite: self.rewrites.number, file: base });
     }
@@ -213,8 +213,8 @@ impl Aof {
         if breaks(Mutant::AofForgetsDatabase) {
             return;
         }
-        if let Some(tail) = &mut self.tail {
-            tail.select_first(db);
+        if let Some(increment) = &mut self.increment {
+            increment.select_first(db);
         }
     }
 
@@ -277,7 +277,9 @@ impl Aof {
     }
 
     pub(crate) fn kept_history(&mut self) -> Keep {
-        let needed = self.archive.trim(self.retention.bytes(&self.settings), self.tail.as_ref().map(Tail::path));
+        let needed = self
+            .stream_index
+            .trim(self.retention.bytes(&self.settings), self.increment.as_ref().map(OpenIncrement::path));
         // The next measurement decides anew.
         self.retention.is_disk_short = false;
         if self.settings.keeps_history { Keep::All } else { Keep::Only(needed) }

@@ -3,7 +3,7 @@
 use super::Options;
 use crate::time::{Time, shown};
 use crate::tool::{ToolError, file_error, find_manifest, location_of, now_ms, open, progress_of};
-use aof::{AofError, Archive, Damage, End, Manifest};
+use aof::{AofError, Damage, End, Manifest, StreamIndex};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Rebuild;
 use engine::engine::replay::Replayer;
@@ -69,7 +69,7 @@ fn replay(files: &[(PathBuf, Handle)], options: &Options) -> Result<Dated, ToolE
     rebuild.options.threads = builder_threads();
     let mut has_later = false;
     for (index, (path, file)) in files.iter().enumerate() {
-        let scan = aof::read_file(file, path, &mut rebuild, &mut Archive::default())?;
+        let scan = aof::read_file(file, path, &mut rebuild, &mut StreamIndex::default())?;
         if to_s.is_some_and(|to| rebuild.base_s > Some(to)) || (index, scan.end, scan.intact) == (0, End::Stopped, 0) {
             return Err(ToolError::TooEarly);
         }

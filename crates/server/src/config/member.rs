@@ -122,10 +122,10 @@ fn aof(config: &Config) -> aof::Settings {
         rewrite_percent: config.auto_aof_rewrite_percentage.get() as u64,
         rewrite_min_bytes: config.auto_aof_rewrite_min_size.get() as u64,
         keeps_history: config.aof_disable_auto_gc,
-        archive_bytes: match config.repl_backlog_disk {
+        backlog_disk_bytes: match config.repl_backlog_disk {
             BacklogDisk::Auto | BacklogDisk::Yes => config.repl_backlog_disk_size.get() as u64,
             BacklogDisk::No => 0,
         },
-        archives_only_in_quorum: config.repl_backlog_disk == BacklogDisk::Auto,
+        retains_only_in_quorum: config.repl_backlog_disk == BacklogDisk::Auto,
     }
 }

@@ -15,7 +15,9 @@ use crate::dispatch::dataset::{self, data_path};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
-use aof::{AofError, Archive, Claim, ClaimedEnd, Cut, Damage, Directory, End, Forks, Manifest, Opened, RecoverOptions};
+use aof::{
+    AofError, Claim, ClaimedEnd, Cut, Damage, Directory, End, Forks, Manifest, Opened, RecoverOptions, StreamIndex,
+};
 use datafiles::disk::RealDisk;
 use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
@@ -564,7 +566,7 @@ fn replay_files(engine: &mut Engine) -> Result<(), AofError> {
     let manifest = Manifest::read(&RealDisk, &location.manifest())?;
     let mut rebuild = Rebuild::new(engine.config(), engine.store().now_ms, &|_| {});
     for (path, file) in aof::open_listed(&RealDisk, &location.dir, &manifest)? {
-        let scan = aof::read_file(&file, &path, &mut rebuild, &mut Archive::default())?;
+        let scan = aof::read_file(&file, &path, &mut rebuild, &mut StreamIndex::default())?;
         if scan.end != End::Whole {
             return Err(AofError::Damaged {
                 path,

@@ -273,7 +273,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
             fsync: fsync.unwrap_or_default(),
             rewrite_percent: if plan.rewrites_by_size { 100 } else { 0 },
             rewrite_min_bytes: 6000,
-            archive_bytes: if plan.resumes_from_files { 1 << 20 } else { 0 },
+            backlog_disk_bytes: if plan.resumes_from_files { 1 << 20 } else { 0 },
             ..aof::Settings::default()
         },
         quorum: quorum::Settings {
