@@ -9,6 +9,16 @@
 //! [`Aof`] decides when to write, sync and rewrite, and which replies may leave. It runs on the event loop and never waits for a sync:
 //! everything slow is a [`Job`] that the driver runs on another thread. [`recover`] reads the files back.
 //!
+//! Begin with `writer/api.rs`, and then `writer/mod.rs`. Each part imports only those above it, which `tests/tidy.rs` checks.
+//!
+//! | part | owns |
+//! |---|---|
+//! | `format/` | records and marks, the manifest, the reader of one file, the index of the stream, and the errors |
+//! | `files/` | the directory and its lock, the open incremental file, cut files, the doubt file, scrubs |
+//! | `recovery/` | what a start does: replay, damage, rollback |
+//! | `jobs.rs` | what runs on a thread, and its outcomes |
+//! | `writer/` | [`Aof`], the state machine: appends, replies, rewrites, group commit, retention |
+//!
 //! The crate owns no thread or clock, knows no keyspace, and reaches files only through [`persist::Disk`]. `docs/durability.md` lists the
 //! promises; `crates/sim/src/durability` checks them.
 #![forbid(unsafe_code)]
@@ -37,6 +47,5 @@ pub use recovery::damage::{Claim, ClaimedEnd, is_damage, is_damaged_rdb, set_asi
 pub use recovery::rollback::Rollback;
 pub use recovery::start::{Cut, Opened, RecoverOptions, create, cut, open_listed, recover};
 pub use writer::Aof;
-pub use writer::adoption::Unsuitable;
-pub use writer::api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Verdict};
+pub use writer::api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
 pub use writer::group_commit::{GroupCommit, Writer};

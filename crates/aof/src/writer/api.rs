@@ -4,6 +4,7 @@ use crate::files::scrub::Scrub;
 use crate::format::record::Position;
 use crate::jobs::Job;
 use persist::disk::Handle;
+use std::fmt;
 
 /// When the file is synced: `appendfsync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -120,4 +121,37 @@ pub struct Stats {
     pub fsyncs: u64,
     /// How often writers had to wait under `everysec` because the disk was two seconds behind.
     pub delayed_fsyncs: u64,
+}
+
+/// Why the file of a full sync cannot be the base: a rewrite would write something else.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unsuitable {
+    /// `appendonly` is off.
+    Off,
+    /// The options ask for another format.
+    Format,
+    /// `rdbchecksum` is on, and the file has no checksum.
+    NoChecksum,
+    /// It does not state the server's position and the stream's database.
+    Position,
+    /// Its record of a commit quorum is not the server's.
+    Record,
+    /// Its shared users and options are not the server's.
+    Shared,
+    /// It lists the primary's open slots.
+    OpenSlots,
+}
+
+impl fmt::Display for Unsuitable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Off => "appendonly is off",
+            Self::Format => "this server writes its files in another format",
+            Self::NoChecksum => "it has no checksum",
+            Self::Position => "it does not state the replication position of its data",
+            Self::Record => "its record of the commit quorum is not this server's",
+            Self::Shared => "its shared users and options differ from this server's",
+            Self::OpenSlots => "it lists slots that are moving",
+        })
+    }
 }

@@ -6,35 +6,36 @@
 //!                                └────────────────────────────────┘ a full sync, a failed sync, an I/O error, files removed
 //!
 //!   each round:   observe ─► the driver holds replies ─► job_done ─► advance ─► actions ─► replicas and replies
-//!   changes:      synced ≤ written ≤ seen
 //! ```
 //! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
-//! retried, because the kernel may have dropped the pages: only a new base ends the failure. Rewrites are in `rewrite.rs`.
+//! retried, because the kernel may have dropped the pages: only a new base ends the failure. `rewrites.rs` has the stages of a rewrite.
 
-pub(crate) mod adoption;
 pub(crate) mod api;
 pub(crate) mod group_commit;
+mod progress;
 mod retention;
-mod rewrite;
+mod rewrites;
 mod running;
 mod scrub_schedule;
 
+use crate::files::directory::{Keep, NextIncrement, ReceivedFile};
 use crate::files::increment::{Batch, OpenIncrement};
 use crate::format::error::AofError;
 use crate::format::record::Position;
 use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
-use crate::writer::adoption::Adoptions;
-use crate::writer::api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Verdict};
-use crate::writer::retention::Retention;
-use crate::writer::rewrite::Rewrites;
-use crate::writer::running::{HANG_MS, Jobs};
-use crate::writer::scrub_schedule::Schedule;
+use api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
+use persist::SinkError;
+use persist::disk::Handle;
+use progress::Progress;
 use repl::mutants::{Mutant, breaks};
 use repl::{AofReader, Level, Node};
+use retention::Retention;
+use rewrites::Rewrites;
+use running::{HANG_MS, Jobs};
+use scrub_schedule::Schedule;
 use std::collections::VecDeque;
-use std::ops::Range;
 
 /// The period of syncs under `everysec`, and of checks that the files still exist, milliseconds.
 const PERIOD_MS: i64 = 1000;
@@ -43,23 +44,17 @@ const UNSYNCED_MS_MAX: i64 = 2000;
 /// The pause between attempts to write to a full disk, milliseconds.
 const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
-pub(crate) const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
+const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum State {
+enum State {
     #[default]
     Off,
     /// The listed files do not lead to the current data.
     Starting { was_off: bool },
     /// The listed files hold everything up to `written`.
     On,
-}
-
-/// All changes up to a sequence number, and the replication offset at that moment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Point {
-    seq: CommitSeq,
-    offset: u64,
 }
 
 /// The state of files that a member needs only until it has caught up.
@@ -74,20 +69,20 @@ enum Leftover {
 /// The append-only file of a running server.
 #[derive(Debug, Default)]
 pub struct Aof {
-    pub(crate) settings: Settings,
-    pub(crate) state: State,
-    pub(crate) increment: Option<OpenIncrement>,
-    pub(crate) stream_index: StreamIndex,
-    pub(crate) retention: Retention,
-    pub(crate) rewrites: Rewrites,
-    pub(crate) adoptions: Adoptions,
+    settings: Settings,
+    state: State,
+    increment: Option<OpenIncrement>,
+    stream_index: StreamIndex,
+    retention: Retention,
+    rewrites: Rewrites,
+    progress: Progress,
     /// The size of the files before the open file, bytes.
-    pub(crate) closed_bytes: u64,
-    pub(crate) failure: Option<AofError>,
-    pub(crate) stats: Stats,
-    pub(crate) actions: VecDeque<Action>,
+    closed_bytes: u64,
+    failure: Option<AofError>,
+    stats: Stats,
+    actions: VecDeque<Action>,
     /// Files may be waiting for removal, or the directory for its release.
-    pub(crate) needs_cleanup: bool,
+    needs_cleanup: bool,
     jobs: Jobs,
     /// The synced offset of the listed files, while they fail only for lack of space.
     full_at: Option<u64>,
@@ -100,18 +95,8 @@ pub struct Aof {
     /// A load is using the directory, so no job may start.
     is_lent: bool,
     scrubs: Schedule,
-    /// Unwritten commands that are not in the stream, each with the offset where it ran.
-    local: Vec<(u64, Vec<u8>)>,
     /// [`Node::gaps`] at the last call.
     gaps: u64,
-    seen: Point,
-    written: Point,
-    synced: Point,
-    /// Replies up to this sequence number no longer wait.
-    decided: CommitSeq,
-    /// The sequence numbers whose replies the last failure refused.
-    refused: Range<CommitSeq>,
-    unsynced_since_ms: Option<i64>,
     /// Writers are waiting for a late sync under `everysec`.
     is_delayed: bool,
     /// The next sync is due at once, whatever the policy.
@@ -148,10 +133,7 @@ impl Aof {
 
         // The load has synced the files.
         self.gaps = node.gaps();
-        self.seen.offset = node.offset();
-        self.skip_to_end();
-        self.synced = self.seen;
-        self.unsynced_since_ms = None;
+        self.progress.resume_at(node.offset());
 
         if is_disjointed {
             self.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them".into());
@@ -170,7 +152,7 @@ impl Aof {
     /// Leaves the directory to a load, until [`Aof::take_files`] or [`Aof::abandon_files`].
     pub fn lend_files(&mut self) {
         assert!(self.jobs.is_empty(), "a load has the directory to itself");
-        self.refuse_waiting();
+        self.progress.refuse_waiting_replies();
         self.start_over();
         self.rewrites.outdate_files();
         self.is_lent = true;
@@ -214,24 +196,25 @@ impl Aof {
             self.enter(State::Starting { was_off: true });
         }
 
-        if node.offset() != self.seen.offset || node.gaps() != self.gaps || !local.is_empty() {
-            self.seen.offset = node.offset();
-            self.local.append(local);
-            self.note_change(context);
+        if node.offset() != self.progress.seen().offset || node.gaps() != self.gaps || !local.is_empty() {
+            self.note_change(node.offset(), local, context);
         }
 
         self.release_replies(context);
-        self.seen.seq
+        self.progress.seen().seq
     }
 
     /// Appends what is due and starts the next job. Call it after [`Aof::observe`], before replicas are fed and replies are sent.
     pub fn advance(&mut self, node: &mut Node, context: &Context) {
-        assert_eq!(self.seen.offset, node.offset(), "every change is observed first");
+        assert_eq!(self.progress.seen().offset, node.offset(), "every change is observed first");
         self.give_up_files_at_gap(node);
-        self.limit_wait_for_adoption();
+        // Behind a job that hangs, the log would keep the stream for a received file without any limit.
+        if self.rewrites.has_received_file() && self.is_busy() && self.unwritten_bytes() > UNWRITTEN_BYTES_MAX {
+            self.start_over();
+        }
         self.watch_jobs(context);
         if !self.follows_log() {
-            self.skip_to_end();
+            self.progress.skip_to_end();
         }
 
         let gathers = context.expects_writers && !self.is_flushing;
@@ -240,7 +223,10 @@ impl Aof {
             self.append(node, context, false);
         }
 
-        if self.state != State::Off && !self.settings.enabled && (!self.is_healthy() || self.synced == self.seen) {
+        if self.state != State::Off
+            && !self.settings.enabled
+            && (!self.is_healthy() || self.progress.synced() == self.progress.seen())
+        {
             self.failure = None;
             self.full_at = None;
             self.enter(State::Off);
@@ -255,7 +241,7 @@ impl Aof {
         }
         self.register(node, context);
 
-        assert!(self.synced.seq <= self.written.seq && self.written.seq <= self.seen.seq);
+        self.progress.check_invariants();
         assert!(
             self.state != State::On || self.increment.is_some(),
             "a complete append-only file has an open incremental file"
@@ -263,12 +249,70 @@ impl Aof {
     }
 
     /// Starts over if the data has changed in a way that the log does not show.
-    pub(crate) fn give_up_files_at_gap(&mut self, node: &Node) {
+    fn give_up_files_at_gap(&mut self, node: &Node) {
         let has_gap = std::mem::replace(&mut self.gaps, node.gaps()) != node.gaps();
         if self.state != State::Off && (has_gap || node.lineage().is_missing() && self.follows_log()) {
-            self.refuse_waiting();
+            self.progress.refuse_waiting_replies();
             self.full_at = None;
             self.start_over();
+        }
+    }
+
+    /// Takes the file of a full sync as the next base. Call it when the data has been replaced, before any command runs.
+    /// Local changes of the old data must not reach [`Aof::observe`] afterwards.
+    ///
+    /// # Errors
+    /// Why a rewrite follows instead. The file then stays the caller's.
+    pub fn adopt(&mut self, received: ReceivedFile, node: &mut Node, context: &Context) -> Result<(), Unsuitable> {
+        if !self.settings.enabled {
+            return Err(Unsuitable::Off);
+        }
+        if received.is_rdb != self.settings.rdb_base {
+            return Err(Unsuitable::Format);
+        }
+        let own = Self::position(node).zip(context.stream_db);
+        if (own.is_none() || received.position != own) && !breaks(Mutant::AofAdoptsAnyPosition) {
+            return Err(Unsuitable::Position);
+        }
+
+        self.observe(node, &mut Vec::new(), context);
+        self.give_up_files_at_gap(node);
+        assert!(self.increment.is_none() && !self.rewrites.is_running(), "a full sync leaves a gap");
+
+        self.progress.skip_to_end();
+        self.rewrites.begin_with_file(received, context.now_ms);
+        self.register(node, context);
+        Ok(())
+    }
+
+    /// `BGREWRITEAOF`: a rewrite starts as soon as the running job ends.
+    pub fn request_rewrite(&mut self) {
+        self.rewrites.request(self.settings.rdb_base);
+    }
+
+    /// Whether a rewrite is running or requested.
+    #[inline]
+    pub fn is_rewriting(&self) -> bool {
+        self.rewrites.is_running() || self.rewrites.is_requested()
+    }
+
+    /// Whether `appendonly` is on and the files still need a new base.
+    pub fn lacks_base(&self) -> bool {
+        self.settings.enabled && self.state != State::On
+    }
+
+    /// When the running rewrite began, milliseconds on the steady clock.
+    pub fn rewriting_since_ms(&self) -> Option<i64> {
+        self.rewrites.running_since_ms()
+    }
+
+    /// Takes the result of [`Action::WriteBase`].
+    pub fn base_written(&mut self, rewrite: u64, result: Result<(), SinkError>, context: &Context) {
+        if self.rewrites.is_writing(rewrite) {
+            match result {
+                Ok(()) => self.rewrites.written(),
+                Err(error) => self.rewrite_failed(&AofError::Base(error), context),
+            }
         }
     }
 
@@ -304,8 +348,7 @@ impl Aof {
         }
 
         if outcome.lane == Lane::Commit {
-            self.synced = running.covers;
-            self.unsynced_since_ms = running.uncovered_since_ms;
+            self.progress.note_sync(running.covers, running.uncovered_since_ms);
         }
         self.release_replies(context);
     }
@@ -382,18 +425,12 @@ impl Aof {
     /// What to do with a reply that depends on the changes up to `seq`.
     #[inline]
     pub fn verdict(&self, seq: CommitSeq) -> Verdict {
-        if self.refused.contains(&seq) {
-            Verdict::Refuse
-        } else if seq <= self.decided {
-            Verdict::Send
-        } else {
-            Verdict::Wait
-        }
+        self.progress.verdict(seq)
     }
 
     /// Replies up to this sequence number no longer wait for the file.
     pub fn decided(&self) -> CommitSeq {
-        self.decided
+        self.progress.decided()
     }
 
     /// Asks for everything to be verified, written and synced now, whatever the policy.
@@ -447,7 +484,7 @@ impl Aof {
 
     /// The replication offset up to which the data survives a power loss.
     pub fn synced_offset(&self) -> Option<u64> {
-        (self.state == State::On).then_some(self.synced.offset)
+        (self.state == State::On).then_some(self.progress.synced().offset)
     }
 
     /// [`Aof::synced_offset`] between rounds: after a full sync that [`Aof::advance`] has not seen yet, it would count another history.
@@ -457,17 +494,12 @@ impl Aof {
 
     /// The replication offset up to which the data survives the end of the process.
     pub fn written_offset_in(&self, node: &Node) -> Option<u64> {
-        self.synced_offset_in(node).map(|_| self.written.offset)
+        self.synced_offset_in(node).map(|_| self.progress.written().offset)
     }
 
     /// The bytes of the log that wait to be written.
     pub fn unwritten_bytes(&self) -> u64 {
-        self.seen.offset.saturating_sub(self.written.offset)
-    }
-
-    /// The bytes of the log that are written but not synced.
-    pub(crate) fn unsynced_bytes(&self) -> u64 {
-        self.written.offset.saturating_sub(self.synced.offset)
+        self.progress.seen().offset.saturating_sub(self.progress.written().offset)
     }
 
     /// The size of the base and the incremental files, bytes.
@@ -529,17 +561,17 @@ impl Aof {
     }
 
     fn start(&mut self, work: Work, lane: Lane, context: &Context) {
-        self.jobs.start(lane, context.now_ms, self.written, matches!(work, Work::Sync(_)));
+        self.jobs.start(lane, context.now_ms, self.progress.written(), matches!(work, Work::Sync(_)));
         self.actions.push_back(Action::Run(Job { work, lane }));
     }
 
-    pub(crate) fn sync_job(&self) -> Work {
+    fn sync_job(&self) -> Work {
         Work::Sync(self.increment.as_ref().expect("a complete append-only file has an open incremental file").file())
     }
 
     fn next_directory_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
-        if let Some(work) = self.adoptions.next_removal() {
-            return Some(work);
+        if let Some(received) = self.rewrites.take_abandoned_file() {
+            return Some(Work::Discard(received));
         }
         if let Some(work) = self.next_rewrite_job(node, context) {
             return Some(work);
@@ -591,7 +623,7 @@ impl Aof {
         };
         let was_flushing = std::mem::take(&mut self.is_flushing);
         let is_urgent = was_flushing || !self.settings.enabled;
-        let syncs = (is_due || is_urgent) && self.synced != self.written;
+        let syncs = (is_due || is_urgent) && self.progress.synced() != self.progress.written();
         if syncs {
             self.next_sync_ms = context.now_ms + PERIOD_MS;
         }
@@ -599,37 +631,37 @@ impl Aof {
     }
 
     /// The position to write down. A history that no other server knows needs none, so a standalone server's files equal those of Redis.
-    pub(crate) fn position(node: &Node) -> Option<Position> {
+    fn position(node: &Node) -> Option<Position> {
         let (id, offset) = node.lineage().position()?;
         node.is_shared().then_some(Position { id, offset })
     }
 
     /// Writes all changes to the open file. With `is_last` the open file ends with a mark of the current position in any case.
-    pub(crate) fn append(&mut self, node: &Node, context: &Context, is_last: bool) {
+    fn append(&mut self, node: &Node, context: &Context, is_last: bool) {
         let Some(increment) = &self.increment else { return };
 
         let position = Self::position(node);
         // A restarted primary keeps its old id on disk until it uses the new one, so a second restart does not strand its replicas.
         let uses_id = is_last || increment.len() == 0 || node.is_replica() || node.replicas().has_readers();
-        if self.written == self.seen && uses_id && increment.marked() != position {
-            self.note_change(context);
+        if self.progress.written() == self.progress.seen() && uses_id && increment.marked() != position {
+            self.note_change(self.progress.seen().offset, &mut Vec::new(), context);
         }
 
-        if self.written == self.seen || context.now_ms < self.next_retry_ms {
+        if self.progress.written() == self.progress.seen() || context.now_ms < self.next_retry_ms {
             return;
         }
 
         let unix_s = self.settings.timestamps.then_some(context.unix_s);
         let batch = Batch {
             log: node.log(),
-            from: self.written.offset,
-            local: &self.local,
+            from: self.progress.written().offset,
+            local: self.progress.local(),
             id: position.map(|at| at.id),
             unix_s,
         };
         match self.increment.as_mut().expect("checked above").append(&batch, &mut self.stream_index) {
             Ok(()) => {
-                self.skip_to_end();
+                self.progress.skip_to_end();
                 if self.state == State::On {
                     self.end_failure();
                 }
@@ -646,16 +678,9 @@ impl Aof {
         }
     }
 
-    fn note_change(&mut self, context: &Context) {
-        self.seen.seq.0 += 1;
-        self.unsynced_since_ms.get_or_insert(context.now_ms);
+    fn note_change(&mut self, offset: u64, local: &mut Vec<(u64, Vec<u8>)>, context: &Context) {
+        self.progress.note_change(offset, local, context.now_ms);
         self.jobs.note_change(context.now_ms);
-    }
-
-    /// The changes so far are in the open file, or will be in the next base.
-    pub(crate) fn skip_to_end(&mut self) {
-        self.written = self.seen;
-        self.local.clear();
     }
 
     /// Whether a file waits for the bytes of the log.
@@ -686,17 +711,17 @@ impl Aof {
 
         if self.policy(context) == Fsync::No || !self.is_healthy() {
             // The two seconds start when the promise does.
-            self.unsynced_since_ms = self.unsynced_since_ms.map(|_| context.now_ms);
+            self.progress.restart_wait(context.now_ms);
         }
 
         let allowed = if is_delayed || self.replies_wait_for_sync(context) {
-            self.synced
+            self.progress.synced()
         } else if self.replies_wait_for_write() {
-            self.written
+            self.progress.written()
         } else {
-            self.seen
+            self.progress.seen()
         };
-        self.decided = self.decided.max(allowed.seq);
+        self.progress.release_replies(allowed);
     }
 
     /// Under `everysec` writers wait once a change has been unsynced for [`UNSYNCED_MS_MAX`].
@@ -704,7 +729,7 @@ impl Aof {
         if breaks(Mutant::AofNoBackPressure) {
             return false;
         }
-        let is_late = self.unsynced_since_ms.is_some_and(|since_ms| context.now_ms - since_ms >= UNSYNCED_MS_MAX);
+        let is_late = self.progress.unsynced_ms(context.now_ms) >= UNSYNCED_MS_MAX;
         is_late && self.is_healthy() && self.policy(context) == Fsync::EverySec
     }
 
@@ -729,38 +754,211 @@ impl Aof {
         if breaks(Mutant::AofFeedsBeforeWrite) {
             return None;
         }
-        let limit = if self.syncs_first(context) { self.synced } else { self.written };
+        let limit = if self.syncs_first(context) { self.progress.synced() } else { self.progress.written() };
         self.is_healthy().then_some(limit.offset)
     }
 
-    pub(crate) fn register(&self, node: &mut Node, context: &Context) {
+    fn register(&self, node: &mut Node, context: &Context) {
         let retained = self
             .stream_index
             .offsets()
             .filter(|offsets| self.retention.is_on(&self.settings) && offsets.end >= node.log().first());
         let reader = AofReader {
-            unwritten: self.follows_log().then_some(self.written.offset),
+            unwritten: self.follows_log().then_some(self.progress.written().offset),
             released: self.feed_limit(context),
             retained: retained.map(|offsets| offsets.start),
         };
         node.set_aof_reader((self.state != State::Off).then_some(reader));
     }
 
+    fn next_rewrite_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
+        if self.rewrites.has_received_file() {
+            let was_off = self.state == State::Starting { was_off: true };
+            return Some(Work::Adopt { received: self.rewrites.begin_adoption(), was_off });
+        }
+        if self.rewrites.is_written() {
+            self.rewrites.begin_installation();
+            return Some(Work::Install(self.kept_history()));
+        }
+        if self.rewrites.is_running() || !context.can_snapshot || !self.is_rewrite_due(context) {
+            return None;
+        }
+
+        let unsynced_bytes = self.progress.written().offset.saturating_sub(self.progress.synced().offset);
+        let syncs_first = self.rewrites.take_early_sync(if self.is_healthy() { unsynced_bytes } else { 0 });
+        Some(if syncs_first { self.sync_job() } else { self.begin_rewrite(node, context) })
+    }
+
+    fn is_rewrite_due(&self, &Context { now_ms, rewrite_lead_percent, .. }: &Context) -> bool {
+        let lowered = |threshold: u64| threshold - threshold.saturating_mul(rewrite_lead_percent) / 100;
+        // Closing the file cancels a running rewrite, so a request waits for that.
+        if self.state != State::Off && !self.settings.enabled {
+            return false;
+        }
+        self.rewrites.is_requested()
+            || match self.state {
+                State::Off => false,
+                State::Starting { .. } => self.rewrites.may_retry(now_ms),
+                State::On => {
+                    let is_large = self.size() > lowered(self.settings.rewrite_min_bytes);
+                    let has_grown = || (1..=self.growth_percent()).contains(&lowered(self.settings.rewrite_percent));
+                    is_large && has_grown() && self.failure.is_none() && self.rewrites.may_begin_automatically(now_ms)
+                }
+            }
+    }
+
+    fn growth_percent(&self) -> u64 {
+        (self.size() * 100 / self.stats.base_bytes.max(1)).saturating_sub(100)
+    }
+
+    fn begin_rewrite(&mut self, node: &Node, context: &Context) -> Work {
+        let requested_rdb = self.rewrites.take_request();
+        if requested_rdb.is_none() && self.state == State::On {
+            self.log(
+                Level::Notice,
+                format!("Starting automatic rewriting of AOF on {}% growth", self.growth_percent()),
+            );
+        }
+
+        self.append(node, context, true);
+        if self.state == State::On && self.failure.is_some() {
+            // The old open file cannot be completed, so the next file does not continue it.
+            self.start_over();
+        }
+
+        self.rewrites.begin_with_snapshot(context.stream_db, context.now_ms);
+        self.stats.rewrites += 1;
+        let position = Self::position(node);
+        let rdb = requested_rdb.unwrap_or(self.settings.rdb_base);
+        self.actions.push_back(Action::Snapshot { position, rdb });
+        self.log(Level::Notice, "Background append only file rewriting started by thread rk-rewrite".into());
+
+        let next = match self.state {
+            State::Off => NextIncrement::None,
+            State::Starting { was_off } => NextIncrement::AfterGap { was_off },
+            State::On => NextIncrement::Continuing,
+        };
+        Work::Prepare { next, rdb, position }
+    }
+
+    fn prepared(&mut self, base: Handle, increment: Option<OpenIncrement>) {
+        let db = self.rewrites.prepared();
+        self.closed_bytes = self.size();
+        self.increment = increment;
+        self.select_database(db);
+        self.actions.push_back(Action::WriteBase { rewrite: self.rewrites.number(), file: base });
+    }
+
+    /// A new incremental file begins by selecting the database that the stream had selected at the snapshot.
+    fn select_database(&mut self, db: Option<usize>) {
+        if breaks(Mutant::AofForgetsDatabase) {
+            return;
+        }
+        if let Some(increment) = &mut self.increment {
+            increment.select_first(db);
+        }
+    }
+
+    fn installed(&mut self, base_bytes: u64, cleanup: Result<(), AofError>, context: &Context) {
+        self.end_rewrite(context);
+        self.closed_bytes = base_bytes;
+        self.stats.base_bytes = self.size();
+        self.stats.failed_rewrites = 0;
+        self.rewrites.end_backoff();
+        self.log(Level::Notice, "Background AOF rewrite finished successfully".into());
+        if let Err(error) = cleanup {
+            self.log(Level::Warning, format!("Can't remove the replaced append only files: {error}"));
+        }
+        if matches!(self.state, State::Starting { .. }) {
+            self.state = State::On;
+            self.end_failure();
+        }
+    }
+
+    fn rewrite_failed(&mut self, error: &AofError, context: &Context) {
+        self.end_rewrite(context);
+        self.actions.push_back(Action::CancelBase);
+        self.log(Level::Warning, format!("Background AOF rewrite terminated with error: {error}"));
+        self.stats.failed_rewrites += 1;
+
+        let failures = self.stats.failed_rewrites;
+        match self.state {
+            State::Off => {}
+            State::Starting { .. } => {
+                self.rewrites.delay_retry(failures, context.now_ms);
+                self.start_over();
+            }
+            State::On => {
+                if let Some(minutes) = self.rewrites.back_off(failures, context.now_ms) {
+                    self.log(Level::Warning, format!("Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"));
+                }
+            }
+        }
+    }
+
+    fn end_rewrite(&mut self, context: &Context) {
+        self.rewrites.end();
+        self.needs_cleanup = true;
+        self.stats.last_rewrite_ms = Some(self.rewrites.duration_ms(context.now_ms));
+    }
+
+    /// The client was told that the rewrite had started, so it ends like one that has.
+    fn cancel_request(&mut self) {
+        let request = self.rewrites.take_request();
+        if request.is_some() {
+            self.log(Level::Notice, CANCELLED.into());
+        }
+    }
+
+    fn cancel_rewrite(&mut self) {
+        let was_running = self.rewrites.end();
+        if was_running {
+            self.actions.push_back(Action::CancelBase);
+            self.log(Level::Notice, CANCELLED.into());
+        }
+    }
+
+    fn kept_history(&mut self) -> Keep {
+        let needed = self
+            .stream_index
+            .trim(self.retention.bytes(&self.settings), self.increment.as_ref().map(OpenIncrement::path));
+        // The next measurement decides anew.
+        self.retention.is_disk_short = false;
+        if self.settings.keeps_history { Keep::All } else { Keep::Only(needed) }
+    }
+
+    fn adopted(&mut self, increment: Option<OpenIncrement>) {
+        let db = self.rewrites.adopted();
+        self.increment = increment;
+        self.select_database(db);
+        self.log(Level::Notice, "The file of the full sync becomes the base of the append only file".into());
+    }
+
+    /// This is no failed rewrite, for which a voter would give up its durability: the disk may be fine.
+    fn adoption_failed(&mut self, error: &AofError) {
+        self.rewrites.end();
+        self.log(
+            Level::Notice,
+            format!("The file of the full sync can't be the base of the append only file: {error}"),
+        );
+        self.start_over();
+    }
+
     fn fail(&mut self, error: AofError) {
         let lacks_only_space = error.is_append_without_space() && (self.failure.is_none() || self.full_at.is_some());
-        self.full_at = lacks_only_space.then_some(self.synced.offset);
+        self.full_at = lacks_only_space.then_some(self.progress.synced().offset);
 
         if self.failure.is_none() {
             self.log(
                 Level::Warning,
                 format!("Error writing to the AOF file: {error}. Writes are refused until the file is complete again."),
             );
-            self.refuse_waiting();
+            self.progress.refuse_waiting_replies();
         }
         self.failure = Some(error);
     }
 
-    pub(crate) fn end_failure(&mut self) {
+    fn end_failure(&mut self) {
         self.full_at = None;
         if self.failure.is_some() {
             self.failure = None;
@@ -768,20 +966,8 @@ impl Aof {
         }
     }
 
-    fn refuse_waiting(&mut self) {
-        if breaks(Mutant::AofFailureAcknowledges) {
-            return;
-        }
-        if self.decided < self.seen.seq {
-            // Later replies get a sequence number outside the refused range.
-            self.seen.seq.0 += 1;
-            self.refused = CommitSeq(self.decided.0 + 1)..self.seen.seq;
-            self.decided = self.seen.seq;
-        }
-    }
-
     /// Gives up the current files. They stay on disk until a new base replaces them.
-    pub(crate) fn start_over(&mut self) {
+    fn start_over(&mut self) {
         self.enter(State::Starting { was_off: self.state == State::Starting { was_off: true } });
     }
 
@@ -793,10 +979,10 @@ impl Aof {
         self.next_retry_ms = 0;
         self.needs_cleanup = true;
         self.stream_index.clear();
-        self.skip_to_end();
+        self.progress.skip_to_end();
     }
 
-    pub(crate) fn log(&mut self, level: Level, text: String) {
+    fn log(&mut self, level: Level, text: String) {
         self.actions.push_back(Action::Log(level, text));
     }
 }

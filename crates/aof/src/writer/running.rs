@@ -1,7 +1,7 @@
 //! The jobs that are running: at most one in each [`Lane`].
 
 use crate::jobs::Lane;
-use crate::writer::Point;
+use crate::writer::progress::Point;
 
 /// A member's disk hangs when one job has run for this long, milliseconds. The longest job has six syncs.
 pub(crate) const HANG_MS: i64 = 10_000;
@@ -10,7 +10,7 @@ const ROUND_MS_MAX: i64 = 1000;
 
 /// A job that is running.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Running {
+pub(super) struct Running {
     /// How long the server has waited for it, and when that was last counted.
     pub waited_ms: i64,
     counted_ms: i64,
@@ -27,7 +27,7 @@ pub(crate) struct Running {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Jobs([Option<Running>; Lane::ALL.len()]);
+pub(super) struct Jobs([Option<Running>; Lane::ALL.len()]);
 
 impl Jobs {
     pub(crate) fn start(&mut self, lane: Lane, now_ms: i64, covers: Point, is_sync: bool) {

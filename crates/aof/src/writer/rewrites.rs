@@ -1,0 +1,222 @@
+//! The stages of a rewrite: a new base from a snapshot, and a new incremental file that starts at the snapshot's offset.
+//!
+//! ```text
+//!   snapshot ─► Preparing ───────────► Writing ─────────┬─► Written ─► Installing
+//!               the files are made;    a thread fills   │              the manifest
+//!               writers wait           the base         │              changes
+//!                                                       │
+//!   full sync ─► Received ───────────► Adopting ────────┘
+//!                an earlier job ends   the file is synced, and moves into the directory
+//! ```
+//! There is no rewrite buffer: what arrives meanwhile is appended once, to the file that follows the new base.
+//!
+//! The file of a full sync is *adopted* as the base, so that the data is not written a second time. The stream continues
+//! meanwhile, and the log keeps it until the new incremental file exists. The old files stay listed until the last step.
+//! If the file cannot be moved, a rewrite writes the base from memory.
+
+use crate::files::directory::ReceivedFile;
+use repl::mutants::{Mutant, breaks};
+
+/// Automatic rewrites back off from this many failures in a row, as in Redis: each failure leaves one more incremental file.
+const FAILURES_MAX: u32 = 3;
+/// The longest pause between automatic rewrites, minutes.
+const BACKOFF_MINUTES_MAX: i64 = 60;
+/// The longest pause between attempts while there is no usable base, seconds.
+const RETRY_S_MAX: u32 = 5;
+/// Writers wait while the old file gets its last sync, so beyond this many unsynced bytes it is synced ahead of the rewrite.
+const SWITCH_BYTES_MAX: u64 = 1 << 20;
+/// A rewrite starts after this many such syncs even if the writers are faster than the disk.
+const EARLY_SYNCS_MAX: u8 = 3;
+
+#[derive(Debug)]
+enum Stage {
+    Received(ReceivedFile),
+    /// The stream had this database selected at the file's position.
+    Adopting(Option<usize>),
+    /// The stream had this database selected at the snapshot.
+    Preparing(Option<usize>),
+    Writing,
+    Written,
+    Installing,
+}
+
+/// The running rewrite, and when the next one may begin.
+#[derive(Debug, Default)]
+pub(super) struct Rewrites {
+    stage: Option<Stage>,
+    /// The number of the current or last rewrite.
+    number: u64,
+    began_ms: i64,
+    /// Syncs that have run ahead of the next rewrite.
+    early_syncs: u8,
+    /// A rewrite was requested while `aof-use-rdb-preamble` had this value.
+    requested_rdb: Option<bool>,
+    /// When the next automatic rewrite, and the next attempt at a missing base, may start.
+    automatic_ms: i64,
+    retry_ms: i64,
+    /// The received files that are no longer wanted, and that no job has removed yet.
+    abandoned: Vec<ReceivedFile>,
+}
+
+impl Rewrites {
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// The files are about to change as in a rewrite, so the findings of a running scrub no longer count.
+    pub fn outdate_files(&mut self) {
+        self.number += 1;
+    }
+
+    pub fn request(&mut self, rdb: bool) {
+        self.requested_rdb = Some(rdb);
+    }
+
+    /// Takes the request, if there is one. It says whether the base is to be RDB data.
+    pub fn take_request(&mut self) -> Option<bool> {
+        self.requested_rdb.take()
+    }
+
+    #[inline]
+    pub fn is_requested(&self) -> bool {
+        self.requested_rdb.is_some()
+    }
+
+    #[inline]
+    pub fn is_running(&self) -> bool {
+        self.stage.is_some()
+    }
+
+    pub fn running_since_ms(&self) -> Option<i64> {
+        self.is_running().then_some(self.began_ms)
+    }
+
+    /// Whether the data of the new base is fixed, and the file for what follows does not exist yet.
+    #[inline]
+    pub fn is_preparing(&self) -> bool {
+        match self.stage {
+            Some(Stage::Received(_)) => !breaks(Mutant::AofAdoptionSkipsStream),
+            Some(Stage::Adopting(_) | Stage::Preparing(_)) => true,
+            Some(Stage::Writing | Stage::Written | Stage::Installing) | None => false,
+        }
+    }
+
+    #[inline]
+    pub fn has_received_file(&self) -> bool {
+        matches!(self.stage, Some(Stage::Received(_)))
+    }
+
+    pub fn is_adopting(&self) -> bool {
+        matches!(self.stage, Some(Stage::Adopting(_)))
+    }
+
+    pub fn is_writing(&self, number: u64) -> bool {
+        number == self.number && matches!(self.stage, Some(Stage::Writing))
+    }
+
+    #[inline]
+    pub fn is_written(&self) -> bool {
+        matches!(self.stage, Some(Stage::Written))
+    }
+
+    pub fn awaits_job(&self) -> bool {
+        matches!(self.stage, Some(Stage::Preparing(_) | Stage::Installing))
+    }
+
+    /// Whether the old file should be synced before a rewrite that is due. If so, the caller does that.
+    pub fn take_early_sync(&mut self, unsynced_bytes: u64) -> bool {
+        let syncs = unsynced_bytes > SWITCH_BYTES_MAX && self.early_syncs < EARLY_SYNCS_MAX;
+        self.early_syncs = if syncs { self.early_syncs + 1 } else { 0 };
+        syncs
+    }
+
+    pub fn begin_with_snapshot(&mut self, stream_db: Option<usize>, now_ms: i64) {
+        self.begin(Stage::Preparing(stream_db), now_ms);
+    }
+
+    pub fn begin_with_file(&mut self, received: ReceivedFile, now_ms: i64) {
+        self.begin(Stage::Received(received), now_ms);
+    }
+
+    fn begin(&mut self, stage: Stage, now_ms: i64) {
+        assert!(!self.is_running(), "one rewrite runs at a time");
+        self.stage = Some(stage);
+        self.number += 1;
+        self.began_ms = now_ms;
+    }
+
+    /// Gives the received file to a job.
+    pub fn begin_adoption(&mut self) -> ReceivedFile {
+        let Some(Stage::Received(received)) = self.stage.take() else { panic!("only a received file is adopted") };
+        self.stage = Some(Stage::Adopting(received.position.map(|(_, db)| db)));
+        received
+    }
+
+    /// The received file is the new base. Returns the stream's database there.
+    pub fn adopted(&mut self) -> Option<usize> {
+        let Some(Stage::Adopting(db)) = self.stage.replace(Stage::Written) else { panic!("no file was being adopted") };
+        db
+    }
+
+    /// The files for a snapshot exist. Returns the stream's database at that snapshot.
+    pub fn prepared(&mut self) -> Option<usize> {
+        let Some(Stage::Preparing(db)) = self.stage.replace(Stage::Writing) else {
+            panic!("only a rewrite prepares files")
+        };
+        db
+    }
+
+    pub fn written(&mut self) {
+        assert!(self.is_writing(self.number), "a base is written after its files are prepared");
+        self.stage = Some(Stage::Written);
+    }
+
+    pub fn begin_installation(&mut self) {
+        assert!(self.is_written(), "only a whole base is installed");
+        self.stage = Some(Stage::Installing);
+    }
+
+    /// Ends the rewrite at any stage, and returns whether one was running.
+    pub fn end(&mut self) -> bool {
+        let was_running = self.is_running();
+        if let Some(Stage::Received(received)) = self.stage.take() {
+            self.abandoned.push(received);
+        }
+        was_running
+    }
+
+    /// How long the current or last rewrite has taken.
+    pub fn duration_ms(&self, now_ms: i64) -> i64 {
+        now_ms - self.began_ms
+    }
+
+    #[inline]
+    pub fn take_abandoned_file(&mut self) -> Option<ReceivedFile> {
+        self.abandoned.pop()
+    }
+
+    pub fn may_retry(&self, now_ms: i64) -> bool {
+        now_ms >= self.retry_ms
+    }
+
+    /// Delays the next attempt at a missing base, after so many failures in a row.
+    pub fn delay_retry(&mut self, failures: u32, now_ms: i64) {
+        self.retry_ms = now_ms + i64::from(failures.min(RETRY_S_MAX)) * 1000;
+    }
+
+    pub fn may_begin_automatically(&self, now_ms: i64) -> bool {
+        now_ms >= self.automatic_ms
+    }
+
+    /// Delays automatic rewrites, after so many failures in a row. Returns the minutes, once the delay is that long.
+    pub fn back_off(&mut self, failures: u32, now_ms: i64) -> Option<i64> {
+        let doublings = failures.checked_sub(FAILURES_MAX);
+        let minutes = doublings.map(|doublings| (1 << doublings.min(6)).min(BACKOFF_MINUTES_MAX));
+        self.automatic_ms = now_ms + minutes.map_or(1000, |minutes| minutes * 60_000);
+        minutes
+    }
+
+    pub fn end_backoff(&mut self) {
+        self.automatic_ms = 0;
+    }
+}
