@@ -1,12 +1,12 @@
 //! The harness of the fuzz target `archive`: names, objects and streams from any bytes.
 
 use crate::catalog::Catalog;
-use crate::framer::Framer;
-use crate::name::Name;
-use crate::note::Note;
-use crate::object::{Kind, Reader, Writer};
+use crate::format::framer::Framer;
+use crate::format::name::Name;
+use crate::format::object::{Kind, Reader, Writer};
+use crate::format::store::Entry;
 use crate::restore::read_pieces;
-use crate::store::Entry;
+use crate::upkeep::note::Note;
 use crate::upkeep::{RetentionNeeds, Upkeep};
 use std::ops::ControlFlow;
 

@@ -11,40 +11,28 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
-pub mod abandoned;
-mod archiver;
 pub mod catalog;
-pub mod claim;
-mod clock;
-pub mod cut;
-mod cutter;
-mod framer;
+mod format;
 #[cfg(any(debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
-mod holding;
-pub mod lost_shard;
-pub mod moments;
 pub mod mutants;
-pub mod name;
-pub mod note;
-pub mod object;
-mod recorder;
+mod recording;
 pub mod restore;
-mod spool;
-pub mod store;
-mod tenure;
-mod timeline;
-pub mod tips;
 pub mod upkeep;
 
-pub use archiver::{Action, Archiver, Ask, Break, Origin, Settings, ShardId};
-pub use clock::{Clock, Now};
-pub use cutter::{Sample, Slots};
-pub use name::{Name, Position, Scope};
+pub use catalog::{moments, tips};
+pub use format::name::{Name, Position, Scope};
+pub use format::store::Store;
+pub use format::{cut, name, object, store};
+pub use recording::archiver::{Action, Archiver, Ask, Break, Origin, Settings, ShardId};
+pub use recording::claim;
+pub use recording::clock::{Clock, Now};
+pub use recording::cutter::{Sample, Slots};
+pub use recording::spool::{FileId, recover};
+pub use recording::tenure::Tenure;
 pub use repl::ReplicationId;
-pub use spool::{FileId, recover};
-pub use store::Store;
-pub use tenure::Tenure;
+pub use restore::{abandoned, lost_shard};
+pub use upkeep::note;
 
 /// A restore to a moment contains every write that is at least this much older than that moment.
 pub const SLACK_MS: i64 = 2000;

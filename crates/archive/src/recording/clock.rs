@@ -9,8 +9,8 @@
 //! | jumps ahead | follows when the jump has lasted for a tenth of its size, or for a day |
 
 use crate::SLACK_MS;
+use crate::format::name::TIME_MAX_MS;
 use crate::mutants::{Mutant, breaks};
-use crate::name::TIME_MAX_MS;
 
 /// A difference up to this size is not a jump. The archive's time follows it at once if it is forward, and pauses otherwise.
 const TOLERANCE_MS: i64 = 1000;

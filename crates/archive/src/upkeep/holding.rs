@@ -5,13 +5,13 @@
 
 use crate::SLACK_MS;
 use crate::catalog::Catalog;
-use crate::cut::Cut;
-use crate::framer::Framer;
+use crate::catalog::tips::Tip;
+use crate::format::cut::Cut;
+use crate::format::framer::Framer;
+use crate::format::name::{Name, Period, Position, Scope};
+use crate::format::store::{Fault, Store};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Name, Period, Position, Scope};
 use crate::restore::{Snapshot, read_cuts, read_steps};
-use crate::store::{Fault, Store};
-use crate::tips::Tip;
 use crate::upkeep::RetentionNeeds;
 use base::slots::SlotSet;
 use std::collections::BTreeMap;

@@ -2,14 +2,17 @@
 //!
 //! No object is deleted before its replacement has been read back. So a round may stop anywhere, and two rounds may run at once.
 
+mod holding;
+pub mod note;
+
 use crate::MISDATED_MS;
 use crate::catalog::Catalog;
-use crate::holding::{held_moment, held_tips};
+use crate::format::name::{Name, Period, Position, Scope, Segment};
+use crate::format::object::Writer;
+use crate::format::store::{self, Entry, Fault, Store, StoreError};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Name, Period, Position, Scope, Segment};
-use crate::object::Writer;
 use crate::restore::read_cuts;
-use crate::store::{self, Entry, Fault, Store, StoreError};
+use crate::upkeep::holding::{held_moment, held_tips};
 use base::slots::SlotSet;
 use repl::ReplicationId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -5,16 +5,16 @@
 //! does not keep the server waiting. A base that does not fit into the spool is streamed directly to the store.
 
 use crate::catalog::{Catalog, Route};
-use crate::clock::Now;
-use crate::cutter::{Cutter, Sample};
+use crate::format::name::{Base, Name, Position, Scope};
+use crate::format::object::BLOCK_BYTES;
+use crate::format::store::Entry;
 use crate::mutants::{Mutant, breaks, is_any_broken};
-use crate::name::{Base, Name, Position, Scope};
-use crate::note::Unknown;
-use crate::object::BLOCK_BYTES;
-use crate::recorder::Recorder;
-use crate::spool::{FileId, Lane, Spool};
-use crate::store::Entry;
-use crate::timeline::Timeline;
+use crate::recording::clock::Now;
+use crate::recording::cutter::{Cutter, Sample};
+use crate::recording::recorder::Recorder;
+use crate::recording::spool::{FileId, Lane, Spool};
+use crate::recording::timeline::Timeline;
+use crate::upkeep::note::Unknown;
 use repl::ReplicationId;
 use std::collections::{BTreeMap, VecDeque};
 

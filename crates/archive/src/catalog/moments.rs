@@ -2,8 +2,8 @@
 
 use crate::SLACK_MS;
 use crate::catalog::Catalog;
+use crate::format::name::{Name, Period, Position, Scope, Segment};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Name, Period, Position, Scope, Segment};
 
 /// A stretch of time in which each moment can be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

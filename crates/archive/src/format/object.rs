@@ -7,9 +7,9 @@
 //! Each checksum is seeded with the previous checksum. So a record is verified before it is used, and no record can be dropped or moved
 //! unnoticed.
 
-use crate::cut::Cut;
-use crate::name::Name;
-use crate::store::{Fault, StoreError};
+use crate::format::cut::Cut;
+use crate::format::name::Name;
+use crate::format::store::{Fault, StoreError};
 use std::fmt;
 use std::io::{self, Read};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -7,10 +7,13 @@
 //!
 //! A route to a position leads back through the segments of its history, and through their links to parents, to the nearest base.
 
+pub mod moments;
+pub mod tips;
+
 use crate::MISDATED_MS;
+use crate::format::name::{Base, Name, Position, Segment};
+use crate::format::store::{Entry, Store, StoreError};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Base, Name, Position, Segment};
-use crate::store::{Entry, Store, StoreError};
 use repl::ReplicationId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;

@@ -2,9 +2,9 @@
 //!
 //! A note is text, one fact a line, and is overwritten in place. No restore needs it.
 
+use crate::format::name::{Position, TIME_MAX_MS};
+use crate::format::store::{Store, StoreError};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Position, TIME_MAX_MS};
-use crate::store::{Store, StoreError};
 use crate::upkeep::{Policy, RetentionNeeds};
 use base::slots::{SLOTS, Slot, SlotSet};
 use repl::ReplicationId;

@@ -1,10 +1,10 @@
 //! Finds the slots whose shard has begun again without its data, and the last cut that has that data.
 
 use crate::catalog::Catalog;
-use crate::cut::{Cut, Share};
-use crate::name::{Name, Period, Position};
+use crate::format::cut::{Cut, Share};
+use crate::format::name::{Name, Period, Position};
+use crate::format::store::Store;
 use crate::restore::{Goal, Plan, Refusal, View, read_cuts};
-use crate::store::Store;
 use base::slots::SlotSet;
 
 /// A chain that had slots when it ended, and that no shard continues.

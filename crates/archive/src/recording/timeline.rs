@@ -4,8 +4,8 @@
 //! time `t`, it has every write before `t`. That proves all moments up to `t + SLACK_MS`, even if the link is silent or is a replica's.
 
 use crate::SLACK_MS;
+use crate::format::name::Period;
 use crate::mutants::{Mutant, breaks};
-use crate::name::Period;
 
 /// The maximum assumed age of a snapshot when its announcement arrives.
 const ANNOUNCEMENT_MS: i64 = 500;

@@ -1,7 +1,7 @@
 //! The ends of an archive's chains, and which of them overlap in time.
 
 use crate::catalog::Catalog;
-use crate::name::{Position, Scope};
+use crate::format::name::{Position, Scope};
 use std::collections::BTreeMap;
 
 /// The end of a chain that nothing in the archive continues.

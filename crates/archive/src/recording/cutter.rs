@@ -6,12 +6,12 @@
 //! leaves the source.
 
 use crate::SLACK_MS;
-use crate::archiver::ShardId;
-use crate::cut::{Cut, PARTS_MAX, Share};
+use crate::format::cut::{Cut, PARTS_MAX, Share};
+use crate::format::name::{Name, Position};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Name, Position};
-use crate::spool::{Draft, Lane, Spool};
-use crate::timeline::Timeline;
+use crate::recording::archiver::ShardId;
+use crate::recording::spool::{Draft, Lane, Spool};
+use crate::recording::timeline::Timeline;
 use base::slots::{Slot, SlotSet};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};

@@ -1,13 +1,16 @@
 //! The plan of a restore, and the reading of its objects.
 
+pub mod abandoned;
+pub mod lost_shard;
+
 use crate::MISDATED_MS;
 use crate::catalog::{Catalog, Hole, Route, Step};
-use crate::cut::{Cut, Share};
+use crate::format::cut::{Cut, Share};
+use crate::format::name::{Name, Period, Position, Scope, Segment};
+use crate::format::object::{Block, Damage, Reader, Record};
+use crate::format::store::{self, Body, Entry, Fault, Store};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Name, Period, Position, Scope, Segment};
-use crate::object::{Block, Damage, Reader, Record};
-use crate::recorder::MARK_MS;
-use crate::store::{self, Body, Entry, Fault, Store};
+use crate::recording::recorder::MARK_MS;
 use base::slots::SlotSet;
 use repl::ReplicationId;
 use std::cmp::Reverse;
@@ -536,7 +539,7 @@ impl<'a> View<'a> {
                 .get(..(write.offset - piece.start.offset) as usize)
                 .filter(|before| before.len() < piece.bytes.len())
             {
-                Some(before) => ControlFlow::Break(crate::framer::is_whole(before).then_some(piece.at_ms)),
+                Some(before) => ControlFlow::Break(crate::format::framer::is_whole(before).then_some(piece.at_ms)),
                 None => ControlFlow::Continue(()),
             })?;
         let at_ms = flow.break_value().flatten().ok_or(Refusal::NoWrite(write))?;

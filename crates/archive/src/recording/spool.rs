@@ -2,12 +2,12 @@
 //!
 //! An object is uploaded only after everything that a restore of that object needs. So a crash leaves no unusable object in the store.
 
-use crate::archiver::{Action, ShardId};
 use crate::catalog::Catalog;
+use crate::format::name::Name;
+use crate::format::object::Writer;
+use crate::format::store::Entry;
 use crate::mutants::{Mutant, breaks};
-use crate::name::Name;
-use crate::object::Writer;
-use crate::store::Entry;
+use crate::recording::archiver::{Action, ShardId};
 use std::collections::{BTreeSet, VecDeque};
 
 /// A file counts as at least one block of a disk.
@@ -246,7 +246,7 @@ impl Spool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::Period;
+    use crate::format::name::Period;
 
     #[test]
     #[should_panic(expected = "no upload overtakes an object that it depends on")]

@@ -7,13 +7,13 @@
 //!
 //! Memory holds about one block. A longer command passes into the draft in pieces, which are truncated again if the link breaks.
 
-use crate::archiver::{Settings, ShardId};
-use crate::framer::{Framer, Malformed};
+use crate::format::framer::{Framer, Malformed};
+use crate::format::name::{Name, Position, Scope, Segment};
+use crate::format::object::{BLOCK_BYTES, Mark, Writer};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Name, Position, Scope, Segment};
-use crate::object::{BLOCK_BYTES, Mark, Writer};
-use crate::spool::{Draft, Lane, Spool};
-use crate::timeline::Timeline;
+use crate::recording::archiver::{Settings, ShardId};
+use crate::recording::spool::{Draft, Lane, Spool};
+use crate::recording::timeline::Timeline;
 use repl::ReplicationId;
 
 /// Commands that arrive within the same interval of this length share a mark.

@@ -4,7 +4,7 @@
 //! host names. Two things cannot be copied: a running server's run ID, and the lock on a spool. A starting archiver
 //! that can show neither watches the notes. If one is renewed meanwhile, the original is still being archived.
 
-use crate::note::{Note, Notes};
+use crate::upkeep::note::{Note, Notes};
 
 /// A running archiver renews its note at least this often.
 pub const RENEWAL_MS: i64 = 10_000;

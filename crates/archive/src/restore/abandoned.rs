@@ -10,8 +10,8 @@
 
 use crate::SLACK_MS;
 use crate::catalog::Catalog;
+use crate::format::name::{Base, Name, Position, Scope};
 use crate::mutants::{Mutant, breaks};
-use crate::name::{Base, Name, Position, Scope};
 use repl::ReplicationId;
 use std::collections::BTreeMap;
 
@@ -147,8 +147,8 @@ impl Histories {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::name::{Period, Segment};
-    use crate::store::Entry;
+    use crate::format::name::{Period, Segment};
+    use crate::format::store::Entry;
 
     /// `a5` is the offset 5 of the history `a`.
     fn at(text: &str) -> Position {

@@ -1,7 +1,7 @@
 //! What the archive needs of a folder or a bucket, and how that can fail.
 
-use crate::name::Name;
-use crate::object::{Damage, Reader};
+use crate::format::name::Name;
+use crate::format::object::{Damage, Reader};
 use std::fmt;
 use std::io::{self, Read};
 
@@ -39,7 +39,7 @@ pub trait Store {
     /// Deletes objects, in any order. A missing object is not an error.
     fn delete(&self, names: &[Name]) -> Result<(), StoreError>;
 
-    /// The [notes](crate::note) of all archivers: the run, and at most [`crate::note::BYTES_MAX`] of the text.
+    /// The [notes](crate::upkeep::note) of all archivers: the run, and at most [`crate::upkeep::note::BYTES_MAX`] of the text.
     fn notes(&self) -> Result<Vec<(u64, Vec<u8>)>, StoreError>;
 
     /// Writes or replaces the note of a run, whole or not at all.
