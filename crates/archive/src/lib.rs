@@ -8,6 +8,18 @@
 //!
 //! [`Archiver`] drives the left side of the diagram: it takes the time and an event, and returns actions. The right side reaches the
 //! objects through the trait [`Store`]. Nothing here owns a socket, a file or a clock.
+//!
+//! Each part imports only those above it, which `tests/tidy.rs` checks.
+//!
+//! | part | owns |
+//! |---|---|
+//! | `mutants.rs` | the planted faults |
+//! | `format/` | names, objects, cuts, the ends of commands in a stream, the trait [`Store`], and the errors |
+//! | `catalog/` | what a listing shows: routes, holes, the moments on offer, the ends of chains |
+//! | `restore/` | the plan of a restore, the reading of its objects, and the reasons for a warning |
+//! | `upkeep/` | merges, retention, and the notes by which archivers tell each other what to keep |
+//! | `recording/` | [`Archiver`]: the stream, cuts, the spool, time, and whose archive it is |
+//! | `fuzz.rs` | the fuzz target |
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
@@ -23,12 +35,13 @@ pub mod upkeep;
 pub use catalog::{moments, tips};
 pub use format::name::{Name, Position, Scope};
 pub use format::store::Store;
-pub use format::{cut, name, object, store};
-pub use recording::archiver::{Action, Archiver, Ask, Break, Origin, Settings, ShardId};
+pub use format::{cut, error, name, object, store};
+pub use recording::archiver::{Archiver, Ask, Break, Origin};
 pub use recording::claim;
 pub use recording::clock::{Clock, Now};
 pub use recording::cutter::{Sample, Slots};
-pub use recording::spool::{FileId, recover};
+pub use recording::settings::{Settings, ShardId};
+pub use recording::spool::{Action, FileId, recover};
 pub use recording::tenure::Tenure;
 pub use repl::ReplicationId;
 pub use restore::{abandoned, lost_shard};

@@ -11,8 +11,9 @@ pub mod moments;
 pub mod tips;
 
 use crate::MISDATED_MS;
+use crate::format::error::StoreError;
 use crate::format::name::{Base, Name, Position, Segment};
-use crate::format::store::{Entry, Store, StoreError};
+use crate::format::store::{Entry, Store};
 use crate::mutants::{Mutant, breaks};
 use repl::ReplicationId;
 use std::collections::{BTreeMap, BTreeSet};

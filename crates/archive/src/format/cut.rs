@@ -1,7 +1,7 @@
 //! A cut: the positions in the shards' streams that together make a cluster's data at one moment.
 
+use crate::format::Fields;
 use crate::format::name::Position;
-use crate::format::object::Fields;
 use base::slots::{SLOTS, SlotSet};
 use repl::ReplicationId;
 

@@ -8,51 +8,22 @@
 //! unnoticed.
 
 use crate::format::cut::Cut;
+use crate::format::error::{Damage, Fault, StoreError};
 use crate::format::name::Name;
-use crate::format::store::{Fault, StoreError};
-use std::fmt;
+use crate::format::{Fields, VERSION};
 use std::io::{self, Read};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const MAGIC: &[u8; 6] = b"RKARCH";
-const VERSION: u16 = 1;
 /// A writer ends a record at about this many bytes before compression.
 pub const BLOCK_BYTES: usize = 256 << 10;
+/// Commands that arrive within the same interval of this length share a mark.
+pub(crate) const MARK_MS: i64 = 10;
 /// The maximum size of a record, both before and after compression.
 const RECORD_BYTES_MAX: usize = 4 << 20;
 /// zstd's fastest regular level: the archiver must keep up with a primary on one core.
 const LEVEL: i32 = 1;
 const DB_UNKNOWN: u32 = u32::MAX;
-
-/// What is wrong with an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Damage {
-    /// The object does not begin with the magic bytes.
-    NoObject,
-    /// A later release has written the object, in this version of the format.
-    Version(u16),
-    /// The object ends at this byte, before its last record.
-    Truncated(u64),
-    /// The record at this byte does not match its checksum.
-    Altered(u64),
-    /// The record at this byte has a good checksum, but invalid content.
-    Malformed(u64),
-    /// The object was written under this other name.
-    Renamed(String),
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoObject => f.write_str("is altered: it does not begin as an object of an archive does"),
-            Self::Version(version) => write!(f, "has format {version}, and this release reads format {VERSION}"),
-            Self::Truncated(at) => write!(f, "is truncated: it ends at byte {at}"),
-            Self::Altered(at) => write!(f, "is altered: the checksum of the record at byte {at} does not match"),
-            Self::Malformed(at) => write!(f, "is malformed in the record at byte {at}"),
-            Self::Renamed(name) => write!(f, "is altered: it has the content of {}", base::text::as_line(name)),
-        }
-    }
-}
 
 /// The kinds of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -152,17 +123,6 @@ impl Writer {
         out.extend(self.checksum.to_le_bytes());
         self.len += out.len() as u64;
         out
-    }
-}
-
-/// Takes numbers and bytes from the front of a payload.
-pub(crate) struct Fields<'a>(pub &'a [u8]);
-
-impl Fields<'_> {
-    pub(crate) fn take<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let (first, rest) = self.0.split_first_chunk()?;
-        self.0 = rest;
-        Some(*first)
     }
 }
 

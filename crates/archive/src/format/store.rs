@@ -1,9 +1,9 @@
-//! What the archive needs of a folder or a bucket, and how that can fail.
+//! What the archive needs of a folder or a bucket.
 
+use crate::format::error::{Fault, StoreError};
 use crate::format::name::Name;
-use crate::format::object::{Damage, Reader};
-use std::fmt;
-use std::io::{self, Read};
+use crate::format::object::Reader;
+use std::io::Read;
 
 /// An object in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,92 +56,6 @@ pub trait Upload {
 
     /// Makes the object visible and durable.
     fn finish(self: Box<Self>) -> Result<(), StoreError>;
-}
-
-/// Why an operation on a store has failed. Each variant holds the store's own error message.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StoreError {
-    /// The store refuses the login or the permission.
-    Denied(String),
-    /// The bucket or the folder does not exist.
-    Absent(String),
-    /// The store is full.
-    Full(String),
-    /// The store cannot be reached, does not answer in time, or fails in another way.
-    Failed(String),
-}
-
-impl StoreError {
-    /// The store's own error message.
-    pub fn into_text(self) -> String {
-        let (Self::Denied(text) | Self::Absent(text) | Self::Full(text) | Self::Failed(text)) = self;
-        text
-    }
-}
-
-impl From<io::Error> for StoreError {
-    fn from(error: io::Error) -> Self {
-        use io::ErrorKind::{NotFound, PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-        let (kind, text) = (error.kind(), error.to_string());
-        if matches!(kind, PermissionDenied | ReadOnlyFilesystem) {
-            Self::Denied(text)
-        } else if matches!(kind, StorageFull | QuotaExceeded) {
-            Self::Full(text)
-        } else if kind == NotFound {
-            Self::Absent(text)
-        } else {
-            Self::Failed(text)
-        }
-    }
-}
-
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, text) = match self {
-            Self::Denied(text) => ("refuses access", text),
-            Self::Absent(text) => ("does not exist", text),
-            Self::Full(text) => ("is full", text),
-            Self::Failed(text) => ("is unavailable", text),
-        };
-        write!(f, "the store {what}: {}", base::text::as_line(text))
-    }
-}
-
-/// Why an object cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// The store has failed, which says nothing about the object.
-    Store(StoreError),
-    /// The object was listed, and is gone.
-    Missing(Box<Name>),
-    /// The object is not as it was written.
-    Damaged(Box<Name>, Damage),
-}
-
-impl Fault {
-    /// The object that is at fault.
-    pub fn name(&self) -> Option<Name> {
-        match self {
-            Self::Store(_) => None,
-            Self::Missing(name) | Self::Damaged(name, _) => Some(**name),
-        }
-    }
-}
-
-impl From<StoreError> for Fault {
-    fn from(error: StoreError) -> Self {
-        Self::Store(error)
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Store(error) => error.fmt(f),
-            Self::Missing(name) => write!(f, "{name} is missing"),
-            Self::Damaged(name, damage) => write!(f, "{name} {damage}"),
-        }
-    }
 }
 
 fn reader<'a>(name: &Name, body: Result<Option<Body<'a>>, StoreError>) -> Result<Reader<Body<'a>>, Fault> {

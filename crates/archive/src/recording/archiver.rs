@@ -12,7 +12,8 @@ use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::recording::clock::Now;
 use crate::recording::cutter::{Cutter, Sample};
 use crate::recording::recorder::Recorder;
-use crate::recording::spool::{FileId, Lane, Spool};
+use crate::recording::settings::{Settings, ShardId};
+use crate::recording::spool::{Action, FileId, Lane, Spool};
 use crate::recording::timeline::Timeline;
 use crate::upkeep::note::Unknown;
 use repl::ReplicationId;
@@ -31,60 +32,6 @@ const OUTGROWN_BYTES_MIN: u64 = 16 << 20;
 const OUTGROWN_MS_MIN: i64 = 300_000;
 /// The minimum interval between two bases that are taken because of an unknown command. A source may send such commands all the time.
 const UNKNOWN_PAUSE_MS: i64 = 3_600_000;
-
-/// A shard, or the one server or group. The driver numbers them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ShardId(pub u32);
-
-/// The archiver's options.
-#[derive(Clone, Copy, Debug)]
-pub struct Settings {
-    /// Whether the source is a cluster.
-    pub scope: Scope,
-    /// Links are dropped when the spool has this many bytes.
-    pub spool_bytes: u64,
-    /// How often writes are sealed into objects.
-    pub segment_ms: i64,
-    /// The age at which a base is renewed, if there was a write since.
-    pub base_ms: i64,
-    /// Whether a restore knows the command with this name.
-    pub is_command: fn(&[u8]) -> bool,
-}
-
-/// What the driver does to the spool's files.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Action {
-    /// Append to a draft, which is created if it is new.
-    Append {
-        /// The draft.
-        draft: FileId,
-        /// The bytes.
-        bytes: Vec<u8>,
-    },
-    /// Shorten a draft.
-    Truncate {
-        /// The draft.
-        draft: FileId,
-        /// Its new length.
-        len: u64,
-    },
-    /// The draft is a complete object. Rename the file, so that a restart finds it.
-    Seal {
-        /// The draft.
-        draft: FileId,
-        /// The file's number after the rename.
-        file: FileId,
-        /// The object's name.
-        name: Name,
-    },
-    /// Delete a file whose object is in the store.
-    Remove {
-        /// The file.
-        file: FileId,
-        /// The object's name.
-        name: Name,
-    },
-}
 
 /// What a shard without a link asks its server for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

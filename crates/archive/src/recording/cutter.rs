@@ -9,7 +9,7 @@ use crate::SLACK_MS;
 use crate::format::cut::{Cut, PARTS_MAX, Share};
 use crate::format::name::{Name, Position};
 use crate::mutants::{Mutant, breaks};
-use crate::recording::archiver::ShardId;
+use crate::recording::settings::ShardId;
 use crate::recording::spool::{Draft, Lane, Spool};
 use crate::recording::timeline::Timeline;
 use base::slots::{Slot, SlotSet};

@@ -5,6 +5,7 @@ pub mod claim;
 pub(crate) mod clock;
 pub(crate) mod cutter;
 pub(crate) mod recorder;
+pub(crate) mod settings;
 pub(crate) mod spool;
 pub(crate) mod tenure;
 mod timeline;

@@ -9,15 +9,13 @@
 
 use crate::format::framer::{Framer, Malformed};
 use crate::format::name::{Name, Position, Scope, Segment};
-use crate::format::object::{BLOCK_BYTES, Mark, Writer};
+use crate::format::object::{BLOCK_BYTES, MARK_MS, Mark, Writer};
 use crate::mutants::{Mutant, breaks};
-use crate::recording::archiver::{Settings, ShardId};
+use crate::recording::settings::{Settings, ShardId};
 use crate::recording::spool::{Draft, Lane, Spool};
 use crate::recording::timeline::Timeline;
 use repl::ReplicationId;
 
-/// Commands that arrive within the same interval of this length share a mark.
-pub(crate) const MARK_MS: i64 = 10;
 /// The maximum number of marks in a block.
 const MARKS_MAX: usize = 4096;
 /// A segment with this many stored bytes is sealed early, so that a fast stream does not need a large spool.

@@ -7,7 +7,7 @@ use crate::format::name::Name;
 use crate::format::object::Writer;
 use crate::format::store::Entry;
 use crate::mutants::{Mutant, breaks};
-use crate::recording::archiver::{Action, ShardId};
+use crate::recording::settings::ShardId;
 use std::collections::{BTreeSet, VecDeque};
 
 /// A file counts as at least one block of a disk.
@@ -20,6 +20,41 @@ const LOOKAHEAD: usize = 256;
 /// Identifies a file of the spool. A file gets a new number when it is sealed, so the numbers give the order of the uploads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FileId(pub u64);
+
+/// What the driver does to the spool's files.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Append to a draft, which is created if it is new.
+    Append {
+        /// The draft.
+        draft: FileId,
+        /// The bytes.
+        bytes: Vec<u8>,
+    },
+    /// Shorten a draft.
+    Truncate {
+        /// The draft.
+        draft: FileId,
+        /// Its new length.
+        len: u64,
+    },
+    /// The draft is a complete object. Rename the file, so that a restart finds it.
+    Seal {
+        /// The draft.
+        draft: FileId,
+        /// The file's number after the rename.
+        file: FileId,
+        /// The object's name.
+        name: Name,
+    },
+    /// Delete a file whose object is in the store.
+    Remove {
+        /// The file.
+        file: FileId,
+        /// The object's name.
+        name: Name,
+    },
+}
 
 /// Returns the objects that an earlier run has left in the spool, up to the first one that cannot be restored.
 /// Also returns a catalog of those objects and the `listed` ones.

@@ -3,59 +3,27 @@
 //! No object is deleted before its replacement has been read back. So a round may stop anywhere, and two rounds may run at once.
 
 mod holding;
+mod needs;
 pub mod note;
+
+pub use needs::{Policy, RetentionNeeds};
 
 use crate::MISDATED_MS;
 use crate::catalog::Catalog;
+use crate::format::error::{Fault, StoreError};
 use crate::format::name::{Name, Period, Position, Scope, Segment};
 use crate::format::object::Writer;
-use crate::format::store::{self, Entry, Fault, Store, StoreError};
+use crate::format::store::{self, Entry, Store};
 use crate::mutants::{Mutant, breaks};
 use crate::restore::read_cuts;
 use crate::upkeep::holding::{held_moment, held_tips};
-use base::slots::SlotSet;
-use repl::ReplicationId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::RangeInclusive;
 
 /// The maximum size of a merge's output. It is limited because a restore reads whole objects.
 const MERGED_BYTES_MAX: u64 = 64 << 20;
 
 /// A cut can use an older sample than the previous cut. So retention reads the cuts up to this long after its horizon.
 const ANCHORING_MS: i64 = 5000;
-
-/// What a round must leave restorable.
-#[derive(Clone, Debug, Default)]
-pub struct RetentionNeeds {
-    /// The retention horizon: all moments from this time on are kept.
-    pub horizon_ms: i64,
-    /// The positions that future objects depend on.
-    pub anchors: Vec<Position>,
-    /// The histories that archivers no longer follow, each with the time at which the next history began.
-    pub left: Vec<(ReplicationId, i64)>,
-    /// The slots whose primary has no keys, or has not yet reported whether it has any. Outside a cluster that is all slots or none.
-    pub keyless: SlotSet,
-    /// Tells whether a snapshot has no keys. With `None`, every snapshot is assumed to have keys.
-    pub has_no_keys: Option<fn(&[u8]) -> bool>,
-    /// The periods in which two archivers stored different histories. A name does not tell which archiver wrote an object of cuts, so the
-    /// cuts of these periods are not merged.
-    pub contested: Vec<RangeInclusive<i64>>,
-}
-
-impl RetentionNeeds {
-    fn is_contested(&self, period: Period) -> bool {
-        self.contested.iter().any(|times| *times.start() <= period.last_ms && period.first_ms <= *times.end())
-    }
-}
-
-/// The options for merges and retention.
-#[derive(Clone, Copy, Debug)]
-pub struct Policy {
-    /// Objects are merged within windows of this length, once a window is over.
-    pub merge_ms: i64,
-    /// Moments stay restorable for this long.
-    pub keep_ms: i64,
-}
 
 #[derive(Debug)]
 enum Task {

@@ -2,10 +2,11 @@
 //!
 //! A note is text, one fact a line, and is overwritten in place. No restore needs it.
 
+use crate::format::error::StoreError;
 use crate::format::name::{Position, TIME_MAX_MS};
-use crate::format::store::{Store, StoreError};
+use crate::format::store::Store;
 use crate::mutants::{Mutant, breaks};
-use crate::upkeep::{Policy, RetentionNeeds};
+use crate::upkeep::needs::{Policy, RetentionNeeds};
 use base::slots::{SLOTS, Slot, SlotSet};
 use repl::ReplicationId;
 use std::fmt;

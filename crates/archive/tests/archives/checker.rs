@@ -3,13 +3,12 @@
 use crate::source::{Data, Key, Source, all_keys, apply};
 use crate::store::Memory;
 use crate::world::Seen;
-use archive::ReplicationId;
 use archive::abandoned::Histories;
 use archive::catalog::{Catalog, Route};
+use archive::error::Fault;
 use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_steps};
-use archive::store::Fault;
 use archive::tips::Tip;
-use archive::{Position, SLACK_MS, Store};
+use archive::{Position, ReplicationId, SLACK_MS, Store};
 use base::rng::Rng;
 use std::io::Read;
 use std::ops::ControlFlow;

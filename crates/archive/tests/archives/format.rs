@@ -2,9 +2,10 @@
 
 use crate::store::Memory;
 use archive::catalog::Catalog;
-use archive::object::{Damage, Reader, Writer};
+use archive::error::{Damage, Fault};
+use archive::object::{Reader, Writer};
 use archive::restore::{Goal, Refusal, View};
-use archive::store::{Entry, Fault};
+use archive::store::Entry;
 use archive::{Archiver, Name, Now, Origin, Position, ReplicationId, Scope, Settings, ShardId};
 
 /// A name in which `A` and `B` stand for replication IDs, and `T` for the leading digits of a time.

@@ -1,6 +1,7 @@
 //! A store in memory that fails, loses its answers, and alters what it is given.
 
-use archive::store::{Body, Entry, StoreError, Upload};
+use archive::error::StoreError;
+use archive::store::{Body, Entry, Upload};
 use archive::{Name, Store};
 use base::rng::Rng;
 use std::cell::{Cell, RefCell};

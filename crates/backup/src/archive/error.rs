@@ -3,8 +3,8 @@
 use super::words::{self, time};
 use archive::Position;
 use archive::catalog::Hole;
+use archive::error::{Fault, StoreError};
 use archive::name::short;
-use archive::store::{Fault, StoreError};
 use base::text::as_line;
 use std::path::PathBuf;
 use std::{fmt, io};

@@ -3,8 +3,8 @@
 
 use super::rebuild::{Commands, Meaning, meaning};
 use archive::catalog::{Catalog, Step};
+use archive::error::Fault;
 use archive::restore::{Plan, read_steps};
-use archive::store::Fault;
 use archive::{Name, Position, Store};
 use std::ops::{ControlFlow, RangeInclusive};
 

@@ -1,8 +1,8 @@
 //! Rebuilds the data at the end of a route: loads its base, and runs its stream as a replica would.
 
 use archive::catalog::Route;
+use archive::error::Fault;
 use archive::restore::{Piece, Snapshot, read_steps};
-use archive::store::Fault;
 use archive::{Position, Store};
 use base::num::parse_i64;
 use engine::engine::replay::{ReplayError, Replayer};

@@ -1,9 +1,10 @@
 //! An archive in a folder. An object is synced under a temporary name and then renamed, so a crash leaves it whole or absent.
 
 use super::Destination;
+use archive::error::StoreError;
 use archive::name::{FOLDERS, MARKER, MARKER_TEXT};
 use archive::note;
-use archive::store::{Body, Entry, StoreError, Upload};
+use archive::store::{Body, Entry, Upload};
 use archive::{Name, Store};
 use std::fs::{self, File};
 use std::io::{self, BufReader, ErrorKind, Read, Write};

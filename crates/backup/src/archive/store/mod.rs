@@ -7,7 +7,7 @@ mod transport;
 
 use super::error::ArchiveError;
 use archive::Store;
-use archive::store::StoreError;
+use archive::error::StoreError;
 use std::path::{Path, PathBuf};
 
 pub use folder::holds_archive;

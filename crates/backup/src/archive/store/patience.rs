@@ -3,7 +3,7 @@
 //! `object_store` counts its own timeout from the start of a request, so it gives up on the first break in a long download. Here the time
 //! counts from the first failure since the last progress.
 
-use archive::store::StoreError;
+use archive::error::StoreError;
 use client::waiting::{self, Pause};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
