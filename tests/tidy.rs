@@ -247,7 +247,7 @@ fn sources_of(krate: &str) -> Vec<(String, String)> {
     sources().into_iter().filter_map(of_crate).filter(|(name, _)| name != "lib.rs").collect()
 }
 
-/// What a file of the server, the engine, the tools, the cluster or the commit quorum imports against the order of `layers`.
+/// What a file of a crate imports against the order of `layers`.
 fn wrong_imports(layers: &[&str], name: &str, text: &str) -> Vec<String> {
     let module: Vec<_> = name.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
     let rank = |folder: &str| layers.iter().position(|layer| *layer == folder);
@@ -371,6 +371,23 @@ fn the_clusters_folders_import_only_those_before_them() {
         }
     }
     complain("these imports go against the order of folders in crates/cluster/src/lib.rs", wrong);
+}
+
+#[test]
+fn the_folders_of_the_append_only_file_and_the_archive_import_only_those_before_them() {
+    for (krate, constants) in [("aof", &[][..]), ("archive", &["SLACK_MS", "MISDATED_MS"])] {
+        let rows = table_in(&format!("crates/{krate}/src/lib.rs"), "| part | owns");
+        let parts = rows.iter().map(|cells| cells[0].trim_matches(['`', '/']).trim_end_matches(".rs"));
+        let layers: Vec<_> = constants.iter().copied().chain(parts).collect();
+        let upward = format!("use crate::{}::Item;", layers.last().unwrap());
+        assert!(!wrong_imports(&layers, "format/error.rs", &upward).is_empty(), "{upward}");
+
+        let wrong = sources_of(krate).into_iter().flat_map(|(name, text)| wrong_imports(&layers, &name, &text));
+        complain(
+            &format!("these imports go against the order of folders in crates/{krate}/src/lib.rs"),
+            wrong.collect(),
+        );
+    }
 }
 
 /// The packages that a package of Cargo.lock depends on, directly or not.
