@@ -12,7 +12,7 @@ use super::parts::{self, Shards};
 use super::primaries::Primaries;
 use super::remote::{self, Remote, Timeout};
 use super::shard_error::ShardError;
-use super::{add, bus, convert, found, found_shards, spread};
+use super::{add, bus, convert, dealing, found, spread};
 use crate::init::kit::Place;
 use crate::init::shards::{SET, memory_note};
 use crate::init::zones::Zones;
@@ -174,7 +174,7 @@ fn found(remote: &mut Remote, shards: &Shards, line: &ShardLine, timeout: &Timeo
         line.number().file()
     );
     remote.set_patience(timeout.for_operator());
-    let first = remote.wait(&advice, |group, _| found_shards::check(group, &shards.admin))?;
+    let first = remote.wait(&advice, |group, _| dealing::check(group, &shards.admin))?;
     remote.set_patience(timeout.for_servers());
 
     for note in updates::record_shards(&shards.admin, |file| file.set_shard(line.clone()))? {

@@ -25,11 +25,11 @@ mod balance;
 mod bus;
 mod choice;
 mod convert;
+mod dealing;
 mod decision;
 mod error;
 mod failover;
 mod found;
-mod found_shards;
 mod interrupted;
 mod moving;
 mod newcomers;
@@ -203,7 +203,7 @@ fn run(command: &Command) -> Result<u8, Error> {
             let admin = remote::admin_folder(false)?;
             let patience = timeout.map_or(PATIENCE, Duration::from_secs);
             if admin.file().has_shards() || !empty_shard.is_empty() {
-                found_shards::run(admin, patience, empty_shard)
+                dealing::run(admin, patience, empty_shard)
             } else {
                 found::run(admin, patience)
             }

@@ -8,7 +8,7 @@ use crate::group::moving::Move;
 use crate::group::primaries::Primaries;
 use crate::group::shard_error::with_commas;
 use crate::group::words::name;
-use crate::group::{found_shards, parts, room, spread};
+use crate::group::{dealing, parts, room, spread};
 use base::shard::ShardNumber;
 use client::admin_folder::GroupFile;
 
@@ -20,7 +20,7 @@ fn shard(number: u16) -> ShardNumber {
 }
 
 fn empty_shards(shop: &Shop, file: &GroupFile, lost: &[ShardNumber]) -> Decision<String> {
-    let empty = shop.decide(&[], |group, replies| found_shards::choose_empty(group, replies, file, lost))?;
+    let empty = shop.decide(&[], |group, replies| dealing::choose_empty(group, replies, file, lost))?;
     Ok(with_commas(&empty))
 }
 
@@ -60,7 +60,7 @@ fn the_operator_can_empty_only_a_shard_that_no_server_has() {
 
 fn deal(shop: &Shop, empty: &[ShardNumber]) -> Decision<String> {
     let all = parts::numbers(&shop.file);
-    shop.decide(&[], |group, replies| found_shards::deal_slots(group, replies, &all, empty))?;
+    shop.decide(&[], |group, replies| dealing::deal_slots(group, replies, &all, empty))?;
     Ok(String::new())
 }
 
