@@ -19,6 +19,7 @@
 //! `group.conf` has the syntax of a configuration file. The archiver's folder has the same format, with only the archiver's password.
 //! A server's folder can stand in for it where the servers' login is enough: its `rekindle.conf` has the line `group`.
 
+use crate::listed_quorum::ListedQuorum;
 use crate::listing::Address;
 use crate::shard_line::{NO_ID, ShardLine};
 use crate::{Login, reason};
@@ -219,13 +220,19 @@ impl GroupFile {
         self.shards.iter().filter(|line| line.machines().contains(machine)).map(ShardLine::number).collect()
     }
 
-    /// All servers, those of shard 1 first. Without shards, each machine is one server.
-    pub fn servers(&self) -> Vec<Machine> {
+    /// The commit quorums: the shards in their order, or else the group as a whole. There is at least one.
+    pub fn quorums(&self) -> Vec<ListedQuorum> {
         if self.has_shards() {
-            self.shards.iter().flat_map(ShardLine::servers).collect()
-        } else {
-            self.machines.clone()
+            return self.shards.iter().map(|line| ListedQuorum::of_shard(&self.name, line)).collect();
         }
+
+        let group_name = self.name.clone();
+        vec![ListedQuorum { group_name, shard: None, id: self.founded.clone(), machines: self.machines.clone() }]
+    }
+
+    /// The servers of all commit quorums, in their order.
+    pub fn servers(&self) -> Vec<Machine> {
+        self.quorums().iter().flat_map(ListedQuorum::servers).collect()
     }
 
     /// Adds or replaces a shard. The list of machines follows.
@@ -369,11 +376,16 @@ impl GroupFile {
         lines
     }
 
-    /// The line `group NAME HOST…`, which the servers' files have too.
+    /// The line `group`.
     pub fn group_line(&self) -> String {
-        let machines: Vec<String> = self.machines.iter().map(Machine::to_string).collect();
-        format!("group {} {}", self.name, machines.join(" "))
+        group_line(&self.name, &self.machines)
     }
+}
+
+/// The line `group NAME HOST…`. In a server's file it lists the servers of one commit quorum.
+pub fn group_line(name: &str, hosts: &[Machine]) -> String {
+    let hosts: Vec<String> = hosts.iter().map(Machine::to_string).collect();
+    format!("group {name} {}", hosts.join(" "))
 }
 
 /// The file's contents.

@@ -16,6 +16,7 @@ pub mod health;
 mod info;
 mod known_group;
 mod link;
+pub mod listed_quorum;
 pub mod listing;
 pub mod mutants;
 pub mod names;

@@ -34,6 +34,8 @@ const FORCE_GAP: u64 = 1 << 19;
 /// What is known of a group. `Display` writes it as lines of text, which [`Identity::parse`] reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Identity {
+    /// The group is one shard, so the other shards of its cluster are strangers.
+    is_shard: bool,
     /// The ID of the group's commit quorum.
     id: Option<String>,
     /// The group's `group-name`.
@@ -140,15 +142,6 @@ fn is_stranger(node: &Node) -> bool {
     matches!(node.report, Err(Failure::Stranger))
 }
 
-fn cluster_view(node: &Node) -> Option<&ClusterView> {
-    node.report.as_ref().ok()?.cluster.as_deref()
-}
-
-/// The ID of a server's commit quorum. In a cluster each shard has its own commit quorum, so the ID does not identify the group.
-fn group_id(node: &Node) -> Option<&str> {
-    word(node.server()?.group_id()?).filter(|_| cluster_view(node).is_none())
-}
-
 fn group_name(node: &Node) -> Option<&str> {
     word(node.server()?.group_name.as_deref()?)
 }
@@ -200,9 +193,19 @@ fn remember<T: PartialEq + Clone>(known: &mut Vec<T>, present: &[T], former_max:
 }
 
 impl Identity {
-    /// A group of which only the ID of its commit quorum is known.
-    pub(super) fn of_quorum(id: &str) -> Self {
-        Self { id: word(id).map(str::to_owned), ..Self::default() }
+    /// A group or a shard of which only the ID of its commit quorum is known.
+    pub(super) fn of_quorum(id: &str, is_shard: bool) -> Self {
+        Self { is_shard, id: word(id).map(str::to_owned), ..Self::default() }
+    }
+
+    /// What a node knows of its cluster, unless only one shard is judged.
+    fn cluster_view<'a>(&self, node: &'a Node) -> Option<&'a ClusterView> {
+        if self.is_shard { None } else { node.cluster() }
+    }
+
+    /// The ID of a server's commit quorum. Each shard has its own, so the ID does not identify a whole cluster.
+    fn group_id<'a>(&self, node: &'a Node) -> Option<&'a str> {
+        if self.cluster_view(node).is_some() { None } else { word(node.server()?.group_id()?) }
     }
 
     /// Whether nothing is known yet. A blank identity adopts the first group that it meets.
@@ -257,7 +260,8 @@ impl Identity {
             self.remove_strangers(topology, &mut verdict);
         }
         let nodes = &topology.nodes;
-        let (is_cluster, succession) = (topology.serves_as_cluster(), self.succession(topology));
+        let is_cluster = !self.is_shard && topology.serves_as_cluster();
+        let succession = self.succession(topology);
         if is_cluster {
             let is_shard = |node: &Node| is_primary(node) && node.info().is_clustered();
             verdict.primaries.extend((0..nodes.len()).filter(|at| is_shard(&nodes[*at])));
@@ -283,9 +287,9 @@ impl Identity {
     }
 
     fn judge(&self, node: &Node) -> Result<Evidence, Objection> {
-        let ids = self.id.as_deref().zip(group_id(node));
+        let ids = self.id.as_deref().zip(self.group_id(node));
         let names = self.name.as_deref().zip(group_name(node));
-        let node_id = cluster_view(node).map(|view| &view.myself.id);
+        let node_id = self.cluster_view(node).map(|view| &view.myself.id);
         if let Some((_, other)) = ids.filter(|(own, other)| own != other) {
             Err(Objection::OtherId(other.to_owned()))
         } else if let Some((_, other)) = names.filter(|(own, other)| own != other) {
@@ -310,13 +314,17 @@ impl Identity {
             || nodes.iter().zip(&judged).filter(|(_, judged)| **judged == Ok(Evidence::History)).map(|(node, _)| node);
         let has_known_primary = known().any(is_primary);
         // The nodes of a removed shard know no owners, and must not outvote the cluster.
-        let views = known().filter_map(cluster_view).filter(|view| !view.is_alone || !view.myself.slots.is_empty());
+        let views = known()
+            .filter_map(|node| self.cluster_view(node))
+            .filter(|view| !view.is_alone || !view.myself.slots.is_empty());
         let owners: Vec<u64> = views.map(|view| view.owners_hash).collect();
         // A new cluster node proves its membership by reporting the same slot owners. The name is not enough: a copy of the cluster can
         // have it too.
         if let Some(owners) = most_common(&owners) {
             for (node, judged) in nodes.iter().zip(&mut judged) {
-                if let (Some(view), Ok(Evidence::Label) | Err(Objection::Unrelated)) = (cluster_view(node), &judged) {
+                if let (Some(view), Ok(Evidence::Label) | Err(Objection::Unrelated)) =
+                    (self.cluster_view(node), &judged)
+                {
                     *judged =
                         if view.owners_hash == owners { Ok(Evidence::History) } else { Err(Objection::Unrelated) };
                 }
@@ -352,7 +360,7 @@ impl Identity {
     }
 
     fn is_own(&self, member: &Member) -> bool {
-        self.id.is_some() && self.id.as_deref() == group_id(member.node)
+        self.id.is_some() && self.id.as_deref() == self.group_id(member.node)
     }
 
     fn is_listed(&self, node: &Node) -> bool {
@@ -461,7 +469,7 @@ impl Identity {
     fn learn(&mut self, topology: &Topology, primaries: &[usize], is_cluster: bool) {
         let nodes = &topology.nodes;
         let chosen = || primaries.iter().map(|at| &nodes[*at]);
-        self.id = chosen().find_map(group_id).map(str::to_owned).or(self.id.take());
+        self.id = chosen().find_map(|node| self.group_id(node)).map(str::to_owned).or(self.id.take());
         self.name = chosen().find_map(group_name).map(str::to_owned).or(self.name.take());
         self.watched_as = topology.name.as_deref().and_then(word).map(str::to_owned).or(self.watched_as.take());
         remember(
@@ -470,8 +478,9 @@ impl Identity {
             FORMER_IDS_MAX,
         );
         if is_cluster {
-            let ids = nodes.iter().filter_map(|node| word(&cluster_view(node)?.myself.id));
-            remember(&mut self.node_ids, &ids.map(str::to_owned).collect::<Vec<_>>(), FORMER_IDS_MAX);
+            let ids = nodes.iter().filter_map(|node| word(&self.cluster_view(node)?.myself.id));
+            let ids: Vec<String> = ids.map(str::to_owned).collect();
+            remember(&mut self.node_ids, &ids, FORMER_IDS_MAX);
         } else {
             let primary = &nodes[primaries[0]];
             self.primary = word(primary.info().history().id).map(|id| (primary.asked_at.clone(), id.to_owned()));

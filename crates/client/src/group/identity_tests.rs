@@ -159,7 +159,7 @@ fn the_latest_epoch_wins_among_the_listed_servers() {
     let earlier_note = || Identity::parse("id g\nhistory h1\nserver host:1\nserver host:7\nprimary host:1 h1\n");
     assert_eq!(followed(earlier_note(), &[&[main, far, copy]]), [4]);
     assert_eq!(followed(earlier_note(), &[&[main, copy]]), [1]);
-    assert_eq!(followed(Identity::of_quorum("g"), &[&[main, far], &[main, far]]), [4, 4]);
+    assert_eq!(followed(Identity::of_quorum("g", false), &[&[main, far], &[main, far]]), [4, 4]);
 }
 
 #[test]

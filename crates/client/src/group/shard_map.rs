@@ -24,7 +24,7 @@ pub struct ShardMap(Vec<Option<Place>>);
 impl ShardMap {
     /// `None` unless a server has `group-shard`, or the admin folder has shards.
     pub fn of(topology: &Topology, file: Option<&GroupFile>) -> Option<Self> {
-        if !file.is_some_and(GroupFile::has_shards) && topology.servers().all(|seen| seen.server.shard.is_none()) {
+        if !file.is_some_and(GroupFile::has_shards) && !topology.has_shards() {
             return None;
         }
 

@@ -2,7 +2,8 @@
 
 use super::Identity;
 use super::picture::{Known, Picture};
-use crate::admin_folder::{GroupFile, address_of};
+use crate::admin_folder::GroupFile;
+use crate::listed_quorum::ListedQuorum;
 use crate::listing::Address;
 use crate::shard_line::ShardLine;
 use crate::topology::{Member, Topology};
@@ -14,32 +15,27 @@ use std::borrow::Cow;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeveralGroups(pub Vec<(Address, String)>);
 
-/// How the operator has named the group.
+/// How the operator has named a commit quorum.
 #[derive(Clone, Debug)]
 pub enum Named {
-    /// By an admin folder with this file.
-    Folder(GroupFile),
+    /// By an admin folder.
+    Listed(ListedQuorum),
     /// By the address of one member.
     Member(Address),
-    /// As one shard of the group with this name.
-    Shard(String, ShardLine),
 }
 
 impl Named {
-    /// The commit quorums of an admin folder: each shard, or the whole group if it has none.
-    pub fn all_in(file: &GroupFile) -> Vec<Self> {
-        if !file.has_shards() {
-            return vec![Self::Folder(file.clone())];
+    /// What the admin folder says of it.
+    pub fn listed(&self) -> Option<&ListedQuorum> {
+        match self {
+            Self::Listed(quorum) => Some(quorum),
+            Self::Member(_) => None,
         }
-        file.shards.iter().map(|line| Self::Shard(file.name.clone(), line.clone())).collect()
     }
 
     /// The shard's number, if this is a shard.
     pub fn shard(&self) -> Option<ShardNumber> {
-        match self {
-            Self::Shard(_, line) => Some(line.number()),
-            Self::Folder(_) | Self::Member(_) => None,
-        }
+        self.listed()?.shard
     }
 }
 
@@ -97,18 +93,17 @@ impl Tracker {
     /// The picture of the group in this topology.
     pub fn picture(&mut self, topology: Topology) -> Result<Picture<'static>, SeveralGroups> {
         if self.pinned.is_none() {
-            self.pinned = self.choose_id(&topology)?.map(|id| (id.to_owned(), Identity::of_quorum(id)));
+            let is_shard = self.named.shard().is_some();
+            self.pinned = self.choose_id(&topology)?.map(|id| (id.to_owned(), Identity::of_quorum(id, is_shard)));
         }
-        let mut judged = self.as_one_group(&topology);
+
+        // The judgment hides the reports of strangers, which the picture needs.
+        let mut judged = topology.clone();
         let verdict = self.pinned.as_mut().map(|(_, identity)| identity.judge_and_learn(&mut judged, None));
         let chosen = verdict.iter().flat_map(|verdict| &verdict.primaries).filter_map(|at| topology.member(*at));
         let leader = chosen.into_iter().find(|member| member.quorum.lead.is_some());
         self.first_commit = self.first_commit.or(leader.map(|leader| leader.quorum.commit_offset));
-        let (name, listed) = match &self.named {
-            Named::Folder(file) => (Some(file.name.clone()), file.machines.iter().map(address_of).collect()),
-            Named::Shard(name, line) => (Some(name.clone()), line.addresses()),
-            Named::Member(_) => (None, Vec::new()),
-        };
+
         let id = self.pinned.as_ref().map(|(id, _)| id.clone());
         let is_forgotten = |address: &&Address| {
             let at = topology.find(address);
@@ -117,8 +112,8 @@ impl Tracker {
         let forgotten = self.leaving.iter().filter(is_forgotten).cloned().collect();
         let known = Known {
             id,
-            name,
-            listed,
+            name: self.named.listed().map(|quorum| quorum.group_name.clone()),
+            listed: self.named.listed().map_or(Vec::new(), ListedQuorum::addresses),
             shard: self.named.shard(),
             forgotten,
             first_commit: self.first_commit.unwrap_or(0),
@@ -127,23 +122,10 @@ impl Tracker {
         Ok(Picture::new(Cow::Owned(topology), known, leader))
     }
 
-    /// An [`Identity`] takes a cluster as a whole. Without the signs of a cluster it tells the shards apart by ID.
-    fn as_one_group(&self, topology: &Topology) -> Topology {
-        let mut plain = topology.clone();
-        if self.named.shard().is_some() {
-            for report in plain.nodes.iter_mut().filter_map(|node| node.report.as_mut().ok()) {
-                report.cluster = None;
-                report.server.is_clustered = false;
-            }
-        }
-        plain
-    }
-
     /// The ID of the group that the operator means: that of the named member, or the one that the admin folder's machines have.
     fn choose_id<'a>(&self, topology: &'a Topology) -> Result<Option<&'a str>, SeveralGroups> {
-        let (name, founded) = match &self.named {
-            Named::Folder(file) => (&file.name, &file.founded),
-            Named::Shard(name, line) => (name, &line.id),
+        let quorum = match &self.named {
+            Named::Listed(quorum) => quorum,
             Named::Member(address) => {
                 return Ok(topology.find(address).and_then(|at| topology.nodes[at].server()?.group_id()));
             }
@@ -151,12 +133,12 @@ impl Tracker {
         let is_own = |member: &Member| {
             // A server that is not converted yet belongs to the first shard.
             let shard = member.server.shard.unwrap_or(ShardNumber::FIRST);
-            member.server.group_name.as_ref().is_none_or(|own| own == name)
-                && self.named.shard().is_none_or(|wanted| wanted == shard)
+            member.server.group_name.as_ref().is_none_or(|own| *own == quorum.group_name)
+                && quorum.shard.is_none_or(|wanted| wanted == shard)
         };
         let claim = |member: Member<'a>| Some((&member.node.address, member.server.group_id()?));
         let claims: Vec<(&Address, &str)> = topology.members().filter(is_own).filter_map(claim).collect();
-        let recorded = claims.iter().find(|(_, id)| Some(*id) == founded.as_deref());
+        let recorded = claims.iter().find(|(_, id)| Some(*id) == quorum.id.as_deref());
         if recorded.is_none() && claims.iter().any(|(_, id)| *id != claims[0].1) {
             return Err(SeveralGroups(claims.iter().map(|&(address, id)| (address.clone(), id.to_owned())).collect()));
         }

@@ -58,8 +58,7 @@ fn unreachable(
     // A cluster lists a failed primary as a primary until it returns, also when its successor has all its slots.
     let is_dispensable = !topology.shards.is_empty() && !topology.owns_slots(at);
     // The servers of a machine with shards get one finding, whatever their roles were.
-    let has_shards = topology.servers().any(|seen| seen.server.shard.is_some());
-    let kind = if has_shards || node.role == Role::Unknown || node.role == Role::Primary && is_dispensable {
+    let kind = if topology.has_shards() || node.role == Role::Unknown || node.role == Role::Primary && is_dispensable {
         "server"
     } else {
         node.role.name()

@@ -106,18 +106,18 @@ fn partial_archive(topology: &Topology, found: &mut Findings) {
 /// Compares the shards and the machines of the admin folder with those that run.
 fn folder(topology: &Topology, file: &GroupFile, found: &mut Findings) {
     let cure = "Replace its group.conf by that of the admin directory with which the group was changed.";
-    if !file.has_shards() && topology.servers().any(|seen| seen.server.shard.is_some()) {
+    if !file.has_shards() && topology.has_shards() {
         found.add(Note, "folder-outdated", &[], "The group has shards, but this admin directory lists none.", cure);
         return;
     }
 
-    for named in Named::all_in(&with_running_shards(file, topology)) {
-        if let Some(shard) = named.shard()
+    for quorum in with_running_shards(file, topology).quorums() {
+        if let Some(shard) = quorum.shard
             && file.shard(shard).is_none()
         {
             let reason = format!("The group has a shard {shard}, but this admin directory does not list it.");
             found.add(Note, "folder-outdated", &[], &reason, cure);
-        } else if let Ok(group) = Tracker::new(named).picture(topology.clone()) {
+        } else if let Ok(group) = Tracker::new(Named::Listed(quorum)).picture(topology.clone()) {
             machines(&group, found);
         }
     }

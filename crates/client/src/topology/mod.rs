@@ -307,6 +307,11 @@ impl Topology {
         self.nodes.iter().filter_map(Node::server).any(|server| server.is_clustered)
     }
 
+    /// Whether a server has the option `group-shard`.
+    pub fn has_shards(&self) -> bool {
+        self.servers().any(|seen| seen.server.shard.is_some())
+    }
+
     /// Whether clients meet a cluster. A half-converted group is none while a server without cluster mode leads it.
     pub fn serves_as_cluster(&self) -> bool {
         let leads_as_group = |leader: Member| {

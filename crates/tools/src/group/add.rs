@@ -95,7 +95,7 @@ pub fn run(options: &Options, patience: Duration) -> Result<(), Error> {
 
 fn check(remote: &mut Remote, addition: Addition, options: &Options) -> Result<Checked, Error> {
     if remote.shard().is_some() && options.site.is_some() {
-        return Err(init::Error::SiteRefused { has_shards: true }.into());
+        return Err(init::Error::SiteWithShards.into());
     }
 
     let group = remote.await_primary()?;

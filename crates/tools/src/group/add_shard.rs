@@ -8,23 +8,24 @@ use super::decision::{self, Decision, Replies, wait};
 use super::error::Error;
 use super::moving::Move;
 use super::newcomers::{Newcomers, needs_files};
-use super::parts::{self, Shards};
+use super::parts::{self, Deployment};
 use super::primaries::Primaries;
 use super::remote::{self, Remote, Timeout};
 use super::shard_error::ShardError;
-use super::{add, bus, convert, dealing, found, spread};
+use super::{add, bus, convert, found, spread};
 use crate::init::kit::Place;
 use crate::init::shards::{SET, memory_note};
 use crate::init::zones::Zones;
 use crate::init::{self, folders, machines, updates};
 use crate::set_up;
-use crate::wording::{count, list, progress, say, warn};
+use crate::wording::{count, list, say, warn};
 use base::machine::Machine;
 use base::rights::Role;
 use base::shard::ShardNumber;
 use client::access::Access;
 use client::admin_folder::GroupFile;
 use client::group::Picture;
+use client::listed_quorum::ListedQuorum;
 use client::shard_line::ShardLine;
 
 /// The options of `rekindle group add-shard`.
@@ -42,7 +43,8 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<(), Error> {
-    let shards = Shards::open(remote::admin_folder(false)?, &Access::default(), options.timeout.for_servers())?;
+    let shards =
+        Deployment::with_shards(remote::admin_folder(false)?, &Access::default(), options.timeout.for_servers())?;
     let admin = &shards.admin;
     folders::check_writable(admin)?;
 
@@ -61,13 +63,13 @@ pub fn run(options: &Options) -> Result<(), Error> {
     let all = parts::numbers(&file);
 
     let hash = set_up::hash(&admin.login(Role::Server)?.password);
-    let mut whole = shards.remote(&file.shards[0]);
+    let mut whole = shards.shard(&file.shards[0]);
     let has_slots = whole.expect("Nothing was changed.", |group, replies| {
         add::accepts_server_password(group, replies, &hash)?;
         check_others(group, replies, &all, number)
     })?;
 
-    let mut remote = shards.remote(&line);
+    let mut remote = shards.shard(&line);
     if !has_slots {
         prepare(&shards, &remote.look()?, &file, &zones)?;
         remote.within(|remote| found(remote, &shards, &line, &options.timeout))?;
@@ -146,7 +148,7 @@ pub(super) fn check_others(
 }
 
 /// Writes the files of the servers that lack them. The shard prefers the machine with the fewest primaries.
-fn prepare(shards: &Shards, shard: &Picture, file: &GroupFile, zones: &Zones) -> Result<(), Error> {
+fn prepare(shards: &Deployment, shard: &Picture, file: &GroupFile, zones: &Zones) -> Result<(), Error> {
     let line = shard.shard().and_then(|number| file.shard(number)).expect("the file has the new shard");
     let mut newcomers = Newcomers::default();
     for (machine, server) in line.machines().iter().zip(line.addresses()) {
@@ -168,13 +170,15 @@ fn prepare(shards: &Shards, shard: &Picture, file: &GroupFile, zones: &Zones) ->
 }
 
 /// Waits until the operator has started the servers, and founds their commit quorum.
-fn found(remote: &mut Remote, shards: &Shards, line: &ShardLine, timeout: &Timeout) -> Result<(), Error> {
+fn found(remote: &mut Remote, shards: &Deployment, line: &ShardLine, timeout: &Timeout) -> Result<(), Error> {
     let advice = format!(
         "Repeat the command when the servers run. If a host was mistyped, delete the files {} that were written.",
         line.number().file()
     );
     remote.set_patience(timeout.for_operator());
-    let first = remote.wait(&advice, |group, _| dealing::check(group, &shards.admin))?;
+    let quorum = ListedQuorum::of_shard(&shards.file.name, line);
+    let first =
+        remote.wait(&advice, |group, _| found::check(group, &quorum, &found::expired(&shards.admin, &quorum)))?;
     remote.set_patience(timeout.for_servers());
 
     for note in updates::record_shards(&shards.admin, |file| file.set_shard(line.clone()))? {
@@ -182,6 +186,5 @@ fn found(remote: &mut Remote, shards: &Shards, line: &ShardLine, timeout: &Timeo
     }
     found::warn_of_closed_ports(&line.servers(), &shards.file);
     found::found_quorum(remote, &first, "When that is fixed, repeat the command.")?;
-    progress(format_args!("The voters of {} are ready.", remote.title()));
     Ok(())
 }

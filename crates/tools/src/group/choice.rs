@@ -42,32 +42,40 @@ pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
     }
     hear_holders(group, named)?;
 
-    match named {
-        Named::Folder(_) if Release::of(group.topology()).is_some() => {
-            wait("no running pod has a group. rekindle group shows what the pods wait for")
-        }
-        Named::Folder(file) if file.founded.is_none() => Err(Error::NotFounded(file.name.clone()).into()),
-        Named::Folder(_) => lacks_data(
+    let quorum = match named {
+        Named::Listed(quorum) => quorum,
+        Named::Member(address) => return wait(format!("{} is in no commit quorum", name(address))),
+    };
+    if runs_in_pods(group) {
+        return wait("no running pod has a group. rekindle group shows what the pods wait for");
+    }
+    if quorum.id.is_none() {
+        return Err(Error::NotFounded(quorum.group_name.clone()).into());
+    }
+
+    match quorum.shard {
+        None => lacks_data(
             "no running server has the group's data. Start a machine that has it. If all disks are lost, \
              run rekindle group found and restore a backup",
         ),
-        Named::Shard(name, line) if line.id.is_none() => Err(Error::NotFounded(name.clone()).into()),
-        Named::Shard(_, line) => lacks_data(&format!(
+        Some(shard) => lacks_data(&format!(
             "no running server has the shard's data. Start a machine that has it. If all its disks are lost, run \
-             rekindle group found --empty-shard {} and restore a backup",
-            line.number()
+             rekindle group found --empty-shard {shard} and restore a backup"
         )),
-        Named::Member(address) => wait(format!("{} is in no commit quorum", name(address))),
     }
+}
+
+/// The Helm chart's admin folder never records the founding.
+fn runs_in_pods(group: &Picture) -> bool {
+    group.shard().is_none() && Release::of(group.topology()).is_some()
 }
 
 /// Waits for the silent servers that may have the data of a group of which no answering server has any.
 pub fn hear_holders(group: &Picture, named: &Named) -> Decision<()> {
     let topology = group.topology();
     let silent = match named {
-        Named::Folder(file) if file.founded.is_none() && Release::of(topology).is_none() => Vec::new(),
-        Named::Shard(_, line) if line.id.is_none() => Vec::new(),
-        Named::Folder(_) | Named::Shard(..) => silence::possible_holders(group),
+        Named::Listed(quorum) if quorum.id.is_none() && !runs_in_pods(group) => Vec::new(),
+        Named::Listed(_) => silence::possible_holders(group),
         Named::Member(address) => topology.silent_among(std::slice::from_ref(address)),
     };
     let Some(pending) = Pending::silence(topology, silent) else { return Ok(()) };

@@ -23,6 +23,7 @@ use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Picture, with_running_shards};
 use client::health::Release;
+use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
 use client::server::Server;
 use client::shard_line::ShardLine;
@@ -54,8 +55,8 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<(), Error> {
     let admin = remote::admin_folder(false)?;
     let mut line = first_shard(admin.file())?;
-    let mut remote =
-        Remote::of_folder(admin.clone(), &Access::default(), options.timeout.for_servers())?.of_shard(&line);
+    let whole = Remote::of_folder(admin.clone(), &Access::default(), options.timeout.for_servers())?;
+    let mut remote = whole.of_quorum(&ListedQuorum::of_shard(admin.name(), &line));
     // Any server can tell whether it runs in a pod.
     let topology =
         remote.hear_out(|topology| if topology.servers().next().is_none() { topology.silent() } else { Vec::new() });

@@ -1,108 +1,22 @@
-//! `rekindle group found` with shards: founds each shard as a group, joins them, deals the slots, and creates the users.
-//!
-//! The users come last, so a group without them has had no application's write. Once they exist, a shard without data is
-//! a lost one, even to an admin folder from before the founding.
+//! What shards add to a founding: which of them may begin empty, and which slots each of those gets. No I/O.
 
 use super::decision::{Decision, Replies};
-use super::error::Error;
-use super::newcomers::have_files;
-use super::parts::{self, Shards};
+use super::parts;
 use super::pending::Pending;
 use super::primaries::{self, Primaries};
 use super::shard_error::ShardError;
-use super::words::{cause, machine_of, name};
-use super::{bus, found, interrupted, spread};
-use crate::init::folders::{self, APP_URL};
-use crate::init::updates;
-use crate::wording::{count, list, progress, say};
+use super::words::{cause, name};
+use super::{bus, interrupted};
 use base::shard::ShardNumber;
 use base::slots::SlotSet;
-use client::AdminFolder;
-use client::access::Access;
 use client::admin_folder::GroupFile;
 use client::group::Picture;
-use client::listing::Address;
 use client::shard_line::ShardLine;
-use std::time::Duration;
-
-const REPEAT: &str = "When that is fixed, repeat the command.";
-const UNCHANGED: &str = "Nothing was changed. When that is fixed, repeat the command.";
-
-/// `lost` are the shards that the operator allows to begin empty again.
-pub fn run(admin: AdminFolder, patience: Duration, lost: &[ShardNumber]) -> Result<(), Error> {
-    let users = found::hashes(&admin)?;
-    folders::check_writable(&admin)?;
-    let shards = Shards::open(admin, &Access::default(), patience)?;
-    let file = &shards.file;
-    let all = parts::numbers(file);
-
-    let mut whole = shards.remote(&file.shards[0]);
-    let empty = whole.require(UNCHANGED, |group, replies| choose_empty(group, replies, file, lost))?;
-    let mut checked = Vec::new();
-    for number in &empty {
-        let mut remote = shards.remote(parts::line_of(file, *number)?);
-        let first = remote.within(|remote| remote.require(UNCHANGED, |group, _| check(group, &shards.admin)))?;
-        checked.push((remote, first));
-    }
-
-    // A server that has only now answered may show that the group has been in use.
-    if whole.require(UNCHANGED, |group, replies| choose_empty(group, replies, file, lost))? != empty {
-        return Err(Error::ChangedMeanwhile);
-    }
-
-    found::warn_of_closed_ports(&file.servers(), file);
-    for (remote, first) in &mut checked {
-        remote.within(|remote| found::found_quorum(remote, first, REPEAT))?;
-        progress(format_args!("The voters of {} are ready.", remote.title()));
-    }
-    whole.wait(REPEAT, |group, replies| deal_slots(group, replies, &all, &empty))?;
-    for (remote, _) in &mut checked {
-        remote.within(spread::return_role)?;
-    }
-
-    // The shards that have kept their data also keep the users, and the operator may have deleted some.
-    if file.founded.is_none() || empty == all {
-        whole.wait(REPEAT, |group, replies| found::create_users(group, replies, &users))?;
-        if file.archive.is_some() {
-            whole.wait(REPEAT, found::expect_archive)?;
-        }
-    }
-
-    let founded = whole.wait(REPEAT, |group, replies| outcome(group, replies, file, lost))?;
-    record(&shards, founded)
-}
 
 /// The shards with their IDs, and the slots of those that were lost.
-struct Founded {
-    lines: Vec<ShardLine>,
-    emptied: SlotSet,
-}
-
-fn record(shards: &Shards, Founded { lines, emptied }: Founded) -> Result<(), Error> {
-    if !emptied.is_empty() {
-        say(format_args!(
-            "The lost slots are served again, without their keys. To see the moment that brings those back:\n  \
-             rekindle restore --slots {} --into-group --replace --dry-run",
-            emptied.to_argument()
-        ));
-    }
-
-    let first_id = lines[0].id.clone().expect("a shard with a primary has an ID");
-    updates::record_shards(&shards.admin, |file| {
-        for line in lines {
-            file.set_shard(line);
-        }
-    })?;
-    updates::record_founding(&shards.admin, &first_id)?;
-
-    say(format_args!(
-        "Founded {} with {} on {}. The application's URL is in {}.",
-        shards.file.name,
-        count(shards.file.shards.len(), "shard"),
-        list(&shards.file.machines),
-        shards.admin.path().join(APP_URL).display()
-    ));
-    Ok(())
+pub(super) struct Founded {
+    pub lines: Vec<ShardLine>,
+    pub emptied: SlotSet,
 }
 
 /// The shards that may begin without data: all of a new group, and otherwise only those that the operator calls `lost`.
@@ -171,22 +85,6 @@ fn await_servers(group: &Picture, line: &ShardLine) -> Decision<()> {
     Err(Pending::new(problems.join(".\n  ")).awaiting(silent).because(&text).into())
 }
 
-/// Checks that the servers of a new shard answer as themselves, and are empty. Returns the first primary.
-pub(super) fn check(shard: &Picture, admin: &AdminFolder) -> Decision<Address> {
-    let mut outdated = shard.listed().to_vec();
-    outdated.retain(|server| machine_of(shard, server).is_some_and(|machine| folders::has_expired(admin, &machine)));
-    let first = found::check(shard, &GroupFile::new("the shard".into(), Vec::new()), &outdated)?;
-    bus::check_converted(shard, shard.listed())?;
-    have_files(shard, shard.listed())?;
-
-    let has_own_keys =
-        |address: &&Address| shard.server(address).is_some_and(|server| server.group_id().is_none() && server.keys > 0);
-    match shard.listed().iter().find(has_own_keys) {
-        Some(address) => Err(ShardError::HasKeys(address.clone()).into()),
-        None => Ok(first),
-    }
-}
-
 /// Takes the next step towards one cluster, in which the `empty` shards share the slots that no other shard has.
 pub(super) fn deal_slots(
     group: &Picture,
@@ -215,7 +113,7 @@ pub(super) fn deal_slots(
 }
 
 /// Waits until an application can use each shard.
-fn outcome(group: &Picture, replies: &Replies, file: &GroupFile, lost: &[ShardNumber]) -> Decision<Founded> {
+pub(super) fn outcome(group: &Picture, replies: &Replies, file: &GroupFile, lost: &[ShardNumber]) -> Decision<Founded> {
     let primaries = Primaries::of(group.topology(), &parts::numbers(file))?;
     primaries.serve_all_slots()?;
     let model = primaries.all().iter().find(|primary| !lost.contains(&primary.number)).unwrap_or(&primaries.all()[0]);

@@ -1,60 +1,135 @@
-//! `rekindle group found`: makes a commit quorum of servers that have no group, and creates its shared users.
+//! `rekindle group found`: makes commit quorums of servers that have no group, deals the slots if they are shards, and
+//! creates the shared users.
+//!
+//! The users come last, so a group without them has had no application's write. Once they exist, a shard without data is
+//! a lost one, even to an admin folder from before the founding.
 //!
 //! The line `founded ID` in the admin folder is written last. Without it a repeated command finishes the job, and with it the command refuses,
 //! so that it never brings a deleted user back.
 
 use super::choice::check_folder;
+use super::dealing::{self, Founded};
 use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
 use super::interrupted::{self, Leaderless};
+use super::newcomers::have_files;
+use super::parts::{self, Deployment};
 use super::pending::Pending;
 use super::remote::Remote;
-use super::words::{describe, expired, name, names};
-use super::{bus, voters};
+use super::shard_error::ShardError;
+use super::words::{self, describe, name, names};
+use super::{bus, spread, voters};
 use crate::init::folders::{self, APP_URL};
 use crate::init::updates;
 use crate::set_up::{self, Passwords, SHARED_ROLES};
-use crate::wording::{list, say, warn};
+use crate::wording::{count, list, progress, say, warn};
 use base::machine::Machine;
 use base::rights;
+use base::shard::ShardNumber;
 use client::access::Access;
-use client::admin_folder::{GroupFile, address_of};
+use client::admin_folder::GroupFile;
 use client::group::{Picture, Stage};
+use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
 use client::server::{QuorumState, Role};
 use client::topology::Node;
 use client::{AdminFolder, Connection, reason};
 use std::time::{Duration, Instant};
 
-const REPEAT: &str = "When that is fixed, repeat rekindle group found.";
-
-pub fn run(admin: AdminFolder, patience: Duration) -> Result<(), Error> {
-    let (file, users) = (admin.file(), hashes(&admin)?);
+/// `lost` are the shards that the operator allows to begin empty again.
+pub fn run(admin: AdminFolder, patience: Duration, lost: &[ShardNumber]) -> Result<(), Error> {
+    let users = hashes(&admin)?;
     folders::check_writable(&admin)?;
-    let outdated: Vec<Address> =
-        file.machines.iter().filter(|machine| folders::has_expired(&admin, machine)).map(address_of).collect();
-    let mut remote = Remote::of_folder(admin.clone(), &Access::default(), patience)?;
-    let first = remote.require(&format!("Nothing was changed. {REPEAT}"), |group, _| check(group, file, &outdated))?;
-    warn_of_closed_ports(&file.machines, file);
-    let id = found_quorum(&mut remote, &first, REPEAT)?;
-    remote.wait(REPEAT, |group, replies| create_users(group, replies, &users))?;
-    if file.archive.is_some() {
-        remote.wait(REPEAT, expect_archive)?;
+    let open = if lost.is_empty() { Deployment::open } else { Deployment::with_shards };
+    let deployment = open(admin, &Access::default(), patience)?;
+    let Deployment { admin, file, .. } = &deployment;
+
+    let shards = parts::numbers(file);
+    let command = if shards.is_empty() { "rekindle group found" } else { "the command" };
+    let repeat = format!("When that is fixed, repeat {command}.");
+    let unchanged = format!("Nothing was changed. {repeat}");
+
+    let mut whole = deployment.remote(&file.quorums()[0]);
+    let mut choose_empty = || {
+        if shards.is_empty() {
+            return Ok(Vec::new());
+        }
+        whole.require(&unchanged, |group, replies| dealing::choose_empty(group, replies, file, lost))
+    };
+    let empty = choose_empty()?;
+
+    let mut checked = Vec::new();
+    for quorum in file.quorums().iter().filter(|quorum| quorum.shard.is_none_or(|number| empty.contains(&number))) {
+        let mut remote = deployment.remote(quorum);
+        let decide = |group: &Picture<'static>, _: &Replies| check(group, quorum, &expired(admin, quorum));
+        let first = remote.within(|remote| remote.require(&unchanged, decide))?;
+        checked.push((remote, first));
     }
-    updates::record_founding(&admin, &id)?;
-    say(format_args!(
-        "Founded {} with {}. The application's URL is in {}.",
-        admin.name(),
-        list(&file.machines),
-        admin.path().join(APP_URL).display()
-    ));
+
+    // A server that has only now answered may show that the group has been in use.
+    if choose_empty()? != empty {
+        return Err(Error::ChangedMeanwhile);
+    }
+
+    warn_of_closed_ports(&file.servers(), file);
+    let mut ids = Vec::new();
+    for (remote, first) in &mut checked {
+        ids.push(remote.within(|remote| found_quorum(remote, first, &repeat))?);
+    }
+    if !shards.is_empty() {
+        whole.wait(&repeat, |group, replies| dealing::deal_slots(group, replies, &shards, &empty))?;
+    }
+    for (remote, _) in &mut checked {
+        remote.within(spread::return_role)?;
+    }
+
+    // The shards that have kept their data also keep the users, and the operator may have deleted some.
+    if file.founded.is_none() || empty == shards {
+        whole.wait(&repeat, |group, replies| create_users(group, replies, &users))?;
+        if file.archive.is_some() {
+            whole.wait(&repeat, expect_archive)?;
+        }
+    }
+
+    if shards.is_empty() {
+        return record(admin, &ids[0], &list(&file.machines));
+    }
+    let founded = whole.wait(&repeat, |group, replies| dealing::outcome(group, replies, file, lost))?;
+    let id = record_shards(admin, founded)?;
+    record(admin, &id, &format!("{} on {}", count(shards.len(), "shard"), list(&file.machines)))
+}
+
+/// Records the IDs of the shards, and returns that of the first.
+fn record_shards(admin: &AdminFolder, Founded { lines, emptied }: Founded) -> Result<String, Error> {
+    if !emptied.is_empty() {
+        say(format_args!(
+            "The lost slots are served again, without their keys. To see the moment that brings those back:\n  \
+             rekindle restore --slots {} --into-group --replace --dry-run",
+            emptied.to_argument()
+        ));
+    }
+
+    let first_id = lines[0].id.clone().expect("a shard with a primary has an ID");
+    updates::record_shards(admin, |file| {
+        for line in lines {
+            file.set_shard(line);
+        }
+    })?;
+    Ok(first_id)
+}
+
+/// Records the end of the founding. `parts` says what the group consists of.
+fn record(admin: &AdminFolder, id: &str, parts: &str) -> Result<(), Error> {
+    updates::record_founding(admin, id)?;
+    let url = admin.path().join(APP_URL);
+    say(format_args!("Founded {} with {parts}. The application's URL is in {}.", admin.name(), url.display()));
     Ok(())
 }
 
 /// Makes a commit quorum of the listed servers, unless they are one. Returns its ID.
 pub(super) fn found_quorum(remote: &mut Remote, first: &Address, advice: &str) -> Result<String, Error> {
     let mut leaderless = Leaderless::default();
-    remote.wait(advice, |group, replies| {
+    let id = remote.wait(advice, |group, replies| {
         interrupted::resume(group, replies, leaderless.is_stuck(Instant::now(), group))?;
 
         let founder = match group.id() {
@@ -65,23 +140,36 @@ pub(super) fn found_quorum(remote: &mut Remote, first: &Address, advice: &str) -
             bus::join(group, replies, group.listed(), founder)?;
         }
         advance(group, first)
-    })
+    })?;
+
+    if remote.shard().is_some() {
+        progress(format_args!("The voters of {} are ready.", remote.title()));
+    }
+    Ok(id)
+}
+
+/// The servers whose certificates have expired, by the copies that are kept beside the admin folder.
+pub(super) fn expired(admin: &AdminFolder, quorum: &ListedQuorum) -> Vec<Address> {
+    let servers = quorum.machines.iter().zip(quorum.addresses());
+    servers.filter(|(machine, _)| folders::has_expired(admin, machine)).map(|(_, server)| server).collect()
 }
 
 /// Checks that all machines answer as themselves, and that the group is not founded. Returns the machine that is to be the first primary.
 /// `outdated` are the machines whose certificates have expired.
-pub(super) fn check(group: &Picture, file: &GroupFile, outdated: &[Address]) -> Decision<Address> {
-    if group.id().is_some() && group.id() == file.founded.as_deref() {
+pub(super) fn check(group: &Picture, quorum: &ListedQuorum, outdated: &[Address]) -> Decision<Address> {
+    // For a shard, `dealing::choose_empty` decides that.
+    if quorum.shard.is_none() && group.id().is_some() && group.id() == quorum.id.as_deref() {
         let holders = group.members().filter(|member| member.quorum.state != QuorumState::Joining);
         let holders = holders.map(|member| member.node.address.clone()).collect();
         let has_primary = group.primary().is_some();
-        return Err(Error::FoundedAlready { name: file.name.clone(), holders, has_primary }.into());
+        return Err(Error::FoundedAlready { name: quorum.group_name.clone(), holders, has_primary }.into());
     }
+
     let mut problems = Vec::new();
     for address in group.listed() {
         match (group.stage(address), group.server(address)) {
             (Stage::Down(failure), _) if outdated.contains(address) && !failure.is_silence() => {
-                problems.push(expired(&name(address)));
+                problems.push(words::expired(&name(address)));
             }
             (Stage::Loading(_), _) => decision::caught_up(group, std::slice::from_ref(address))?,
             (stage, Some(server)) if stage.is_running() => {
@@ -91,11 +179,30 @@ pub(super) fn check(group: &Picture, file: &GroupFile, outdated: &[Address]) -> 
         }
     }
     if !problems.is_empty() {
-        let text = format!("{} cannot be founded yet", file.name);
+        let text =
+            format!("{} cannot be founded yet", if quorum.shard.is_some() { "the shard" } else { &quorum.group_name });
         let silent = group.topology().silent_among(group.listed());
         return Err(Pending::new(problems.join(".\n  ")).awaiting(silent).because(&text).into());
     }
-    Ok(choose_first(group)?)
+
+    let first = choose_first(group)?;
+    if quorum.shard.is_some() {
+        check_new_shard(group)?;
+    }
+    Ok(first)
+}
+
+/// Checks that the servers of a new shard run in cluster mode, and are empty.
+fn check_new_shard(shard: &Picture) -> Decision<()> {
+    bus::check_converted(shard, shard.listed())?;
+    have_files(shard, shard.listed())?;
+
+    let has_own_keys =
+        |address: &&Address| shard.server(address).is_some_and(|server| server.group_id().is_none() && server.keys > 0);
+    match shard.listed().iter().find(has_own_keys) {
+        Some(address) => Err(ShardError::HasKeys(address.clone()).into()),
+        None => Ok(()),
+    }
 }
 
 /// The other servers lose their keys when they follow the first primary, so only that one may have any.
@@ -124,8 +231,7 @@ pub fn warn_of_closed_ports(machines: &[Machine], file: &GroupFile) {
         ))
     };
     std::thread::scope(|scope| {
-        // A shard serves applications on the port that this command uses.
-        let app_port = |machine: &Machine| if file.has_shards() { machine.port() } else { machine.app_port() };
+        let app_port = |machine: &Machine| folders::for_applications(file, machine).port;
         let ports = machines.iter().flat_map(|m| [(m, app_port(m), "applications"), (m, m.admin_port(), "monitoring")]);
         let probes: Vec<_> =
             ports.map(|(machine, port, purpose)| scope.spawn(move || probe(machine, port, purpose))).collect();

@@ -12,8 +12,8 @@
 //! | `choice.rs`, `voters.rs` | the decisions that several commands share |
 //! | `silence.rs` | which silent servers could change a decision |
 //! | `newcomers.rs` | the machines that need a folder |
-//! | `parts.rs` | which shards a command concerns. It makes the same decisions in each |
-//! | `bus.rs`, `primaries.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, and the primaries' places |
+//! | `parts.rs` | which commit quorums a command concerns. It makes the same decisions in each |
+//! | `bus.rs`, `primaries.rs`, `dealing.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, their first owners, and the primaries' places |
 //! | `balance.rs`, `room.rs`, `moving.rs` | which slots move, whether they fit, and the jobs that move them |
 //! | `tend.rs` | the command that runs beside a server, and reuses the decisions of `found.rs` and `voters.rs` |
 //! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
@@ -200,13 +200,7 @@ fn run(command: &Command) -> Result<u8, Error> {
         Command::Status(options) => return status::run(options),
         Command::Tend(options) => tend::run(options),
         Command::Found { timeout, empty_shard } => {
-            let admin = remote::admin_folder(false)?;
-            let patience = timeout.map_or(PATIENCE, Duration::from_secs);
-            if admin.file().has_shards() || !empty_shard.is_empty() {
-                dealing::run(admin, patience, empty_shard)
-            } else {
-                found::run(admin, patience)
-            }
+            found::run(remote::admin_folder(false)?, timeout.map_or(PATIENCE, Duration::from_secs), empty_shard)
         }
         Command::Convert(options) => convert::run(options),
         Command::AddShard(options) => add_shard::run(options),
@@ -214,7 +208,7 @@ fn run(command: &Command) -> Result<u8, Error> {
         Command::Add(options) => add::run(options, PATIENCE_OF_ADD),
         Command::Switch { site, reach } => {
             if reach.member.is_none() && remote::admin_folder(true)?.file().has_shards() {
-                return Err(crate::init::Error::SiteRefused { has_shards: true }.into());
+                return Err(crate::init::Error::SiteWithShards.into());
             }
             switch::run(&mut Remote::open(reach, PATIENCE, &[])?, site)
         }

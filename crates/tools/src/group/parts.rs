@@ -12,6 +12,7 @@ use client::AdminFolder;
 use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Named, Tracker, with_running_shards};
+use client::listed_quorum::ListedQuorum;
 use client::shard_line::{BadShard, ShardLine};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,26 +48,25 @@ pub struct Part {
     pub named: BTreeMap<usize, String>,
 }
 
-/// A group with shards, as it was when the command began.
-pub struct Shards {
+/// The commit quorums of an admin folder, as they were when the command began.
+pub struct Deployment {
     pub admin: AdminFolder,
-    /// The folder's file, with the shards and machines that it lacks.
+    /// The folder's file, with the shards and their machines that it lacks.
     pub file: GroupFile,
     whole: Remote,
 }
 
-impl Shards {
+impl Deployment {
     pub fn open(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, Error> {
+        let whole = Remote::of_folder(admin.clone(), access, patience)?;
         if !admin.file().has_shards() {
-            return Err(ShardError::NoShards.into());
+            return Ok(Self { file: admin.file().clone(), admin, whole });
         }
 
-        let whole = Remote::of_folder(admin.clone(), access, patience)?;
         let topology = whole.hear_out(|topology| silence::of_unseen_shards(admin.file(), topology));
         let mut file = with_running_shards(admin.file(), &topology);
-
         for line in file.shards.clone() {
-            let mut tracker = Tracker::new(Named::Shard(file.name.clone(), line.clone()));
+            let mut tracker = Tracker::new(Named::Listed(ListedQuorum::of_shard(&file.name, &line)));
             let shard = tracker.picture(topology.clone()).map_err(Error::SeveralGroups)?;
 
             let mut machines = line.machines().to_vec();
@@ -76,9 +76,19 @@ impl Shards {
         Ok(Self { admin, file, whole })
     }
 
+    /// The same for a command that needs shards.
+    pub fn with_shards(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, Error> {
+        if admin.file().has_shards() { Self::open(admin, access, patience) } else { Err(ShardError::NoShards.into()) }
+    }
+
+    /// The way to a commit quorum, which need not be in the file yet.
+    pub fn remote(&self, quorum: &ListedQuorum) -> Remote {
+        self.whole.of_quorum(quorum)
+    }
+
     /// The way to a shard, which need not be in the file yet.
-    pub fn remote(&self, line: &ShardLine) -> Remote {
-        self.whole.of_shard(line)
+    pub fn shard(&self, line: &ShardLine) -> Remote {
+        self.remote(&ListedQuorum::of_shard(&self.file.name, line))
     }
 }
 
@@ -101,12 +111,12 @@ pub fn open(scope: &Scope, patience: Duration, hosts: &[String], kind: Hosts) ->
         return Ok(vec![Part { remote: Remote::open(reach, patience, hosts)?, named }]);
     };
 
-    let shards = Shards::open(admin, &reach.access, reach.patience(patience))?;
+    let shards = Deployment::open(admin, &reach.access, reach.patience(patience))?;
     let has_left = |machine: &Machine| updates::has_left(&shards.admin, machine);
 
     let mut parts = Vec::new();
     for (number, named) in split(&shards.file, hosts, &scope.shard, kind, has_left)? {
-        let mut remote = shards.remote(line_of(&shards.file, number)?);
+        let mut remote = shards.shard(line_of(&shards.file, number)?);
         remote.within(Remote::require_group)?;
         parts.push(Part { remote, named });
     }

@@ -11,8 +11,8 @@ use client::access::Access;
 use client::admin_folder::address_of;
 use client::group::{Named, Picture, Tracker};
 use client::health::{Health, SetUp};
+use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
-use client::shard_line::ShardLine;
 use client::topology::{Discovery, Sessions, Topology};
 use client::waiting::{poll, poll_within};
 use client::{AdminFolder, Failure, Login, Pipeline, Refusal};
@@ -116,31 +116,29 @@ impl Remote {
     /// Checks that a running server has the group or the shard.
     pub fn require_group(&mut self) -> Result<(), Error> {
         let named = self.tracker.named().clone();
-        let advice = match named {
-            Named::Folder(_) => {
-                "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
-            }
-            Named::Member(_) | Named::Shard(..) => "",
+        let advice = if named.listed().is_some_and(|quorum| quorum.shard.is_none()) {
+            "If the admin directory is an old copy, name a machine that it lacks, or give one with --member."
+        } else {
+            ""
         };
         self.require(advice, |group, _| choice::has_group(group, &named))
     }
 
-    /// One shard of this admin folder's group. Its looks show the servers of all shards.
-    pub fn of_shard(&self, line: &ShardLine) -> Self {
-        let admin = self.admin.clone().expect("only an admin folder names shards");
+    /// One commit quorum of this admin folder's group. Its looks show the servers of all shards.
+    pub fn of_quorum(&self, quorum: &ListedQuorum) -> Self {
         Self {
-            tracker: Tracker::new(Named::Shard(admin.name().to_owned(), line.clone())),
-            admin: Some(admin),
+            tracker: Tracker::new(Named::Listed(quorum.clone())),
+            admin: self.admin.clone(),
             inquiry: Inquiry { bar: ProgressBar::hidden(), ..self.inquiry.clone() },
-            seeds: self.seeds.iter().cloned().chain(line.addresses()).collect(),
+            seeds: self.seeds.iter().cloned().chain(quorum.addresses()).collect(),
             direct: BTreeSet::new(),
         }
     }
 
-    /// The machines of an admin folder, which need not have a group yet.
+    /// The first commit quorum of an admin folder, which need not be founded yet.
     pub fn of_folder(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, Error> {
         let remote = Self::at(&admin.machines()[0].bracketed(), access, patience)?;
-        let tracker = Tracker::new(Named::Folder(admin.file().clone()));
+        let tracker = Tracker::new(Named::Listed(admin.file().quorums().remove(0)));
         Ok(Self { seeds: admin.machines().iter().cloned().collect(), admin: Some(admin), tracker, ..remote })
     }
 

@@ -4,7 +4,7 @@ use super::balance::Goal;
 use super::decision::{Decision, Replies, wait};
 use super::error::Error;
 use super::moving::Move;
-use super::parts::{self, Shards};
+use super::parts::{self, Deployment};
 use super::primaries::Primaries;
 use super::remote::{self, Timeout};
 use super::shard_error::ShardError;
@@ -19,7 +19,7 @@ use client::listing::Address;
 const REPEAT: &str = "When that is fixed, repeat the command.";
 
 pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
-    let shards = Shards::open(remote::admin_folder(false)?, &Access::default(), timeout.for_servers())?;
+    let shards = Deployment::with_shards(remote::admin_folder(false)?, &Access::default(), timeout.for_servers())?;
     if number == ShardNumber::FIRST {
         return Err(ShardError::FirstStays.into());
     }
@@ -33,14 +33,14 @@ pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
     let others = parts::numbers(&rest);
     let Some(line) = shards.file.shard(number) else {
         // An old copy of the folder may lack a shard that is down.
-        let mut whole = shards.remote(&rest.shards[0]);
+        let mut whole = shards.shard(&rest.shards[0]);
         whole.expect("", |group, _| Primaries::of(group.topology(), &others)?.serve_all_slots())?;
         say(format_args!("{} has no shard {number}, only {}.", rest.name, list(others)));
         return Ok(());
     };
 
     // A shard without slots can be removed while it is down.
-    let mut remote = shards.remote(line);
+    let mut remote = shards.shard(line);
     if remote.wait(REPEAT, |group, replies| has_slots(group, replies, &others))? {
         let all = parts::numbers(&shards.file);
         Move { shards: all, goal: Goal::Empty(number), has_archive: rest.archive.is_some() }

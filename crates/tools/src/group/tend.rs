@@ -143,12 +143,13 @@ impl Tender<'_> {
     }
 
     fn found(&self, group: &Picture) -> Decision<()> {
-        if self.file.founded.is_some() {
-            choice::hear_holders(group, &Named::Folder(self.file.clone()))?;
+        let quorum = self.file.quorums().remove(0);
+        if quorum.id.is_some() {
+            choice::hear_holders(group, &Named::Listed(quorum))?;
             return wait("the group has existed, and no running server has its data. rekindle group shows what to do");
         }
 
-        let founder = found::check(group, self.file, &[])?;
+        let founder = found::check(group, &quorum, &[])?;
         for address in group.listed() {
             let server = running(group, address)?.server;
             let obstacle = match &server.quorum {

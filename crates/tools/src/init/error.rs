@@ -52,10 +52,10 @@ pub enum Error {
         other: Machine,
         port: u16,
     },
-    /// A site was named for a new group, or for one with shards.
-    SiteRefused {
-        has_shards: bool,
-    },
+    /// A site was named for a group with shards.
+    SiteWithShards,
+    /// A site was named for a new group.
+    SiteAtFounding,
     ZoneCount {
         zones: usize,
         hosts: usize,
@@ -224,10 +224,10 @@ impl fmt::Display for Error {
                 "{one} and {other} are on one host and both need the port {port}: each shard is 10 ports further, and its \
                  bus another 10,000. Give them ports that are 1,000 apart"
             ),
-            Self::SiteRefused { has_shards: true } => f.write_str(
+            Self::SiteWithShards => f.write_str(
                 "a group with shards has no standby site. To survive the loss of a site, keep its archive elsewhere",
             ),
-            Self::SiteRefused { has_shards: false } => f.write_str(
+            Self::SiteAtFounding => f.write_str(
                 "a group begins in one site. Add a standby site later: rekindle group add --site NAME HOST HOST HOST",
             ),
             Self::ZoneCount { zones, hosts } => write!(

@@ -21,7 +21,7 @@ use base::machine::{DEFAULT_PORT, Machine};
 use base::rights::Role;
 use base::shard::ShardNumber;
 use client::AdminFolder;
-use client::admin_folder::{GROUP_FILE, GroupFile, password_file};
+use client::admin_folder::{GROUP_FILE, GroupFile, group_line, password_file};
 use client::listing::Address;
 use std::path::{Path, PathBuf};
 
@@ -48,23 +48,17 @@ pub(super) struct ServerFile {
 impl ServerFile {
     /// The files of the servers on a machine.
     pub fn all_of(group: &GroupFile, machine: &Machine) -> Vec<Self> {
-        if !group.has_shards() {
-            return vec![Self {
-                name: SERVER_FILE.into(),
-                shard: None,
-                server: machine.clone(),
-                group_line: group.group_line(),
-            }];
-        }
-
         let mut files = Vec::new();
-        for line in group.shards.iter().filter(|line| line.machines().contains(machine)) {
-            files.push(Self {
-                name: line.number().file(),
-                shard: Some(line.number()),
-                server: line.number().server_on(machine).expect("a shard's machines have room for its ports"),
-                group_line: GroupFile::new(group.name.clone(), line.servers()).group_line(),
-            });
+        for quorum in group.quorums() {
+            // A new machine of a group without shards is listed only once it has joined.
+            if quorum.shard.is_none() || quorum.machines.contains(machine) {
+                files.push(Self {
+                    name: quorum.shard.map_or(SERVER_FILE.into(), ShardNumber::file),
+                    shard: quorum.shard,
+                    server: quorum.server_on(machine).expect("a shard's machines have room for its ports"),
+                    group_line: group_line(&group.name, &quorum.servers()),
+                });
+            }
         }
         files
     }
@@ -191,7 +185,7 @@ pub(super) fn scrape_targets(group: &GroupFile) -> String {
 }
 
 /// Where a server accepts applications. A shard has no `primary-port`.
-pub(super) fn for_applications(group: &GroupFile, server: &Machine) -> Address {
+pub fn for_applications(group: &GroupFile, server: &Machine) -> Address {
     Address { host: server.host().to_owned(), port: if group.has_shards() { server.port() } else { server.app_port() } }
 }
 

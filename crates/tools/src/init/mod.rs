@@ -155,7 +155,7 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
     let name = checked_name(options.name.as_deref().unwrap_or_default())?;
     let machines = machines::parse(&options.hosts)?;
     if options.site.is_some() {
-        return Err(Error::SiteRefused { has_shards: options.shards.is_some() });
+        return Err(if options.shards.is_some() { Error::SiteWithShards } else { Error::SiteAtFounding });
     }
 
     let mut lines = Vec::new();

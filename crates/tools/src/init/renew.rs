@@ -72,8 +72,11 @@ fn lacks_password(admin: &AdminFolder, machine: &Machine) -> bool {
 
 /// The group or each of its shards, whether a server of it answers or not.
 fn quorums_in(file: &GroupFile, topology: &Topology) -> Vec<Picture<'static>> {
-    let quorums = Named::all_in(&with_running_shards(file, topology));
-    quorums.into_iter().filter_map(|named| Tracker::new(named).picture(topology.clone()).ok()).collect()
+    let quorums = with_running_shards(file, topology).quorums();
+    quorums
+        .into_iter()
+        .filter_map(|quorum| Tracker::new(Named::Listed(quorum)).picture(topology.clone()).ok())
+        .collect()
 }
 
 /// The running group or its shards. No server answers when the certificates have expired, and `--renew` has to work then.

@@ -149,10 +149,10 @@ fn begin(shop: &Shop, words: &[String]) -> Decision<String> {
     let group = shop.picture();
     let option = |name: &str| words.iter().position(|word| word == name).map(|at| words[at + 1].clone());
     if words[0] == "found" {
-        found::check(&group, &shop.file, &[])?;
+        found::check(&group, &shop.quorum(), &[])?;
         return Ok(String::new());
     }
-    choice::has_group(&group, &Named::Folder(shop.file.clone()))?;
+    choice::has_group(&group, &Named::Listed(shop.quorum()))?;
     if words[0] == "recover" {
         return recovery(shop, Some(&words[1]));
     }

@@ -11,8 +11,8 @@ use crate::init::kit::Place;
 use crate::init::renew;
 use crate::init::zones::Zones;
 use base::rights::Role;
-use client::admin_folder::GroupFile;
 use client::group::Named;
+use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
 use std::time::Duration;
 
@@ -72,9 +72,9 @@ fn a_command_needs_a_server_that_has_the_group() {
         ("all empty; db3 loading:1", "wait no running server…may still have it…db3 is loading"),
         ("db1 cluster_enabled:1", "refuse Cluster"),
     ];
-    table(&rows, |shop| done(choice::has_group(&shop.picture(), &Named::Folder(shop.file.clone()))));
+    table(&rows, |shop| done(choice::has_group(&shop.picture(), &Named::Listed(shop.quorum()))));
     table(&[("all empty", "refuse NotFounded")], |shop| {
-        done(choice::has_group(&shop.picture(), &Named::Folder(GroupFile { founded: None, ..shop.file.clone() })))
+        done(choice::has_group(&shop.picture(), &Named::Listed(ListedQuorum { id: None, ..shop.quorum() })))
     });
 }
 
@@ -105,7 +105,7 @@ fn found_begins_on_the_only_server_with_keys_and_refuses_a_founded_group() {
         ("all empty; db3 group_name:mail", "wait …db3 belongs to another group"),
         ("db1 empty; db2 empty", "refuse FoundedAlready"),
     ];
-    table(&rows, |shop| Ok(name(&found::check(&shop.picture(), &shop.file, &addresses("db1"))?)));
+    table(&rows, |shop| Ok(name(&found::check(&shop.picture(), &shop.quorum(), &addresses("db1"))?)));
 }
 
 #[test]

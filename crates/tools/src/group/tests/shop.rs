@@ -12,6 +12,7 @@ use crate::group::words::name;
 use base::shard::ShardNumber;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Named, Picture, Tracker};
+use client::listed_quorum::ListedQuorum;
 use client::listing::{Address, Line};
 use client::shard_line::ShardLine;
 use client::topology::{Answer, Crawl, Question, Standing, Topology};
@@ -211,9 +212,13 @@ impl Shop {
         crawl.finish()
     }
 
-    /// The picture of the group, or of its last shard.
+    /// The group, or its last shard.
+    pub fn quorum(&self) -> ListedQuorum {
+        self.file.quorums().pop().unwrap()
+    }
+
     pub fn picture(&self) -> Picture<'static> {
-        Tracker::new(Named::all_in(&self.file).pop().unwrap()).picture(self.topology()).unwrap()
+        Tracker::new(Named::Listed(self.quorum())).picture(self.topology()).unwrap()
     }
 
     /// The field `preview` has the lines of `FORCE PREVIEW`, with `|` between them and `_` for a space.

@@ -36,10 +36,10 @@ fn no_data_is_called_lost_while_a_server_is_silent() {
         ("all empty; db2 down; db3 hidden", "wait [db3] it is unknown"),
         ("all empty; db3 down", "wait [] no running server has"),
     ];
-    table(&rows, |shop| awaiting(choice::has_group(&shop.picture(), &Named::Folder(shop.file.clone()))));
+    table(&rows, |shop| awaiting(choice::has_group(&shop.picture(), &Named::Listed(shop.quorum()))));
 
     let file = GroupFile::parse(FIRST_SHARD.as_bytes()).unwrap();
-    let named = Named::Shard("shop".into(), file.shards[0].clone());
+    let named = Named::Listed(file.quorums().remove(0));
     let rows = [
         (&format!("{ALL_EMPTY} hidden; {SECOND_SHARD}")[..], "wait [db3] it is unknown whether shard 1 still has"),
         (&format!("{ALL_EMPTY}; {SECOND_SHARD}"), "wait [] no running server has the shard's data"),
@@ -76,7 +76,7 @@ fn a_refusal_waits_only_for_the_silent_servers_that_could_lift_it() {
         ("all empty; db3 hidden", "wait [db3] shop cannot be founded yet…db3 does not answer"),
         ("all empty; db3 down", "wait [] shop cannot be founded yet"),
     ];
-    table(&rows, |shop| awaiting(found::check(&shop.picture(), &shop.file, &[])));
+    table(&rows, |shop| awaiting(found::check(&shop.picture(), &shop.quorum(), &[])));
 
     let rows = [
         ("db3 hidden", "done"),

@@ -17,7 +17,7 @@ fn tend(own: &str, file: &str, rows: &[(&str, &str)]) {
     let tender = Tender { own: &address(own), file: &file, login: Some(&login) };
 
     table(rows, |shop: &Shop| {
-        let group = Tracker::new(Named::Folder(file.clone())).picture(shop.topology()).unwrap();
+        let group = Tracker::new(Named::Listed(file.quorums().remove(0))).picture(shop.topology()).unwrap();
         shop.decide(&[], |_, replies| tender.decide(&group, replies)).map(|()| String::new())
     });
 }
