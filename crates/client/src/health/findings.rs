@@ -1,5 +1,7 @@
 //! A finding, and the list in which rules collect findings.
 
+use super::Cure;
+
 /// The critical checks whose faults do no harm until the primary fails.
 const RISKS: [&str; 1] = ["no-election-possible"];
 
@@ -36,8 +38,10 @@ pub struct Finding {
     pub nodes: Vec<usize>,
     /// What is wrong, in sentences.
     pub reason: String,
-    /// What to do, with the command if there is one.
+    /// What to do, with the command if there is one, in the words for the place where the servers run.
     pub cure: String,
+    /// The same before it was worded.
+    pub(super) steps: Cure,
     /// The fault in a few words, for the verdict. `None` if the finding is about the set-up, or about a node that could not be examined.
     pub summary: Option<String>,
 }
@@ -67,13 +71,23 @@ impl Findings {
         check: &'static str,
         nodes: &[usize],
         reason: &str,
-        cure: &str,
+        steps: impl Into<Cure>,
     ) -> &mut Finding {
+        let steps: Cure = steps.into();
+        let cure = steps.on_machines();
+
         let is_same =
-            |own: &Finding| (own.severity, own.check, &*own.reason, &*own.cure) == (severity, check, reason, cure);
+            |own: &Finding| (own.severity, own.check, &*own.reason, &own.cure) == (severity, check, reason, &cure);
         let at = self.0.iter().position(is_same).unwrap_or_else(|| {
-            let (reason, cure) = (reason.into(), cure.into());
-            self.0.push(Finding { check, severity, nodes: Vec::new(), reason, cure, summary: None });
+            self.0.push(Finding {
+                check,
+                severity,
+                nodes: Vec::new(),
+                reason: reason.into(),
+                cure,
+                steps,
+                summary: None,
+            });
             self.0.len() - 1
         });
         self.0[at].nodes.extend(nodes);

@@ -7,6 +7,7 @@
 
 mod capacity;
 mod cluster;
+mod cure;
 mod findings;
 mod machines;
 mod nodes;
@@ -26,6 +27,7 @@ mod sharing;
 mod sites;
 
 pub use cluster::slot_ranges;
+pub use cure::Cure;
 pub use findings::{Finding, Findings, Severity};
 pub use nodes::{login_cure, report_unexamined};
 pub use pods::{Release, advise_for_pods};

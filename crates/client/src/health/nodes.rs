@@ -1,7 +1,7 @@
 //! Nodes that do not answer or could not be examined, and servers that run from another machine's folder.
 
 use super::Severity::{Critical, Warning};
-use super::{Findings, counted, machine_name};
+use super::{Cure, Findings, counted, machine_name};
 use crate::admin_folder::address_of;
 use crate::group::{Picture, Progress};
 use crate::topology::{NODES_MAX, Node, Role, Standing, Topology};
@@ -76,33 +76,32 @@ fn unreachable(
     } else {
         "If it is gone for good, make the others forget it.".to_owned()
     };
+    let repair = |text: &str| Cure::from(format!("{text} {if_gone}").trim_end());
+    let port = node.address.port;
     let (reason, cure) = match why.cause {
         Cause::Distrusted(Distrust::Expired) => (
             format!("The {kind} cannot be examined, because its certificate has expired: {why}."),
-            format!("Renew the certificate. {RENEWAL}"),
+            Cure::from("Renew the certificate. ").then(Cure::Renewal),
         ),
         Cause::Distrusted(Distrust::NotYetValid | Distrust::OtherHost | Distrust::Other) => (
             format!("The {kind} cannot be examined, because its certificate is not trusted: {why}."),
-            "Check that the machine has this group's files, that its clock is right, and that the tool has the group's ca.crt.".to_owned(),
+            "Check that the machine has this group's files, that its clock is right, and that the tool has the group's ca.crt.".into(),
         ),
         Cause::Unresolved => (
             format!("The name {} does not resolve: {why}.", node.address.host),
-            format!("Correct the name, or add it to DNS or /etc/hosts. {if_gone}"),
+            repair("Correct the name, or add it to DNS or /etc/hosts."),
         ),
         Cause::Closed if is_of_quorum => (
             format!("The {kind} does not answer: {why}. It is not running, its port is closed, or its disk hangs."),
-            format!("Start it, or open port {}. If it is running, read its log. {if_gone}", node.address.port),
+            repair(&format!("Start it, or open port {port}. If it is running, read its log.")),
         ),
         Cause::Closed => (
             format!("The {kind} does not answer: {why}. It is not running, or its port is closed."),
-            format!("Start it, or open port {}. {if_gone}", node.address.port),
+            repair(&format!("Start it, or open port {port}.")),
         ),
         Cause::Tls | Cause::Silent => (
             format!("The {kind} does not answer: {why}."),
-            format!(
-                "Start it, or check the network, the firewall for port {} and the address that it announces. {if_gone}",
-                node.address.port
-            ),
+            repair(&format!("Start it, or check the network, the firewall for port {port} and the address that it announces.")),
         ),
     };
     let is_source = node.role == Role::Primary || (node.link.is_none() && !topology.replicas_of(at).is_empty());
@@ -120,12 +119,8 @@ fn unreachable(
         format!("{} down", counted(down.len() as u64, "node", "nodes"))
     };
     let severity = if is_needed || !has_answer { Critical } else { Warning };
-    found.add(severity, "unreachable", &[at], &reason, cure.trim_end()).summarize(summary);
+    found.add(severity, "unreachable", &[at], &reason, cure).summarize(summary);
 }
-
-/// How to renew the certificates of a group that `rekindle init` has made.
-pub(super) const RENEWAL: &str =
-    "In a group from rekindle init, run rekindle init --renew, and copy the new server.crt to the machine.";
 
 /// Reports the servers that run from a folder that was written for another machine. A second name for the same machine is no fault.
 /// So a server is reported only if it answers at a listed voter's address, or if another server answers on the folder's machine.
@@ -174,13 +169,7 @@ pub fn report_unexamined(at: usize, node: &Node, failure: &Failure, found: &mut 
             };
             let reason = format!("{subject} not examined: {refusal}.");
             if let Some(rule) = refusal.missing_rule() {
-                found.add(
-                    Warning,
-                    "permission-missing",
-                    &[at],
-                    &reason,
-                    &format!("Grant it: ACL SETUSER <user> {rule}"),
-                )
+                found.add(Warning, "permission-missing", &[at], &reason, format!("Grant it: ACL SETUSER <user> {rule}"))
             } else {
                 let cure = "Remove the cause that the error names, or check this part by hand.";
                 found.add(Warning, "not-examined", &[at], &reason, cure)

@@ -18,7 +18,7 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], found: &mut Findi
         let reason =
             "The cluster does not know this node, as after the loss of its disk or its removal. It serves no keys.";
         found
-            .add(Warning, "cluster-not-joined", &[seen.at], reason, &how_to_join(topology, groups, seen))
+            .add(Warning, "cluster-not-joined", &[seen.at], reason, how_to_join(topology, groups, seen))
             .summarize(OUTSIDE);
     }
     keys_without_slots(groups, found);

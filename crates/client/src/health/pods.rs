@@ -2,8 +2,7 @@
 //!
 //! The chart's host names tell of it, and of the names that `kubectl` needs. They choose only words, never a server.
 
-use super::Finding;
-use super::nodes::RENEWAL;
+use super::{Cure, Finding};
 use crate::group::Picture;
 use crate::topology::{Node, Topology};
 use crate::{Cause, Failure};
@@ -27,30 +26,18 @@ fn locate(host: &str) -> Option<(&str, Release<'_>)> {
     (is_plain && is_pod).then_some((pod, Release { name, namespace }))
 }
 
-/// Rewrites the cures that would not work in a pod, if the chart runs this group.
+/// Words the cures for pods, if the chart runs this group.
 pub fn advise_for_pods(topology: &Topology, findings: &mut [Finding]) {
     let Some(release) = Release::of(topology) else { return };
     let groups = Picture::all_in(topology);
     let primary = groups.iter().find_map(Picture::primary).and_then(|primary| primary.server.machine.as_deref());
 
     // With the user `default`, a client without a host reaches the server of its own pod.
-    let cli = format!("rekindle cli -h {} ", primary.filter(|host| locate(host).is_some()).unwrap_or("PRIMARY"));
+    let primary = primary.filter(|host| locate(host).is_some()).unwrap_or("PRIMARY");
     for finding in findings {
         let nodes: Vec<&Node> = finding.nodes.iter().map(|at| &topology.nodes[*at]).collect();
-        if let Some(cure) = release.cure(finding, &nodes, &groups) {
-            finding.cure = cure;
-        }
-
-        for (elsewhere, here) in [
-            ("rekindle group restart", release.restart().as_str()),
-            ("run rekindle group recover", "open a pod's shell with kubectl exec -it, and run rekindle group recover"),
-            ("rekindle cli config ", &format!("{cli}config ")),
-            ("rekindle cli quorum ", &format!("{cli}quorum ")),
-            ("local.conf", "the chart's value config"),
-            (RENEWAL, "Put it into the Secret of tls.existingSecret, which needs no restart."),
-        ] {
-            finding.cure = finding.cure.replace(elsewhere, here);
-        }
+        let other = release.cure(finding, &nodes, &groups);
+        finding.cure = release.words(other.as_ref().unwrap_or(&finding.steps), primary);
     }
 }
 
@@ -62,10 +49,6 @@ impl<'a> Release<'a> {
 
     fn kubectl(self, words: &str) -> String {
         format!("kubectl -n {} {words}", self.namespace)
-    }
-
-    fn restart(self) -> String {
-        self.kubectl(&format!("rollout restart statefulset/{}", self.name))
     }
 
     /// The commands that give a pod a new volume.
@@ -85,19 +68,32 @@ impl<'a> Release<'a> {
         format!("If there is no such pod: {}", self.kubectl("get events --field-selector reason=FailedCreate"))
     }
 
-    /// The cure in a pod, where it is a different one.
-    fn cure(self, finding: &Finding, nodes: &[&Node], groups: &[Picture]) -> Option<String> {
+    /// The words of a cure in this release, whose primary has this host name.
+    fn words(self, cure: &Cure, primary: &str) -> String {
+        match cure {
+            Cure::Text(_) | Cure::AddMachine(_) => cure.on_machines(),
+            Cure::Joined(first, second) => self.words(first, primary) + &self.words(second, primary),
+            Cure::Restart => self.kubectl(&format!("rollout restart statefulset/{}", self.name)),
+            Cure::Recover(_) => format!("open a pod's shell with kubectl exec -it, and {}", cure.on_machines()),
+            Cure::OnPrimary(words) => format!("rekindle cli -h {primary} {words}"),
+            Cure::LocalFile => "the chart's value config".into(),
+            Cure::Renewal => "Put it into the Secret of tls.existingSecret, which needs no restart.".into(),
+        }
+    }
+
+    /// The cure in a pod, where it is a different one as a whole.
+    fn cure(self, finding: &Finding, nodes: &[&Node], groups: &[Picture]) -> Option<Cure> {
         // Copied data names the pods of another release, whose namesakes here must not lose their volumes.
         let pod = match nodes.first().and_then(|node| locate(&node.address.host)) {
             Some((pod, release)) if release == self && nodes.len() == 1 => pod,
             Some(_) | None => "POD",
         };
         let has_primary = groups.iter().any(|group| group.primary().is_some());
-        let adds_machine = finding.cure.contains("rekindle group add");
+        let adds_machine = finding.steps.adds_machine();
 
-        Some(match finding.check {
+        let text: String = match finding.check {
             "unreachable" => self.cure_for_silence(nodes.first()?, pod, has_primary),
-            "quorum-not-joined" if has_primary => self.cure_for_outsider(nodes.first()?, pod, groups),
+            "quorum-not-joined" if has_primary => return Some(self.cure_for_outsider(nodes.first()?, pod, groups)),
             "quorum-not-founded" => format!(
                 "The pods found the group once all of them run, if at most one has keys. To see what they wait for: {}",
                 self.kubectl(&format!("logs {}-0", self.name))
@@ -126,25 +122,27 @@ impl<'a> Release<'a> {
                 If this lasts, delete the pod that has the old one."
                 .into(),
             "password-differs" => {
-                format!(
-                    "Each start takes the passwords from the Secret. Once all clients have those: {}",
-                    self.restart()
-                )
+                let text = "Each start takes the passwords from the Secret. Once all clients have those: ";
+                return Some(Cure::from(text).then(Cure::Restart));
             }
             "certificate-unusable" => "Correct the Secret of tls.existingSecret. Restart no pod before.".into(),
             "config-unusable" => "Correct the chart's value config and its Secrets before a pod restarts.".into(),
             "archiver-gone" => format!("Read the archiver's log: {}", self.archiver_log()),
-            "archiver-missing" => format!(
-                "Read the archiver's log: {}. To do without a backup, upgrade with archive.enabled=false, \
-                 and after the rollout run rekindle cli config set archive-expected no",
-                self.archiver_log()
-            ),
+            "archiver-missing" => {
+                let text = format!(
+                    "Read the archiver's log: {}. To do without a backup, upgrade with archive.enabled=false, \
+                     and after the rollout run ",
+                    self.archiver_log()
+                );
+                return Some(Cure::from(text).then(Cure::OnPrimary("config set archive-expected no".into())));
+            }
             "folder-outdated" => "A new number of pods takes a minute or two to reach this one. \
                 Change it with helm upgrade --set replicas=N, since kubectl scale does not tell the pods."
                 .into(),
             "standby-too-small" => "The chart has no standby site. Start more servers there as you did those.".into(),
             _ => return None,
-        })
+        };
+        Some(text.into())
     }
 
     fn cure_for_silence(self, node: &Node, pod: &str, has_primary: bool) -> String {
@@ -164,13 +162,14 @@ impl<'a> Release<'a> {
         format!("{look}. If its volume or its node is gone for good, run {}", self.replace_volume(pod))
     }
 
-    fn cure_for_outsider(self, node: &Node, pod: &str, groups: &[Picture]) -> String {
+    fn cure_for_outsider(self, node: &Node, pod: &str, groups: &[Picture]) -> Cure {
         if groups.iter().any(|group| group.is_removed(&node.address)) {
-            format!("To let it in again, run rekindle cli quorum admit {} {}", node.address.host, node.address.port)
+            let admission = format!("quorum admit {} {}", node.address.host, node.address.port);
+            Cure::from("To let it in again, run ").then(Cure::OnPrimary(admission))
         } else if node.server().is_some_and(|server| server.keys > 0 && server.group_id().is_none()) {
-            format!("It has keys of its own. To give them up, run {}", self.replace_volume(pod))
+            format!("It has keys of its own. To give them up, run {}", self.replace_volume(pod)).into()
         } else {
-            format!("It joins by itself. If it does not, see why with {}", self.kubectl(&format!("logs {pod}")))
+            format!("It joins by itself. If it does not, see why with {}", self.kubectl(&format!("logs {pod}"))).into()
         }
     }
 }

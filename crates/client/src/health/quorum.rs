@@ -1,7 +1,7 @@
 //! Commit quorums: whether each is founded and has a primary, and how many failures it survives.
 
 use super::Severity::{Critical, Warning};
-use super::{Findings, add_command, counted, machine_in, machine_name};
+use super::{Cure, Findings, add_command, counted, machine_in, machine_name};
 use crate::group::{Picture, Presence, Voter, broken_paths};
 use crate::server::{Doubt, Miss, QuorumState, Server, Writes, ZoneLoss};
 use crate::topology::{LinkState, Member, Role, Topology};
@@ -132,11 +132,11 @@ fn lost(group: &Picture, found: &mut Findings) {
     let mut reason = "No server of the commit quorum leads it, so it serves no data.".to_owned();
     let loading = names(group, |voter| group.server(&voter.address).is_some_and(Server::is_starting));
     let cure = if !loading.is_empty() {
-        format!("Wait until the data is loaded on {loading}.")
+        Cure::from(format!("Wait until the data is loaded on {loading}."))
     } else if group.can_elect() {
         reason += &format!(" A majority of the voters is running: {running} of {listed}.");
         if nodes.iter().any(|at| found.has(&["rights-missing"], *at)) {
-            "Grant the missing rights.".to_owned()
+            "Grant the missing rights.".into()
         } else {
             let otherwise = if furthest.server.machine.is_some() {
                 "Otherwise rekindle doctor names the option that keeps them from it.".to_owned()
@@ -146,7 +146,7 @@ fn lost(group: &Picture, found: &mut Findings) {
             format!(
                 "An election takes a few seconds. If none ends, let the voters connect to each other: their logs name those that they cannot reach. \
                  {otherwise}"
-            )
+            ).into()
         }
     } else {
         reason += &match informed.quorum.is_abandoned() {
@@ -163,9 +163,9 @@ fn lost(group: &Picture, found: &mut Findings) {
             );
         }
         let last_resort = if group.topology().is_cluster() && furthest.server.machine.is_none() {
-            format!("REPLICAOF NO ONE FORCE on {name}")
+            format!("run REPLICAOF NO ONE FORCE on {name}").into()
         } else {
-            format!("rekindle group recover {name}")
+            Cure::Recover(name)
         };
         let down = if informed.quorum.is_abandoned() {
             "the machines on which it was recovered".to_owned()
@@ -173,7 +173,7 @@ fn lost(group: &Picture, found: &mut Findings) {
             names(group, |voter| voter.presence == Presence::Down)
         };
         let start = if down.is_empty() { String::new() } else { format!("Start {down}. ") };
-        format!("{start}Only if a majority is lost for good, run {last_resort}")
+        Cure::from(format!("{start}Only if a majority is lost for good, ")).then(last_resort)
     };
     let disaster = super::sites::disaster(&members);
     let summary = match group.shard() {
@@ -182,7 +182,7 @@ fn lost(group: &Picture, found: &mut Findings) {
         None => "No commit quorum".into(),
     };
     reason += &disaster.unwrap_or_default();
-    found.add(Critical, "quorum-lost", &nodes, &reason, &cure).summarize(summary);
+    found.add(Critical, "quorum-lost", &nodes, &reason, cure).summarize(summary);
 }
 
 /// Examines a group by what its leader says.
@@ -200,13 +200,7 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
     }
     abandoned_primaries(group, leader, found);
     calls(group, found);
-    let add = if let Some(shard) = group.shard() {
-        format!("run {} --shard {shard}", add_command(topology))
-    } else if topology.is_cluster() {
-        "add a replica to the shard".into()
-    } else {
-        format!("run {}", add_command(topology))
-    };
+    let add = how_to_add(group, "add a replica to the shard");
     if !lead.majority_can_store {
         let failing: Vec<Member> =
             group.members().filter(|member| member.quorum.is_voter && member.server.disk.append_fails).collect();
@@ -218,11 +212,10 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
             true => ("Free space on", "Writes fail: the disks are full"),
             false => ("Check the disks of", "Writes fail: the disks fail"),
         };
-        let or_add = if group.primary().is_some() { format!(", or {add}") } else { ".".to_owned() };
+        let repair = Cure::from(format!("{repair} {machines}"));
+        let cure = if group.primary().is_some() { repair.then(", or ").then(add) } else { repair.then(".") };
         let reason = "No majority of the voters can store writes, so the primary refuses them.";
-        found
-            .add(Critical, "quorum-cannot-store", at, reason, &format!("{repair} {machines}{or_add}"))
-            .summarize(summary);
+        found.add(Critical, "quorum-cannot-store", at, reason, cure).summarize(summary);
     } else if up < wanted {
         let reason = format!(
             "Only {up} of {wanted} voters are up, so the commit quorum survives fewer failures than it should."
@@ -232,24 +225,24 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         let replaced = names(group, |voter| voter.presence == Presence::Replaced);
         // With shards, the finding `unreachable` says how to replace the whole machine.
         let cure = if !down.is_empty() && (group.primary().is_none() || group.shard().is_some()) {
-            format!("Start {down}.")
+            Cure::from(format!("Start {down}."))
         } else if !down.is_empty() {
-            format!("Start {down}, or {add}")
+            Cure::from(format!("Start {down}, or ")).then(add)
         } else if topology.is_cluster() && group.members().any(is_syncing) {
-            "Wait: a replica is still getting the data.".to_owned()
+            "Wait: a replica is still getting the data.".into()
         } else if group.shard().is_some() && !replaced.is_empty() {
-            format!("A voter has lost its files. Run rekindle group add {}", replaced.replace(',', ""))
+            format!("A voter has lost its files. Run rekindle group add {}", replaced.replace(',', "")).into()
         } else if topology.is_cluster() && !replaced.is_empty() {
-            format!("A voter has lost its files or has left the shard. See the other findings, or {add}")
+            Cure::from("A voter has lost its files or has left the shard. See the other findings, or ").then(add)
         } else if up < listed {
             "All voters are running, but some are catching up, cannot store, or cannot be reached by the primary. \
              See the other findings, and the primary's log."
-                .to_owned()
+                .into()
         } else {
-            format!("The group has too few machines: {add}")
+            Cure::from("The group has too few machines: ").then(add)
         };
         let summary = format!("Only {up} of {wanted} voters are up");
-        found.add(Warning, "quorum-degraded", at, &reason, &cure).summarize(summary);
+        found.add(Warning, "quorum-degraded", at, &reason, cure).summarize(summary);
     } else if leader.quorum.sites.is_switching {
         // The voters change faster than they report whom they reach. The finding `switch-unfinished` covers this time.
     } else if lead.has_successor == Some(false) && group.is_settling() {
@@ -263,6 +256,16 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         found.add(Critical, "no-election-possible", at, reason, cure).summarize("No election is possible");
     } else if let ZoneLoss::Stops(zone) = &lead.zone_loss {
         critical_zone(group, leader, zone.as_deref(), found);
+    }
+}
+
+/// The step that gives a commit quorum another server. `by_hand` is that step in a cluster that is not from `rekindle init`.
+fn how_to_add(group: &Picture, by_hand: &str) -> Cure {
+    let command = add_command(group.topology());
+    match group.shard() {
+        Some(shard) => Cure::AddMachine(format!("{command} --shard {shard}")),
+        None if group.topology().is_cluster() => by_hand.into(),
+        None => Cure::AddMachine(command),
     }
 }
 
@@ -303,38 +306,31 @@ fn calls(group: &Picture, found: &mut Findings) {
 
 /// Reports a commit quorum whose voters are all up, and which the loss of one zone would stop.
 fn critical_zone(group: &Picture, leader: Member, zone: Option<&str>, found: &mut Findings) {
-    let (topology, voters) = (group.topology(), group.voters());
+    let voters = group.voters();
     let is_inside = |voter: &Voter| group.server(&voter.address).and_then(|server| server.zone.as_deref()) == zone;
     let (inside, zone) = (voters.iter().filter(|voter| is_inside(voter)).count(), zone.unwrap_or_default());
     let (reason, cure) = if zone.is_empty() {
         let unnamed = names(group, is_inside);
         let reason = format!("The zone of {unnamed} is unknown, so the loss of one zone may stop the group.");
-        (reason, "Put availability-zone in the configuration file there, and set it with CONFIG SET too.".to_owned())
+        (reason, Cure::from("Put availability-zone in the configuration file there, and set it with CONFIG SET too."))
     } else if 2 * inside < voters.len() {
         let reason = format!(
             "The loss of the zone {zone:.100} would stop the group: no voter outside it may become the primary."
         );
-        (reason, "A voter in another zone needs CONFIG SET replica-priority 100".to_owned())
+        (reason, "A voter in another zone needs CONFIG SET replica-priority 100".into())
     } else {
         let listed = voters.len();
         let reason = format!(
             "The loss of the zone {zone:.100} would stop the group: {inside} of its {listed} voters are there."
         );
-        let how = if let Some(shard) = group.shard() {
-            format!("run {} --shard {shard}", add_command(topology))
-        } else if topology.is_cluster() {
-            "add replicas to the shard, or move some from other shards with CLUSTER REPLICATE".to_owned()
-        } else {
-            format!("run {}", add_command(topology))
-        };
-        let cure = format!(
-            "No zone may have more than {} of the voters, so there must be at least three zones. For servers outside {zone:.100}, {how}. \
-             They replace voters within seconds.",
+        let opening = format!(
+            "No zone may have more than {} of the voters, so there must be at least three zones. For servers outside {zone:.100}, ",
             listed.saturating_sub(1) / 2
         );
-        (reason, cure)
+        let add = how_to_add(group, "add replicas to the shard, or move some from other shards with CLUSTER REPLICATE");
+        (reason, Cure::from(opening).then(add).then(". They replace voters within seconds."))
     };
-    found.add(Warning, "zone-critical", &[leader.at], &reason, &cure).summarize("The loss of one zone would stop it");
+    found.add(Warning, "zone-critical", &[leader.at], &reason, cure).summarize("The loss of one zone would stop it");
 }
 
 /// Whether there is a commit quorum with a primary, and each one has zones and would survive the loss of any.

@@ -31,7 +31,7 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) {
         let reason = "A script has run for longer than busy-reply-threshold, so the server answers its clients with BUSY. \
             Its log names the script.";
         found
-            .add(severity, "script-running", &[at], reason, &format!("{}.", script_cure(&node.address)))
+            .add(severity, "script-running", &[at], reason, format!("{}.", script_cure(&node.address)))
             .summarize("A script blocks a server");
     }
 }

@@ -1,8 +1,7 @@
 //! One node alone: whether it takes and stores writes, its archive, and its certificates.
 
 use super::Severity::{Critical, Warning};
-use super::nodes::RENEWAL;
-use super::{Findings, counted};
+use super::{Cure, Findings, counted};
 use crate::server::{Ailment, ArchiveLag, Doubt, Eviction, Memory, QuorumState, Writes};
 use crate::tool::size;
 use crate::topology::{Role, Seen, Topology};
@@ -310,9 +309,11 @@ fn certificates(topology: &Topology, at: usize, found: &mut Findings) {
         let reason = format!(
             "The {what} certificate {state}. Open links outlast it, but a failover or a restart needs new ones."
         );
-        let renewal = if what == "ca" { "" } else { RENEWAL };
-        let cure = format!("Renew the certificate, and have the node read it again. {renewal}");
+        let mut cure = Cure::from("Renew the certificate, and have the node read it again.");
+        if what != "ca" {
+            cure = cure.then(" ").then(Cure::Renewal);
+        }
         let summary = format!("A certificate {state}");
-        found.add(severity, "certificate-expiring", &[at], &reason, cure.trim_end()).summarize(summary);
+        found.add(severity, "certificate-expiring", &[at], &reason, cure).summarize(summary);
     }
 }

@@ -1,7 +1,7 @@
 //! The options of servers with `group`: those that weaken a promise, differ between machines, or will not last.
 
 use super::Severity::{Note, Warning};
-use super::{Findings, disagreement};
+use super::{Cure, Findings, disagreement};
 use crate::server::{Change, Server, Setting, Settings};
 use crate::topology::{Seen, Topology};
 use base::promises::{Cost, override_by};
@@ -22,37 +22,45 @@ pub(super) fn examine(topology: &Topology, found: &mut Findings) -> Vec<&'static
 }
 
 /// The steps that give an option a value which outlasts a restart.
-pub fn how_to_set(server: &Server, option: &str, value: &str) -> String {
-    let Some(settings) = &server.settings else { return format!("CONFIG SET {option} {value}, then CONFIG REWRITE.") };
+pub fn how_to_set(server: &Server, option: &str, value: &str) -> Cure {
+    let Some(settings) = &server.settings else {
+        return format!("CONFIG SET {option} {value}, then CONFIG REWRITE.").into();
+    };
     let change = settings.listed.get(option).map_or(Change::Live, |setting| setting.change);
     steps(settings, change, option, value)
 }
 
 /// The step that makes options last which `CONFIG SET` has changed on one server.
-pub fn how_to_keep(server: &Server) -> String {
+pub fn how_to_keep(server: &Server) -> Cure {
     match &server.settings {
-        Some(settings) => format!("Then put the options into {}.", file_of(settings)),
+        Some(settings) => Cure::from("Then put the options into ").then(file_of(settings)).then("."),
         None => "Then run CONFIG REWRITE.".into(),
     }
 }
 
 /// `CONFIG REWRITE` does not help a server with `group`: its file may be read-only, and `local.conf` overrides it.
-fn file_of(settings: &Settings) -> &'static str {
-    if settings.has_local_file { "local.conf" } else { "its configuration (with Helm, the chart's values)" }
+fn file_of(settings: &Settings) -> Cure {
+    if settings.has_local_file { Cure::LocalFile } else { "its configuration (with Helm, the chart's values)".into() }
 }
 
-fn steps(settings: &Settings, change: Change, option: &str, value: &str) -> String {
-    let line = format!("put the line {option} {value} at the end of {}", file_of(settings));
+/// A sentence that begins with `opening`, and has the operator add an option to a server's file.
+fn put_line(opening: &str, settings: &Settings, option: &str, value: &str) -> Cure {
+    Cure::from(format!("{opening} put the line {option} {value} at the end of ")).then(file_of(settings)).then(".")
+}
+
+fn steps(settings: &Settings, change: Change, option: &str, value: &str) -> Cure {
+    let command = format!("config set {option} {value}");
     match change {
         Change::Shared => {
-            format!("Run rekindle cli config set {option} {value}, which reaches all machines and lasts.")
+            Cure::from("Run ").then(Cure::OnPrimary(command)).then(", which reaches all machines and lasts.")
         }
         Change::Live => {
-            format!(
-                "For each of these machines, run rekindle cli -h HOST -p PORT config set {option} {value}, and {line}."
-            )
+            let opening = format!("For each of these machines, run rekindle cli -h HOST -p PORT {command}, and");
+            put_line(&opening, settings, option, value)
         }
-        Change::Restart => format!("On each of these machines, {line}. Then run rekindle group restart"),
+        Change::Restart => {
+            put_line("On each of these machines,", settings, option, value).then(" Then run ").then(Cure::Restart)
+        }
     }
 }
 
@@ -77,10 +85,16 @@ fn overrides(seen: Seen, settings: &Settings, trades: &mut Vec<&'static str>, fo
         match row.cost {
             Cost::Data => {
                 let summary = format!("With {option} {value}, data can be lost");
-                found.add(Warning, "unsafe-option", &[seen.at], &reason, &cure).summarize(summary);
+                found.add(Warning, "unsafe-option", &[seen.at], &reason, cure).summarize(summary);
             }
             Cost::Trade => {
-                found.add(Note, "weaker-promise", &[seen.at], &reason, &format!("None, if that is intended. {cure}"));
+                found.add(
+                    Note,
+                    "weaker-promise",
+                    &[seen.at],
+                    &reason,
+                    Cure::from("None, if that is intended. ").then(cure),
+                );
                 if !trades.contains(&row.effect) {
                     trades.push(row.effect);
                 }
@@ -104,20 +118,20 @@ fn next_start(at: usize, settings: &Settings, found: &mut Findings) {
         let Some(next) = &setting.next else { continue };
         let value = shown(&setting.value);
         let reason = format!("{option} is {value}, but the next start changes it to {}.", shown(next));
-        let cure = format!("To keep it, put the line {option} {value} at the end of {}.", file_of(settings));
+        let cure = put_line("To keep it,", settings, option, value);
 
         if let Some(row) = override_by(option, next).filter(|row| row.cost == Cost::Data) {
             let summary = format!("A restart would set {option} {next}");
-            found.add(Warning, "unsafe-option", &[at], &format!("{reason} {}", row.effect), &cure).summarize(summary);
+            found.add(Warning, "unsafe-option", &[at], &format!("{reason} {}", row.effect), cure).summarize(summary);
         } else if option == "bind" && is_loopback(next) && !is_loopback(value) {
             let reason = format!("{reason} No other machine would reach the server.");
-            found.add(Warning, "config-unusable", &[at], &reason, &cure).summarize("A restart would cut a server off");
+            found.add(Warning, "config-unusable", &[at], &reason, cure).summarize("A restart would cut a server off");
         } else if override_by(option, value).is_some() && override_by(option, next).is_none() {
             // The override has a finding of its own, and nobody should be advised to keep it.
             found.add(Note, "setting-will-not-last", &[at], &reason, "None: the next start restores the sound value.");
         } else {
-            let cure = format!("{cure} To apply the files instead, run rekindle group restart");
-            found.add(Note, "setting-will-not-last", &[at], &reason, &cure);
+            let cure = cure.then(" To apply the files instead, run ").then(Cure::Restart);
+            found.add(Note, "setting-will-not-last", &[at], &reason, cure);
         }
     }
 }
@@ -146,7 +160,7 @@ fn differences(topology: &Topology, servers: &[(Seen, &Settings)], found: &mut F
         let values = servers.iter().map(|(seen, settings)| (seen.at, value_in(settings))).collect();
         if let Some((nodes, words)) = disagreement(topology, values) {
             let cure = steps(first_settings, model.change, option, "VALUE");
-            found.add(Note, "settings-differ", &nodes, &format!("{option} is {words}."), &cure);
+            found.add(Note, "settings-differ", &nodes, &format!("{option} is {words}."), cure);
         }
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn examine(topology: &Topology, drifts: &[(usize, Drift)], found: &mu
                 );
                 let Some(server) = topology.nodes[at].server() else { continue };
                 let cure = how_to_set(server, option, "yes");
-                found.add(Warning, "sharing-off", &[at], &reason, &cure).summarize(DIFFER);
+                found.add(Warning, "sharing-off", &[at], &reason, cure).summarize(DIFFER);
             }
             Drift::Lags(primary) => {
                 let reason = format!(

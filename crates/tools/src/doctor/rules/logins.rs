@@ -3,7 +3,7 @@
 use super::Findings;
 use super::Severity::{Critical, Warning};
 use crate::doctor::facts::{Facts, Server};
-use client::health::how_to_keep;
+use client::health::{Cure, how_to_keep};
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for tree in facts.trees() {
@@ -23,7 +23,7 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
                 "rights-missing",
                 &[at],
                 &reason,
-                &format!("Grant them on every server: ACL SETUSER <user> {rules}"),
+                format!("Grant them on every server: ACL SETUSER <user> {rules}"),
             );
         }
         if rehearsal.users_of_sentinels.as_ref().is_some_and(|users| users.is_empty()) {
@@ -48,10 +48,8 @@ fn login_at_servers(facts: &Facts, server: Server, tree: &[Server], found: &mut 
                 facts.address(other.at),
                 login.user
             );
-            let cure = &format!(
-                "Correct masteruser and masterauth, or that user, on every server. {}",
-                how_to_keep(server.own)
-            );
+            let cure = Cure::from("Correct masteruser and masterauth, or that user, on every server. ")
+                .then(how_to_keep(server.own));
             found.add(Critical, "masterauth-wrong", &[server.at], &reason, cure);
         }
     }
@@ -66,7 +64,7 @@ fn login_at_sentinels(facts: &Facts, server: Server, found: &mut Findings) {
             login.user
         );
         let cure =
-            &format!("Set sentinel-hint-user and sentinel-hint-pass on every server. {}", how_to_keep(server.own));
+            Cure::from("Set sentinel-hint-user and sentinel-hint-pass on every server. ").then(how_to_keep(server.own));
         found.add(Warning, "sentinel-login-wrong", &[server.at], &reason, cure);
     }
 }

@@ -4,7 +4,7 @@ use super::Severity::Warning;
 use super::{Findings, on_fullest_host};
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
-use client::health::{LAG_S, how_to_set};
+use client::health::{Cure, LAG_S, how_to_set};
 use client::tool::size;
 use client::topology::{Link, LinkState, Role};
 
@@ -40,7 +40,7 @@ fn replica(facts: &Facts, server: Server, rate: u64, found: &mut Findings) {
     let at = &[server.at];
     if server.own.replication.is_writable {
         let reason = "The replica accepts writes. They reach no other server, and the next full sync discards them.";
-        found.add(Warning, "replica-writable", at, reason, &how_to_set(server.own, "replica-read-only", "yes"));
+        found.add(Warning, "replica-writable", at, reason, how_to_set(server.own, "replica-read-only", "yes"));
     }
     // Redis reports no age of a replica's data, so the write rate tells how long the missing bytes take.
     let Some(Link { state: LinkState::Up, lag_bytes: Some(bytes), primary, .. }) = server.node.link else { return };
@@ -93,8 +93,8 @@ fn backlog(server: Server, rate: u64, found: &mut Findings) {
         );
         let megabytes = needed.div_ceil(1 << 20).next_power_of_two();
         let steps = how_to_set(server.own, "repl-backlog-size", &format!("{megabytes}mb"));
-        let cure = format!("To bridge {OUTAGE_S} s: {steps}");
-        found.add(Warning, "backlog-too-small", &[server.at], &reason, &cure);
+        let cure = Cure::from(format!("To bridge {OUTAGE_S} s: ")).then(steps);
+        found.add(Warning, "backlog-too-small", &[server.at], &reason, cure);
     }
 }
 

@@ -5,7 +5,7 @@ use super::Severity::{Critical, Note, Warning};
 use crate::doctor::facts::{Facts, Server};
 use client::Admission;
 use client::group::neighbours;
-use client::health::how_to_set;
+use client::health::{Cure, how_to_set};
 use client::server::{Eviction, Memory};
 use client::tool::size;
 use client::topology::Role;
@@ -52,7 +52,7 @@ fn persistence(facts: &Facts, server: Server, found: &mut Findings) {
     let at = &[server.at];
     // `aof_enabled` would not do: Redis reports 0 during a full sync.
     let (Some(save), Some("no")) = (server.setting("save"), server.setting("appendonly")) else { return };
-    let cure = &how_to_set(server.own, "appendonly", "yes");
+    let cure = how_to_set(server.own, "appendonly", "yes");
     let feeds_replicas = server.node.role == Role::Primary && !facts.topology.replicas_of(server.at).is_empty();
     if !save.is_empty() {
         found.add(Note, "snapshots-only", at, "A crash loses all writes since the last snapshot.", cure);
@@ -80,7 +80,9 @@ fn save_points(facts: &Facts, server: Server, found: &mut Findings) {
          A start reads only the append-only file.",
         size(data_bytes)
     );
-    let cure = "Unless something copies dump.rdb, put the line save \"\" into local.conf, and run CONFIG SET save \"\" on that server.";
+    let cure = Cure::from("Unless something copies dump.rdb, put the line save \"\" into ")
+        .then(Cure::LocalFile)
+        .then(", and run CONFIG SET save \"\" on that server.");
     found.add(Note, "needless-snapshots", &[server.at], &reason, cure);
 }
 
@@ -153,7 +155,7 @@ fn memory(server: Server, found: &mut Findings) {
             "memory-headroom",
             at,
             &reason,
-            &format!("Keep maxmemory and the data below {}, or add memory.", size(safe)),
+            format!("Keep maxmemory and the data below {}, or add memory.", size(safe)),
         );
     }
 }

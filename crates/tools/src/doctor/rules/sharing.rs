@@ -5,6 +5,7 @@
 use super::Findings;
 use super::Severity::{Note, Warning};
 use crate::doctor::facts::{Facts, Server};
+use client::health::Cure;
 use client::server::SHARING_OPTIONS;
 use client::topology::Drift;
 
@@ -45,21 +46,26 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
 
 fn files(server: Server, found: &mut Findings) {
     let save = if server.own.settings.as_ref().is_some_and(|settings| settings.has_local_file) {
-        "make the user lines of local.conf agree with ACL LIST, and run rekindle group restart"
+        Cure::from("make the user lines of ")
+            .then(Cure::LocalFile)
+            .then(" agree with ACL LIST, and run ")
+            .then(Cure::Restart)
     } else {
-        "run ACL SAVE, or without an aclfile CONFIG REWRITE"
+        "run ACL SAVE, or without an aclfile CONFIG REWRITE".into()
     };
     if server.own.sharing.files_grant_more {
         let reason = "The server's files give a user a password or a right that the group's shared users do not have. The group's users win, \
             but a start without data would grant it.";
-        let cure = format!(
-            "The log names a user, unless hide-user-data-from-log is on. To keep the group's, {save}. If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary."
-        );
-        found.add(Warning, "shared-files-differ", &[server.at], reason, &cure);
+        let cure = Cure::from("The log names a user, unless hide-user-data-from-log is on. To keep the group's, ")
+            .then(save)
+            .then(". If the files are right, run ACL LOAD, ACL SETUSER or CONFIG SET requirepass on the primary.");
+        found.add(Warning, "shared-files-differ", &[server.at], reason, cure);
     } else if server.own.sharing.files_grant_less {
         let reason = "The group's shared users have users or rights that the server's files lack. Removing them from a file does not revoke them.";
-        let cure = format!("To keep them, {save}. To revoke them, run ACL DELUSER or ACL SETUSER on the primary.");
-        found.add(Note, "shared-files-differ", &[server.at], reason, &cure);
+        let cure = Cure::from("To keep them, ")
+            .then(save)
+            .then(". To revoke them, run ACL DELUSER or ACL SETUSER on the primary.");
+        found.add(Note, "shared-files-differ", &[server.at], reason, cure);
     }
 }
 

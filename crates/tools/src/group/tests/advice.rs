@@ -8,7 +8,7 @@ use crate::group::decision::{self, Decision};
 use crate::group::{choice, found, remove, switch};
 use base::rights::Role;
 use client::group::Named;
-use client::health::{Health, Level, SetUp};
+use client::health::{Health, Level, SetUp, advise_for_pods};
 use std::collections::BTreeSet;
 
 /// The checks of the verdict that only sentinels, clusters and replicas without a commit quorum can have.
@@ -270,8 +270,13 @@ fn in_a_pod_the_verdict_is_the_same_and_advises_only_what_works_there() {
         let health = Health::against(&shop.topology(), &set_up);
         assert_eq!(health.level.exit_status(), status, "{description}");
 
-        for finding in &health.findings {
+        // `doctor` words the verdict's findings once more, together with its own.
+        let mut again = health.findings.clone();
+        advise_for_pods(&shop.topology(), &mut again);
+
+        for (finding, again) in health.findings.iter().zip(&again) {
             let cure = &finding.cure;
+            assert_eq!(again.cure, *cure, "{description}");
             let is_refused = commands(cure).iter().any(|words| !["recover", "switch"].contains(&&*words[0]));
             let lacks_host = cure.matches("rekindle cli ").count() > cure.matches("rekindle cli -h ").count();
             let risks_data = cure.contains("delete pvc") && shop.picture().primary().is_none();
