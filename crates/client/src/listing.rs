@@ -4,6 +4,7 @@ use base::slots::{SLOTS, Slot, SlotSet};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 /// The address at which a node accepts clients.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,7 +66,16 @@ pub struct Line {
 }
 
 fn slot(text: &str) -> Option<Slot> {
-    text.parse().ok().filter(|slot| usize::from(*slot) < SLOTS)
+    text.trim().parse().ok().filter(|slot| usize::from(*slot) < SLOTS)
+}
+
+/// Reads `FIRST-LAST`, or a single slot. The range is empty if it begins after its end.
+///
+/// # Errors
+/// The part of the text that is no slot.
+pub fn slot_range(text: &str) -> Result<RangeInclusive<Slot>, &str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    Ok(slot(first).ok_or(first)?..=slot(last).ok_or(last)?)
 }
 
 impl Line {
@@ -94,8 +104,7 @@ impl Line {
             } else if let Some((open, source)) = field.split_once("-<-") {
                 line.importing.insert(slot(open)?, source.into());
             } else {
-                let (first, last) = field.split_once('-').unwrap_or((field, field));
-                let range = slot(first)?..=slot(last)?;
+                let range = slot_range(field).ok()?;
                 slots_left = slots_left.checked_sub(range.len())?;
                 line.slots.extend(range);
             }

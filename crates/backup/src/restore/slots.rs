@@ -1,6 +1,7 @@
 //! The slots that `--slots` chooses.
 
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
+use client::listing::slot_range;
 use std::fmt;
 
 /// At least one slot. `Display` gives the argument that chooses them.
@@ -30,21 +31,12 @@ impl fmt::Display for BadSlots {
 
 impl std::error::Error for BadSlots {}
 
-fn parse_slot(text: &str) -> Result<Slot, BadSlots> {
-    match text.trim().parse() {
-        Ok(slot) if usize::from(slot) < SLOTS => Ok(slot),
-        Ok(_) | Err(_) => Err(BadSlots::NoSlot(text.to_owned())),
-    }
-}
-
 impl Slots {
     /// Reads slots and ranges with commas between them.
     pub fn parse(text: &str) -> Result<Self, BadSlots> {
         let mut slots = SlotSet::EMPTY;
         for range in text.split(',') {
-            let (first, last) = range.split_once('-').unwrap_or((range, range));
-            let first = parse_slot(first)?;
-            let last = parse_slot(last)?;
+            let (first, last) = slot_range(range).map_err(|word| BadSlots::NoSlot(word.to_owned()))?.into_inner();
             if first > last {
                 return Err(BadSlots::Backwards(first, last));
             }

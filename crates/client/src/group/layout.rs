@@ -31,11 +31,36 @@ impl fmt::Display for Unsettled {
     }
 }
 
-/// The primaries that have slots among the lines of a `CLUSTER NODES` reply, in the order of their slots.
-pub fn slot_owners(mut lines: Vec<Line>) -> Vec<Line> {
-    lines.retain(|line| line.is_primary() && !line.slots.is_empty());
-    lines.sort_by_key(|line| line.slots.iter().next());
-    lines
+/// The primaries that have slots, in the order of their slots, as one node lists them.
+///
+/// A [`Layout`] asks all servers. This is for tools that work with whichever node they were given, and with its rights.
+#[derive(Clone, Debug)]
+pub struct SlotOwners(Vec<Line>);
+
+impl SlotOwners {
+    /// Reads a reply to `CLUSTER NODES`.
+    pub fn parse(reply: &str) -> Option<Self> {
+        let mut lines = Line::parse_all(reply)?;
+        lines.retain(|line| line.is_primary() && !line.slots.is_empty());
+        lines.sort_by_key(|line| line.slots.iter().next());
+        Some(Self(lines))
+    }
+
+    /// Whether each slot has exactly one owner.
+    pub fn is_complete(&self) -> bool {
+        covers_slots_once(self.0.iter().map(|line| &line.slots))
+    }
+
+    /// The owners' lines.
+    pub fn into_lines(self) -> Vec<Line> {
+        self.0
+    }
+
+    /// The owners with their slots. The node that has answered gets the address at which it was `asked`, since it may not know its own.
+    pub fn places(self, asked: &Address) -> Vec<(Address, SlotSet)> {
+        let place = |line: Line| (if line.has_flag("myself") { asked.clone() } else { line.address }, line.slots);
+        self.0.into_iter().map(place).collect()
+    }
 }
 
 /// Whether each slot is in exactly one of these sets.

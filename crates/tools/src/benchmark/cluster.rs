@@ -2,7 +2,7 @@
 
 use super::load;
 use base::slots::{SLOTS, Slot, slot_of};
-use client::group::slot_owners;
+use client::group::SlotOwners;
 use client::listing::Line;
 use client::uri::Target;
 use std::sync::LazyLock;
@@ -40,7 +40,8 @@ pub fn primaries(node: &Target, prefix: &[Vec<Vec<u8>>]) -> Result<Vec<Primary>,
     if matches!(reply, resp::Value::Error(_)) {
         return Err(failed(&text));
     }
-    let lines = slot_owners(Line::parse_all(&text).ok_or_else(|| failed("the reply to CLUSTER NODES cannot be read"))?);
+    let lines =
+        SlotOwners::parse(&text).ok_or_else(|| failed("the reply to CLUSTER NODES cannot be read"))?.into_lines();
     let primary = |line: Line| {
         // A node that has met no other does not know its own address.
         let target = if line.address.host.is_empty() { node.clone() } else { node.at(&line.address) };

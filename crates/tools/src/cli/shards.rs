@@ -4,8 +4,8 @@ use super::options::{Mode, Options};
 use super::session::Session;
 use base::slots::SlotSet;
 use client::Refusal;
-use client::group::{covers_slots_once, slot_owners};
-use client::listing::{Address, Line};
+use client::group::SlotOwners;
+use client::listing::Address;
 use client::reply::text;
 use resp::Value;
 use std::fmt;
@@ -88,11 +88,11 @@ pub struct Owners(Vec<(Address, SlotSet)>);
 impl Owners {
     pub fn ask(session: &mut Session) -> Result<Self, Incomplete> {
         let reply = text(&session.call(&[b"CLUSTER", b"NODES"]).map_err(Incomplete::Unlisted)?);
-        let lines = slot_owners(Line::parse_all(&reply).ok_or(Incomplete::Unlisted(reply))?);
-        if !covers_slots_once(lines.iter().map(|line| &line.slots)) {
+        let owners = SlotOwners::parse(&reply).ok_or(Incomplete::Unlisted(reply))?;
+        if !owners.is_complete() {
             return Err(Incomplete::Uncovered);
         }
-        Ok(Self(lines.into_iter().map(|line| (line.address, line.slots)).collect()))
+        Ok(Self(owners.into_lines().into_iter().map(|line| (line.address, line.slots)).collect()))
     }
 
     /// A session with each primary, once all have shown that they serve.

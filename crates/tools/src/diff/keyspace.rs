@@ -3,7 +3,7 @@
 use super::reading::{Depth, Fingerprint};
 use super::side::Side;
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
-use client::group::{covers_slots_once, slot_owners};
+use client::group::{SlotOwners, covers_slots_once};
 use client::listing::Line;
 use client::reply::text;
 use client::{Endpoint, Failure, Refusal};
@@ -20,9 +20,10 @@ impl From<Side> for Keyspace {
     }
 }
 
-fn listing(side: &mut Side) -> Result<Vec<Line>, Failure> {
-    let lines = Line::parse_all(&text(&side.session.run("cluster|nodes", &[])?));
-    Ok(lines.ok_or_else(|| Refusal::new("cluster|nodes", b"the reply cannot be read"))?)
+/// The reply to `CLUSTER NODES`, as `parse` reads it.
+fn listing<T>(side: &mut Side, parse: fn(&str) -> Option<T>) -> Result<T, Failure> {
+    let parsed = parse(&text(&side.session.run("cluster|nodes", &[])?));
+    Ok(parsed.ok_or_else(|| Refusal::new("cluster|nodes", b"the reply cannot be read"))?)
 }
 
 impl Keyspace {
@@ -34,11 +35,9 @@ impl Keyspace {
         }
 
         let mut shards = Vec::new();
-        for line in slot_owners(listing(&mut first)?) {
-            // A node may not know its own address.
-            let address = if line.has_flag("myself") { endpoint.target.address() } else { line.address };
+        for (address, slots) in listing(&mut first, SlotOwners::parse)?.places(&endpoint.target.address()) {
             let blame = |failure| Failure::Unreachable(format!("the shard of {address}: {failure}").as_str().into());
-            shards.push((Side::open(&endpoint.at(&address)).map_err(blame)?, line.slots));
+            shards.push((Side::open(&endpoint.at(&address)).map_err(blame)?, slots));
         }
         Ok(Self { shards })
     }
@@ -46,7 +45,7 @@ impl Keyspace {
     /// Whether each slot is on exactly one of the servers, where it was at the start, and is not being moved.
     pub(super) fn is_settled(&mut self) -> Result<bool, Failure> {
         for (side, slots) in self.shards.iter_mut().filter(|(side, _)| side.report.info.is_clustered()) {
-            let own = listing(side)?.into_iter().find(|line| line.has_flag("myself"));
+            let own = listing(side, Line::parse_all)?.into_iter().find(|line| line.has_flag("myself"));
             if !own.is_some_and(|own| own.slots == *slots && own.migrating.is_empty() && own.importing.is_empty()) {
                 return Ok(false);
             }

@@ -45,7 +45,7 @@ pub fn fuzz_copy(data: &[u8]) {
         }
     }
     if let Ok(owners) = store::owners(&replies[0], "a:1") {
-        assert_eq!(owners.iter().filter(|line| line.slots.contains(slot_of(data))).count(), 1);
+        assert_eq!(owners.into_lines().iter().filter(|line| line.slots.contains(slot_of(data))).count(), 1);
     }
     let report = Answer::new(&replies[0], Admission::Open).report;
     _ = (release(&report), version(&report), report.keys());

@@ -6,7 +6,7 @@ use crate::diff::{Depth, Fingerprint, Side};
 use crate::migrate::Halt;
 use crate::migrate::node::Node;
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
-use client::group::{covers_slots_once, slot_owners};
+use client::group::SlotOwners;
 use client::listing::Line;
 use client::reply::text;
 use client::topology::Report;
@@ -81,13 +81,13 @@ impl Shard {
 }
 
 /// The primaries that have slots, from the reply of `entry` to `CLUSTER NODES`. Each slot is in exactly one.
-pub fn owners(reply: &Value, entry: &str) -> Result<Vec<Line>, Halt> {
-    let lines = Line::parse_all(&text(reply));
-    let lines = slot_owners(lines.ok_or_else(|| format!("{entry}: the reply to CLUSTER NODES cannot be read"))?);
-    if !covers_slots_once(lines.iter().map(|line| &line.slots)) {
+pub fn owners(reply: &Value, entry: &str) -> Result<SlotOwners, Halt> {
+    let unreadable = || format!("{entry}: the reply to CLUSTER NODES cannot be read");
+    let owners = SlotOwners::parse(&text(reply)).ok_or_else(unreadable)?;
+    if !owners.is_complete() {
         return Err(Halt::Refused(format!("in the cluster of {entry}, not every slot has one owner")));
     }
-    Ok(lines)
+    Ok(owners)
 }
 
 pub struct Store {
@@ -101,10 +101,10 @@ impl Store {
         let mut first = Shard::open(neighbour(entry.address()), (0..SLOTS as Slot).collect(), timeout)?;
         let mut shards = Vec::new();
         if first.report().info.is_clustered() {
-            for line in owners(&first.call("cluster|nodes", &[])?, &entry.to_string())? {
-                // A node may not know its own address.
-                let address = if line.has_flag("myself") { entry.address() } else { line.address };
-                let mut shard = Shard::open(neighbour(address), line.slots, timeout)?;
+            for (address, slots) in
+                owners(&first.call("cluster|nodes", &[])?, &entry.to_string())?.places(&entry.address())
+            {
+                let mut shard = Shard::open(neighbour(address), slots, timeout)?;
                 // Only a node's own line shows its open slots.
                 let own = Line::parse_all(&text(&shard.call("cluster|nodes", &[])?)).unwrap_or_default();
                 if own.iter().any(|line| !line.migrating.is_empty() || !line.importing.is_empty()) {
