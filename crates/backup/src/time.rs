@@ -4,44 +4,42 @@ use jiff::Timestamp;
 use jiff::civil::{self, DateTime};
 use jiff::fmt::temporal::{Pieces, PiecesOffset};
 use jiff::tz::TimeZone;
-use std::fmt;
 
 /// The least Unix seconds with thirteen digits, as the milliseconds of our days have.
 const MILLISECONDS_MIN: i64 = 1_000_000_000_000;
 
 /// Why a text names no moment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadTime {
+    #[error(
+        "expected '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix seconds"
+    )]
     Unreadable,
+    #[error(
+        "the time zone in TZ is unknown, perhaps because this system has no zone files. Add ' UTC' or an offset such as +01:00 to the time"
+    )]
     UnknownLocalZone,
+    #[error(
+        "the time zone in brackets is unknown, perhaps because this system has no zone files. Give an offset such as +01:00 instead"
+    )]
     UnknownZone,
     /// Two of the offset, the zone in brackets and ` UTC` are given, and may mean different moments.
+    #[error("the time has two zones or offsets that may disagree. Leave one of them out")]
     TwoZones,
+    #[error(
+        "the clocks were changed then, so this local time occurs twice or never. Add ' UTC' or an offset such as +01:00"
+    )]
     Ambiguous,
     /// See [`Time::looks_like_milliseconds`].
+    #[error("the time looks like Unix milliseconds. Give seconds, such as 1772366403.250")]
     Milliseconds,
+    #[error("the number is too large for Unix seconds. Give seconds, such as 1772366403.250")]
     TooManyDigits,
+    #[error("the number looks like a date, but would count as Unix seconds. Write it as '2026-03-01 12:00:03'")]
     DateAsNumber,
+    #[error("Unix seconds have no sign. To count back from now, write '10 minutes ago'")]
     Signed,
 }
-
-impl fmt::Display for BadTime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unreadable => "expected '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix seconds",
-            Self::UnknownLocalZone => "the time zone in TZ is unknown, perhaps because this system has no zone files. Add ' UTC' or an offset such as +01:00 to the time",
-            Self::UnknownZone => "the time zone in brackets is unknown, perhaps because this system has no zone files. Give an offset such as +01:00 instead",
-            Self::TwoZones => "the time has two zones or offsets that may disagree. Leave one of them out",
-            Self::Ambiguous => "the clocks were changed then, so this local time occurs twice or never. Add ' UTC' or an offset such as +01:00",
-            Self::Milliseconds => "the time looks like Unix milliseconds. Give seconds, such as 1772366403.250",
-            Self::TooManyDigits => "the number is too large for Unix seconds. Give seconds, such as 1772366403.250",
-            Self::DateAsNumber => "the number looks like a date, but would count as Unix seconds. Write it as '2026-03-01 12:00:03'",
-            Self::Signed => "Unix seconds have no sign. To count back from now, write '10 minutes ago'",
-        })
-    }
-}
-
-impl std::error::Error for BadTime {}
 
 /// A moment, to the millisecond.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,14 +13,14 @@ use std::process::ExitCode;
 use std::{fmt, io};
 
 /// Why a tool failed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ToolError {
     /// This file cannot be read or written.
     File(PathBuf, io::Error),
     /// The tool would overwrite this.
     Exists(PathBuf),
     /// The append-only file is damaged or in use.
-    Aof(AofError),
+    Aof(#[from] AofError),
     /// The server sent damaged data.
     Received(Box<RdbError>),
     /// The connection failed or the server refused, in the words of `redis-cli`.
@@ -31,12 +31,6 @@ pub enum ToolError {
     NoTimestamps,
     /// The files start after the requested time.
     TooEarly,
-}
-
-impl From<AofError> for ToolError {
-    fn from(error: AofError) -> Self {
-        Self::Aof(error)
-    }
 }
 
 impl fmt::Display for ToolError {

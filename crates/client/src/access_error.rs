@@ -4,10 +4,10 @@ use crate::admin_folder::FolderError;
 use std::fmt;
 
 /// The options or the admin folder do not lead to a server.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum AccessError {
     /// The admin folder cannot be used.
-    Folder(FolderError),
+    Folder(#[from] FolderError),
     /// An argument is no address. The cause is left out, because it may quote a part of the password.
     NoAddress,
     /// A URI is invalid, for this reason.
@@ -50,14 +50,6 @@ impl fmt::Display for AccessError {
                 Ok(())
             }
         }
-    }
-}
-
-impl std::error::Error for AccessError {}
-
-impl From<FolderError> for AccessError {
-    fn from(error: FolderError) -> Self {
-        Self::Folder(error)
     }
 }
 

@@ -94,6 +94,8 @@ impl Refusal {
     }
 }
 
+impl std::error::Error for Refusal {}
+
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.missing_rule() {
@@ -104,19 +106,25 @@ impl fmt::Display for Refusal {
 }
 
 /// Why a server has not provided the requested information.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// The connection failed or timed out, for this reason.
+    #[error("{0}")]
     Unreachable(Unreached),
     /// The server demands a password, and none was offered.
+    #[error("it demands a password")]
     NeedsLogin,
     /// The server has refused every password that was offered.
+    #[error("it refuses the user or the password")]
     LoginRefused,
     /// The server has refused a command.
-    Refused(Refusal),
+    #[error("{0}")]
+    Refused(#[from] Refusal),
     /// The deadline for all servers passed before this server was asked.
+    #[error("the time ran out before it was asked")]
     NotAsked,
     /// No trusted source shows that the server belongs to the group. A server's own survey does not connect to such a server.
+    #[error("nothing proves that it belongs to the group")]
     Stranger,
 }
 
@@ -130,25 +138,6 @@ impl Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         Self::Unreachable(error.into())
-    }
-}
-
-impl From<Refusal> for Failure {
-    fn from(refusal: Refusal) -> Self {
-        Self::Refused(refusal)
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreachable(why) => why.fmt(f),
-            Self::NeedsLogin => f.write_str("it demands a password"),
-            Self::LoginRefused => f.write_str("it refuses the user or the password"),
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::NotAsked => f.write_str("the time ran out before it was asked"),
-            Self::Stranger => f.write_str("nothing proves that it belongs to the group"),
-        }
     }
 }
 

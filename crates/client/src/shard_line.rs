@@ -20,11 +20,16 @@ pub struct ShardLine {
 }
 
 /// Why some machines cannot have a shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadShard {
     /// The list is empty.
+    #[error("shard {0} has no machine")]
     NoMachine(ShardNumber),
     /// The shard's bus would have no port on this machine.
+    #[error(
+        "the port of {1} is too high for shard {0}: each shard is 10 ports further, \
+         and its bus another 10,000"
+    )]
     PortTooHigh(ShardNumber, Machine),
 }
 
@@ -73,18 +78,5 @@ impl fmt::Display for ShardLine {
             write!(f, " {machine}")?;
         }
         Ok(())
-    }
-}
-
-impl fmt::Display for BadShard {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoMachine(number) => write!(f, "shard {number} has no machine"),
-            Self::PortTooHigh(number, machine) => write!(
-                f,
-                "the port of {machine} is too high for shard {number}: each shard is 10 ports further, \
-                 and its bus another 10,000"
-            ),
-        }
     }
 }

@@ -339,24 +339,17 @@ pub struct Reception {
 }
 
 /// Why [`Action::Reload`] brings no data.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ReloadError {
     /// The files do not load.
+    #[error("{0}")]
     Files(aof::AofError),
     /// The files lack data that the server had.
+    #[error("the files lack data that this server had. Check the disk")]
     Incomplete,
     /// An operator has taken the server out of its group meanwhile.
+    #[error("this server has left its group")]
     HasLeft,
-}
-
-impl fmt::Display for ReloadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Files(error) => error.fmt(f),
-            Self::Incomplete => f.write_str("the files lack data that this server had. Check the disk"),
-            Self::HasLeft => f.write_str("this server has left its group"),
-        }
-    }
 }
 
 /// Why a replica does not become a primary.

@@ -3,8 +3,8 @@
 use base::private::Private;
 use base::text::quoted;
 use persist::RdbError;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fmt, io};
 
 /// The error number of a sector that cannot be read.
 const EIO: i32 = 5;
@@ -27,6 +27,17 @@ pub enum Operation {
 }
 
 impl Operation {
+    fn participle(self) -> &'static str {
+        match self {
+            Self::Open => "opened",
+            Self::Read => "read",
+            Self::Write => "written",
+            Self::Sync => "synced",
+            Self::Rename => "renamed",
+            Self::Remove => "removed",
+        }
+    }
+
     /// Wraps the error of this operation on `path`.
     pub(crate) fn on(self, path: &Path) -> impl Fn(io::Error) -> AofError {
         move |error| AofError::Disk { operation: self, path: path.to_owned(), error }
@@ -34,44 +45,35 @@ impl Operation {
 }
 
 /// What is wrong with a line of a manifest.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestFault {
     /// The manifest names no file to load.
+    #[error("Found an empty AOF manifest")]
     Empty,
     /// The line is longer than 1024 bytes or has no end.
+    #[error("The AOF manifest file contains too long line, or one without a line feed")]
     LongLine,
     /// The line is not `file NAME seq N type T`.
+    #[error("Invalid AOF manifest file format: expected `file NAME seq N type T`, got {}", quoted(.0))]
     Format(Vec<u8>),
     /// The name leads out of the directory.
+    #[error("File can't be a path, just a filename: {0:?}")]
     Escapes(String),
     /// An earlier line has the same name.
+    #[error("Found a file that is listed twice: {0:?}")]
     Doubled(String),
     /// This file is a second base.
+    #[error("Found duplicate base file information: {0:?}")]
     SecondBase(String),
     /// This file's sequence number is not above the previous one.
+    #[error("Found a non-monotonic sequence number: {0:?}")]
     OutOfOrder(String),
     /// This file's type is not `b`, `i` or `h`.
+    #[error("Unknown AOF file type: {0:?}")]
     UnknownType(String),
     /// The manifest of a member of a commit quorum leaves a file out, or its files do not join.
+    #[error("The listed files do not hold the whole history of this voter")]
     Gap,
-}
-
-impl fmt::Display for ManifestFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("Found an empty AOF manifest"),
-            Self::LongLine => f.write_str("The AOF manifest file contains too long line, or one without a line feed"),
-            Self::Format(line) => {
-                write!(f, "Invalid AOF manifest file format: expected `file NAME seq N type T`, got {}", quoted(line))
-            }
-            Self::Escapes(name) => write!(f, "File can't be a path, just a filename: {name:?}"),
-            Self::Doubled(name) => write!(f, "Found a file that is listed twice: {name:?}"),
-            Self::SecondBase(name) => write!(f, "Found duplicate base file information: {name:?}"),
-            Self::OutOfOrder(name) => write!(f, "Found a non-monotonic sequence number: {name:?}"),
-            Self::UnknownType(name) => write!(f, "Unknown AOF file type: {name:?}"),
-            Self::Gap => f.write_str("The listed files do not hold the whole history of this voter"),
-        }
-    }
 }
 
 /// Why a command cannot be replayed.
@@ -112,10 +114,33 @@ pub enum Damage {
     Refused(Refusal),
 }
 
+impl Damage {
+    fn words(&self, path: &Path, offset: u64) -> String {
+        let place = format!("reading the append only file {} at byte {offset}", path.display());
+        match self {
+            Self::Truncated => format!("Unexpected end of file {place}: the last command or transaction is incomplete"),
+            Self::Unexpected { expected, got } => {
+                format!("Bad file format {place}: expected {expected}, got {}", Private(quoted(got)))
+            }
+            Self::Protocol(error) => format!("Bad file format {place}: {error}"),
+            Self::Checksum { expected, got } => format!(
+                "Bad file format {place}: expected checksum {expected:08x}, got {got:08x} (if you edited the file, delete the next #POS line)"
+            ),
+            Self::Changed => format!("{} does not match its checksum", path.display()),
+            Self::Preamble(error) => format!("Error reading the RDB base file {} {error}", path.display()),
+            Self::Refused(Refusal::UnknownCommand(name)) => {
+                format!("Unknown command '{}' {place}", name.escape_ascii())
+            }
+            Self::Refused(Refusal::Failed(reason)) => format!("Can't run a command {place}: {reason}"),
+        }
+    }
+}
+
 /// Why the append-only file cannot be read or written.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum AofError {
     /// The operating system refused.
+    #[error("{} can't be {}: {error}", path.display(), operation.participle())]
     Disk {
         /// What it refused.
         operation: Operation,
@@ -125,16 +150,31 @@ pub enum AofError {
         error: io::Error,
     },
     /// Another process holds this lock file.
+    #[error(
+        "another process uses this append only file ({} is locked): stop it, or give each server its own dir, appenddirname or appendfilename",
+        .0.display()
+    )]
     Locked(PathBuf),
     /// The file system of this lock file has no locks.
+    #[error(
+        "the file system can't lock {}: {}. If no other process uses this append only file, allow that with `aof-require-lock no` (check-aof: --no-lock)",
+        .0.display(), .1
+    )]
     NoLocks(PathBuf, io::Error),
     /// Somebody removed or replaced this file while the server was using it.
+    #[error("{} was removed, replaced or truncated", .0.display())]
     Gone(PathBuf),
     /// This file holds data, but there is no manifest.
+    #[error(
+        "{} holds data, but the manifest is missing: restore the manifest, or move the directory away to start without it",
+        .0.display()
+    )]
     Unlisted(PathBuf),
     /// This manifest is a mount point, so no rename can replace it.
+    #[error("{} is mounted by itself, so no rewrite could replace it: mount its whole directory instead", .0.display())]
     Mounted(PathBuf),
     /// The manifest is invalid.
+    #[error("{}, line {line}: {fault}", path.display())]
     Manifest {
         /// The manifest.
         path: PathBuf,
@@ -144,6 +184,7 @@ pub enum AofError {
         fault: ManifestFault,
     },
     /// A base or incremental file is damaged.
+    #[error("{}", damage.words(path, *offset))]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -155,8 +196,10 @@ pub enum AofError {
         damage: Damage,
     },
     /// Writing a snapshot into a new base failed.
+    #[error("the new base file can't be written: {0}")]
     Base(persist::SinkError),
     /// The thread that runs the jobs could not start, or panicked.
+    #[error("the thread rk-aof panicked or could not be started")]
     Thread,
 }
 
@@ -177,72 +220,6 @@ impl AofError {
         matches!(self, Self::Disk { operation: Operation::Sync, .. } | Self::Gone(_) | Self::Thread)
     }
 }
-
-impl fmt::Display for AofError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk { operation, path, error } => {
-                let verb = match operation {
-                    Operation::Open => "opened",
-                    Operation::Read => "read",
-                    Operation::Write => "written",
-                    Operation::Sync => "synced",
-                    Operation::Rename => "renamed",
-                    Operation::Remove => "removed",
-                };
-                write!(f, "{} can't be {verb}: {error}", path.display())
-            }
-            Self::NoLocks(path, error) => write!(
-                f,
-                "the file system can't lock {}: {error}. If no other process uses this append only file, allow that with `aof-require-lock no` (check-aof: --no-lock)",
-                path.display()
-            ),
-            Self::Locked(path) => write!(
-                f,
-                "another process uses this append only file ({} is locked): stop it, or give each server its own dir, appenddirname or appendfilename",
-                path.display()
-            ),
-            Self::Gone(path) => write!(f, "{} was removed, replaced or truncated", path.display()),
-            Self::Unlisted(path) => write!(
-                f,
-                "{} holds data, but the manifest is missing: restore the manifest, or move the directory away to start without it",
-                path.display()
-            ),
-            Self::Mounted(path) => write!(
-                f,
-                "{} is mounted by itself, so no rewrite could replace it: mount its whole directory instead",
-                path.display()
-            ),
-            Self::Manifest { path, line, fault } => write!(f, "{}, line {line}: {fault}", path.display()),
-            Self::Damaged { path, offset, damage, .. } => {
-                let place = format!("reading the append only file {} at byte {offset}", path.display());
-                match damage {
-                    Damage::Truncated => {
-                        write!(f, "Unexpected end of file {place}: the last command or transaction is incomplete")
-                    }
-                    Damage::Unexpected { expected, got } => {
-                        write!(f, "Bad file format {place}: expected {expected}, got {}", Private(quoted(got)))
-                    }
-                    Damage::Protocol(error) => write!(f, "Bad file format {place}: {error}"),
-                    Damage::Checksum { expected, got } => write!(
-                        f,
-                        "Bad file format {place}: expected checksum {expected:08x}, got {got:08x} (if you edited the file, delete the next #POS line)"
-                    ),
-                    Damage::Changed => write!(f, "{} does not match its checksum", path.display()),
-                    Damage::Preamble(error) => write!(f, "Error reading the RDB base file {} {error}", path.display()),
-                    Damage::Refused(Refusal::UnknownCommand(name)) => {
-                        write!(f, "Unknown command '{}' {place}", name.escape_ascii())
-                    }
-                    Damage::Refused(Refusal::Failed(reason)) => write!(f, "Can't run a command {place}: {reason}"),
-                }
-            }
-            Self::Base(error) => write!(f, "the new base file can't be written: {error}"),
-            Self::Thread => f.write_str("the thread rk-aof panicked or could not be started"),
-        }
-    }
-}
-
-impl std::error::Error for AofError {}
 
 pub(crate) fn is_bad_sector(error: &io::Error) -> bool {
     error.raw_os_error() == Some(EIO)

@@ -4,7 +4,6 @@ use crate::files::scrub::Scrub;
 use crate::format::record::Position;
 use crate::jobs::Job;
 use persist::disk::Handle;
-use std::fmt;
 
 /// When the file is synced: `appendfsync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -124,34 +123,27 @@ pub struct Stats {
 }
 
 /// Why the file of a full sync cannot be the base: a rewrite would write something else.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unsuitable {
     /// `appendonly` is off.
+    #[error("appendonly is off")]
     Off,
     /// The options ask for another format.
+    #[error("this server writes its files in another format")]
     Format,
     /// `rdbchecksum` is on, and the file has no checksum.
+    #[error("it has no checksum")]
     NoChecksum,
     /// It does not state the server's position and the stream's database.
+    #[error("it does not state the replication position of its data")]
     Position,
     /// Its record of a commit quorum is not the server's.
+    #[error("its record of the commit quorum is not this server's")]
     Record,
     /// Its shared users and options are not the server's.
+    #[error("its shared users and options differ from this server's")]
     Shared,
     /// It lists the primary's open slots.
+    #[error("it lists slots that are moving")]
     OpenSlots,
-}
-
-impl fmt::Display for Unsuitable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Off => "appendonly is off",
-            Self::Format => "this server writes its files in another format",
-            Self::NoChecksum => "it has no checksum",
-            Self::Position => "it does not state the replication position of its data",
-            Self::Record => "its record of the commit quorum is not this server's",
-            Self::Shared => "its shared users and options differ from this server's",
-            Self::OpenSlots => "it lists slots that are moving",
-        })
-    }
 }

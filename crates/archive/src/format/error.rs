@@ -2,48 +2,46 @@
 
 use crate::format::VERSION;
 use crate::format::name::Name;
-use std::{fmt, io};
+use base::text::as_line;
+use std::io;
 
 /// What is wrong with an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// The object does not begin with the magic bytes.
+    #[error("is altered: it does not begin as an object of an archive does")]
     NoObject,
     /// A later release has written the object, in this version of the format.
+    #[error("has format {0}, and this release reads format {VERSION}")]
     Version(u16),
     /// The object ends at this byte, before its last record.
+    #[error("is truncated: it ends at byte {0}")]
     Truncated(u64),
     /// The record at this byte does not match its checksum.
+    #[error("is altered: the checksum of the record at byte {0} does not match")]
     Altered(u64),
     /// The record at this byte has a good checksum, but invalid content.
+    #[error("is malformed in the record at byte {0}")]
     Malformed(u64),
     /// The object was written under this other name.
+    #[error("is altered: it has the content of {}", as_line(.0))]
     Renamed(String),
 }
 
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoObject => f.write_str("is altered: it does not begin as an object of an archive does"),
-            Self::Version(version) => write!(f, "has format {version}, and this release reads format {VERSION}"),
-            Self::Truncated(at) => write!(f, "is truncated: it ends at byte {at}"),
-            Self::Altered(at) => write!(f, "is altered: the checksum of the record at byte {at} does not match"),
-            Self::Malformed(at) => write!(f, "is malformed in the record at byte {at}"),
-            Self::Renamed(name) => write!(f, "is altered: it has the content of {}", base::text::as_line(name)),
-        }
-    }
-}
-
 /// Why an operation on a store has failed. Each variant holds the store's own error message.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The store refuses the login or the permission.
+    #[error("the store refuses access: {}", as_line(.0))]
     Denied(String),
     /// The bucket or the folder does not exist.
+    #[error("the store does not exist: {}", as_line(.0))]
     Absent(String),
     /// The store is full.
+    #[error("the store is full: {}", as_line(.0))]
     Full(String),
     /// The store cannot be reached, does not answer in time, or fails in another way.
+    #[error("the store is unavailable: {}", as_line(.0))]
     Failed(String),
 }
 
@@ -71,26 +69,17 @@ impl From<io::Error> for StoreError {
     }
 }
 
-impl fmt::Display for StoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, text) = match self {
-            Self::Denied(text) => ("refuses access", text),
-            Self::Absent(text) => ("does not exist", text),
-            Self::Full(text) => ("is full", text),
-            Self::Failed(text) => ("is unavailable", text),
-        };
-        write!(f, "the store {what}: {}", base::text::as_line(text))
-    }
-}
-
 /// Why an object cannot be read.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The store has failed, which says nothing about the object.
-    Store(StoreError),
+    #[error("{0}")]
+    Store(#[from] StoreError),
     /// The object was listed, and is gone.
+    #[error("{0} is missing")]
     Missing(Box<Name>),
     /// The object is not as it was written.
+    #[error("{0} {1}")]
     Damaged(Box<Name>, Damage),
 }
 
@@ -100,22 +89,6 @@ impl Fault {
         match self {
             Self::Store(_) => None,
             Self::Missing(name) | Self::Damaged(name, _) => Some(**name),
-        }
-    }
-}
-
-impl From<StoreError> for Fault {
-    fn from(error: StoreError) -> Self {
-        Self::Store(error)
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Store(error) => error.fmt(f),
-            Self::Missing(name) => write!(f, "{name} is missing"),
-            Self::Damaged(name, damage) => write!(f, "{name} {damage}"),
         }
     }
 }

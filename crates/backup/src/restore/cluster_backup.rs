@@ -2,7 +2,6 @@
 
 use base::slots::{SLOTS, Slot, SlotSet};
 use serde_json::Value;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 const LIST: &str = "nodes.json";
@@ -18,29 +17,20 @@ pub struct Shard {
     pub slots: SlotSet,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BackupError {
     /// The text is no JSON, for this reason.
+    #[error("this is no list of nodes: {0}")]
     Syntax(String),
     /// The entry with this number, counted from 1, is no node.
+    #[error("entry {0} lacks a valid name, host, port or list of slots")]
     Node(usize),
     /// No file has the keys of so many slots.
+    #[error("the backup lacks {0} slots. --allow-missing-slots restores the others")]
     MissingSlots(usize),
     /// No file has the keys of these ranges of `--slots`.
+    #[error("the backup lacks the slots {0}. Leave them out of --slots")]
     MissingChosen(String),
-}
-
-impl fmt::Display for BackupError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Syntax(why) => write!(f, "this is no list of nodes: {why}"),
-            Self::Node(number) => write!(f, "entry {number} lacks a valid name, host, port or list of slots"),
-            Self::MissingChosen(ranges) => write!(f, "the backup lacks the slots {ranges}. Leave them out of --slots"),
-            Self::MissingSlots(count) => {
-                write!(f, "the backup lacks {count} slots. --allow-missing-slots restores the others")
-            }
-        }
-    }
 }
 
 /// The path of `nodes.json`, if the argument is that file or a folder that has it and is no server's data directory.

@@ -1,6 +1,6 @@
 //! The slots that `--slots` chooses.
 
-use base::slots::{SLOTS, Slot, SlotSet, slot_of};
+use base::slots::{Slot, SlotSet, slot_of};
 use client::listing::slot_range;
 use std::fmt;
 
@@ -9,27 +9,18 @@ use std::fmt;
 pub struct Slots(SlotSet);
 
 /// Why an argument names no slots.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSlots {
     /// This text stands where a slot belongs.
+    #[error("{0:?} is no slot from 0 to 16383. Write ranges such as 0-5460,6000")]
     NoSlot(String),
     /// A range begins after its end.
+    #[error("the range {0}-{1} begins after its end")]
     Backwards(Slot, Slot),
     /// Two ranges have this slot, which suggests a typing error.
+    #[error("slot {0} is named twice")]
     Repeated(Slot),
 }
-
-impl fmt::Display for BadSlots {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoSlot(text) => write!(f, "{text:?} is no slot from 0 to 16383. Write ranges such as 0-5460,6000"),
-            Self::Backwards(first, last) => write!(f, "the range {first}-{last} begins after its end"),
-            Self::Repeated(slot) => write!(f, "slot {slot} is named twice"),
-        }
-    }
-}
-
-impl std::error::Error for BadSlots {}
 
 impl Slots {
     /// Reads slots and ranges with commas between them.
@@ -84,6 +75,7 @@ impl fmt::Display for Slots {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base::slots::SLOTS;
 
     #[test]
     fn ranges_are_read_and_a_bad_one_is_named() {

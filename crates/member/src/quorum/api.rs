@@ -4,7 +4,6 @@ use super::formats::wire::{Holding, PeerError};
 use super::timers::Timer;
 use crate::api::HostPort;
 use repl::ReplicaId;
-use std::fmt;
 
 /// How a primary confirms that it is still the primary: `quorum-reads`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -280,57 +279,48 @@ pub enum PeerAnswer {
 }
 
 /// Why an operator's command is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// `quorum-voters` is set on a member that is not the primary.
+    #[error("the group's record decides this: set it on the primary")]
     NotPrimary,
     /// `FORCE` is given to a server that knows of no group.
+    #[error("this server knows of no commit quorum: leave FORCE out, or send it to a member that has the group's data")]
     NoGroup,
     /// The server's data is not that of its group, or is being replaced.
+    #[error("this server does not have the data of its commit quorum: choose one that has")]
     NoData,
     /// `FORCE` might overlook the data of a member that does not answer.
+    #[error(
+        "a member that does not answer, or that this server does not know of yet, may have more data, which all servers would lose. REPLICAOF NO ONE FORCE PREVIEW shows who answers. Start that member, or give its data up with REPLICAOF NO ONE FORCE ANYWAY"
+    )]
     SilentMember,
     /// `FORCE` would lose the writes that a primary with a majority is committing.
+    #[error(
+        "a majority of the voters has a primary, and FORCE would lose writes that it acknowledges. To change the primary, use FAILOVER or leave FORCE out. To give those voters up, stop them first"
+    )]
     HasPrimary,
     /// The server has heard of a `FORCE`, and its data is from before that.
+    #[error(
+        "FORCE has founded this commit quorum again without this server's data, and an election would undo that. Point this server at the new primary"
+    )]
     Abandoned,
     /// The operator has removed this server from its group.
+    #[error("this server has been removed from its commit quorum: `rekindle group add` lets it in again")]
     Removed,
     /// The server runs without cluster mode, and its group is one of several shards.
+    #[error(
+        "this server has missed the conversion of its group to shards, so it neither leads nor serves data. \
+         Restart it with the files that `rekindle group convert` writes"
+    )]
     Unconverted,
     /// `QUORUM FOUND` is given to a server that belongs to a group.
+    #[error("this server belongs to a commit quorum already: see quorum_group in INFO replication")]
     HasGroup,
     /// `QUORUM FOUND` is given to a replica, or without `quorum-voters`.
+    #[error("only a primary with quorum-voters 3 or 5 can found a commit quorum")]
     CannotFound,
 }
-
-impl fmt::Display for CommandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotPrimary => "the group's record decides this: set it on the primary",
-            Self::NoGroup => "this server knows of no commit quorum: leave FORCE out, or send it to a member that has the group's data",
-            Self::NoData => "this server does not have the data of its commit quorum: choose one that has",
-            Self::SilentMember => {
-                "a member that does not answer, or that this server does not know of yet, may have more data, which all servers would lose. REPLICAOF NO ONE FORCE PREVIEW shows who answers. Start that member, or give its data up with REPLICAOF NO ONE FORCE ANYWAY"
-            }
-            Self::HasPrimary => {
-                "a majority of the voters has a primary, and FORCE would lose writes that it acknowledges. To change the primary, use FAILOVER or leave FORCE out. To give those voters up, stop them first"
-            }
-            Self::Abandoned => {
-                "FORCE has founded this commit quorum again without this server's data, and an election would undo that. Point this server at the new primary"
-            }
-            Self::Removed => "this server has been removed from its commit quorum: `rekindle group add` lets it in again",
-            Self::Unconverted => {
-                "this server has missed the conversion of its group to shards, so it neither leads nor serves data. \
-                 Restart it with the files that `rekindle group convert` writes"
-            }
-            Self::HasGroup => "this server belongs to a commit quorum already: see quorum_group in INFO replication",
-            Self::CannotFound => "only a primary with quorum-voters 3 or 5 can found a commit quorum",
-        })
-    }
-}
-
-impl std::error::Error for CommandError {}
 
 /// How often things have happened since the start or `CONFIG RESETSTAT`.
 #[derive(Clone, Copy, Debug, Default)]

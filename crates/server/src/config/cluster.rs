@@ -4,30 +4,21 @@ use cluster::file::{BUS_PORT_OFFSET, Endpoint};
 use cluster::moves::MoveSettings;
 use cluster::{EndpointType, Settings};
 use options::{Config, values};
-use std::fmt;
 
 /// Why the options give a node no ports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PortError {
     /// The bus is not encrypted, and `port` is 0.
+    #[error("a cluster node needs a `port`, or `tls-cluster yes` and a `tls-port`")]
     NoPort,
     /// The bus is encrypted, and `tls-port` is 0.
+    #[error("a cluster node with `tls-cluster yes` needs a `tls-port`")]
     NoTlsPort,
     /// This port for clients leaves no room for the bus above it.
+    #[error(
+        "The port {0} is too high for a cluster node, whose bus listens {BUS_PORT_OFFSET} above it. Choose a port up to 55535, or set `cluster-port`."
+    )]
     TooHigh(u16),
-}
-
-impl fmt::Display for PortError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoPort => f.write_str("a cluster node needs a `port`, or `tls-cluster yes` and a `tls-port`"),
-            Self::NoTlsPort => f.write_str("a cluster node with `tls-cluster yes` needs a `tls-port`"),
-            Self::TooHigh(port) => write!(
-                f,
-                "The port {port} is too high for a cluster node, whose bus listens {BUS_PORT_OFFSET} above it. Choose a port up to 55535, or set `cluster-port`."
-            ),
-        }
-    }
 }
 
 /// The client port that matches the bus's encryption: `tls-port` with `tls-cluster yes`, and `port` otherwise.

@@ -8,7 +8,6 @@ use client::group::SlotOwners;
 use client::listing::Address;
 use client::reply::text;
 use resp::Value;
-use std::fmt;
 
 /// The commands that go to every shard.
 const FOR_ALL: [&str; 6] = ["dbsize", "flushall", "flushdb", "keys", "script flush", "script load"];
@@ -39,39 +38,26 @@ const FOR_ONE: [&str; 22] = [
 ];
 
 /// Why a request has not covered all shards.
+#[derive(Debug, thiserror::Error)]
 pub enum Incomplete {
     /// The shards cannot be listed, for this reason.
+    #[error("the group's shards cannot be listed: {0}")]
     Unlisted(String),
     /// Some slots have no owner.
+    #[error("some slots have no shard. Run rekindle group")]
     Uncovered,
     /// This primary cannot be used, so no shard has got the request.
+    #[error("this needs all shards, so nothing was done. The shard of {0} fails: {1}")]
     Unready(Address, String),
     /// This primary has failed after so many others had run the command.
+    #[error("only {2} of the shards have run the command. The shard of {0} fails: {1}")]
     Failed(Address, String, usize),
     /// The slots have other owners than before the request.
+    #[error("slots have moved meanwhile, so keys may have been missed. Repeat the command")]
     Moved,
     /// The mode with this option works on one server. The second field is the advice.
+    #[error("the group has shards, and {0} would reach only one. {1}-h and -p choose one server")]
     Mode(&'static str, &'static str),
-}
-
-impl fmt::Display for Incomplete {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unlisted(why) => write!(f, "the group's shards cannot be listed: {why}"),
-            Self::Uncovered => f.write_str("some slots have no shard. Run rekindle group"),
-            Self::Unready(primary, why) => {
-                write!(f, "this needs all shards, so nothing was done. The shard of {primary} fails: {why}")
-            }
-            Self::Failed(primary, why, done) => {
-                write!(f, "only {done} of the shards have run the command. The shard of {primary} fails: {why}")
-            }
-            Self::Moved => f.write_str("slots have moved meanwhile, so keys may have been missed. Repeat the command"),
-            Self::Mode(option, advice) => write!(
-                f,
-                "the group has shards, and {option} would reach only one. {advice}-h and -p choose one server"
-            ),
-        }
-    }
 }
 
 /// The client only prints its errors.

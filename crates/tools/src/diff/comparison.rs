@@ -9,8 +9,8 @@ use client::Failure;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::ops::ControlFlow;
+use std::thread;
 use std::time::Duration;
-use std::{fmt, thread};
 
 /// Keys that differ wait for their second look until there are this many, or their names have [`SUSPECT_BYTES_MAX`].
 const SUSPECTS_MAX: usize = 8192;
@@ -45,24 +45,17 @@ pub enum Difference {
 }
 
 /// Why a comparison has no result.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ComparisonError {
     /// This server has failed or refused.
+    #[error("server {0:?}: {1}")]
     Failed(Which, Failure),
     /// This server is a sentinel, loading, or in a cluster whose slots are unsettled.
+    #[error("server {0:?} is {1}")]
     Unsuitable(Which, &'static str),
     /// Both addresses lead to one process.
+    #[error("both addresses lead to the same server")]
     SameServer,
-}
-
-impl fmt::Display for ComparisonError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Failed(which, failure) => write!(f, "server {which:?}: {failure}"),
-            Self::Unsuitable(which, what) => write!(f, "server {which:?} is {what}"),
-            Self::SameServer => f.write_str("both addresses lead to the same server"),
-        }
-    }
 }
 
 /// What a comparison has counted.

@@ -1,7 +1,7 @@
 //! Which group and which machine the operator means, and the repair that precedes each step. No I/O.
 
 use super::decision::{Decision, Order, Request, wait};
-use super::error::{Error, Misplacement};
+use super::error::Error;
 use super::pending::Pending;
 use super::silence;
 use super::words::{cause, name};
@@ -110,12 +110,11 @@ pub fn machine(group: &Picture, host: &str, candidates: &[Address]) -> Result<Ad
 
 /// Refuses a server that does not run from the folder of the machine at this address. Without an admin folder it may run from none.
 pub fn check_folder(address: &Address, server: &Server, has_admin_folder: bool) -> Result<(), Error> {
-    let misplacement = match &server.machine {
-        None if has_admin_folder && server.quorum.is_none() => Misplacement::NoFolder,
-        Some(owner) if *owner != name(address) => Misplacement::FolderOf(owner.clone()),
-        Some(_) | None => return Ok(()),
-    };
-    Err(Error::Misplaced(address.clone(), misplacement))
+    match &server.machine {
+        None if has_admin_folder && server.quorum.is_none() => Err(Error::NoFolder(address.clone())),
+        Some(owner) if *owner != name(address) => Err(Error::OtherFolder(address.clone(), owner.clone())),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// After a handover, a spare can stay behind as a replica of the former primary, where it cannot become a voter. This points it at

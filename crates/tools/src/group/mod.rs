@@ -190,8 +190,10 @@ fn check_word(word: &str) -> Result<(), Error> {
 
     let parser = Command::command();
     let commands = parser.get_subcommands().map(clap::Command::get_name);
-    let nearest = options::nearest::nearest(word, commands).map(str::to_owned);
-    Err(Error::UnknownWord { word: word.to_owned(), lookup, nearest })
+    match options::nearest::nearest(word, commands) {
+        Some(nearest) => Err(Error::NoCommand { word: word.to_owned(), nearest: nearest.to_owned() }),
+        None => Err(Error::UnknownWord { word: word.to_owned(), lookup }),
+    }
 }
 
 /// Runs a subcommand, and returns the exit status.

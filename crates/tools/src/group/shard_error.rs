@@ -7,128 +7,106 @@ use base::shard::{SHARDS_MAX, ShardNumber};
 use base::text::as_line;
 use client::listing::Address;
 use client::shard_line::ShardLine;
-use std::fmt;
 
 /// Why a command has not done its job.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ShardError {
     // Any command.
     /// The command or one of its options needs a group with shards.
+    #[error("this needs the admin directory of a group with shards. To make a group shard 1: rekindle group convert")]
     NoShards,
     /// The group has only the shards in the second field.
+    #[error("there is no shard {}. The group has {}", .0, list(.1))]
     NoSuchShard(ShardNumber, Vec<ShardNumber>),
     /// The machine has no server of the shards that the operator has named.
+    #[error("{0} has no server of that shard. rekindle group shows which it has")]
     NotInShards(Machine),
     /// This server runs without the option `group-shard`.
+    #[error(
+        "{} runs without the option group-shard. Start it from a new copy of its directory, or finish the \
+         conversion: rekindle group convert",
+        name(.0)
+    )]
     Unconverted(Address),
+    #[error("tend is only for a group without shards")]
     NotTended,
 
     // `found`
+    #[error(
+        "{0} is founded already. Nothing was changed.\n\
+         A machine that has lost its disk joins with rekindle group add HOST, and rekindle group shows what else is wrong."
+    )]
     FoundedAlready(String),
     /// The group has been in use, and no running server has the data of these shards.
+    #[error(
+        "no running server has the data of shard {}. Nothing was changed.\n\
+         Start a machine that has it. If all its disks are lost, build an empty shard, and then restore a backup: \
+         rekindle group found --empty-shard {}",
+        list(.0), with_commas(.0)
+    )]
     Lost(Vec<ShardNumber>),
+    #[error(
+        "a running server still has shard {0}. Nothing was changed.\n\
+         If the shard has no majority: rekindle group recover HOST"
+    )]
     NotLost(ShardNumber),
+    #[error(
+        "{} has keys already, and a shard begins empty. Stop that server, move its files away, and start it \
+         again. Later, rekindle restore FILE --into-group spreads a file over the shards",
+        name(.0)
+    )]
     HasKeys(Address),
 
     // `add`
     /// The operator has not said which shards this new machine gets.
+    #[error("say which shards {0} gets: --like HOST for those of another machine, or --shard N")]
     ShardsNeeded(Machine),
 
     // `add-shard` and `remove-shard`
     /// The operator has named so many machines for a new shard.
+    #[error("a new shard needs three machines, and not {0}")]
     NotThree(usize),
+    #[error("a group can have at most {SHARDS_MAX} shards")]
     TooMany,
     /// An earlier command has begun to add this other shard.
+    #[error(
+        "shard {shard} is not finished. First run rekindle group add-shard {hosts}\n\
+         Or give it up: rekindle group remove-shard {shard}",
+        shard = .0.number(),
+        hosts = .0.machines().iter().map(Machine::to_string).collect::<Vec<_>>().join(" ")
+    )]
     Unfinished(ShardLine),
     /// The shard has refused a job, in these words.
+    #[error(
+        "the data would not fit in shard {}: {}\nNo key is lost. Raise maxmemory, and repeat the command.",
+        .0, as_line(.1)
+    )]
     NoRoom(ShardNumber, String),
+    #[error(
+        "shard 1 cannot be removed. To move it to other machines, use rekindle group add and remove with --shard 1"
+    )]
     FirstStays,
 
     // `convert`
+    #[error(
+        "a group with shards has no standby site. First remove that site's machines, and the option site from \
+         all others. Nothing was changed"
+    )]
     HasSite,
+    #[error("the Helm chart writes the files of these servers, and cannot convert a group")]
     InKubernetes,
     /// This member has no folder of `rekindle init`.
+    #[error(
+        "{server} does not run from a directory of rekindle init, so it cannot be converted. \
+         First: rekindle group remove {server}",
+        server = name(.0)
+    )]
     NotFromInit(Address),
+    #[error("the group has further shards. First remove each with rekindle group remove-shard N. Nothing was changed")]
     NoWayBack,
 }
 
 /// The value of an option that takes several shards.
 pub fn with_commas(shards: &[ShardNumber]) -> String {
     shards.iter().map(ShardNumber::to_string).collect::<Vec<_>>().join(",")
-}
-
-impl fmt::Display for ShardError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoShards => f.write_str(
-                "this needs the admin directory of a group with shards. To make a group shard 1: rekindle group convert",
-            ),
-            Self::NoSuchShard(shard, known) => write!(f, "there is no shard {shard}. The group has {}", list(known)),
-            Self::NotInShards(machine) => write!(f, "{machine} has no server of that shard. rekindle group shows which it has"),
-            Self::Unconverted(server) => write!(
-                f,
-                "{} runs without the option group-shard. Start it from a new copy of its directory, or finish the \
-                 conversion: rekindle group convert",
-                name(server)
-            ),
-            Self::NotTended => f.write_str("tend is only for a group without shards"),
-            Self::FoundedAlready(name) => write!(
-                f,
-                "{name} is founded already. Nothing was changed.\n\
-                 A machine that has lost its disk joins with rekindle group add HOST, and rekindle group shows what else is wrong."
-            ),
-            Self::Lost(shards) => write!(
-                f,
-                "no running server has the data of shard {}. Nothing was changed.\n\
-                 Start a machine that has it. If all its disks are lost, build an empty shard, and then restore a backup: \
-                 rekindle group found --empty-shard {}",
-                list(shards),
-                with_commas(shards)
-            ),
-            Self::NotLost(shard) => write!(
-                f,
-                "a running server still has shard {shard}. Nothing was changed.\n\
-                 If the shard has no majority: rekindle group recover HOST"
-            ),
-            Self::HasKeys(server) => write!(
-                f,
-                "{} has keys already, and a shard begins empty. Stop that server, move its files away, and start it \
-                 again. Later, rekindle restore FILE --into-group spreads a file over the shards",
-                name(server)
-            ),
-            Self::NotThree(count) => write!(f, "a new shard needs three machines, and not {count}"),
-            Self::TooMany => write!(f, "a group can have at most {SHARDS_MAX} shards"),
-            Self::Unfinished(line) => write!(
-                f,
-                "shard {0} is not finished. First run rekindle group add-shard {1}\nOr give it up: rekindle group remove-shard {0}",
-                line.number(),
-                line.machines().iter().map(Machine::to_string).collect::<Vec<_>>().join(" ")
-            ),
-            Self::NoRoom(shard, why) => write!(
-                f,
-                "the data would not fit in shard {shard}: {}\nNo key is lost. Raise maxmemory, and repeat the command.",
-                as_line(why)
-            ),
-            Self::FirstStays => f.write_str(
-                "shard 1 cannot be removed. To move it to other machines, use rekindle group add and remove with --shard 1",
-            ),
-            Self::HasSite => f.write_str(
-                "a group with shards has no standby site. First remove that site's machines, and the option site from \
-                 all others. Nothing was changed",
-            ),
-            Self::InKubernetes => f.write_str("the Helm chart writes the files of these servers, and cannot convert a group"),
-            Self::NotFromInit(server) => write!(
-                f,
-                "{0} does not run from a directory of rekindle init, so it cannot be converted. First: rekindle group remove {0}",
-                name(server)
-            ),
-            Self::NoWayBack => f.write_str(
-                "the group has further shards. First remove each with rekindle group remove-shard N. Nothing was changed",
-            ),
-            Self::ShardsNeeded(machine) => write!(
-                f,
-                "say which shards {machine} gets: --like HOST for those of another machine, or --shard N"
-            ),
-        }
-    }
 }

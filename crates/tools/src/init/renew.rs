@@ -30,7 +30,7 @@ fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
         return Ok(AdminFolder::open(path)?);
     }
     let admin = AdminFolder::from_env()?.filter(|admin| name.is_none_or(|name| name == admin.name()));
-    admin.ok_or(Error::NoGroup(here))
+    admin.ok_or(here.map_or(Error::NoName, Error::NoGroup))
 }
 
 /// Where the configuration files of a machine's servers belong.

@@ -212,7 +212,7 @@ impl Start<'_> {
     fn refuse_copy(&self, topology: &Topology, verdict: &Verdict) -> Result<(), ArchiveError> {
         let running = self.owners().find(|note| note.until_ms > clock::now().ms && !note.anchors.is_empty());
         match running.filter(|_| !self.owners().any(|note| self.knows(note, topology, verdict))) {
-            Some(note) => Err(ArchiveError::Taken { source: note.source.clone(), until_ms: note.until_ms }),
+            Some(note) => Err(ArchiveError::Taken { stored: note.source.clone(), until_ms: note.until_ms }),
             None => Ok(()),
         }
     }

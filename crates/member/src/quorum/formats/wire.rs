@@ -444,55 +444,46 @@ impl fmt::Display for Reply {
 }
 
 /// Why a peer's message changes nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum PeerError {
     /// The message does not have the expected form, which the field gives.
+    #[error("ERR expected {0}")]
     Malformed(&'static str),
     /// The sender may not run `REPLICAOF`.
+    #[error("NOPERM this user may not run 'replicaof', as a voter has to")]
     NoRight,
     /// The message is for a group that this server is not in.
+    #[error("ERR this server is not a member of that group")]
     OtherGroup,
     /// The message's epoch is not this server's epoch, or is so far ahead that no election could follow.
+    #[error("ERR this server does not accept that epoch")]
     Epoch,
     /// The server has not loaded its data yet.
+    #[error("LOADING Redis is loading the dataset in memory")]
     Loading,
     /// Another running server has the sender's voter ID.
+    // Members of all releases try again soon after an error that begins with BUSY.
+    #[error(
+        "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file"
+    )]
     DuplicateId,
     /// The sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
+    #[error("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it")]
     EarlierRelease,
     /// The operator has removed the sender from the group.
+    #[error(
+        "NOMEMBER this machine has been removed from the group, and may be switched off. `rekindle group add` lets it in again"
+    )]
     Removed,
     /// This server's cluster has forgotten the sender, or has not heard of it yet.
+    #[error(
+        "NOMEMBER the cluster does not know this node. If it was removed, switch it off, or add it again with an empty data directory"
+    )]
     UnknownNode,
     /// The sender is in a standby site, and another member holds that site's link, or is about to.
+    #[error("BUSYSITE this server feeds one member of each standby site, and the others follow that member")]
     NotHolder,
     /// This server follows another product, and passes its records on without keeping their rules.
+    #[error("ERR this server follows one that knows no commit quorum")]
     BehindStranger,
 }
-
-impl fmt::Display for PeerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(form) => write!(f, "ERR expected {form}"),
-            Self::NoRight => f.write_str("NOPERM this user may not run 'replicaof', as a voter has to"),
-            Self::OtherGroup => f.write_str("ERR this server is not a member of that group"),
-            Self::Epoch => f.write_str("ERR this server does not accept that epoch"),
-            Self::EarlierRelease => f.write_str("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it"),
-            Self::Removed => f.write_str(
-                "NOMEMBER this machine has been removed from the group, and may be switched off. `rekindle group add` lets it in again",
-            ),
-            Self::UnknownNode => f.write_str(
-                "NOMEMBER the cluster does not know this node. If it was removed, switch it off, or add it again with an empty data directory",
-            ),
-            // Members of all releases try again soon after an error that begins with BUSY.
-            Self::DuplicateId => f.write_str(
-                "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file",
-            ),
-            Self::NotHolder => f.write_str("BUSYSITE this server feeds one member of each standby site, and the others follow that member"),
-            Self::BehindStranger => f.write_str("ERR this server follows one that knows no commit quorum"),
-            Self::Loading => f.write_str("LOADING Redis is loading the dataset in memory"),
-        }
-    }
-}
-
-impl std::error::Error for PeerError {}

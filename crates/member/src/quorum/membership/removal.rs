@@ -9,49 +9,38 @@ use crate::quorum::formats::removed::{REMOVED_MAX, UNKNOWN_ID};
 use crate::quorum::role::{Role, RoleState};
 use crate::quorum::state::local::LocalVoter;
 use repl::Stage;
-use std::fmt;
 
 /// Why `QUORUM REMOVE` or `QUORUM ADMIT` has changed nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemovalError {
     /// A record cannot hold the address.
+    #[error("ERR expected a machine's host and port, as in quorum_voterN of INFO replication")]
     Address,
     /// The server is a node of a cluster.
+    #[error("ERR in a cluster, stop the node and use CLUSTER FORGET")]
     Cluster,
     /// The server does not lead a group.
+    #[error("ERR only the primary of a commit quorum removes and admits machines")]
     NotPrimary,
     /// Another change is under way, or it is unclear which voters run.
+    #[error("TRYAGAIN a change of the voters or a failover is under way, or a voter is slow to answer")]
     Busy,
     /// The address is the primary's own.
+    #[error("ERR that machine is the primary: hand its role over with FAILOVER first")]
     Primary,
     /// The remaining voters would be fewer than two, or have no running majority.
+    #[error(
+        "ERR without that machine the group would have no running majority of two or more voters: add a machine first"
+    )]
     NoMajority,
     /// The record has no room for another removed machine.
+    #[error(
+        "ERR the group remembers at most {REMOVED_MAX} removed machines: QUORUM ADMIT forgets one that is gone for good"
+    )]
     Full,
 }
 
 /// The whole error reply.
-impl fmt::Display for RemovalError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address => f.write_str("ERR expected a machine's host and port, as in quorum_voterN of INFO replication"),
-            Self::Cluster => f.write_str("ERR in a cluster, stop the node and use CLUSTER FORGET"),
-            Self::NotPrimary => f.write_str("ERR only the primary of a commit quorum removes and admits machines"),
-            Self::Busy => f.write_str("TRYAGAIN a change of the voters or a failover is under way, or a voter is slow to answer"),
-            Self::Primary => f.write_str("ERR that machine is the primary: hand its role over with FAILOVER first"),
-            Self::NoMajority => f.write_str(
-                "ERR without that machine the group would have no running majority of two or more voters: add a machine first",
-            ),
-            Self::Full => write!(
-                f,
-                "ERR the group remembers at most {REMOVED_MAX} removed machines: QUORUM ADMIT forgets one that is gone for good"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for RemovalError {}
-
 /// The primary, if it may append a record now.
 fn ready_leader<'a>(
     address: &HostPort,

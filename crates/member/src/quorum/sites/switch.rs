@@ -18,19 +18,24 @@ use crate::quorum::state::local::LocalVoter;
 use crate::quorum::timers::Timer;
 use repl::{FailoverRequest, Stage};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 /// Why `FAILOVER SITE` has changed nothing.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SwitchError {
     /// The server does not lead a group.
+    #[error("ERR only the primary of a commit quorum switches to another site")]
     NotPrimary,
     /// Another change is under way.
+    #[error("TRYAGAIN a change of the voters or a failover is under way")]
     Busy,
     /// No member is in that site. The field has the names of the sites.
+    #[error("ERR no member is in that site. The group has: {}", .0.join(", "))]
     UnknownSite(Vec<String>),
     /// The site has too few running members that offer to vote.
+    #[error(
+        "ERR that site needs {needed} running members that offer to vote, and has {running}. Start or add machines there, or check the link"
+    )]
     TooFewMembers {
         /// The members that run.
         running: usize,
@@ -38,6 +43,9 @@ pub enum SwitchError {
         needed: usize,
     },
     /// Too few of the site's members have caught up.
+    #[error(
+        "ERR that site lags: {needed} members must be less than a second behind, and {ready} are. Wait, or write less than the link carries"
+    )]
     Lagging {
         /// The members that have caught up.
         ready: usize,
@@ -45,31 +53,11 @@ pub enum SwitchError {
         needed: usize,
     },
     /// No member there may become the primary.
+    #[error("ERR all members of that site have replica-priority 0 or a failing disk")]
     NoCandidate,
 }
 
 /// The whole error reply.
-impl fmt::Display for SwitchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotPrimary => f.write_str("ERR only the primary of a commit quorum switches to another site"),
-            Self::Busy => f.write_str("TRYAGAIN a change of the voters or a failover is under way"),
-            Self::UnknownSite(names) => write!(f, "ERR no member is in that site. The group has: {}", names.join(", ")),
-            Self::TooFewMembers { running, needed } => write!(
-                f,
-                "ERR that site needs {needed} running members that offer to vote, and has {running}. Start or add machines there, or check the link"
-            ),
-            Self::Lagging { ready, needed } => write!(
-                f,
-                "ERR that site lags: {needed} members must be less than a second behind, and {ready} are. Wait, or write less than the link carries"
-            ),
-            Self::NoCandidate => f.write_str("ERR all members of that site have replica-priority 0 or a failing disk"),
-        }
-    }
-}
-
-impl std::error::Error for SwitchError {}
-
 /// A primary's periodic tasks for the sites, and how its last switch has gone.
 #[derive(Debug, Default)]
 pub struct Switch {

@@ -30,11 +30,11 @@ use options::Config;
 use options::values::BacklogDisk;
 use persist::RdbError;
 use persist::disk::{Cursor, Disk, Mode, found};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 /// The first clients wait this long for a small append-only file instead of getting `LOADING`, as they do with Redis.
 const QUICK_LOAD: Duration = Duration::from_millis(200);
@@ -85,15 +85,19 @@ pub struct StartData {
 }
 
 /// Why data cannot be loaded.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// This RDB file cannot be opened.
+    #[error("{}: {}", .0.display(), .1)]
     Unreadable(PathBuf, io::Error),
     /// The RDB file is damaged.
+    #[error("{0}")]
     Rdb(Box<RdbError>),
     /// The append-only file is damaged or unusable.
+    #[error("{0}")]
     Aof(AofError),
     /// The loading thread failed, for this reason.
+    #[error("{0}")]
     Thread(String),
 }
 
@@ -101,17 +105,6 @@ impl LoadError {
     /// Whether a file is intact, but has a version or a type that this server cannot read.
     fn is_unsupported(&self) -> bool {
         matches!(self, Self::Rdb(error) | Self::Aof(AofError::Damaged { damage: Damage::Preamble(error), .. }) if error.is_unsupported())
-    }
-}
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Rdb(error) => error.fmt(f),
-            Self::Aof(error) => error.fmt(f),
-            Self::Thread(why) => f.write_str(why),
-        }
     }
 }
 

@@ -168,7 +168,7 @@ fn add_refuses_a_server_that_would_lose_data_or_is_in_another_place() {
         ("db4 empty db0:keys=1", "refuse HasKeys"),
         ("db4 spare quorum_group:other", "refuse Stranger"),
         ("db4 empty quorum_state:", "refuse CannotVote"),
-        ("db4 empty group_machine:db1", "refuse Misplaced"),
+        ("db4 empty group_machine:db1", "refuse OtherFolder"),
         ("db4 empty availability_zone:east site:far", "refuse InOtherSite"),
         ("all far:db5; db5 standby; db4 down", "refuse SiteNeeded"),
         ("all far:db4; db4 standby availability_zone:east", "done far"),
