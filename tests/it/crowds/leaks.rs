@@ -56,11 +56,11 @@ fn a_leak_without_tls_locks_out_neither_a_voter_nor_the_operator() {
     check_group(&["--no-tls"]);
 }
 
-fn served(port: u16) -> Result<Client, String> {
+fn served(port: u16) -> std::io::Result<Client> {
     let mut client = Client::tcp(port).unwrap();
     match client.try_call(&["PING"]).map(|reply| crate::support::client::text(&reply)) {
         Ok(reply) if reply == "PONG" => Ok(client),
-        other => Err(format!("{other:?}")),
+        other => Err(std::io::Error::other(format!("{other:?}"))),
     }
 }
 

@@ -215,7 +215,7 @@ fn certificates_are_changed_while_the_server_runs() {
     let nameless = tls::ClientSettings { identity: tls::Identity::default(), ..certificates.client("all") };
     connect(port, &nameless).unwrap().ok(&["SET", "k", "y"]);
     server.ok(&["CONFIG", "SET", "tls-auth-clients", "yes"]);
-    let refused = connect(port, &nameless).and_then(|mut client| client.try_call(&["PING"]).map_err(|e| e.to_string()));
+    let refused = connect(port, &nameless).and_then(|mut client| client.try_call(&["PING"]));
     assert!(refused.is_err(), "{refused:?}");
     // Both kinds of port change places.
     server.ok(&["CONFIG", "SET", "tls-port", "0"]);
