@@ -164,7 +164,7 @@ fn a_long_standstill_is_tilt_and_a_clock_that_is_set_is_not() {
 }
 
 #[test]
-fn hellos_wait_for_the_disk() {
+fn hellos_wait_for_the_disk_unless_it_fails() {
     let mut bench = Bench::new(MONITOR);
     bench.healthy = true;
     for (link, _) in bench.connects() {
@@ -178,10 +178,11 @@ fn hellos_wait_for_the_disk() {
     let save =
         bench.actions.iter().rev().find_map(|a| if let Action::Save { save, .. } = a { Some(*save) } else { None });
     bench.give(Event::Saved { save: save.unwrap(), error: Some("No space left on device".into()) });
-    assert!(!bench.sent().iter().any(|(_, c)| c.starts_with("PUBLISH")));
-    bench.saves = true;
+    assert!(bench.sent().iter().any(|(_, c)| c.contains(",9,mymaster,10.0.0.1,6379,0")));
+
+    bench.actions.clear();
     bench.run_for(1100);
-    assert!(bench.sent().iter().any(|(_, c)| c.contains(",9,mymaster,10.0.0.1,6379,0")), "tried again, and told");
+    assert!(bench.actions.iter().any(|action| matches!(action, Action::Save { .. })), "the save is tried again");
 }
 
 #[test]
