@@ -12,7 +12,7 @@
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
-//!                          ◄───  +FULLRESYNC id offset [id2 offset2] | +CONTINUE [id] | -NOMASTERLINK … | -ERR
+//!                          ◄───  +FULLRESYNC id offset [id2 offset2 …] | +CONTINUE [id] | -NOMASTERLINK … | -ERR
 //!   SYNC                   ───►                           only if PSYNC is unknown or forbidden
 //!                          ◄───  $length | $EOF:mark | -ERR
 //! ```
@@ -22,6 +22,7 @@
 use crate::history::{History, OFFSET_MAX, ReplicationId};
 use crate::mutants::{Mutant, breaks};
 use crate::replacement::Offer;
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -70,7 +71,7 @@ pub struct Capabilities {
     pub eof: bool,
     /// `+CONTINUE` with a new replication ID.
     pub psync2: bool,
-    /// `+FULLRESYNC` with the second replication ID and its end.
+    /// `+FULLRESYNC` with the earlier replication IDs and their ends.
     pub replid2: bool,
     /// A commit quorum's record that lists only one voter.
     pub lone_voter: bool,
@@ -94,7 +95,7 @@ pub enum Step {
     /// Wait for the next line.
     Wait,
     /// The primary begins a full sync.
-    FullResync(Offer),
+    FullResync(Box<Offer>),
     /// The primary answers `SYNC`: this line is the header of its data, which has no replication ID and no offset.
     Sync,
     /// The primary grants a partial resync, possibly under a new replication ID.
@@ -468,15 +469,16 @@ fn psync_answer(line: &[u8]) -> Option<Step> {
     if first == b"+FULLRESYNC" {
         let id = ReplicationId::parse(words.next()?)?;
         let offset = u64::try_from(named_offset(line)?).ok().filter(|offset| *offset <= OFFSET_MAX)?;
-        let mut history = History::new(id);
+        words.next();
+
         // Other products may add other words here, which prove nothing.
-        if let Some(second_id) = words.nth(1).and_then(ReplicationId::parse)
-            && let Some(second_offset) = words.next().and_then(base::num::parse_i64)
-            && (1..=offset as i64 + 1).contains(&second_offset)
-        {
-            history = History { id, second_id, second_offset };
-        }
-        return Some(Step::FullResync(Offer { history, offset }));
+        let earlier = core::iter::from_fn(|| {
+            let id = ReplicationId::parse(words.next()?)?;
+            let fork = u64::try_from(base::num::parse_i64(words.next()?)?).ok()?;
+            Some((id, fork.checked_sub(1)?))
+        });
+        let history = History::after(id, offset, earlier);
+        return Some(Step::FullResync(Box::new(Offer { history, offset })));
     }
     if first == b"+CONTINUE" {
         let id = match words.next() {
@@ -526,6 +528,16 @@ mod tests {
     }
 
     #[test]
+    fn an_older_id_counts_only_if_it_ends_before_its_successor() {
+        let [id, second, third] = ["a", "b", "c"].map(|digit| digit.repeat(40));
+        for (fork, expected) in [("51", &[50, 50][..]), ("1", &[50, 0]), ("52", &[50]), ("0", &[50]), ("", &[50])] {
+            let step = psync_answer(format!("+FULLRESYNC {id} 100 {second} 51 {third} {fork}").as_bytes());
+            let Some(Step::FullResync(offer)) = step else { panic!("{fork}: {step:?}") };
+            assert_eq!(offer.history.earlier().map(|(_, end)| end).collect::<Vec<_>>(), expected, "{fork}");
+        }
+    }
+
+    #[test]
     fn a_new_replica_asks_for_everything() {
         let (mut h, first) = Handshake::begin(identity(""), None, false);
         assert_eq!(words(&first), ["PING"]);
@@ -545,7 +557,7 @@ mod tests {
         let line = alloc::format!("+FULLRESYNC {id} 1234");
         assert_eq!(
             h.handle_line(line.as_bytes()),
-            Ok(Step::FullResync(Offer { history: History::new(id), offset: 1234 }))
+            Ok(Step::FullResync(Box::new(Offer { history: History::new(id), offset: 1234 })))
         );
     }
 

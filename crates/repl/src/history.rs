@@ -17,6 +17,9 @@ use core::fmt;
 /// it, and later writes still cannot overflow the offset.
 pub const OFFSET_MAX: u64 = 1 << 62;
 
+/// How many histories before the second one a server remembers.
+const OLDER_MAX: usize = 4;
+
 /// Forty hexadecimal digits that name a history.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ReplicationId([u8; 40]);
@@ -67,6 +70,8 @@ pub struct History {
     pub second_id: ReplicationId,
     /// The first offset that the second ID does not cover, or -1 if there is no second ID.
     pub second_offset: i64,
+    /// The histories before the second one, the latest first, each with its last offset. No replica resumes from them.
+    older: [Option<(ReplicationId, u64)>; OLDER_MAX],
 }
 
 /// How a `PSYNC` is answered.
@@ -99,12 +104,42 @@ pub enum Refusal {
 impl History {
     /// A new history without a second ID.
     pub fn new(id: ReplicationId) -> Self {
-        Self { id, second_id: ReplicationId::NONE, second_offset: -1 }
+        Self { id, second_id: ReplicationId::NONE, second_offset: -1, older: [None; OLDER_MAX] }
+    }
+
+    /// The history `id` at `offset`, which continues `earlier` ones, the latest first. An entry that ends after its
+    /// successor is left out, with all that follow it.
+    pub(crate) fn after(id: ReplicationId, offset: u64, earlier: impl Iterator<Item = (ReplicationId, u64)>) -> Self {
+        let mut chain = [None; 1 + OLDER_MAX];
+        let mut limit = offset;
+        for (place, (id, end)) in chain.iter_mut().zip(earlier) {
+            if end > limit {
+                break;
+            }
+            *place = Some((id, end));
+            limit = end;
+        }
+
+        let [second, older @ ..] = chain;
+        match second {
+            Some((second_id, end)) => Self { id, second_id, second_offset: end as i64 + 1, older },
+            None => Self::new(id),
+        }
+    }
+
+    /// The histories that the current one continues, the latest first, each with its last offset.
+    pub fn earlier(&self) -> impl Iterator<Item = (ReplicationId, u64)> {
+        let end = u64::try_from(self.second_offset.saturating_sub(1)).ok();
+        end.map(|end| (self.second_id, end)).into_iter().chain(self.older.into_iter().flatten())
     }
 
     /// Ends the current history at `offset`, and continues under the replication ID `id`. The old ID becomes the second ID. This happens
     /// when a replica is promoted, or when its primary reports a new ID.
     pub fn shift(&mut self, id: ReplicationId, offset: u64) {
+        let former_second = self.earlier().next();
+        self.older.rotate_right(1);
+        self.older[0] = former_second;
+
         self.second_id = self.id;
         self.second_offset = Self::fork_offset(offset);
         self.id = id;
@@ -178,6 +213,20 @@ mod tests {
         assert_eq!(decide(&history, &A.0, 152), Decision::FullResync(Refusal::BeyondSecondId));
         assert_eq!(decide(&history, &B.0, 190), Decision::Continue { position: 189 });
         assert_eq!(decide(&History::new(B), &A.0, 120), Decision::FullResync(Refusal::UnknownId));
+    }
+
+    #[test]
+    fn the_latest_five_earlier_histories_are_remembered_with_their_ends() {
+        let id = |number: u8| ReplicationId::from_random([number; 20]);
+        let mut history = History::new(id(1));
+        for number in 1..=7 {
+            history.shift(id(number + 1), u64::from(number) * 100);
+        }
+
+        let expected = [(id(7), 700), (id(6), 600), (id(5), 500), (id(4), 400), (id(3), 300)];
+        assert!(history.earlier().eq(expected));
+        assert_eq!(History::after(id(8), 700, history.earlier()), history);
+        assert_eq!(history.decide(&id(6).0, 601, Some((0, 700))), Decision::FullResync(Refusal::UnknownId));
     }
 
     #[test]

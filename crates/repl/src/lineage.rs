@@ -120,7 +120,7 @@ impl Lineage {
 
     /// Whether the data contains the first `offset` bytes of the history `id`.
     pub fn holds(&self, id: &[u8], offset: u64) -> bool {
-        let History { id: own, second_id, second_offset } = self.history;
+        let History { id: own, second_id, second_offset, .. } = self.history;
         let is_current = id == own.as_str().as_bytes() && offset <= self.offset();
         let is_earlier = id == second_id.as_str().as_bytes() && i128::from(offset) < i128::from(second_offset);
         self.has_backlog() && (is_current || is_earlier)

@@ -338,19 +338,14 @@ impl Node {
     /// Begins a full sync to this replica, with the current data. Returns `None` if the replica is not waiting for one.
     pub fn begin_transfer(&mut self, now_ms: i64, replica: ReplicaId) -> Option<Transfer> {
         let end = self.offset();
-        let History { id, second_id, second_offset } = *self.history();
-        let reads_second_id = self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.replid2);
+        let history = *self.history();
+        let reads_earlier_ids =
+            self.replicas.contacts.get(&replica).is_some_and(|contact| contact.capabilities.replid2);
         let (by_mark, archivable) = (self.is_diskless(replica), self.archivable());
         let progress = self.replicas.table.get_mut(&replica).filter(|replica| replica.is_waiting())?;
         let old_sync = progress.begin_transfer(end, by_mark, now_ms);
         let is_held = progress.awaits_commit() && !progress.release_snapshot(archivable);
-        let line = if old_sync {
-            String::new()
-        } else if reads_second_id && second_offset > 0 {
-            format!("+FULLRESYNC {id} {end} {second_id} {second_offset}\r\n")
-        } else {
-            format!("+FULLRESYNC {id} {end}\r\n")
-        };
+        let line = if old_sync { String::new() } else { announcement(&history, end, reads_earlier_ids) };
         Some(Transfer { line, by_mark, is_held })
     }
 
@@ -624,6 +619,17 @@ impl Node {
         let all = self.replicas.table.keys().map(|id| Action::CloseReplica(*id));
         self.actions.extend(all);
     }
+}
+
+/// The line that begins a full sync. Each earlier ID comes with the first offset that it does not cover.
+fn announcement(history: &History, offset: u64, has_earlier_ids: bool) -> String {
+    let mut line = format!("+FULLRESYNC {} {offset}", history.id);
+    if has_earlier_ids {
+        for (id, end) in history.earlier() {
+            line += &format!(" {id} {}", end + 1);
+        }
+    }
+    line + "\r\n"
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ const KEEP_MS: i64 = base::restart_timers::Timer::ReplicaKeepsData.ms();
 /// The data that a primary announces for a full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Offer {
-    /// The primary's replication IDs. Only Rekindle reports the second ID.
+    /// The primary's replication IDs. Only Rekindle reports the earlier ones.
     pub history: History,
     /// The offset at which the stream continues after the data.
     pub offset: u64,
@@ -26,23 +26,15 @@ pub struct Offer {
 impl Offer {
     /// Whether the offered data has the first `offset` bytes of the history `id`.
     fn reaches(&self, id: ReplicationId, offset: u64) -> bool {
-        let History { id: current, second_id, .. } = self.history;
-        (id == current && offset <= self.offset) || (id == second_id && self.is_before_fork(offset))
-    }
-
-    /// Whether the first `offset` bytes of the primary's previous history are also part of its current one.
-    fn is_before_fork(&self, offset: u64) -> bool {
-        if breaks(Mutant::SyncIgnoresFork) {
-            return true;
-        }
-        i128::from(offset) < i128::from(self.history.second_offset)
+        let is_before_fork = |end: u64| offset <= end || breaks(Mutant::SyncIgnoresFork);
+        (id == self.history.id && offset <= self.offset)
+            || self.history.earlier().any(|(earlier, end)| earlier == id && is_before_fork(end))
     }
 
     /// Whether the offered data provably has every write of the data at this position.
     fn contains(&self, history: &History, offset: u64) -> bool {
         // A restarted primary takes a new replication ID. Until its first write, the old ID also names its data.
-        let is_at_fork = i128::from(offset) + 1 == i128::from(history.second_offset);
-        self.reaches(history.id, offset) || (is_at_fork && self.reaches(history.second_id, offset))
+        ends(history, offset).any(|(id, end)| end == offset && self.reaches(id, offset))
     }
 
     /// How many bytes of the stream up to this position the offered data lacks. `None` without a common history.
@@ -62,8 +54,7 @@ impl Offer {
 
 /// The replication IDs of the data at this position, each with the offset up to which it names that data.
 fn ends(history: &History, offset: u64) -> impl Iterator<Item = (ReplicationId, u64)> {
-    let fork = u64::try_from(history.second_offset.saturating_sub(1)).ok();
-    [(history.id, offset)].into_iter().chain(fork.map(|fork| (history.second_id, fork)))
+    [(history.id, offset)].into_iter().chain(history.earlier())
 }
 
 /// Where the data is that a full sync could erase for good.
@@ -106,7 +97,7 @@ impl Guard {
     /// Whether the offer has all that is known to be committed. `None` if its replication IDs do not reach back far enough to tell.
     fn has_committed(&self, own: &Lineage, offer: &Offer) -> Option<bool> {
         let Some(committed) = self.committed.filter(|_| own.position().is_some()) else { return Some(true) };
-        let History { id, second_id, second_offset } = *own.history();
+        let History { id, second_id, second_offset, .. } = *own.history();
         let mut ids = [id].into_iter().chain((i128::from(committed) < i128::from(second_offset)).then_some(second_id));
         if ids.clone().any(|id| offer.reaches(id, committed)) {
             return Some(true);
@@ -205,6 +196,13 @@ mod tests {
         offer
     }
 
+    /// History 4, which left history 2 at offset 800.
+    fn second_fork(first_at: u64) -> Offer {
+        let mut offer = fork(first_at);
+        offer.history.shift(id(4), 800);
+        offer
+    }
+
     /// A replica at offset 500 of history 1, after a change.
     fn replica(change: impl FnOnce(&mut Lineage)) -> Lineage {
         let mut lineage = Lineage::new(id(9));
@@ -229,6 +227,8 @@ mod tests {
             ("primary is behind", &known, offer(1, 400), Some(100)),
             ("fork after our end", &known, fork(600), Some(0)),
             ("fork before our end", &known, fork(470), Some(30)),
+            ("two forks after our end", &known, second_fork(600), Some(0)),
+            ("the first of two forks before our end", &known, second_fork(470), Some(30)),
             ("foreign history", &known, offer(2, 900), None),
             ("primary is empty", &known, offer(2, 0), None),
             ("idle former primary", &former_primary(b""), fork(600), Some(0)),
@@ -256,6 +256,8 @@ mod tests {
             ("longer foreign history", plain, &known, false, offer(2, 900), memory),
             ("fork at our end", plain, &known, false, fork(500), None),
             ("fork before our end", plain, &known, false, fork(499), memory),
+            ("two forks from our end on", plain, &known, false, second_fork(500), None),
+            ("the first of two forks before our end", plain, &known, false, second_fork(499), memory),
             ("no position", plain, &replica(Lineage::lose_data), false, offer(1, 900), memory),
             ("idle former primary", plain, &former_primary(b""), false, fork(600), None),
             ("former primary with a write", plain, &former_primary(b"w"), false, fork(600), memory),

@@ -331,7 +331,7 @@ impl Node {
                 }
                 Ok(Step::FullResync(offer)) => {
                     let input = core::mem::take(input);
-                    self.handle_offer(now_ms, offer, input);
+                    self.handle_offer(now_ms, *offer, input);
                 }
                 Ok(Step::Sync) => {
                     let input = [line, core::mem::take(input)].concat();

@@ -107,6 +107,32 @@ fn a_crashed_primary_keeps_no_copy_of_its_own_save_and_can_save_again() {
 }
 
 #[test]
+fn a_crashed_primary_rejoins_although_it_has_restarted_since_its_last_save() {
+    let Some(disk) = SmallDisk::of_megabytes(VOLUME_MB) else { return };
+    let mut former = on_volume(&disk, &[]);
+    let successor = ours(&[]);
+    successor.follow(&former);
+    fill(&former);
+    successor.wait_for_offset_of(&former);
+    save(&former);
+
+    former.kill();
+    former.restart();
+    wait_until(PATIENCE, || former.info("loading") == "0");
+    wait_until(PATIENCE, || successor.info("master_replid") == former.info("master_replid"));
+    assert_eq!(former.number("sync_full"), 0);
+
+    former.kill();
+    successor.ok(&["REPLICAOF", "NO", "ONE"]);
+    former.options.extend(["--replicaof".into(), "127.0.0.1".into(), successor.port.to_string()]);
+    former.restart();
+    former.wait_for_offset_of(&successor);
+
+    assert_eq!([former.info("master_link_status"), former.info("kept_copies")], ["up", "0"]);
+    save(&former);
+}
+
+#[test]
 fn each_file_that_an_operator_has_put_in_place_is_kept_and_shown() {
     let Some(disk) = SmallDisk::of_megabytes(3 * VOLUME_MB) else { return };
     let (mut former, successor) = crashed_primary_and_successor(&disk);

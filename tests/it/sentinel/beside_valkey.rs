@@ -59,7 +59,7 @@ impl Situation {
     }
 }
 
-const SITUATIONS: [Situation; 20] = [
+const SITUATIONS: [Situation; 21] = [
     Situation::new("the primary dies", SNAPSHOTS, SOON_MS, |setup| setup.lose(0)),
     Situation::new("it crashes back to a snapshot", SNAPSHOTS, LATE_MS, |setup| setup.crash(0)),
     Situation::new("it crashes back to its append-only file", APPENDS, LATE_MS, |setup| setup.crash(0)),
@@ -85,6 +85,15 @@ const SITUATIONS: [Situation; 20] = [
     }),
     Situation::new("a forced failover while it is frozen", SNAPSHOTS, LATE_MS, force_while_frozen),
     Situation::new("tight disks: it crashes and gets its role back", SNAPSHOTS, SOON_MS, regain_role).on_tight_disks(),
+    Situation::new("tight disks: the same after a restart", SNAPSHOTS, LATE_MS, |setup| {
+        setup.restart(0);
+        wait_until(SETTLING, || setup.servers[0].info("connected_slaves") == "2");
+        for sentinel in &setup.sentinels {
+            sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", &SOON_MS.to_string()]);
+        }
+        regain_role(setup);
+    })
+    .on_tight_disks(),
     Situation::new("it dies while the sentinels' disk is full", SNAPSHOTS, SOON_MS, |setup| setup.lose(0))
         .on_full_sentinel_disk(),
 ];
