@@ -11,7 +11,7 @@
 //! of a candidate that we have just proposed. `NOQUORUM` is no good answer to PING, and a primary without its group's data is down at once.
 //!
 //! An instance is *subjectively down* (sdown) when it has not answered PING well for `down-after-milliseconds`, when a primary
-//! says that it is a replica for that long and two INFO periods more (at once where the one it follows is a replica of its
+//! says that it is a replica for that long and two INFO periods more (at once where it follows itself, or a replica of its
 //! that says it is the primary: it has handed over by itself; without the two periods where that one has failed, `stranded.rs`),
 //! when it restarted and loads for longer than
 //! `master-reboot-down-after-period`, or at once when it came back with less than a replica has (`data_loss.rs`). A primary is *objectively down*
@@ -270,8 +270,8 @@ impl Sentinel {
         if primary.reports.role != Role::Replica {
             return NEVER;
         }
-        // After a handover waiting gains nothing: clients get errors until they hear of the new primary.
-        let wait = if self.handed_over_to(id).is_some() {
+        // Waiting gains nothing in these cases: clients get errors until they hear of a new primary.
+        let wait = if self.handed_over_to(id).is_some() || self.follows_itself(id) {
             0
         } else if self.is_stranded(id) || self.is_in_group(id) {
             primary.down_after_ms

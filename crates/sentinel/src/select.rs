@@ -25,6 +25,7 @@
 use crate::info::{NEVER_LINKED, Role};
 use crate::instance::InstanceId;
 use crate::state::Sentinel;
+use alloc::string::String;
 use core::cmp::Reverse;
 
 /// How many PING periods old what a replica says may be.
@@ -76,6 +77,14 @@ impl Sentinel {
         let (host, port) = primary.follows.as_ref()?;
         let is_it = |r: &InstanceId| self.at(*r).addr.port == *port && self.is_host_of(&self.at(*r).addr, host);
         primary.replicas.iter().copied().find(is_it)
+    }
+
+    /// Whether the primary follows its own address. It is no member of a commit quorum, which repairs that by itself.
+    pub(crate) fn follows_itself(&self, id: InstanceId) -> bool {
+        let instance = self.at(id);
+        let is_own =
+            |(host, port): &(String, u16)| instance.addr.port == *port && self.is_host_of(&instance.addr, host);
+        instance.primary().follows.as_ref().is_some_and(is_own) && !self.is_in_group(id)
     }
 
     /// The replica to which the primary has handed over by itself, if both say so and it is up.

@@ -166,6 +166,20 @@ fn a_replaced_primary_that_returns_as_a_replica_of_the_wrong_server_is_repaired_
     }
 }
 
+#[test]
+fn a_primary_that_restarts_as_its_own_replica_is_replaced_at_once() {
+    for seed in 1..=SEEDS {
+        let mut world = written(Plan { seed, down_after_ms: 30_000, ..Plan::quiet(3, 3) });
+        world.crash_server(0, true);
+        world.group.servers[0].follows = Some(0);
+        world.start_server(0, Disk::Whole);
+
+        assert!(world.run_until_so(5000, |world| when(world, "+promoted-slave", "").is_some()), "seed {seed}");
+        let primary = agreed(&mut world, 10_000);
+        assert_eq!((world.group.follows(0), world.lost_on(primary)), (Some(primary), 0), "seed {seed}");
+    }
+}
+
 fn with_password(seed: u64, down_after_ms: u64) -> World {
     written(Plan { seed, down_after_ms, has_sentinel_password: true, ..Plan::quiet(3, 3) })
 }
