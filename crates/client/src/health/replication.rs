@@ -104,7 +104,7 @@ fn link_down(topology: &Topology, at: usize, count: usize, found: &mut Findings)
             "If that lasts, read the cause in its log. It must be able to connect to {primary}, and have the same server.password and ca.crt."
         )
     } else {
-        "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication and the network.".to_owned()
+        "Read the cause in the replica's log. Check masterauth, masteruser, tls-replication, the network and its free disk.".to_owned()
     };
     // A commit quorum promotes no stale replica, and has its own findings for a lack of voters.
     let severity = if server.and_then(Server::quorum_state).is_some() { Warning } else { Critical };

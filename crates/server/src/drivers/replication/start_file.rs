@@ -28,8 +28,9 @@ pub fn keep(path: &Path, keep: Keep) -> io::Result<()> {
     RealDisk.sync_dir(parent(&copy))?;
     log!(
         Warning,
-        "A full sync replaces the data that this server started with as a primary. To restore a group, stop all its \
-         servers, give each of them the file, and move their append-only files away; to restore a cluster, stop its replicas. The file is kept as {}",
+        "A full sync replaces the data that this server started with as a primary. If you meant to restore a \
+         group, stop all its servers, give each of them the file, and move their append-only files away; to restore a \
+         cluster, stop its replicas. Otherwise delete the file, since a save may need its room. The file is kept as {}",
         copy.display()
     );
     Ok(())
