@@ -115,10 +115,17 @@ pub fn join(group: &Picture, replies: &Replies, servers: &[Address], primary: &N
     introduce(group, replies, &new, &known_to(group, replies, primary)?)?;
 
     // A member of the commit quorum follows by itself, and the command would make it leave.
-    let id = &own_line(primary)?.id;
+    let Line { id, address, .. } = own_line(primary)?;
     let follows = |node: &Node| node.cluster().is_some_and(|view| view.myself.primary.as_ref() == Some(id));
     new.retain(|node| !group.contains(node) && !follows(node));
     let Some(first) = new.first() else { return Ok(()) };
+
+    // A meeting gives only an IP address, and a voter keeps the address at which it has first followed.
+    for node in &new {
+        if !view(replies, node)?.iter().any(|line| line.id == *id && line.address == *address) {
+            return wait(format!("{} has not learned the name of {} yet", name(&node.address), name(&primary.address)));
+        }
+    }
 
     let pending = format!("{} does not follow {} yet", name(&first.address), name(&primary.address));
     let requests = new.iter().map(|node| Request::new(node, "cluster|replicate", &[id])).collect();

@@ -5,7 +5,8 @@
 //! an option such as `replica-votes:no`, or one of the abbreviations of [`expand`].
 //!
 //! A group with shards has one description for each, with `||` between them. The word `slots:0-99` gives a primary its
-//! slots, and the servers of a shard with the word `apart` have not met the others.
+//! slots, and the servers of a shard with the word `apart` have not met the others. One with `just-met` knows the others
+//! only by their IP addresses.
 
 use crate::group::decision::{Decision, Next, Replies, Request};
 use crate::group::words::name;
@@ -195,7 +196,9 @@ impl Shop {
         for (other, fields) in self.machines.iter().filter(|(other, _)| *other != server) {
             let are_apart = own.contains_key("apart") || fields.contains_key("apart");
             if !are_apart || own["group_shard"] == fields["group_shard"] {
-                lines.push(self.node_line(other));
+                let line = self.node_line(other);
+                let has_name = !own.contains_key("just-met");
+                lines.push(if has_name { line } else { line.replacen(" db", " 10.0.0.", 1) });
             }
         }
         lines.join("\n")

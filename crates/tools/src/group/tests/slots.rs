@@ -8,7 +8,7 @@ use crate::group::moving::Move;
 use crate::group::primaries::Primaries;
 use crate::group::shard_error::with_commas;
 use crate::group::words::name;
-use crate::group::{dealing, parts, room, spread};
+use crate::group::{bus, dealing, parts, room, spread};
 use base::shard::ShardNumber;
 use client::admin_folder::GroupFile;
 
@@ -56,6 +56,19 @@ fn the_operator_can_empty_only_a_shard_that_no_server_has() {
         ("db1 job:copying || all empty", "wait shard 1 is in a move of slots"),
     ];
     table(&rows, |shop| empty_shards(shop, &shop.file, &[shard(2)]));
+}
+
+#[test]
+fn a_new_server_follows_its_primary_only_once_it_knows_it_by_name() {
+    let rows = [
+        (" || db3 empty", "send db3:6389: cluster replicate db1:6389"),
+        (" || db3 empty just-met", "wait db3:6389 has not learned the name of db1:6389"),
+        (" || db3 just-met", "done"),
+    ];
+    table(&rows, |shop| {
+        shop.decide(&[], |group, replies| bus::join(group, replies, group.listed(), group.primary().unwrap().node))?;
+        Ok(String::new())
+    });
 }
 
 fn deal(shop: &Shop, empty: &[ShardNumber]) -> Decision<String> {
