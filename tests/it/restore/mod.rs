@@ -31,11 +31,15 @@ impl Run {
         Self { process: Killed(command.spawn().unwrap()), folder }
     }
 
+    fn finish(mut self) -> (std::process::ExitStatus, String) {
+        let status = self.process.0.wait_for_end();
+        (status, read_to_string(self.folder.file("output")).unwrap())
+    }
+
     /// Waits for its end, and returns what it has printed.
     #[track_caller]
-    fn expect(mut self, succeeds: bool, part: &str) -> String {
-        let status = self.process.0.wait_for_end();
-        let printed = read_to_string(self.folder.file("output")).unwrap();
+    fn expect(self, succeeds: bool, part: &str) -> String {
+        let (status, printed) = self.finish();
         assert!(status.success() == succeeds && printed.contains(part), "{status}: {printed}");
         printed
     }

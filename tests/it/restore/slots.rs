@@ -186,10 +186,11 @@ fn a_shard_that_has_lost_all_disks_returns_from_the_archive_and_the_others_keep_
     set_all(&nodes, "new");
     await_archive(&nodes[0]);
 
+    // The slots have no owner in the archive until a cut has the new shard.
     let mut plan = String::new();
     wait_until(PATIENCE, || {
-        plan = archive.restore(nodes[1].port, &["--slots", "0-5460", "--replace", "--dry-run"], "Would delete");
-        plan.contains("restores the data before that")
+        (_, plan) = archive.start(&uri(nodes[1].port), &["--slots", "0-5460", "--replace", "--dry-run"]).finish();
+        plan.contains("Would delete") && plan.contains("restores the data before that")
     });
     assert_eq!(plan.matches("the base of").count(), 1, "{plan}");
     let moment = plan.split(" restores the data before that").next().unwrap().rsplit(' ').next().unwrap();
