@@ -170,8 +170,47 @@ fn next_voter(role_state: &RoleState, now: Now, cx: &Context) -> Option<HostPort
 fn host_of_replica(hosts: &[String], port: u16, cx: &Context) -> String {
     let replicas = cx.node.replicas();
     let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
-    let at_port: Vec<_> = contacts.filter(|contact| contact.port == port).collect();
-    let named =
-        at_port.iter().find(|contact| hosts.iter().any(|host| [contact.ip(), &contact.seen_ip].contains(&&**host)));
-    named.or(at_port.first().filter(|_| at_port.len() == 1)).map_or_else(String::new, |contact| contact.ip().into())
+    let at_port = contacts.filter(|contact| contact.port == port);
+    let at_port: Vec<_> = at_port.map(|contact| Hosts { announced: contact.ip(), seen: &contact.seen_ip }).collect();
+    choose_host(hosts, &at_port).unwrap_or_default().into()
+}
+
+/// The host that a replica has told its primary, and the one that its connection comes from.
+struct Hosts<'a> {
+    announced: &'a str,
+    seen: &'a str,
+}
+
+/// The announced host of the replica that has one of the hosts of the bus. The connections of several replicas may come
+/// from one address, which then identifies none of them.
+fn choose_host<'a>(on_bus: &[String], replicas: &[Hosts<'a>]) -> Option<&'a str> {
+    let is_named = |host: &str| on_bus.iter().any(|own| own == host);
+    if let Some(replica) = replicas.iter().find(|replica| is_named(replica.announced)) {
+        return Some(replica.announced);
+    }
+
+    let seen_there: Vec<_> = replicas.iter().filter(|replica| is_named(replica.seen)).collect();
+    match (&seen_there[..], replicas) {
+        (&[only], _) | (_, [only]) => Some(only.announced),
+        (_, _) => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_handover_goes_to_the_replica_that_has_asked_even_if_others_connect_from_its_address() {
+        for (replicas, expected) in [
+            (&[("b", "a"), ("a", "a")][..], Some("a")),
+            (&[("b", "b"), ("name", "a")], Some("name")),
+            (&[("b", "a"), ("c", "a")], None),
+            (&[("name", "gateway")], Some("name")),
+            (&[("b", "b"), ("c", "c")], None),
+        ] {
+            let hosts: Vec<_> = replicas.iter().map(|&(announced, seen)| Hosts { announced, seen }).collect();
+            assert_eq!(choose_host(&["a".into()], &hosts), expected, "{replicas:?}");
+        }
+    }
 }
