@@ -47,6 +47,7 @@ pub fn lost_shards(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Result<
             let last = tips.iter().filter(|tip| continues(tip.position)).max_by_key(|tip| tip.last_ms);
             if let Some(tip) = last
                 && tip.last_ms <= begun_ms
+                && !is_seen_after(store, catalog, begun_ms, continues, &slots)?
             {
                 // The operator must get no advice that a restore would refuse.
                 view.plan(Goal::Cut(until_ms), None)?;
@@ -57,6 +58,47 @@ pub fn lost_shards(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Result<
     Ok(all)
 }
 
+/// Whether a cut shows a chain's shard alive after a time. The source of a move stores nothing if its slots had no keys.
+/// The search ends once another chain has one of these slots.
+fn is_seen_after(
+    store: &dyn Store,
+    catalog: &Catalog,
+    after_ms: i64,
+    is_of_chain: impl Fn(Position) -> bool,
+    slots: &SlotSet,
+) -> Result<bool, Refusal> {
+    let mut is_seen = false;
+    let mut has_successor = false;
+    for period in periods_of_cuts(catalog).into_iter().filter(|period| period.last_ms > after_ms) {
+        read_cuts(store, period, &mut |cut| {
+            for share in cut.shares.iter().filter(|share| share.seen_ms > after_ms) {
+                if is_of_chain(share.position) {
+                    is_seen = true;
+                } else if overlap(&share.slots, slots) {
+                    has_successor = true;
+                }
+            }
+        })?;
+
+        if is_seen || has_successor {
+            break;
+        }
+    }
+    Ok(is_seen)
+}
+
+/// The periods of the objects with cuts, in the order of their ends.
+fn periods_of_cuts(catalog: &Catalog) -> Vec<Period> {
+    let objects = catalog.entries().iter().filter(|entry| matches!(entry.name, Name::Cuts(_)));
+    let mut periods: Vec<Period> = objects.map(|entry| entry.name.period()).collect();
+    periods.sort_by_key(|period| period.last_ms);
+    periods
+}
+
+fn overlap(one: &SlotSet, other: &SlotSet) -> bool {
+    one.as_bytes().iter().zip(other.as_bytes()).any(|(a, b)| a & b != 0)
+}
+
 /// The last owners of these slots before a time. The cuts just before it may lack the slots, which have no owner while
 /// a lost shard is built again.
 fn former_owners(
@@ -65,10 +107,8 @@ fn former_owners(
     mut wanted: SlotSet,
     before_ms: i64,
 ) -> Result<Vec<FormerOwner>, Refusal> {
-    let objects = catalog.entries().iter().filter(|entry| matches!(entry.name, Name::Cuts(_)));
-    let mut periods: Vec<Period> = objects.map(|entry| entry.name.period()).collect();
+    let mut periods = periods_of_cuts(catalog);
     periods.retain(|period| period.first_ms < before_ms);
-    periods.sort_by_key(|period| period.last_ms);
 
     let mut owners = Vec::new();
     while !wanted.is_empty()
@@ -99,7 +139,7 @@ fn last_cut_with(
     before_ms: i64,
 ) -> Result<Option<(Cut, i64)>, Refusal> {
     let end_ms = period.last_ms.min(before_ms - 1);
-    let has_any = |share: &Share| share.slots.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0);
+    let has_any = |share: &Share| overlap(&share.slots, slots);
 
     let mut found: Option<(Cut, i64)> = None;
     read_cuts(store, period, &mut |cut| {

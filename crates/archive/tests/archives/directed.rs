@@ -37,7 +37,11 @@ impl Directed {
 
     pub fn stop(mut self, now: Now) -> Memory {
         self.core.handle_stop(now);
+        self.into_store()
+    }
 
+    /// The objects that are complete while the archiver still runs.
+    pub fn into_store(mut self) -> Memory {
         let mut drafts: BTreeMap<FileId, Vec<u8>> = BTreeMap::new();
         for action in self.core.take_actions() {
             match action {

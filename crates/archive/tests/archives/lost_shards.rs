@@ -75,3 +75,45 @@ fn the_last_data_of_a_lost_shard_is_found_however_long_its_slots_had_no_owner() 
         }
     }
 }
+
+/// The old shard takes no write after [`LOSS`], but keeps running. In the step `moved` it gives the new shard 50 slots.
+fn record_move_from_idle_shard(moved: i64) -> Memory {
+    let mut archiver = Directed::new(Scope::Shard);
+    let all: SlotSet = (0..SLOTS as Slot).collect();
+
+    for step in 1..=END {
+        let now = time(step);
+        let boundary = if step < moved { 0 } else { 50 };
+        for (shard, first, owned) in
+            [(OLD, 1, (boundary..100).collect()), (OTHER, 1, slots_of(OTHER)), (NEW, REBUILD, (0..boundary).collect())]
+        {
+            let id = ShardId(shard.into());
+            let last_write = if shard == OLD { LOSS } else { END };
+            let position = position(shard, step.min(last_write));
+            if step < first {
+                continue;
+            } else if step == first {
+                archiver.add_shard(now, id, position);
+            } else if step <= last_write {
+                archiver.core.handle_bytes(now, id, WRITE).unwrap();
+            }
+
+            let slots = Slots { owned, assigned: all.clone(), ..Slots::default() };
+            archiver.core.handle_sample(now, id, Sample { asked_ms: now.ms, answered_ms: now.ms, position, slots });
+        }
+        archiver.core.handle_tick(now);
+    }
+    archiver.into_store()
+}
+
+#[test]
+fn an_idle_shard_that_gives_slots_to_a_new_one_is_not_lost() {
+    for moved in [REBUILD + 1, REBUILD + 4, END - 8] {
+        let store = record_move_from_idle_shard(moved);
+        let catalog = Catalog::load(&store).unwrap();
+        let latest = View::new(&store, catalog.without(&[])).plan(Goal::Latest, None).unwrap();
+
+        assert_eq!(latest.parts.len(), 3, "{moved}");
+        assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), [], "{moved}");
+    }
+}
