@@ -69,6 +69,39 @@ fn only_the_chosen_slots_return_and_no_other_shard_is_read_or_written() {
 }
 
 #[test]
+fn a_shard_without_functions_gets_those_of_the_source_and_no_newer_one_is_replaced() {
+    let newer = LIBRARY.replace("return 1", "return 2");
+    for shares in ["no", "yes"] {
+        let nodes = Nodes::form(Product::Ours, &[], &["--replicate-functions", shares]);
+        let load_everywhere = |code: &str, result: &str| {
+            for at in 0..3 {
+                nodes[at].call(&["FUNCTION", "LOAD", "REPLACE", code]);
+                wait_for(&nodes[at], "FCALL one 0", result);
+            }
+        };
+        set_all(&nodes, "old");
+        load_everywhere(LIBRARY, "1");
+        let backup = new_source("shards");
+        Run::start(&["cli", "--cluster", "backup", &nodes.address(0), &backup.path]).expect(true, "Backup created");
+
+        load_everywhere(&newer, "2");
+        backup.restore(nodes[0].port, &["--slots", "3300", "--replace"], "Restored 1 key");
+        assert_eq!([0, 1, 2].map(|at| nodes[at].int(&["FCALL", "one", "0"])), [2; 3], "{shares}");
+
+        ok(&nodes[0], "FUNCTION FLUSH");
+        let has_none = |at: usize| nodes[at].number("number_of_libraries") == 0;
+        wait_until(PATIENCE, || shares == "no" || (has_none(1) && has_none(2)));
+        backup.restore(nodes[0].port, &["--slots", "3300", "--replace", "--keys", "*"], "Restored 1 key");
+        assert!(has_none(0));
+
+        let printed = backup.restore(nodes[0].port, &["--slots", "3300", "--replace"], "Restored 1 key");
+        assert!(!printed.contains("lacks functions"), "{printed}");
+        assert_eq!(nodes[0].int(&["FCALL", "one", "0"]), 1, "{shares}");
+        wait_for(&nodes[1], "FCALL one 0", if shares == "no" { "2" } else { "1" });
+    }
+}
+
+#[test]
 fn an_interrupted_restore_of_slots_has_its_marker_in_them_and_is_finished_only_by_the_same_command() {
     let source = ours(&[]);
     let target = ours(&[]);

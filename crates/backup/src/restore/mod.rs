@@ -52,7 +52,8 @@ pub struct Options {
     /// Bring back only the keys that match this glob-style pattern, and no functions.
     #[arg(long, value_name = "PATTERN")]
     keys: Option<String>,
-    /// Bring back only the keys of these hash slots, such as 0-5460,6000, and no functions. No other slot is touched.
+    /// Bring back only the keys of these hash slots, such as 0-5460,6000. No other slot is touched, and only a shard
+    /// without functions gets the source's.
     #[arg(long, value_name = "RANGES", value_parser = Slots::parse)]
     slots: Option<Slots>,
     /// Give keys and hash fields the time to live that they had at the restored moment, counted from now.

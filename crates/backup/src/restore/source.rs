@@ -161,7 +161,7 @@ impl Source {
             if let Some(chosen) = &options.slots {
                 slots = chosen.among(&slots);
             }
-            let mut part = Part::select(replayer.finish(), &slots, options.pattern(), moment_ms);
+            let mut part = Part::select(replayer.finish(), &slots, options.keys.as_deref(), moment_ms);
             if part.remove_markers() {
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));

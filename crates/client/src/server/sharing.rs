@@ -55,4 +55,9 @@ impl Sharing {
     pub fn replicates_options(&self) -> Option<bool> {
         self.options[1]
     }
+
+    /// The option `replicate-functions`.
+    pub fn replicates_functions(&self) -> Option<bool> {
+        self.options[2]
+    }
 }

@@ -30,6 +30,7 @@ use super::source::{Source, Version};
 use super::{Options, counted, warn_of_no_keys};
 use crate::archive::recover::Pin;
 use base::rights::Role;
+use base::slots::SLOTS;
 use client::group::Primary;
 use contents::Deletion;
 use loader::Loader;
@@ -245,6 +246,9 @@ fn check<'a>(
             rights::require(target, "function|flush", &[b"x"])?;
         }
     }
+    if options.slots.is_some() && !needs.extras.libraries().is_empty() && !without_functions(target).is_empty() {
+        rights::require(target, "function|restore", &[b""])?;
+    }
     if deletion.is_some() {
         if let Some(pattern) = pattern
             && rights::limit_on_keys(target)?.is_some()
@@ -270,9 +274,26 @@ fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<
     Ok(shared)
 }
 
-/// Functions belong to no slot, so a shard that replaces a lost one gets none from the restore.
+fn libraries(primary: &Primary) -> u64 {
+    primary.report.count("number_of_libraries")
+}
+
+/// The owners of the chosen slots that have no functions, and that will not get any from another shard.
+fn without_functions(target: &Target) -> Vec<Primary> {
+    let all = target.layout().primaries();
+    let slots = |primary: &Primary| primary.report.cluster.as_ref().map_or(SLOTS, |view| view.myself.slots.len());
+    let is_shard_unseen = all.iter().map(slots).sum::<usize>() < SLOTS;
+
+    // Shared functions would spread from the restored shard, and replace newer ones.
+    let are_shared = all.iter().any(|primary| primary.report.server.sharing.replicates_functions() == Some(true));
+    if are_shared && (is_shard_unseen || all.iter().any(|primary| libraries(primary) > 0)) {
+        return Vec::new();
+    }
+    target.primaries().into_iter().filter(|primary| libraries(primary) == 0).collect()
+}
+
+/// The source may lack functions that the other shards have got since.
 fn warn_of_missing_functions(target: &Target) {
-    let libraries = |primary: &Primary| primary.report.count("number_of_libraries");
     let most = target.layout().primaries().iter().map(libraries).max().unwrap_or(0);
     for primary in target.primaries().iter().filter(|primary| libraries(primary) < most) {
         eprintln!("Warning: {} lacks functions that other shards have. Load them with FUNCTION LOAD", primary.address);
@@ -370,13 +391,24 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Gives the functions to the shards of `--slots` that have none, as after a loss.
+    fn supply_functions(&mut self, payload: &[u8]) -> Result<(), LiveError> {
+        self.target.retry(|target| {
+            for primary in without_functions(target) {
+                target.change(&primary.address, "function|restore", &[payload, b"REPLACE"])?;
+            }
+            target.refresh()
+        })
+    }
+
     /// Each primary of a cluster needs its own copy.
     fn write_functions(&mut self) -> Result<(), LiveError> {
-        if self.options.pattern().is_some() {
-            return Ok(());
-        }
         let libraries = self.needs.extras.libraries();
         let payload = persist::payload::encode_functions(&libraries).expect("a vector takes all bytes");
+        if self.options.pattern().is_some() {
+            return if libraries.is_empty() { Ok(()) } else { self.supply_functions(&payload) };
+        }
+
         let replaces = self.deletion.is_some();
         let policy = if replaces { "FLUSH" } else { "REPLACE" };
         self.target.retry(|target| {
