@@ -83,6 +83,40 @@ fn assert_hidden(server: &Server) {
 }
 
 #[test]
+fn the_consumers_of_a_stream_keep_their_idle_times_in_a_move() {
+    const IDLE_MS: i64 = 300;
+    let nodes = Nodes::form(Product::Ours, &[], &PATIENT);
+    let idle_ms = |at: usize, key: &str| {
+        let consumers = nodes[at].call(&["XINFO", "CONSUMERS", key, "group"]);
+        let pairs = consumers.elements()[0].pairs();
+        pairs.iter().find(|(name, _)| text(name) == "idle").unwrap().1.as_int().unwrap()
+    };
+
+    // A thread decodes the long payload.
+    let streams = [("{b}short", 1), ("{b}long", 200_000)];
+    for (key, bytes) in streams {
+        nodes[0].call(&["XADD", key, "1-1", "field", &"x".repeat(bytes)]);
+        ok(&nodes[0], &format!("XGROUP CREATE {key} group 0"));
+        nodes[0].call(&["XREADGROUP", "GROUP", "group", "worker", "STREAMS", key, ">"]);
+        nodes[0].call(&["PEXPIREAT", key, "99999999999999"]);
+    }
+    wait_until(PATIENCE, || idle_ms(0, "{b}long") > IDLE_MS);
+
+    let state = |at: usize, key: &str| nodes[at].call(&["XINFO", "STREAM", key, "FULL"]);
+    let seen_time =
+        |state: Value| flat(&state).split("seen-time").nth(1).unwrap().split("active").next().map(String::from);
+    let before = streams.map(|(key, _)| seen_time(state(0, key)));
+    move_slots(&nodes, 0, 1, SLOT);
+
+    assert_eq!(streams.map(|(key, _)| seen_time(state(1, key))), before);
+    for (key, _) in streams {
+        assert!(idle_ms(1, key) > IDLE_MS, "{key}");
+        assert_eq!(nodes[1].int(&["PEXPIRETIME", key]), 99_999_999_999_999);
+        assert!(run(&nodes[1], &format!("XPENDING {key} group")).contains("worker"));
+    }
+}
+
+#[test]
 fn slots_move_with_their_keys_or_not_at_all() {
     let nodes = Nodes::form(Product::Ours, &[1], &PATIENT);
     let (source, target, replica) = (&nodes[0], &nodes[1], &nodes[3]);

@@ -10,10 +10,12 @@
 //!
 //! Limits: the snapshot releases a value only when all of it is written, while the RDB writer releases a big one part by part.
 
+use crate::commands::dump;
 use crate::rdb::{Position, SaveOptions};
 use crate::store::types::{Commands, DataType, Written, with_type};
 use base::slots::SlotSet;
-use keyspace::{EntryRef, Snapshot};
+use keyspace::{EntryRef, Snapshot, ValueRef};
+use options::values::RdbDialect;
 use persist::{Sink, SinkError};
 use resp::Out;
 
@@ -23,6 +25,8 @@ const ITEMS_MAX: usize = 64;
 const KEYS_PER_SCAN: usize = 4096;
 /// Bytes that are collected before the sink gets them. A command takes no more items once it is this long.
 const BUFFER_LEN: usize = 64 << 10;
+/// A larger stream moves as commands, because both ends hold a payload in memory beside its value.
+const PAYLOAD_BYTES_MAX: usize = 64 << 20;
 
 /// Writes all that a snapshot holds, and the function libraries of `options`, as commands in RESP.
 ///
@@ -80,7 +84,7 @@ pub fn write_slots(
                     if result.is_ok() {
                         keys += 1;
                         let selected = select.take().map_or(Ok(()), |db| out.command(&[b"SELECT", db.as_bytes()]));
-                        result = selected.and_then(|()| out.entry(entry)).and_then(|()| options.after_key(keys));
+                        result = selected.and_then(|()| out.moved_entry(entry)).and_then(|()| options.after_key(keys));
                     }
                 });
                 cursor = (next != 0).then_some(next);
@@ -121,6 +125,24 @@ impl Encoder<'_> {
     fn entry(&mut self, entry: EntryRef<'_>) -> Written {
         with_type!(entry, value => value.rewrite(entry.key(), self))?;
         self.close()?;
+        self.expiry(entry)
+    }
+
+    /// The same for a key that moves to another shard. Only a payload has the idle times of a stream's consumers.
+    fn moved_entry(&mut self, entry: EntryRef<'_>) -> Written {
+        let ValueRef::Stream(stream) = entry.value() else { return self.entry(entry) };
+        let has_consumers = stream.groups().iter().any(|group| group.consumers().iter().next().is_some());
+        if !has_consumers || entry.memory_usage() > PAYLOAD_BYTES_MAX {
+            return self.entry(entry);
+        }
+
+        // The target is Rekindle or Valkey, and both read Valkey's dialect.
+        let Ok(payload) = dump::payload(entry, RdbDialect::Valkey) else { return self.entry(entry) };
+        self.command(&[b"RESTORE", entry.key(), b"0", &payload])?;
+        self.expiry(entry)
+    }
+
+    fn expiry(&mut self, entry: EntryRef<'_>) -> Written {
         let Some(at) = entry.expire_at() else { return Ok(()) };
         self.command(&[b"PEXPIREAT", entry.key(), itoa::Buffer::new().format(at).as_bytes()])
     }
