@@ -21,7 +21,7 @@ fn the_tools_cover_all_shards_or_say_that_they_do_not() {
     assert!(table.lines().count() == 8 && table.matches(&shop.host(3)).count() == 2, "{table}");
     shop.run_until("group --json", 0, &["[[8192,16383]]", "memory_bytes"]);
     shop.run_until("doctor", 0, &["shop is healthy"]);
-    shop.run_until("top", 0, &["primaries 2"]);
+    shop.run_until("top", 0, &["primaries 2", "shard 1 on 127.0.0.", "shard 2 on 127.0.0."]);
 
     session(&shop, "set b 1; multi; incr a; incr a; exec; dbsize").expect(0, &["QUEUED\nQUEUED\n1\n2\n2\n"]);
     session(&shop, "multi; incr b; incr a; exec").expect(0, &["MOVED", "EXECABORT"]);

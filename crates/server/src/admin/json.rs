@@ -126,6 +126,7 @@ fn report(report: &Report) -> String {
         ("memory_bytes", report.server.memory.used_bytes.to_string()),
         ("keys", report.keys().to_string()),
         ("write_obstacle", or_null(report.server.writes.obstacle().map(text))),
+        ("shard", number(report.server.shard.map(|shard| shard.get().into()))),
         ("quorum_state", text(report.info.get("quorum_state"))),
         ("quorum_epoch", count("quorum_epoch")),
         ("shared_entries", count("shared_entries")),

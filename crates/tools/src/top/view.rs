@@ -7,6 +7,7 @@ use super::state::State;
 use crate::findings;
 use crate::table::{Row, Table};
 use base::text::as_line;
+use client::group::ShardMap;
 use client::health::{Level, Severity};
 use client::server::{FullSync, QuorumState};
 use client::tool::size;
@@ -148,8 +149,13 @@ fn notes(state: &State) -> Vec<(String, Color)> {
     let nodes = &state.topology.nodes;
     let color = |is_well| if is_well { Color::Reset } else { Color::Yellow };
     let mut notes = Vec::new();
+    let places = ShardMap::of(&state.topology, None);
     for shard in &state.topology.shards {
-        let owner = shard.primary.map_or("?".to_owned(), |at| nodes[at].address.bracketed());
+        let mut owner = shard.primary.map_or("?".to_owned(), |at| nodes[at].address.bracketed());
+        if let Some(number) = places.as_ref().and_then(|places| places.shard(shard.primary?)) {
+            owner = format!("{number} on {owner}");
+        }
+
         let ranges: Vec<String> =
             shard.slots.ranges().take(20).map(|range| format!("{}-{}", range.start(), range.end())).collect();
         let failed = if shard.is_failed { " has failed" } else { "" };

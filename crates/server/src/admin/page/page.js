@@ -14,7 +14,7 @@
  * @typedef {{kind: "silent" | "refused" | "unasked", text: string}} Failure
  * @typedef {{run_id: string, product: string, version: string, ops_per_s: number, memory_bytes: number, keys: number, quorum_state: string,
  *   quorum_epoch: number, shared_entries: number, watched_groups: number, watch: ?{primary: string, is_down: boolean, quorum: number},
- *   local_reads: number, relayed_reads: {reason: string, reads: number}[],
+ *   shard: ?number, local_reads: number, relayed_reads: {reason: string, reads: number}[],
  *   write_obstacle: ?string, finds_cluster_down: boolean, refusals: string[], events: Remembered[], archive: ?Archive}} Told
  * @typedef {{lag_ms: number, lag_bytes: ?number, has_archiver: boolean, is_stalled: boolean}} Archive
  * @typedef {{at_ms: number, name: string, primary: ?string, down_ms: ?number, reason: string, bytes: ?number, took_ms: ?number}} Remembered
@@ -376,6 +376,7 @@ class Row {
       swatch.style.background = shardColor(shard);
       facts.unshift(`${slots.reduce((sum, [first, last]) => sum + last - first + 1, 0)} slots: ${ranges.join(", ")}${slots.length > 4 ? ", …" : ""}`);
     }
+    if (report?.shard) facts.unshift(`shard ${report.shard}`);
     fill(this.#about, [heading(node, node.is_voter && make("span", "tag plain", "voter"), swatch), make("p", "quiet", facts.join(" · ")),
       ...troubles(node), ...drifts]);
 
