@@ -25,7 +25,7 @@ fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_r
     shop.run(ADD).expect(1, &["rekindle group convert"]);
     let before = [shop.read("group.conf"), fs::read_to_string(shop.file(1, "rekindle.conf")).unwrap()];
     let port = format!("Port {} of the machines closes", shop.port(1) + 1);
-    shop.run("group convert").expect(1, &["CROSSSLOT", &port, "not confirmed"]);
+    shop.run("group convert").expect(1, &["CROSSSLOT", "undeclared keys", &port, "not confirmed"]);
     assert_eq!([shop.read("group.conf"), fs::read_to_string(shop.file(1, "rekindle.conf")).unwrap()], before);
     shop.run("group convert --yes").expect(0, &["shop is converted"]);
     assert_eq!(shop.info((shop.primary(1), 1), "sync_full"), "0");

@@ -391,8 +391,11 @@ fn explanation(file: &GroupFile, group: &Picture) -> String {
     let mut text = format!(
         "{} becomes shard 1 of a cluster. No data is copied: each server restarts once, and writers pause for about a second.\n\
          This changes for applications:\n\
-         - A command, transaction or script whose keys are in several slots fails with CROSSSLOT, already with one shard.\n  \
+         - A command or transaction whose keys are in several slots fails with CROSSSLOT, already with one shard.\n  \
+         So does a script whose declared keys are. SORT fails if BY or GET can name a key of another slot.\n  \
          Keys share a slot if they have the same text in braces, as in {{cart:7}}:items. BullMQ needs that in its queue names.\n\
+         - A script that uses undeclared keys of other slots can keep working until the first add-shard.\n  \
+         It then fails at such a key, and its earlier writes stay.\n\
          - Port {} of the machines closes. ",
         file.name,
         first.app_port()
