@@ -13,6 +13,8 @@ use core::str::FromStr;
 pub const SHARDS_MAX: u16 = 32;
 /// How far the port of the cluster bus is above a server's own.
 pub const BUS_OFFSET: u16 = 10_000;
+/// The share of `maxmemory` that a move of slots may fill on a server that can evict. The rest is for its writers.
+pub const MOVE_FILL_PERCENT: u64 = 95;
 /// The distance between the ports of two shards on one machine.
 const PORT_STEP: u16 = 10;
 

@@ -127,7 +127,7 @@ impl Cursor {
 }
 
 /// The cursor of a walk, as C's `strtoul` reads it: nothing is 0, and a sign is allowed.
-fn cursor(arg: &[u8]) -> Result<u64> {
+pub(crate) fn cursor(arg: &[u8]) -> Result<u64> {
     let arg = error::up_to_zero(arg);
     let (negative, digits) = match arg {
         [b'-', digits @ ..] => (true, digits),

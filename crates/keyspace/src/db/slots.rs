@@ -44,6 +44,11 @@ impl Db {
         (self.len() - inside(false), self.expires_len() - inside(true))
     }
 
+    /// About how many bytes a key takes beside its entry.
+    pub fn overhead_per_key(&self) -> usize {
+        self.trie.overhead_per_entry()
+    }
+
     /// An estimate of the memory of the keys with an expiry outside of some slots, in bytes.
     pub fn volatile_bytes_without(&self, slots: Option<&SlotSet>, mut random: impl FnMut() -> u64) -> usize {
         let (mut keys, mut bytes) = (0, 0);

@@ -3,12 +3,15 @@
 //! Imported keys cannot be evicted until the move has ended, so all eviction falls on the target's own keys, whoever's write causes it.
 //! The imports together therefore get the free memory and only a share of what the policy could evict. A source announces the size of
 //! its keys before it sends them, so that a move that is too large fails while nothing has been evicted.
+//!
+//! A server with `group-shard` promises to lose no write, so its imports get only free memory.
 
 use crate::clients::ClientFlags;
 use crate::commands::options::is;
 use crate::engine::Engine;
 use crate::error::Error;
 use crate::table::request::Request;
+use base::shard::MOVE_FILL_PERCENT;
 use base::slots::SlotSet;
 use keyspace::Snapshot;
 use options::values::MaxMemoryPolicy::{self, *};
@@ -23,6 +26,8 @@ const ANNOUNCED_PERCENT: usize = 75;
 const ACCEPTED_PERCENT: usize = 90;
 /// The share for a source that announces nothing, as Valkey. It is what a move that is too large costs.
 const UNANNOUNCED_PERCENT: usize = 10;
+/// The share of `maxmemory` up to which an import into a shard may grow. It ends before the next write would evict.
+const SHARD_ACCEPTED_PERCENT: u64 = 98;
 
 /// Precedes the bytes in an argument of `CLUSTER SYNCSLOTS CAPA`, which Valkey and earlier releases ignore.
 const SIZE_PREFIX: &str = "memory=";
@@ -80,6 +85,10 @@ impl Size {
     fn needed(self) -> usize {
         self.taken.max(self.announced.unwrap_or(0))
     }
+
+    fn to_come(self) -> usize {
+        self.needed() - self.taken
+    }
 }
 
 /// The target's own data before the imports displaced any.
@@ -128,7 +137,13 @@ impl Engine {
             let (id, bytes) = (client.id, announced_size(request.args)?);
             let size = self.cluster.moves.room.sizes.entry(id).or_default();
             let wanted = Size { announced: Some(bytes), ..*size };
-            let shortage = self.shortage(wanted, ANNOUNCED_PERCENT);
+            let shortage = if self.must_not_evict() {
+                let others = self.cluster.moves.room.sizes.iter().filter(|(other, _)| **other != id);
+                let to_come = others.map(|(_, size)| size.to_come()).fold(wanted.to_come(), usize::saturating_add);
+                if wanted.to_come() > 0 { self.shortage_of_free_memory(to_come, MOVE_FILL_PERCENT) } else { None }
+            } else {
+                self.shortage(wanted, ANNOUNCED_PERCENT)
+            };
             // A size that is refused must not make other imports fail.
             if shortage.is_none() {
                 self.cluster.moves.room.sizes.insert(id, wanted);
@@ -148,6 +163,10 @@ impl Engine {
         if limit == 0 || self.config.maxmemory_policy == NoEviction {
             return None;
         }
+        if self.must_not_evict() {
+            return self.shortage_of_free_memory(bytes, SHARD_ACCEPTED_PERCENT);
+        }
+
         let mut size = *self.cluster.moves.room.sizes.entry(self.clients.client().id).or_default();
         // The own data may have shrunk by itself.
         if self.own_data().evicted_keys == self.store.stats.evicted && self.memory_to_come() + bytes <= limit {
@@ -155,6 +174,26 @@ impl Engine {
         }
         size.taken += bytes;
         self.shortage(size, if size.announced.is_some() { ACCEPTED_PERCENT } else { UNANNOUNCED_PERCENT })
+    }
+
+    /// Whether the policy could evict for an import, and this server's group allows no such loss.
+    fn must_not_evict(&self) -> bool {
+        self.config.shard().is_some() && self.config.maxmemory.get() > 0 && self.config.maxmemory_policy != NoEviction
+    }
+
+    /// The error if so many more bytes would fill more than this share of `maxmemory`.
+    fn shortage_of_free_memory(&mut self, bytes: usize, percent: u64) -> Option<Error> {
+        let limit = self.config.maxmemory.get() as usize;
+        let allowed = limit / 100 * percent as usize;
+        let needed = self.memory_to_come().saturating_add(bytes);
+        if needed <= allowed {
+            return None;
+        }
+
+        Some(Error::new(format!(
+            "OOM With the slots the target would hold at least {needed} bytes, which is over {percent}% of its \
+             maxmemory of {limit}. A shard of a group evicts nothing for a move. Raise maxmemory, or move fewer slots"
+        )))
     }
 
     /// The error if the imports would displace more than this share of the evictable data, with this size for the running one.

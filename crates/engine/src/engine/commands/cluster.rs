@@ -2,7 +2,7 @@
 
 use crate::clients::ClientFlags;
 use crate::commands::options::{as_slot, int, is, slot};
-use crate::commands::{Call, cluster_scan};
+use crate::commands::{Call, cluster_scan, scan};
 use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::host::{Host, HostCommand};
@@ -11,6 +11,7 @@ use crate::store::Reader;
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
 use resp::Args;
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// The handlers of this family.
 pub(in crate::engine) const COMMANDS: super::Family = &[
@@ -54,6 +55,8 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
 ];
 
 const LAST_SLOT: Slot = SLOTS as Slot - 1;
+/// How many keys one `SLOT-STATS MEMORY` weighs, so that other clients wait only for a moment.
+const WEIGHED_KEYS: usize = 20_000;
 
 fn require_cluster(e: &Engine) -> Result {
     if e.is_cluster() { Ok(()) } else { Err(error::NO_CLUSTER) }
@@ -182,6 +185,10 @@ fn metrics(e: &Engine) -> Vec<Metric> {
 
 fn slot_stats(e: &mut Engine, a: &Args) -> Result {
     require_cluster(e)?;
+    if a.len() == 7 && is(&a[2], "MEMORY") {
+        return slot_memory(e, a);
+    }
+
     let metrics = metrics(e);
     let own = |first: Slot, last: Slot| -> Vec<Slot> {
         (first..=last).filter(|slot| e.routing.routes().is_of_shard(*slot)).collect()
@@ -217,6 +224,37 @@ fn slot_stats(e: &mut Engine, a: &Args) -> Result {
             e.out.bulk(name.as_bytes());
             e.out.int(value as i64);
         }
+    }
+    Ok(())
+}
+
+/// `SLOT-STATS MEMORY first last db cursor` weighs each key, since a sample would miss a few large ones.
+fn slot_memory(e: &mut Engine, a: &Args) -> Result {
+    let first = slot(&a[3])?;
+    let last = slot(&a[4])?;
+    if first > last {
+        return Err(Error::new(format!("ERR Start slot number {first} is greater than end slot number {last}")));
+    }
+
+    let keyspace = &e.store.keyspace;
+    let db = match usize::try_from(int(&a[5])?) {
+        Ok(number) if number < keyspace.databases() => keyspace.db(number),
+        Ok(_) | Err(_) => return Err(Error::fixed("ERR DB index is out of range")),
+    };
+    let cursor = scan::cursor(&a[6])?;
+
+    let overhead = db.overhead_per_key();
+    let mut sizes = BTreeMap::<Slot, usize>::new();
+    let next = db.scan_slots(first..=last, cursor, WEIGHED_KEYS, |entry| {
+        *sizes.entry(slot_of(entry.key())).or_default() += entry.rough_memory_usage() + overhead;
+    });
+
+    e.out.array(2);
+    e.out.bulk(next.to_string().as_bytes());
+    e.out.array(2 * sizes.len());
+    for (slot, bytes) in sizes {
+        e.out.int(slot.into());
+        e.out.int(bytes as i64);
     }
     Ok(())
 }
@@ -277,6 +315,7 @@ fn help(e: &mut Engine, _: &Args) -> Result {
             ("SETSLOT <slot> (IMPORTING|MIGRATING|NODE) <node-id> | STABLE", "Move a slot, step by step."),
             ("SHARDS", "The shards with their slots and nodes."),
             ("SLOT-STATS SLOTSRANGE <first> <last> | ORDERBY <metric> [LIMIT <n>] [ASC|DESC]", "The usage by slot."),
+            ("SLOT-STATS MEMORY <first> <last> <db> <cursor>", "The memory by slot, for a page of keys."),
             ("SLOTS", "The ranges of slots with their nodes."),
         ],
     )
