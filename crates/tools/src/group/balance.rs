@@ -2,12 +2,15 @@
 
 use base::shard::ShardNumber;
 use base::slots::{SLOTS, Slot, SlotSet};
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// A job that fails begins again, and both shards hold its keys while it runs. So it has at most so much data.
 const JOB_BYTES_MAX: u64 = 128 << 20;
 /// The writers of a job's slots pause at its end, so it has at most so many.
 const JOB_SLOTS_MAX: usize = 1024;
+/// A slot is large if it has more than one part in so many of the data that moves.
+const LARGE_SLOT_PARTS: u64 = 100;
 
 /// What a command wants of one shard.
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +64,46 @@ pub fn transfers(owners: &BTreeMap<ShardNumber, SlotSet>, goal: Goal) -> Vec<Tra
     all
 }
 
+/// Gives other targets to the slots of one source that do not fit theirs. `rooms` has the free bytes of each shard that
+/// may get slots. A slot that fits nowhere keeps its target.
+pub fn within_rooms(
+    planned: &[Transfer],
+    mut rooms: BTreeMap<ShardNumber, u64>,
+    bytes_of: impl Fn(Slot) -> u64,
+) -> Vec<Transfer> {
+    let mut slots = Vec::new();
+    for transfer in planned {
+        slots.extend(transfer.slots.iter().map(|slot| (slot, transfer)));
+    }
+
+    // Large slots choose first. The others keep their order, so that they stay in few ranges.
+    let all_bytes = slots.iter().map(|(slot, _)| bytes_of(*slot)).fold(0, u64::saturating_add);
+    let is_large = |slot: Slot| bytes_of(slot) > all_bytes / LARGE_SLOT_PARTS;
+    slots.sort_by_key(|(slot, _)| Reverse(if is_large(*slot) { bytes_of(*slot) } else { 0 }));
+
+    let mut substitutes = BTreeMap::new();
+    let mut fitted = BTreeMap::new();
+    for (slot, &Transfer { from, to: planned_to, .. }) in slots {
+        let bytes = bytes_of(slot);
+        let wanted = substitutes.get(&planned_to).copied().unwrap_or(planned_to);
+        let mut candidates = [wanted].into_iter().chain(rooms.keys().copied());
+        let to = candidates.find(|shard| rooms[shard] >= bytes).unwrap_or(wanted);
+        if !is_large(slot) {
+            substitutes.insert(planned_to, to);
+        }
+
+        rooms.insert(to, rooms[&to].saturating_sub(bytes));
+        fitted.entry(to).or_insert(Transfer { from, to, slots: SlotSet::EMPTY }).slots.insert(slot);
+    }
+    fitted.into_values().collect()
+}
+
 impl Transfer {
+    /// The slots from which [`Self::first_job`] chooses.
+    pub fn first_slots(&self) -> SlotSet {
+        self.slots.iter().take(JOB_SLOTS_MAX).collect()
+    }
+
     /// The first part that is small enough for one job. One slot cannot be split, whatever its size.
     pub fn first_job(&self, bytes_of: impl Fn(Slot) -> u64) -> Self {
         let mut slots = SlotSet::EMPTY;
@@ -96,6 +138,45 @@ mod tests {
                 owners.get_mut(&job.to).unwrap().insert(slot);
             }
         }
+    }
+
+    /// Empties shard 3 of three, with a new plan after each job. Returns the slots of the others, unless a job lacks room.
+    fn empty_into(rooms: [u64; 2], bytes_of: fn(Slot) -> u64) -> Option<[SlotSet; 2]> {
+        let [first, second, third] = [1, 2, 3].map(|number| ShardNumber::new(number).unwrap());
+        let ranges = [(first, 0..5462), (second, 5462..10923), (third, 10923..16384)];
+        let mut owners = BTreeMap::from(ranges.map(|(number, range)| (number, range.collect::<SlotSet>())));
+        let mut rooms = BTreeMap::from([(first, rooms[0]), (second, rooms[1])]);
+
+        loop {
+            let plan = within_rooms(&transfers(&owners, Goal::Empty(third)), rooms.clone(), bytes_of);
+            let Some(transfer) = plan.first() else { return Some([first, second].map(|own| owners[&own].clone())) };
+            let job = transfer.first_job(bytes_of);
+
+            rooms.insert(job.to, rooms[&job.to].checked_sub(job.slots.iter().map(bytes_of).sum())?);
+            for slot in job.slots.iter() {
+                assert!(owners.get_mut(&third).unwrap().remove(slot));
+                owners.get_mut(&job.to).unwrap().insert(slot);
+            }
+        }
+    }
+
+    #[test]
+    fn a_slot_takes_another_target_only_if_its_own_lacks_room() {
+        let one_large = |slot| if slot == 11_000 { 20_000_000 } else { 100 };
+        let [first, second] = empty_into([u64::MAX; 2], one_large).unwrap();
+        assert!(first.contains(11_000) && first.len() == second.len());
+
+        let [first, second] = empty_into([10_000_000, 20_100_000], one_large).unwrap();
+        assert!(second.contains(11_000) && first.len() + second.len() == SLOTS);
+        assert_eq!(empty_into([19_000_000; 2], one_large), None);
+    }
+
+    #[test]
+    fn small_slots_that_overflow_a_target_stay_in_few_ranges() {
+        let every_other = |slot: Slot| u64::from(slot % 2) * 1000;
+        let [first, second] = empty_into([500_000, 3_000_000], every_other).unwrap();
+        assert_eq!(first.len() + second.len(), SLOTS);
+        assert!(first.ranges().count() + second.ranges().count() < 20);
     }
 
     #[test]

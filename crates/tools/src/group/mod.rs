@@ -14,7 +14,7 @@
 //! | `newcomers.rs` | the machines that need a folder |
 //! | `parts.rs` | which commit quorums a command concerns. It makes the same decisions in each |
 //! | `bus.rs`, `primaries.rs`, `dealing.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, their first owners, and the primaries' places |
-//! | `balance.rs`, `room.rs`, `moving.rs` | which slots move, whether they fit, and the jobs that move them |
+//! | `balance.rs`, `weights.rs`, `room.rs`, `moving.rs` | which slots move, their sizes, whether they fit, and the jobs that move them |
 //! | `tend.rs` | the command that runs beside a server, and reuses the decisions of `found.rs` and `voters.rs` |
 //! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
 //! | `tests/` | a table for each decision |
@@ -51,6 +51,7 @@ mod tend;
 #[cfg(test)]
 mod tests;
 mod voters;
+mod weights;
 mod words;
 
 use crate::inquiry::{self, PATIENCE};

@@ -9,9 +9,9 @@ use super::error::Error;
 use super::pending::Pending;
 use super::primaries::{Primaries, Primary, range_words};
 use super::remote::Remote;
-use super::room::{self, Weights};
 use super::shard_error::ShardError;
-use super::{bus, voters};
+use super::weights::Weights;
+use super::{bus, room, voters};
 use crate::init::shards::SET;
 use crate::wording::progress;
 use base::shard::ShardNumber;
@@ -41,11 +41,14 @@ impl Move {
     pub fn run(&self, remote: &mut Remote, way_out: &str) -> Result<(), Error> {
         let advice = format!("This command has moved no slot. {way_out}");
         remote.wait(&advice, |group, replies| self.can_begin(group, replies))?;
-        remote.require(&advice, |group, replies| self.fits(group, replies))?;
+        let mut weights = remote.wait(&advice, |group, replies| self.weigh(group, replies))?;
+        remote.require(&advice, |group, _| self.fits(group, &weights))?;
 
         let bar = progress_bar("{msg} {wide_bar} {pos} of {len} slots, {eta} left", 0);
         remote.print_above(&bar);
-        while let Some(Step { job, slots_left }) = remote.wait(REPEAT, |group, replies| self.next(group, replies))? {
+        while let Some(Step { job, slots_left }) =
+            remote.wait(REPEAT, |group, replies| self.next(group, replies, &mut weights))?
+        {
             let all = bar.position() + slots_left;
             bar.set_length(all);
             bar.set_message(format!("From shard {} to shard {}", job.from, job.to));
@@ -78,6 +81,34 @@ impl Move {
         balance::transfers(&owners, self.goal)
     }
 
+    /// The transfers that are left. A shard that is emptied sends its slots to wherever they fit.
+    fn plan(&self, primaries: &Primaries, weights: &Weights) -> Vec<Transfer> {
+        let equal_shares = self.transfers(primaries);
+        match self.goal {
+            Goal::Fill(_) => equal_shares,
+            Goal::Empty(source) => {
+                let targets = primaries.all().iter().filter(|primary| primary.number != source);
+                let rooms = targets.map(|target| (target.number, room::free_bytes(target))).collect();
+                balance::within_rooms(&equal_shares, rooms, |slot| weights.bytes_of(slot))
+            }
+        }
+    }
+
+    /// Measures all slots that are to move, and waits for the targets that their sizes call for.
+    pub(super) fn weigh(&self, group: &Picture, replies: &Replies) -> Decision<Weights> {
+        let primaries = Primaries::of(group.topology(), &self.shards)?;
+        let mut weights = Weights::default();
+        for transfer in self.transfers(&primaries) {
+            weights.measure(primaries.get(transfer.from), replies, &transfer.slots)?;
+        }
+
+        // A shard that takes the slots of a full one may have had no share before.
+        for transfer in self.plan(&primaries, &weights) {
+            self.may_receive(&primaries, replies, &transfer)?;
+        }
+        Ok(weights)
+    }
+
     /// Waits until each target is as safe as the source, and would serve the same applications.
     pub(super) fn can_begin(&self, group: &Picture, replies: &Replies) -> Decision<()> {
         let primaries = self.at_rest(group, replies)?;
@@ -85,20 +116,24 @@ impl Move {
             bus::check_converted(&primary.shard, &primary.shard.machines())?;
         }
 
-        for Transfer { from, to, .. } in self.transfers(&primaries) {
-            let target = primaries.get(to);
-            has_voters(target)?;
-            target.is_like(replies, primaries.get(from))?;
-            self.is_archived(&primaries)?;
+        for transfer in self.transfers(&primaries) {
+            self.may_receive(&primaries, replies, &transfer)?;
         }
         Ok(())
     }
 
+    fn may_receive(&self, primaries: &Primaries, replies: &Replies, transfer: &Transfer) -> Decision<()> {
+        let target = primaries.get(transfer.to);
+        has_voters(target)?;
+        target.is_like(replies, primaries.get(transfer.from))?;
+        self.is_archived(primaries)
+    }
+
     /// A failover must not pass for a lack of room, so this leaves any other obstacle to the steps.
-    fn fits(&self, group: &Picture, replies: &Replies) -> Decision<()> {
+    pub(super) fn fits(&self, group: &Picture, weights: &Weights) -> Decision<()> {
         match Primaries::of(group.topology(), &self.shards) {
             Ok(primaries) if primaries.serve_all_slots().is_ok() => {
-                room::check(group.topology(), &primaries, replies, &self.transfers(&primaries))
+                room::check(group.topology(), &primaries, weights, &self.plan(&primaries, weights))
             }
             Ok(_) | Err(_) => Ok(()),
         }
@@ -125,15 +160,16 @@ impl Move {
     }
 
     /// The next job, if any is left. A voter that has failed since the beginning does not stop the move.
-    pub(super) fn next(&self, group: &Picture, replies: &Replies) -> Decision<Option<Step>> {
+    pub(super) fn next(&self, group: &Picture, replies: &Replies, weights: &mut Weights) -> Decision<Option<Step>> {
         let primaries = self.at_rest(group, replies)?;
-        let transfers = self.transfers(&primaries);
+        let transfers = self.plan(&primaries, weights);
         let Some(first) = transfers.first() else { return Ok(None) };
         self.is_archived(&primaries)?;
 
-        let weights = Weights::of(primaries.get(first.from), replies)?;
+        // The job's slots may have grown since the beginning.
+        weights.measure(primaries.get(first.from), replies, &first.first_slots())?;
         let job = first.first_job(|slot| weights.bytes_of(slot));
-        room::check(group.topology(), &primaries, replies, std::slice::from_ref(&job))?;
+        room::check(group.topology(), &primaries, weights, std::slice::from_ref(&job))?;
         Ok(Some(Step { job, slots_left: transfers.iter().map(|transfer| transfer.slots.len() as u64).sum() }))
     }
 

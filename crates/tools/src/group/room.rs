@@ -1,50 +1,21 @@
 //! Whether slots fit the servers that are to get them. No I/O.
 
 use super::balance::Transfer;
-use super::decision::{Decision, Replies, Request, wait};
-use super::error::Error;
+use super::decision::{Decision, wait};
 use super::primaries::{Primaries, Primary};
+use super::weights::Weights;
 use super::words::name;
-use base::shard::ShardNumber;
-use base::slots::{SLOTS, Slot};
+use base::shard::{MOVE_FILL_PERCENT, ShardNumber};
 use client::group::neighbours;
+use client::server::{Eviction, Memory};
 use client::tool::size;
 use client::topology::{Member, Seen, Topology};
-use resp::Value;
 use std::collections::BTreeMap;
 
 /// The share of a machine's memory that its servers may fill. Snapshots and buffers need the rest.
 const MEMORY_PERCENT_MAX: u64 = 80;
 /// The disk holds arriving keys twice: in the append-only file, and in its next base.
 const COPIES_ON_DISK: u64 = 2;
-
-/// The memory that each slot of a shard takes, if all its keys are of one size.
-pub struct Weights(Vec<u64>);
-
-impl Weights {
-    pub fn of(primary: &Primary, replies: &Replies) -> Decision<Self> {
-        let request = Request::new(primary.node, "cluster|slot-stats", &["SLOTSRANGE", "0", &(SLOTS - 1).to_string()]);
-        let key_bytes = primary.server.memory.dataset_bytes / primary.server.keys.max(1);
-
-        let mut bytes = vec![0; SLOTS];
-        for entry in replies.to(request)?.elements() {
-            let unreadable = || Error::Unreadable(primary.node.address.clone(), "the keys of its slots");
-            let (slot, keys) = slot_and_keys(entry).ok_or_else(unreadable)?;
-            *bytes.get_mut(slot).ok_or_else(unreadable)? = keys.saturating_mul(key_bytes);
-        }
-        Ok(Self(bytes))
-    }
-
-    pub fn bytes_of(&self, slot: Slot) -> u64 {
-        self.0[usize::from(slot)]
-    }
-}
-
-fn slot_and_keys(entry: &Value) -> Option<(usize, u64)> {
-    let [slot, metrics] = entry.elements() else { return None };
-    let (_, keys) = metrics.pairs().into_iter().find(|(name, _)| name.as_bytes() == Some(b"key-count"))?;
-    Some((slot.as_int()?.try_into().ok()?, keys.as_int()?.try_into().ok()?))
-}
 
 fn total(amounts: impl Iterator<Item = u64>) -> u64 {
     amounts.fold(0, u64::saturating_add)
@@ -65,12 +36,23 @@ impl Flow {
     }
 }
 
+/// How much of its `maxmemory` a move may fill on a server, if it has one.
+fn allowed_bytes(memory: &Memory) -> Option<u64> {
+    let limit @ 1.. = memory.limit? else { return None };
+    Some(if memory.eviction == Eviction::Nothing { limit } else { limit / 100 * MOVE_FILL_PERCENT })
+}
+
+/// The bytes that `maxmemory` lets a move bring to each server of a shard.
+pub fn free_bytes(target: &Primary) -> u64 {
+    let free = |memory: &Memory| Some(allowed_bytes(memory)?.saturating_sub(memory.counted_bytes));
+    target.shard.members().filter_map(|member| free(&member.server.memory)).min().unwrap_or(u64::MAX)
+}
+
 /// Waits until all transfers together would fit, without evicting a key.
-pub fn check(topology: &Topology, primaries: &Primaries, replies: &Replies, transfers: &[Transfer]) -> Decision<()> {
+pub fn check(topology: &Topology, primaries: &Primaries, weights: &Weights, transfers: &[Transfer]) -> Decision<()> {
     let mut arriving = Flow::default();
     let mut leaving = Flow::default();
     for transfer in transfers {
-        let weights = Weights::of(primaries.get(transfer.from), replies)?;
         let bytes = total(transfer.slots.iter().map(|slot| weights.bytes_of(slot)));
         arriving.add(transfer.to, bytes);
         leaving.add(transfer.from, bytes);
@@ -87,11 +69,15 @@ pub fn check(topology: &Topology, primaries: &Primaries, replies: &Replies, tran
 fn lack_of(topology: &Topology, member: Member, arriving: &Flow, leaving: &Flow) -> Option<String> {
     let memory = &member.server.memory;
     let alone = [topology.server(member.at)?];
-    let needed = memory.counted_bytes.saturating_add(arriving.through(&alone));
-    if let Some(limit @ 1..) = memory.limit
-        && needed > limit
+    let arriving_bytes = arriving.through(&alone);
+    let needed = memory.counted_bytes.saturating_add(arriving_bytes);
+    if let Some((allowed, limit)) = allowed_bytes(memory).zip(memory.limit)
+        && arriving_bytes > 0
+        && needed > allowed
     {
-        return Some(format!("it would hold {}, and its maxmemory is {}", size(needed), size(limit)));
+        let share =
+            if allowed < limit { format!(", of which a move fills {MOVE_FILL_PERCENT} %") } else { String::new() };
+        return Some(format!("it would hold {}, and its maxmemory is {}{share}", size(needed), size(limit)));
     }
 
     let on_machine = neighbours(topology, alone[0]);

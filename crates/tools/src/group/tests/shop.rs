@@ -252,6 +252,9 @@ impl Shop {
                 let (state, message) = job.split_once('|').unwrap_or((&job, ""));
                 Value::Array(["name", "j", "state", state, "message", message].map(bulk).into())
             })),
+            "cluster|slot-stats" if request.commands[0][2] == "MEMORY" => {
+                return self.page_of_sizes(&server, &request.commands[0][3..]);
+            }
             "cluster|slot-stats" => {
                 let one_key = Value::Array(vec![bulk("key-count"), Value::Int(1)]);
                 let slots = Line::parse(&self.node_line(&server)).unwrap().slots;
@@ -261,6 +264,33 @@ impl Shop {
             _ if last == "PREVIEW" => fields["preview"].replace('_', " ").split('|').map(bulk).collect(),
             _ => panic!("{request:?} changes the group, so it is no question"),
         }))
+    }
+
+    /// The slots share the data equally, apart from one such as `large:7=5000`. A page has 5,000 slots.
+    fn page_of_sizes(&self, server: &str, words: &[String]) -> Result<Value, Failure> {
+        let fields = &self.machines[server];
+        if fields.contains_key("earlier-release") {
+            return Err(
+                Refusal::new("cluster|slot-stats", b"ERR unknown subcommand or wrong number of arguments").into()
+            );
+        }
+
+        let number = |text: &str| text.parse::<i64>().unwrap();
+        let [first, last, _, cursor] = [0, 1, 2, 3].map(|at| number(&words[at]));
+        let large = fields.get("large").map(|pair| pair.split_once('=').unwrap());
+        let start = first.max(cursor);
+        let end = last.min(start + 4999);
+
+        let mut sizes = Vec::new();
+        for slot in start..=end {
+            let bytes = match large {
+                Some((large_slot, bytes)) if number(large_slot) == slot => number(bytes),
+                Some(_) | None => number(&fields["used_memory_dataset"]) / 16384,
+            };
+            sizes.extend([Value::Int(slot), Value::Int(bytes)]);
+        }
+        let next = if end == last { 0 } else { end + 1 };
+        Ok(Value::Array(vec![Value::Bulk(next.to_string().into()), Value::Array(sizes)]))
     }
 
     /// Makes a decision, after the servers have accepted the commands with these names.

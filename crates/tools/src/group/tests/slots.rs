@@ -7,6 +7,7 @@ use crate::group::decision::Decision;
 use crate::group::moving::Move;
 use crate::group::primaries::Primaries;
 use crate::group::shard_error::with_commas;
+use crate::group::weights::Weights;
 use crate::group::words::name;
 use crate::group::{bus, dealing, parts, room, spread};
 use base::shard::ShardNumber;
@@ -139,13 +140,15 @@ fn each_job_is_bounded_by_slots_and_by_bytes() {
         (" || ", "done 0-1023 of 8192"),
         // Each slot has 1 MiB.
         ("all used_memory_dataset:17179869184 || ", "done 0-127 of 8192"),
+        ("all earlier-release used_memory_dataset:17179869184 || ", "done 0-127 of 8192"),
+        ("db1 large:7=200000000 || ", "done 0-6 of 8192"),
         ("db1 slots:8000-16383 || db1 slots:0-7999", "done 8000-8191 of 192"),
         ("db1 slots:8192-16383 || db1 slots:0-8191", "done nothing"),
         (&format!(" || {DB3_DOWN}"), "done 0-1023"),
         (" || db2 maxmemory:1000", "wait the data would not fit on db2:6389"),
     ];
     with_full_shard(&rows, |shop| {
-        let step = shop.decide(&[], |group, replies| filling(shop).next(group, replies))?;
+        let step = shop.decide(&[], |group, replies| filling(shop).next(group, replies, &mut Weights::default()))?;
         Ok(step.map_or("nothing".into(), |step| format!("{} of {}", step.job.slots.to_argument(), step.slots_left)))
     });
 }
@@ -180,6 +183,9 @@ fn slots_must_fit_the_memory_and_the_disk_of_each_server_that_gets_them() {
     let rows = [
         (" || all used_memory:50000 maxmemory:150000", "done"),
         (" || db3 used_memory:50001 maxmemory:150000", "wait the data would not fit on db3:6389: …its maxmemory is"),
+        ("db1 large:7=1001 || all used_memory:50000 maxmemory:150000", "wait the data would not fit"),
+        (" || all maxmemory_policy:allkeys-lru used_memory:90000 maxmemory:200000", "done"),
+        (" || all maxmemory_policy:allkeys-lru used_memory:90001 maxmemory:200000", "wait …a move fills 95 %"),
         (" || all used_memory:60000 memory_ceiling:200000", "done"),
         (" || db2 used_memory:60001 memory_ceiling:200000", "wait the data would not fit on db2:6389: …over 80 %"),
         // The machine frees in one shard what the other gets.
@@ -190,10 +196,35 @@ fn slots_must_fit_the_memory_and_the_disk_of_each_server_that_gets_them() {
     with_full_shard(&rows, |shop| {
         shop.decide(&[], |group, replies| {
             let primaries = Primaries::of(group.topology(), &parts::numbers(&shop.file))?;
-            room::check(group.topology(), &primaries, replies, &[first_hundred()])
+            let mut weights = Weights::default();
+            weights.measure(primaries.get(shard(1)), replies, &first_hundred().slots)?;
+            room::check(group.topology(), &primaries, &weights, &[first_hundred()])
         })?;
         Ok(String::new())
     });
+}
+
+#[test]
+fn a_leaving_shard_sends_a_large_slot_to_a_shard_with_room_or_moves_nothing() {
+    let source = "db1 slots:16000-16383 large:16000=20000000; all db0:keys=384 used_memory_dataset:16384";
+    let rows = [
+        ("", "", "done 16000-16191 to 1"),
+        ("all maxmemory:9000000", "", "done 16001-16191 to 1"),
+        ("all maxmemory:9000000", "db2 maxmemory:19000000", "wait the data would not fit on db1"),
+    ];
+    for (first, second, expected) in rows {
+        let description = format!("db1 slots:0-7999; {first} || db1 slots:8000-15999; {second} || {source}");
+        table(&[(&description, expected)], |shop| {
+            let emptying = Move { goal: Goal::Empty(shard(3)), ..filling(shop) };
+            let step = shop.decide(&[], |group, replies| {
+                let mut weights = emptying.weigh(group, replies)?;
+                emptying.fits(group, &weights)?;
+                emptying.next(group, replies, &mut weights)
+            })?;
+            let job = step.unwrap().job;
+            Ok(format!("{} to {}", job.slots.to_argument(), job.to))
+        });
+    }
 }
 
 #[test]
