@@ -4,6 +4,7 @@ mod archives;
 mod growth;
 mod load;
 mod page;
+mod removal;
 mod servers;
 mod set_up;
 mod tasks;

@@ -160,6 +160,11 @@ impl Shards {
         Endpoint { target, login: admin.login(Role::Admin).ok(), timeout: PATIENCE }.open()
     }
 
+    /// A connection of an application to one server.
+    pub fn application(&self, machine: u16, shard: u16) -> std::io::Result<crate::support::Client> {
+        self.log_in(self.layout.place((machine, shard)).address(), "app")
+    }
+
     /// A server's reply to the operator, as text.
     #[track_caller]
     pub fn call(&self, machine: u16, shard: u16, line: &str) -> String {

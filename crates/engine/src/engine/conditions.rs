@@ -45,6 +45,8 @@ conditions! {
     FOUNDING = 16;
     /// With `NO_QUORUM`: our group is one of several shards, and we run without cluster mode.
     UNCONVERTED = 17;
+    /// With `group-shard`: our shard has no slot, and we know no working cluster, as after our removal.
+    OUTSIDE = 18;
     /// We are a node of a cluster: requests for the slots of others are redirected.
     CLUSTER = 13;
     /// The writers of some slots wait for a slot migration.

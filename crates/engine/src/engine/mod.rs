@@ -458,9 +458,9 @@ impl Engine {
         }
         if self.is_cluster()
             && !obeyed
-            && let Some(error) = self.redirect_for(request, request_flags.any)
+            && let Some(flow) = self.send_elsewhere(request, request_flags.any)
         {
-            return Some(self.redirect(command, error));
+            return Some(flow);
         }
         if client.any(ClientFlags::IMPORT)
             && !self.script_suspended()

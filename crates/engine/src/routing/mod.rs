@@ -280,6 +280,13 @@ impl Router<'_> {
         Some(self.error_of(&self.routing.routes, detour, self.clients.current))
     }
 
+    /// The redirection of a request to the owner of its slot, if that is another node in these routes.
+    pub(crate) fn moved_by(self, routes: &Routes, command: &Command, args: &Args) -> Option<Error> {
+        let slot = self.slot_of_request(command, args).ok()??;
+        let owner = routes.owner(slot).filter(|owner| *owner != NodeIndex::MYSELF)?;
+        Some(self.error_of(routes, Detour::Moved(slot, owner), self.clients.current))
+    }
+
     /// The error for a client that is blocked on `key`, if this node no longer serves it. `flags` are those of its command.
     pub(crate) fn redirect_blocked(
         self,

@@ -136,6 +136,15 @@ impl Routes {
         self.owners.get(usize::from(slot)).copied().filter(|owner| *owner != NodeIndex::NOBODY)
     }
 
+    pub(crate) fn has_owners(&self) -> bool {
+        self.owners.iter().any(|owner| *owner != NodeIndex::NOBODY)
+    }
+
+    /// Whether this node or its primary owns any slot.
+    pub(crate) fn has_slots_of_shard(&self) -> bool {
+        self.owners.contains(&self.primary)
+    }
+
     pub(crate) fn migrating_to(&self, slot: Slot) -> Option<NodeIndex> {
         self.migrating.get(&slot).copied().filter(|_| self.is_of_shard(slot))
     }

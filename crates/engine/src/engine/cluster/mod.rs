@@ -4,6 +4,7 @@ mod dropping;
 mod holds;
 mod import_room;
 mod moves;
+mod outside;
 mod succession;
 mod usage;
 
@@ -13,7 +14,7 @@ pub use moves::MoveNews;
 pub use succession::Succession;
 
 use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::{Action, Conditions, Engine};
+use crate::engine::{Action, Conditions, Engine, Flow};
 use crate::error::{Error, Result};
 use crate::routing::{Router, Routes, Routing, ScriptRoutes};
 use crate::table::request::Request;
@@ -33,6 +34,7 @@ pub(super) struct Cluster {
     pub holds: holds::Holds,
     pub turns: Turns,
     pub succession: Succession,
+    last_routes: outside::LastRoutes,
 }
 
 impl Engine {
@@ -97,6 +99,7 @@ impl Engine {
         }
         self.routing = Routing::new(routes);
         self.empty_returned_slots();
+        self.check_place_in_group();
 
         // The node follows its successor on the bus, or has won again.
         let routes = self.routing.routes();
@@ -148,6 +151,18 @@ impl Engine {
         } else {
             self.publish(channel, message);
         }
+    }
+
+    /// Answers or closes the running client, unless this node serves its request.
+    pub(super) fn send_elsewhere(&mut self, request: &Request, wanted: Flags) -> Option<Flow> {
+        if self.conditions.any(Conditions::OUTSIDE)
+            && let Some(flow) = self.turn_away(request, wanted)
+        {
+            return Some(flow);
+        }
+
+        let error = self.redirect_for(request, wanted)?;
+        Some(self.redirect(request.command, error))
     }
 
     /// The error for a request of the running client that this node does not serve. `wanted` are the flags of all that it will run.
