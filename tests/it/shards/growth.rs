@@ -49,8 +49,8 @@ fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_r
         let script = "return(redis.call('append',KEYS[1],string.rep('x',6e6)))";
         shop.run(&format!("cli eval {script} 1 {key}")).expect(0, &["6000000"]);
     }
-    let used: u64 = shop.info((shop.primary(1), 1), "used_memory").parse().unwrap();
-    assert_eq!(shop.call(second, 2, &format!("CONFIG SET maxmemory {}", used + 1_000_000)), "OK");
+    assert_eq!(shop.call(second, 2, "CONFIG SET maxmemory 11900000"), "OK");
+    wait_until(PATIENCE, || shop.info((shop.primary(1), 1), "maxmemory") == "11900000");
     shop.run("group remove-shard 2").expect(1, &["would not fit", "maxmemory", "has moved no slot"]);
 
     assert_eq!(shop.call(second, 2, "CONFIG SET maxmemory 0"), "OK");
