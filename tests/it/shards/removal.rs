@@ -1,9 +1,10 @@
-//! What `remove-shard` does to full caches, to idle clients and to the archive.
+//! What `remove-shard` does to full caches, to idle clients, to the archive and to old copies of the admin folder.
 
 use crate::support::client::text;
 use crate::support::groups::shards::Shards;
 use crate::support::{PATIENCE, wait_until};
 use client::Pipeline;
+use std::collections::BTreeSet;
 
 const SMALL_KEYS: usize = 6000;
 const LARGE_KEYS: usize = 20;
@@ -108,4 +109,40 @@ fn a_restore_warns_of_no_loss_after_shards_have_come_and_gone() {
         });
         assert!(!printed.contains("does not continue"), "after {line}: {printed}");
     }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_copy_that_lists_a_removed_shard_works_and_does_not_remove_the_next_shard_of_that_number() {
+    let mut shop = Shards::founded(3, "--shards 2");
+    shop.run("cli set a kept").expect(0, &["OK"]);
+    let old = shop.read("group.conf");
+    let path = shop.admin_file("group.conf");
+    let run_from_copy = |shop: &mut Shards, line: &str| {
+        std::fs::write(&path, &old).unwrap();
+        shop.run(line)
+    };
+
+    shop.run("group remove-shard 2").expect(0, &[]);
+    for machine in 1..=3 {
+        shop.kill((machine, 2));
+    }
+    for line in ["group failover", "group restart db2", "group add db3", "init --renew"] {
+        let printed = run_from_copy(&mut shop, line).expect(0, &[]).printed.clone();
+        assert!(!printed.contains("--empty-shard"), "{line}: {printed}");
+    }
+    run_from_copy(&mut shop, "group remove-shard 2").expect(0, &["shop has 1 shard"]);
+    assert!(!shop.read("group.conf").contains("shard 2"));
+
+    shop.run("group add-shard db4 db5 db6").expect(0, &["Added shard 2"]);
+    let present = shop.read("group.conf");
+    run_from_copy(&mut shop, "group restart --shard 2").expect(0, &[]);
+    run_from_copy(&mut shop, "group remove-shard 2").expect(1, &["another shard has its number"]);
+
+    let words_of_shard = |file: &str| -> BTreeSet<String> {
+        file.lines().find(|line| line.starts_with("shard 2")).unwrap().split(' ').map(String::from).collect()
+    };
+    assert_eq!(words_of_shard(&shop.read("group.conf")), words_of_shard(&present));
+    assert!(shop.call(shop.primary(2), 2, "CLUSTER INFO").contains("cluster_size:2"));
+    shop.run("cli get a").expect(0, &["kept"]);
 }

@@ -1,12 +1,13 @@
 //! Finds the group that the operator means in each new topology, and never changes to another.
 
 use super::Identity;
+use super::layout::covers_slots_once;
 use super::picture::{Known, Picture};
 use crate::admin_folder::GroupFile;
 use crate::listed_quorum::ListedQuorum;
 use crate::listing::Address;
 use crate::shard_line::ShardLine;
-use crate::topology::{Member, Topology};
+use crate::topology::{Member, Shard, Topology};
 use base::machine::Machine;
 use base::shard::ShardNumber;
 use std::borrow::Cow;
@@ -39,28 +40,62 @@ impl Named {
     }
 }
 
-/// An admin folder's file, with the shards that the running cluster has and an old copy of the file lacks.
+/// An admin folder's file with the shards of the running cluster, which overrules an old copy of the file.
+///
+/// A shard that has taken the number of a listed one brings its machines. The line keeps the listed ID, by which a
+/// command can see that the operator may mean the earlier shard.
 pub fn with_running_shards(file: &GroupFile, topology: &Topology) -> GroupFile {
     let mut present = file.clone();
     if !file.has_shards() {
         return present;
     }
 
+    let mut running = Vec::new();
     for shard in Picture::all_in(topology) {
-        let Some(number) = shard.shard() else { continue };
-        let is_inside =
-            |member: Member| !topology.is_outside(member.at) && member.server.group_name.as_ref() == Some(&file.name);
-        if present.shard(number).is_some() || !shard.members().any(is_inside) {
-            continue;
-        }
+        let Some(mut line) = running_line(&file.name, &shard) else { continue };
+        running.push(line.number());
 
-        let machine = |address: &Address| number.machine_of(&Machine::new(&address.host, address.port).ok()?);
-        if let Ok(mut line) = ShardLine::new(number, shard.machines().iter().filter_map(machine).collect()) {
-            line.id = shard.id().map(String::from);
-            present.set_shard(line);
+        if let Some(listed) = present.shard(line.number()) {
+            let has_slots = shard.members().any(|member| topology.owns_slots(member.at));
+            if listed.id.is_none() || listed.id == line.id || !has_slots {
+                continue;
+            }
+            line.id.clone_from(&listed.id);
+        }
+        present.set_shard(line);
+    }
+
+    for line in &file.shards[1..] {
+        if line.id.is_some() && !running.contains(&line.number()) && is_forgotten(line, topology) {
+            present.remove_shard(line.number());
         }
     }
     present
+}
+
+/// The line of a commit quorum that is a shard in the cluster of this group.
+fn running_line(group_name: &str, shard: &Picture) -> Option<ShardLine> {
+    let number = shard.shard()?;
+    let is_inside = |member: Member| {
+        !shard.topology().is_outside(member.at) && member.server.group_name.as_deref() == Some(group_name)
+    };
+    if !shard.members().any(is_inside) {
+        return None;
+    }
+
+    let machine = |address: &Address| number.machine_of(&Machine::new(&address.host, address.port).ok()?);
+    let mut line = ShardLine::new(number, shard.machines().iter().filter_map(machine).collect()).ok()?;
+    line.id = shard.id().map(String::from);
+    Some(line)
+}
+
+/// Whether the cluster has an owner for each slot, and knows no server of this shard.
+fn is_forgotten(line: &ShardLine, topology: &Topology) -> bool {
+    let is_owner_known = |shard: &Shard| shard.primary.is_some_and(|at| !topology.is_outside(at));
+    let is_whole = topology.shards.iter().all(is_owner_known)
+        && covers_slots_once(topology.shards.iter().map(|shard| &shard.slots));
+    let is_listed = |at: usize| topology.listed.iter().any(|listed| listed.node == Some(at));
+    is_whole && !line.addresses().iter().filter_map(|address| topology.find(address)).any(is_listed)
 }
 
 /// Makes a [`Picture`] of the same group from one topology after another.
@@ -105,11 +140,11 @@ impl Tracker {
         self.first_commit = self.first_commit.or(leader.map(|leader| leader.quorum.commit_offset));
 
         let id = self.pinned.as_ref().map(|(id, _)| id.clone());
-        let is_forgotten = |address: &&Address| {
+        let is_unlisted = |address: &&Address| {
             let at = topology.find(address);
             !topology.listed.iter().any(|listed| at.is_some() && listed.node == at)
         };
-        let forgotten = self.leaving.iter().filter(is_forgotten).cloned().collect();
+        let forgotten = self.leaving.iter().filter(is_unlisted).cloned().collect();
         let known = Known {
             id,
             name: self.named.listed().map(|quorum| quorum.group_name.clone()),

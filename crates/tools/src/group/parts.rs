@@ -51,7 +51,7 @@ pub struct Part {
 /// The commit quorums of an admin folder, as they were when the command began.
 pub struct Deployment {
     pub admin: AdminFolder,
-    /// The folder's file, with the shards and their machines that it lacks.
+    /// The folder's file, with the shards and the machines of the running cluster.
     pub file: GroupFile,
     whole: Remote,
 }

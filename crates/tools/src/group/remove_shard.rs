@@ -15,6 +15,7 @@ use base::shard::ShardNumber;
 use client::access::Access;
 use client::group::Picture;
 use client::listing::Address;
+use client::shard_line::ShardLine;
 
 const REPEAT: &str = "When that is fixed, repeat the command.";
 
@@ -31,7 +32,7 @@ pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
     let mut rest = shards.file.clone();
     rest.remove_shard(number);
     let others = parts::numbers(&rest);
-    let Some(line) = shards.file.shard(number) else {
+    let Some(line) = shards.file.shard(number).or(shards.admin.file().shard(number)) else {
         // An old copy of the folder may lack a shard that is down.
         let mut whole = shards.shard(&rest.shards[0]);
         whole.expect("", |group, _| Primaries::of(group.topology(), &others)?.serve_all_slots())?;
@@ -39,16 +40,27 @@ pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
         return Ok(());
     };
 
-    // A shard without slots can be removed while it is down.
     let mut remote = shards.shard(line);
-    if remote.wait(REPEAT, |group, replies| has_slots(group, replies, &others))? {
+    if let Some(id) = successor_id(&remote.look()?, line) {
+        return Err(record_successor(&shards, number, id)?.into());
+    }
+
+    // A shard without slots can be removed while it is down.
+    let must_move = remote.wait(REPEAT, |group, replies| {
+        check_id(group, line)?;
+        has_slots(group, replies, &others)
+    })?;
+    if must_move {
         let all = parts::numbers(&shards.file);
         Move { shards: all, goal: Goal::Empty(number), has_archive: rest.archive.is_some() }
             .run(&mut remote, REPEAT)?;
     }
 
     progress(format_args!("Taking the servers of shard {number} out of the cluster."));
-    remote.wait(REPEAT, |group, replies| leave(group, replies, &others, &line.addresses()))?;
+    remote.wait(REPEAT, |group, replies| {
+        check_id(group, line)?;
+        leave(group, replies, &others, &line.addresses())
+    })?;
     let notes = updates::record_shards(&shards.admin, |file| file.remove_shard(number))?;
 
     say(format_args!("Removed shard {number}. {} has {}.", rest.name, count(others.len(), "shard")));
@@ -65,6 +77,34 @@ pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
         say(remove::PASSWORD_NOTE);
     }
     Ok(())
+}
+
+/// The ID of the shard that runs under the line's number, if that is another shard than the line's.
+fn successor_id(running: &Picture, line: &ShardLine) -> Option<String> {
+    let id = running.id()?;
+    if line.id.as_deref()? == id { None } else { Some(id.to_owned()) }
+}
+
+/// Refuses to go further once another shard answers under the line's number.
+fn check_id(running: &Picture, line: &ShardLine) -> Result<(), ShardError> {
+    if successor_id(running, line).is_some() { Err(ShardError::OtherShardAnswers(line.number())) } else { Ok(()) }
+}
+
+/// Updates an old copy of the admin folder, and returns the refusal to remove a shard that the copy did not know.
+fn record_successor(shards: &Deployment, number: ShardNumber, id: String) -> Result<ShardError, Error> {
+    let notes = updates::record_shards(&shards.admin, |file| match shards.file.shard(number).cloned() {
+        Some(mut line) => {
+            line.id = Some(id);
+            file.set_shard(line);
+        }
+        // The other shard has not joined the cluster yet.
+        None => file.remove_shard(number),
+    })?;
+
+    for note in notes {
+        say(note);
+    }
+    Ok(ShardError::NumberReused(number))
 }
 
 fn has_slots(shard: &Picture, replies: &Replies, others: &[ShardNumber]) -> Decision<bool> {

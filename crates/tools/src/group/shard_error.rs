@@ -86,6 +86,16 @@ pub enum ShardError {
         "shard 1 cannot be removed. To move it to other machines, use rekindle group add and remove with --shard 1"
     )]
     FirstStays,
+    /// The admin folder has listed an earlier shard under this number.
+    #[error(
+        "the shard {0} that this admin directory listed is gone, and another shard has its number. The directory is \
+         now up to date for it, and nothing else was changed.\n\
+         Only to remove the present shard {0}, repeat the command."
+    )]
+    NumberReused(ShardNumber),
+    /// The same has shown only after the command's first look.
+    #[error("the servers of shard {0} belong to another shard than this admin directory lists. Repeat the command")]
+    OtherShardAnswers(ShardNumber),
 
     // `convert`
     #[error(
