@@ -4,60 +4,26 @@ use super::options::{int, is};
 use crate::commands::Handler::Read;
 use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
-use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN, backlen_for, version_for, write_value};
+use crate::rdb::payload::{Format, has_expiring_fields, stream_format};
+use crate::rdb::{LoadOptions, Loader, VERSION_PLAIN};
 use crate::store::types::{Commands, DataType, Written, with_type};
 use crate::store::{Lookup, Store};
 use base::kind::Feature;
 use base::private::Private;
 use base::text::quoted;
 use keyspace::stream::StreamFormat;
-use keyspace::{Entry, EntryRef, Keyspace, ValueRef};
+use keyspace::{Entry, EntryRef, Keyspace};
 use options::Config;
 use options::notify::Classes;
 use options::values::RdbDialect;
 use persist::error::Fault;
-use persist::payload::{
-    Payload, PayloadError, check_payload, decode_value, dump_payload, encode_value, has_right_checksum, split_payload,
-};
+use persist::payload::{Payload, PayloadError, check_payload, decode_value, has_right_checksum, split_payload};
 use persist::reader::Options;
 use persist::visitor::KeyMeta;
-use persist::writer::WriterOptions;
 use resp::Args;
 
 /// The handlers of this family.
 pub const COMMANDS: super::Family = &[("dump", Read(dump))];
-
-fn has_expiring_fields(entry: EntryRef<'_>) -> bool {
-    matches!(entry.value(), ValueRef::Hash(hash) if hash.expiry_bound().is_some())
-}
-
-fn stream_format(entry: EntryRef<'_>) -> StreamFormat {
-    if let ValueRef::Stream(stream) = entry.value() { stream.format() } else { StreamFormat::Plain }
-}
-
-/// The settings that decide the bytes of a payload.
-#[derive(Clone, Copy, Debug)]
-struct Format {
-    dialect: RdbDialect,
-    compress: bool,
-}
-
-impl Format {
-    fn of(config: &Config) -> Self {
-        Self { dialect: config.rdb_dialect, compress: config.rdbcompression }
-    }
-
-    /// An entry's value as a payload, in the oldest version that can hold it.
-    fn payload(self, entry: EntryRef<'_>) -> Result<Vec<u8>> {
-        let version = version_for(stream_format(entry), has_expiring_fields(entry), self.dialect);
-        let options = WriterOptions { version, compress: self.compress, checksum: false };
-        let value = encode_value(options, |writer| {
-            writer.set_backlen(backlen_for(stream_format(entry), self.dialect));
-            write_value(writer, &KeyMeta::default(), entry)
-        });
-        Ok(dump_payload(value.map_err(|error| Error::new(format!("ERR {error}")))?, version))
-    }
-}
 
 /// An entry's value as an uncompressed payload, for a server that reads this dialect.
 ///

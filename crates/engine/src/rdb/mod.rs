@@ -6,6 +6,7 @@
 mod builders;
 mod cancel;
 mod dialect;
+pub(crate) mod payload;
 pub mod quorum;
 mod reading;
 pub mod rewrite;

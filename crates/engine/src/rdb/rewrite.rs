@@ -10,7 +10,7 @@
 //!
 //! Limits: the snapshot releases a value only when all of it is written, while the RDB writer releases a big one part by part.
 
-use crate::commands::dump;
+use crate::rdb::payload::Format;
 use crate::rdb::{Position, SaveOptions};
 use crate::store::types::{Commands, DataType, Written, with_type};
 use base::slots::SlotSet;
@@ -137,7 +137,8 @@ impl Encoder<'_> {
         }
 
         // The target is Rekindle or Valkey, and both read Valkey's dialect.
-        let Ok(payload) = dump::payload(entry, RdbDialect::Valkey) else { return self.entry(entry) };
+        let format = Format { dialect: RdbDialect::Valkey, compress: false };
+        let Ok(payload) = format.payload(entry) else { return self.entry(entry) };
         self.command(&[b"RESTORE", entry.key(), b"0", &payload])?;
         self.expiry(entry)
     }
