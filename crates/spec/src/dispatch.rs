@@ -78,6 +78,8 @@ impl Flags {
     /// The command runs on a worker if it would visit many elements. Its reply follows from the values of the keys that it names, or
     /// from its database if it names none.
     pub const BIG_READ: Self = Self(1 << 59);
+    /// Cluster clients learn from the reply which nodes serve the slots.
+    pub const SHOWS_CLUSTER: Self = Self(1 << 60);
 
     /// These flags with `others` cleared.
     #[inline]

@@ -11,9 +11,6 @@ use base::rights::Role;
 use base::shard::ShardNumber;
 use spec::Flags;
 
-/// A client that believed these replies would forget the real cluster.
-const TOPOLOGY_COMMANDS: [&str; 4] = ["cluster|slots", "cluster|shards", "cluster|nodes", "cluster|info"];
-
 /// The last routes in which any slot had an owner. They do not outlast the process.
 #[derive(Debug, Default)]
 pub(crate) struct LastRoutes(Routing);
@@ -67,9 +64,8 @@ impl Engine {
             return Some(self.redirect(command, error));
         }
 
-        let needs_cluster = wanted.any(Flags::USES_DATA | Flags::PUBSUB | Flags::MAY_REPLICATE)
-            || TOPOLOGY_COMMANDS.contains(&command.spec.name);
-        if !needs_cluster {
+        // A client that believed this server's view would forget the real cluster.
+        if !wanted.any(Flags::USES_DATA | Flags::PUBSUB | Flags::MAY_REPLICATE | Flags::SHOWS_CLUSTER) {
             return None;
         }
         self.clients.close_after_reply(self.clients.current);
