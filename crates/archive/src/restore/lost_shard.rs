@@ -58,8 +58,8 @@ pub fn lost_shards(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Result<
     Ok(all)
 }
 
-/// Whether a cut shows a chain's shard alive after a time. The source of a move stores nothing if its slots had no keys.
-/// The search ends once another chain has one of these slots.
+/// Whether a cut shows a chain's shard alive after a time. The source of a move stores nothing if its slots had no
+/// keys. The search ends once another chain has one of these slots.
 fn is_seen_after(
     store: &dyn Store,
     catalog: &Catalog,

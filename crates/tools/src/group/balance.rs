@@ -140,7 +140,7 @@ mod tests {
         }
     }
 
-    /// Empties shard 3 of three, with a new plan after each job. Returns the slots of the others, unless a job lacks room.
+    /// Empties shard 3, with a new plan after each job. Returns the slots of the others, unless a job lacks room.
     fn empty_into(rooms: [u64; 2], bytes_of: fn(Slot) -> u64) -> Option<[SlotSet; 2]> {
         let [first, second, third] = [1, 2, 3].map(|number| ShardNumber::new(number).unwrap());
         let ranges = [(first, 0..5462), (second, 5462..10923), (third, 10923..16384)];

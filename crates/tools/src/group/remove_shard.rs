@@ -80,9 +80,17 @@ pub fn run(number: ShardNumber, timeout: &Timeout) -> Result<(), Error> {
 }
 
 /// The ID of the shard that runs under the line's number, if that is another shard than the line's.
-fn successor_id(running: &Picture, line: &ShardLine) -> Option<String> {
-    let id = running.id()?;
-    if line.id.as_deref()? == id { None } else { Some(id.to_owned()) }
+pub(super) fn successor_id(running: &Picture, line: &ShardLine) -> Option<String> {
+    let listed_id = line.id.as_deref()?;
+
+    // A server of the listed shard may still run, so the shard that has slots counts first.
+    let topology = running.topology();
+    let has_slots = |shard: &&Picture| {
+        shard.shard() == Some(line.number()) && shard.members().any(|member| topology.owns_slots(member.at))
+    };
+    let all = Picture::all_in(topology);
+    let id = all.iter().find(has_slots).unwrap_or(running).id()?;
+    if id == listed_id { None } else { Some(id.to_owned()) }
 }
 
 /// Refuses to go further once another shard answers under the line's number.

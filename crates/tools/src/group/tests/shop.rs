@@ -5,8 +5,8 @@
 //! an option such as `replica-votes:no`, or one of the abbreviations of [`expand`].
 //!
 //! A group with shards has one description for each, with `||` between them. The word `slots:0-99` gives a primary its
-//! slots, and the servers of a shard with the word `apart` have not met the others. One with `just-met` knows the others
-//! only by their IP addresses.
+//! slots, and the servers of a shard with the word `apart` have not met the others. One with `just-met` knows the
+//! others only by their IP addresses.
 
 use crate::group::decision::{Decision, Next, Replies, Request};
 use crate::group::words::name;

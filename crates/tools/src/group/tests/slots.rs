@@ -9,7 +9,7 @@ use crate::group::primaries::Primaries;
 use crate::group::shard_error::with_commas;
 use crate::group::weights::Weights;
 use crate::group::words::name;
-use crate::group::{bus, dealing, parts, room, spread};
+use crate::group::{bus, dealing, parts, remove_shard, room, spread};
 use base::shard::ShardNumber;
 use client::admin_folder::GroupFile;
 
@@ -223,6 +223,24 @@ fn a_leaving_shard_sends_a_large_slot_to_a_shard_with_room_or_moves_nothing() {
             })?;
             let job = step.unwrap().job;
             Ok(format!("{} to {}", job.slots.to_argument(), job.to))
+        });
+    }
+}
+
+#[test]
+fn a_shard_that_has_the_number_of_a_listed_one_is_known_by_its_id() {
+    let rows = [
+        ("db1 slots:8192-16383", "done the listed one"),
+        ("all down", "done the listed one"),
+        ("all empty", "done the listed one"),
+        ("all quorum_group:later; db1 slots:8192-16383", "done later"),
+        ("all quorum_group:later apart", "done later"),
+        ("db1 quorum_group:later slots:8192-16383; db2 quorum_group:later; db3 unlinked", "done later"),
+    ];
+    for (second, expected) in rows {
+        table(&[(&format!("db1 slots:0-8191 || {second}"), expected)], |shop| {
+            let successor = remove_shard::successor_id(&shop.picture(), &shop.file.shards[1]);
+            Ok(successor.unwrap_or("the listed one".into()))
         });
     }
 }
