@@ -16,6 +16,8 @@ mod words;
 use crate::tool::now_ms;
 use std::process::ExitCode;
 use store::StoreOptions;
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) use store::fuzz_failure;
 
 /// Backs up a server, a group or a cluster continuously, and examines that backup. `rekindle restore` brings it back.
 #[derive(clap::Parser, Debug)]

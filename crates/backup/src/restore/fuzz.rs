@@ -1,5 +1,5 @@
 //! Fuzzes what a restore parses itself: `nodes.json`, `--to`, `--slots`, the record in a base, the target's replies,
-//! and the framing of a snapshot. The target `doctor` has the discovery.
+//! a store's errors, and the framing of a snapshot. The target `doctor` has the discovery.
 
 use super::cluster_backup;
 use super::live::marker;
@@ -24,6 +24,7 @@ pub fn fuzz_restore(data: &[u8]) {
         assert_eq!(Slots::parse(&slots.to_string()), Ok(slots));
     }
     _ = crate::archive::warnings::forks_in(&text);
+    crate::archive::fuzz_failure(&text);
     let refusal = Refusal::new("restore", data);
     assert!(!refusal.text.contains(|c: char| c.is_control() && c != '\t'));
     _ = (refusal.redirection("sender"), refusal.is_transient());

@@ -129,6 +129,21 @@ pub fn found<T>(result: object_store::Result<T>) -> Result<Option<T>, StoreError
     }
 }
 
+/// Reads any text as an error of the library, and as the body of a store's answer.
+///
+/// # Panics
+/// If the cause for the operator has the secret, or control characters other than tabs.
+#[cfg(any(test, feature = "fuzz"))]
+pub fn fuzz_failure(text: &str) {
+    let secret = "t0ken";
+    for innermost in [text.to_owned(), format!("Server returned non-2xx status code: {text}")] {
+        let error = StoreError::from(classify(&innermost, &[Some(secret.to_owned())]));
+        let shown = error.to_string();
+        assert!(!shown.contains(secret), "{shown}");
+        assert!(!shown.contains(|c: char| c.is_control() && c != '\t'), "{shown}");
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,6 +14,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+#[cfg(any(test, feature = "fuzz"))]
+pub use failure::fuzz_failure;
 pub use folder::holds_archive;
 
 /// How to reach an archive at s3://BUCKET/PREFIX. The keys come from the environment, so that no list of processes shows them.
