@@ -27,6 +27,34 @@ pub fn variable(names: &[&str]) -> Option<String> {
     names.iter().find_map(|name| std::env::var(name).ok().filter(|value| !value.is_empty()))
 }
 
+/// Why the environment names no identity that can be used. No value is shown, because it may be a secret.
+#[derive(Debug, thiserror::Error)]
+enum Unusable {
+    #[error("S3 needs keys: set {KEY_ID} and {SECRET}, or add --cloud-credentials for the role of this machine")]
+    NoKeys,
+    #[error("S3 needs keys: {given} is set, and {missing} is not")]
+    HalfOfKeys { given: &'static str, missing: &'static str },
+    #[error("{KEY_ID} or {TOKEN} has a space, a line break or another unusual character")]
+    UnusualCharacter,
+    #[error("--cloud-credentials cannot use {0}")]
+    Role(#[from] PassedOver),
+}
+
+/// A variable that the library would pass over on its way to a role.
+#[derive(Debug, thiserror::Error)]
+enum PassedOver {
+    #[error("{0}, because it reads no profiles. Set {KEY_ID} and {SECRET}, or unset {0} to use the role")]
+    Profile(&'static str),
+    #[error("{0}, which must be http://HOST or https://HOST")]
+    Url(&'static str),
+    #[error("{TASK_PATH}, which must be a path that begins with a slash")]
+    TaskPath,
+    #[error("{given} without {needed}")]
+    Incomplete { given: &'static str, needed: &'static str },
+    #[error("the machine's role, because AWS_EC2_METADATA_DISABLED is set")]
+    MetadataDisabled,
+}
+
 /// The variables that begin with `AWS_` and are not empty.
 struct Environment(BTreeMap<String, String>);
 
@@ -34,7 +62,7 @@ struct Environment(BTreeMap<String, String>);
 pub fn builder(may_use_role: bool) -> Result<AmazonS3Builder, ArchiveError> {
     let all = std::env::vars_os().map(|(name, value)| (name.display().to_string(), value.display().to_string()));
     let own = all.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty());
-    Environment(own.collect()).builder(may_use_role).map_err(ArchiveError::Usage)
+    Environment(own.collect()).builder(may_use_role).map_err(|error| ArchiveError::Usage(error.to_string()))
 }
 
 impl Environment {
@@ -46,44 +74,39 @@ impl Environment {
         self.0.contains_key(name)
     }
 
-    fn builder(&self, may_use_role: bool) -> Result<AmazonS3Builder, String> {
+    fn builder(&self, may_use_role: bool) -> Result<AmazonS3Builder, Unusable> {
         match (self.get(KEY_ID), self.get(SECRET)) {
             (Some(id), Some(secret)) => self.with_keys(id, secret),
-            (Some(_), None) => Err(format!("S3 needs keys: {KEY_ID} is set, and {SECRET} is not")),
-            (None, Some(_)) => Err(format!("S3 needs keys: {SECRET} is set, and {KEY_ID} is not")),
+            (Some(_), None) => Err(Unusable::HalfOfKeys { given: KEY_ID, missing: SECRET }),
+            (None, Some(_)) => Err(Unusable::HalfOfKeys { given: SECRET, missing: KEY_ID }),
             (None, None) if may_use_role => {
-                self.check_role().map_err(|why| format!("--cloud-credentials cannot use {why}"))?;
+                self.check_role()?;
                 Ok(self.with_role())
             }
-            (None, None) => Err(format!(
-                "S3 needs keys: set {KEY_ID} and {SECRET}, or add --cloud-credentials for the role of this machine"
-            )),
+            (None, None) => Err(Unusable::NoKeys),
         }
     }
 
-    fn with_keys(&self, id: &str, secret: &str) -> Result<AmazonS3Builder, String> {
+    fn with_keys(&self, id: &str, secret: &str) -> Result<AmazonS3Builder, Unusable> {
         // The library panics on a header that has other characters.
         let token = self.get(TOKEN);
         if !id.bytes().chain(token.unwrap_or_default().bytes()).all(|byte| byte.is_ascii_graphic()) {
-            return Err(format!("{KEY_ID} or {TOKEN} has a space, a line break or another unusual character"));
+            return Err(Unusable::UnusualCharacter);
         }
 
         let builder = AmazonS3Builder::new().with_access_key_id(id).with_secret_access_key(secret);
         Ok(token.into_iter().fold(builder, AmazonS3Builder::with_token))
     }
 
-    /// The error names the variable that would be passed over. No value is shown, because it may be a secret.
-    fn check_role(&self) -> Result<(), String> {
+    fn check_role(&self) -> Result<(), PassedOver> {
         if let Some(name) = PROFILES.into_iter().find(|name| self.has(name)) {
-            return Err(format!(
-                "{name}, because it reads no profiles. Set {KEY_ID} and {SECRET}, or unset {name} to use the role"
-            ));
+            return Err(PassedOver::Profile(name));
         }
 
         for name in [POD_URL, "AWS_ENDPOINT_URL_STS"].into_iter().chain(METADATA_URLS) {
             let is_http = |url: &str| url.starts_with("http://") || url.starts_with("https://");
             if self.get(name).is_some_and(|url| !is_http(url) || !super::transport::is_url(url)) {
-                return Err(format!("{name}, which must be http://HOST or https://HOST"));
+                return Err(PassedOver::Url(name));
             }
         }
 
@@ -95,7 +118,7 @@ impl Environment {
 
         if let Some(path) = self.get(TASK_PATH) {
             if !path.starts_with('/') || path.parse::<http::Uri>().is_err() {
-                return Err(format!("{TASK_PATH}, which must be a path that begins with a slash"));
+                return Err(PassedOver::TaskPath);
             }
             return Ok(());
         }
@@ -110,22 +133,22 @@ impl Environment {
     }
 
     /// In each pair, the first variable is of no use without the second.
-    fn check_needs(&self, pairs: &[(&str, &str)]) -> Result<(), String> {
+    fn check_needs(&self, pairs: &[(&'static str, &'static str)]) -> Result<(), PassedOver> {
         match pairs.iter().find(|(given, needed)| self.has(given) && !self.has(needed)) {
-            Some((given, needed)) => Err(format!("{given} without {needed}")),
+            Some(&(given, needed)) => Err(PassedOver::Incomplete { given, needed }),
             None => Ok(()),
         }
     }
 
-    fn check_machine_role(&self) -> Result<(), String> {
+    fn check_machine_role(&self) -> Result<(), PassedOver> {
         let is = |name: &str, wanted: &str| self.get(name).is_some_and(|value| value.eq_ignore_ascii_case(wanted));
         if is("AWS_EC2_METADATA_DISABLED", "true") {
-            return Err("the machine's role, because AWS_EC2_METADATA_DISABLED is set".into());
+            return Err(PassedOver::MetadataDisabled);
         }
 
         let mode = "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE";
         if is(mode, "IPv6") && self.metadata_url().is_none() {
-            return Err(format!("{mode} without {}", METADATA_URLS[0]));
+            return Err(PassedOver::Incomplete { given: mode, needed: METADATA_URLS[0] });
         }
         Ok(())
     }
@@ -158,7 +181,8 @@ mod tests {
     use super::*;
 
     fn with_role(pairs: &[(&str, &str)]) -> Result<AmazonS3Builder, String> {
-        Environment(pairs.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()).builder(true)
+        let variables = pairs.iter().map(|(name, value)| (name.to_string(), value.to_string()));
+        Environment(variables.collect()).builder(true).map_err(|error| error.to_string())
     }
 
     #[test]
