@@ -18,7 +18,7 @@ pub enum Mutant {
     PlacesAreForgotten,
     /// `add-shard` and `remove-shard` store no intent in the shard.
     StoresNoIntent,
-    /// `remove-shard` has the cluster forget a shard whose removal can still be called off.
+    /// A command has the cluster forget a shard whose removal can still be called off.
     ForgetsLeavingShard,
     /// `remove-shard` has the cluster forget nodes that are newer than its last look.
     ForgetsByOldLook,

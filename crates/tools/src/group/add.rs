@@ -1,5 +1,6 @@
 //! `rekindle group add`: writes the folders of new machines, lets them join, and raises the number of voters.
 
+use super::bus::Forgetting;
 use super::choice::check_folder;
 use super::decision::{self, Decision, Next, Order, Replies, Request, wait};
 use super::error::Error;
@@ -140,9 +141,10 @@ fn add(remote: &mut Remote, checked: &Checked, hosts: &[String], notes: &mut Not
         ),
     };
     let advice = format!("{later}\nIf a host was mistyped, only delete its directory.");
+    let mut forgetting = Forgetting::default();
     remote.wait(&advice, |group, replies| {
         newcomers::have_files(group, &addition.addresses())?;
-        addition.enter_cluster(group, replies)?;
+        addition.enter_cluster(&mut forgetting, group, replies)?;
         addition.join(group, &site.name)
     })?;
 
@@ -263,7 +265,7 @@ impl Addition {
     }
 
     /// In a shard, introduces the running servers to the cluster, which then forgets their IDs from before a lost disk.
-    pub fn enter_cluster(&self, group: &Picture, replies: &Replies) -> Decision<()> {
+    pub fn enter_cluster(&self, forgetting: &mut Forgetting, group: &Picture, replies: &Replies) -> Decision<()> {
         if group.shard().is_none() {
             return Ok(());
         }
@@ -272,7 +274,7 @@ impl Addition {
         self.check_servers(group)?;
         bus::join(group, replies, &self.addresses(), primary)?;
         decision::caught_up(group, &self.addresses())?;
-        bus::forget(group, replies, primary, |line| line.slots.is_empty() && bus::is_displaced(group, line))
+        forgetting.advance(group, replies, primary, |line| line.slots.is_empty() && bus::is_displaced(group, line))
     }
 
     /// Fails if a server runs in another zone than `--zones` says. This command cannot change the file on that machine.

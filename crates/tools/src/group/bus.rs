@@ -7,6 +7,7 @@ use super::shard_error::ShardError;
 use super::words::name;
 use client::group::Picture;
 use client::listing::{Address, Line};
+use client::mutants::{Mutant, breaks};
 use client::reply::text;
 use client::topology::Node;
 use std::collections::BTreeSet;
@@ -148,41 +149,68 @@ pub fn is_displaced(group: &Picture, line: &Line) -> bool {
     is_taken && !group.topology().nodes.iter().any(has_id)
 }
 
-/// The IDs of the `wanted` nodes in the lists of the running nodes that `teller` knows.
-pub fn listed_ids(
-    group: &Picture,
-    replies: &Replies,
-    teller: &Node,
-    wanted: impl Fn(&Line) -> bool,
-) -> Decision<BTreeSet<String>> {
-    let mut ids = BTreeSet::new();
-    for node in known_to(group, replies, teller)? {
-        if !wanted(own_line(node)?) {
-            ids.extend(view(replies, node)?.into_iter().filter(&wanted).map(|line| line.id));
-        }
-    }
-    Ok(ids)
+/// Has the cluster forget nodes. A command can stall between a look and its question for the lists, and a later node
+/// may then have an address. So a node is forgotten only by a look that is newer than a list with its ID.
+#[derive(Debug, Default)]
+pub struct Forgetting {
+    /// The nodes that seemed gone in earlier looks.
+    listed_ids: BTreeSet<String>,
 }
 
-/// Has the running nodes that `teller` knows forget each node that `is_gone`.
-pub fn forget(group: &Picture, replies: &Replies, teller: &Node, is_gone: impl Fn(&Line) -> bool) -> Decision<()> {
-    let mut requests = Vec::new();
-    for node in known_to(group, replies, teller)? {
-        let own = own_line(node)?;
-        if is_gone(own) {
-            continue;
+impl Forgetting {
+    /// Whether each node that `is_gone` was listed before this look. If not, the caller must look again.
+    pub fn is_look_newer(
+        &mut self,
+        group: &Picture,
+        replies: &Replies,
+        teller: &Node,
+        is_gone: impl Fn(&Line) -> bool,
+    ) -> Decision<bool> {
+        let mut ids = BTreeSet::new();
+        for node in known_to(group, replies, teller)? {
+            if !is_gone(own_line(node)?) {
+                ids.extend(view(replies, node)?.into_iter().filter(&is_gone).map(|line| line.id));
+            }
         }
 
-        // No node can forget its own primary.
-        for line in view(replies, node)?.iter().filter(|line| is_gone(line) && own.primary.as_ref() != Some(&line.id)) {
-            requests.push(Request::new(node, "cluster|forget", &[&line.id]));
-        }
+        let is_newer = ids.is_subset(&self.listed_ids);
+        self.listed_ids.extend(ids);
+        Ok(is_newer || breaks(Mutant::ForgetsByOldLook))
     }
 
-    if requests.is_empty() {
-        return Ok(());
+    /// Has the running nodes that `teller` knows forget each node that `is_gone`.
+    pub fn advance(
+        &mut self,
+        group: &Picture,
+        replies: &Replies,
+        teller: &Node,
+        is_gone: impl Fn(&Line) -> bool,
+    ) -> Decision<()> {
+        let pending = "the cluster still lists a server that has left";
+        if !self.is_look_newer(group, replies, teller, &is_gone)? {
+            return wait(pending);
+        }
+
+        let mut requests = Vec::new();
+        for node in known_to(group, replies, teller)? {
+            let own = own_line(node)?;
+            if is_gone(own) {
+                continue;
+            }
+
+            for line in view(replies, node)? {
+                // No node can forget its own primary.
+                if is_gone(&line) && own.primary.as_ref() != Some(&line.id) {
+                    requests.push(Request::new(node, "cluster|forget", &[&line.id]));
+                }
+            }
+        }
+
+        if requests.is_empty() {
+            return Ok(());
+        }
+        Err(Order::all(by_node(requests), Pending::new(pending)).into())
     }
-    Err(Order::all(by_node(requests), Pending::new("the cluster still lists a server that has left")).into())
 }
 
 /// Empties the running ones among these servers, which the cluster has forgotten, so that they can be added again.

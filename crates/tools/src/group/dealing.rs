@@ -87,6 +87,7 @@ fn await_servers(group: &Picture, line: &ShardLine) -> Decision<()> {
 
 /// Takes the next step towards one cluster, in which the `empty` shards share the slots that no other shard has.
 pub(super) fn deal_slots(
+    forgetting: &mut bus::Forgetting,
     group: &Picture,
     replies: &Replies,
     all: &[ShardNumber],
@@ -94,7 +95,7 @@ pub(super) fn deal_slots(
 ) -> Decision<()> {
     let primaries = Primaries::of(group.topology(), all)?;
     for primary in primaries.all() {
-        bus::forget(group, replies, primary.node, |line| !empty.is_empty() && bus::is_displaced(group, line))?;
+        forgetting.advance(group, replies, primary.node, |line| !empty.is_empty() && bus::is_displaced(group, line))?;
     }
     for number in empty {
         primaries.introduce(replies, *number)?;

@@ -78,7 +78,8 @@ pub fn run(admin: AdminFolder, patience: Duration, lost: &[ShardNumber]) -> Resu
         ids.push(remote.within(|remote| found_quorum(remote, first, &repeat))?);
     }
     if !shards.is_empty() {
-        whole.wait(&repeat, |group, replies| dealing::deal_slots(group, replies, &shards, &empty))?;
+        let mut forgetting = bus::Forgetting::default();
+        whole.wait(&repeat, |group, replies| dealing::deal_slots(&mut forgetting, group, replies, &shards, &empty))?;
     }
     for (remote, _) in &mut checked {
         remote.within(spread::return_role)?;

@@ -24,7 +24,6 @@ use client::listing::{Address, Line};
 use client::mutants::{Mutant, breaks};
 use client::shard_line::ShardLine;
 use client::topology::Topology;
-use std::collections::BTreeSet;
 use std::time::Instant;
 
 /// `remove-shard`, or `add-shard --undo`.
@@ -34,8 +33,7 @@ pub struct Removal {
     intention: Intention,
     mover: Mover,
     stage: Stage,
-    /// The nodes that the cluster has listed at the shard's addresses before the present look.
-    earlier_nodes: BTreeSet<String>,
+    forgetting: bus::Forgetting,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +151,7 @@ impl Removal {
             intention: Intention::new(ShardIntent::Leaving, is_undo),
             mover: Mover::new(Move { goal: Goal::Empty(line.number()), has_archive: file.archive.is_some() }),
             stage: Stage::Emptying,
-            earlier_nodes: BTreeSet::new(),
+            forgetting: bus::Forgetting::default(),
             line,
         }
     }
@@ -240,14 +238,11 @@ impl Removal {
         };
         let teller = others.all()[0].node;
 
-        // After a stall, a later shard may have the addresses. Only a look that is newer than the listing shows that.
-        let listed = bus::listed_ids(shard, replies, teller, is_gone)?;
-        if !listed.is_subset(&self.earlier_nodes) && !breaks(Mutant::ForgetsByOldLook) {
-            self.earlier_nodes.extend(listed);
+        if !self.forgetting.is_look_newer(shard, replies, teller, is_gone)? {
             return Ok(Reached::Next);
         }
 
-        bus::forget(shard, replies, teller, is_gone)?;
+        self.forgetting.advance(shard, replies, teller, is_gone)?;
         bus::reset_members(shard)?;
         Ok(Reached::End)
     }

@@ -1,5 +1,6 @@
 //! `rekindle group remove`: takes machines out of the group, one at a time, and lowers the number of voters.
 
+use super::bus::Forgetting;
 use super::decision::{self, Decision, Order, Replies, Request, wait};
 use super::error::Error;
 use super::parts::Part;
@@ -57,7 +58,8 @@ fn check(remote: &mut Remote, before: &Picture, hosts: &[String], allows_unknown
 /// Returns notes for the operator.
 fn remove(remote: &mut Remote, before: &Picture, leaving: &[Address]) -> Result<Vec<String>, Error> {
     spread::pass_preference_on(remote, leaving)?;
-    remote.wait(REPEAT, |group, replies| advance(before, group, replies, leaving))?;
+    let mut forgetting = Forgetting::default();
+    remote.wait(REPEAT, |group, replies| advance(&mut forgetting, before, group, replies, leaving))?;
     let group = voters::settle(remote, Change::Shrink)?;
     if remote.shard().is_some() {
         remote.wait(REPEAT, |group, _| bus::reset(group, leaving))?;
@@ -113,11 +115,17 @@ pub(super) fn choose(group: &Picture, hosts: &[String], allows_unknown: bool) ->
 }
 
 /// Takes the next step of the removal, which has begun with the look `before`.
-pub(super) fn advance(before: &Picture, group: &Picture, replies: &Replies, leaving: &[Address]) -> Decision<()> {
+pub(super) fn advance(
+    forgetting: &mut Forgetting,
+    before: &Picture,
+    group: &Picture,
+    replies: &Replies,
+    leaving: &[Address],
+) -> Decision<()> {
     let primary = decision::primary(group)?.node;
     failover::all_follow(before, group)?;
     let Some(address) = plan(group, leaving)?.into_iter().next() else {
-        return forget(group, replies, leaving);
+        return forget(forgetting, group, replies, leaving);
     };
     if leaving.iter().any(|address| group.is_primary(address)) {
         return failover::hand_over(group, replies, |address| !leaving.contains(address));
@@ -126,7 +134,7 @@ pub(super) fn advance(before: &Picture, group: &Picture, replies: &Replies, leav
         // The primary unseats a dead voter only when each node that is left in the shard is connected.
         let mut due = leaving.to_vec();
         due.retain(|other| *other == address || !group.is_running(other));
-        forget(group, replies, &due)?;
+        forget(forgetting, group, replies, &due)?;
         return wait(format!(
             "the primary is removing {}. If that lasts, start or remove the other servers that are down",
             name(&address)
@@ -138,12 +146,12 @@ pub(super) fn advance(before: &Picture, group: &Picture, replies: &Replies, leav
 }
 
 /// In a shard, has the cluster forget these servers, also under the IDs that they had before the loss of a disk.
-fn forget(group: &Picture, replies: &Replies, servers: &[Address]) -> Decision<()> {
+fn forget(forgetting: &mut Forgetting, group: &Picture, replies: &Replies, servers: &[Address]) -> Decision<()> {
     let primary = decision::primary(group)?;
     if !primary.server.is_clustered {
         return Ok(());
     }
-    bus::forget(group, replies, primary.node, |line| {
+    forgetting.advance(group, replies, primary.node, |line| {
         line.slots.is_empty() && (bus::is_at(group, line, servers) || bus::is_displaced(group, line))
     })
 }

@@ -336,7 +336,9 @@ fn remove_keeps_a_majority_after_each_step() {
         ),
     ] {
         table(&rows, |shop| {
-            done(shop.decide(&[], |group, replies| remove::advance(group, group, replies, &addresses(host))))
+            done(shop.decide(&[], |group, replies| {
+                remove::advance(&mut Default::default(), group, group, replies, &addresses(host))
+            }))
         });
     }
     let rows = [("", "refuse MaybeForgotten"), ("db9 spare", "done db9"), ("db1 quorum_settled:", "refuse TooOld")];

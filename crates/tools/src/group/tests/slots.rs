@@ -1,7 +1,7 @@
 //! The tables of the decisions that deal and move slots, and that place the shards' primaries.
 
 use super::commands::DB3_DOWN;
-use super::shop::{Shop, address, table};
+use super::shop::{Shop, address, shown, table};
 use crate::group::balance::{Goal, Transfer};
 use crate::group::decision::Decision;
 use crate::group::moving::Move;
@@ -74,7 +74,7 @@ fn a_new_server_follows_its_primary_only_once_it_knows_it_by_name() {
 
 fn deal(shop: &Shop, empty: &[ShardNumber]) -> Decision<String> {
     let all = parts::numbers(&shop.file);
-    shop.decide(&[], |group, replies| dealing::deal_slots(group, replies, &all, empty))?;
+    shop.decide(&[], |group, replies| dealing::deal_slots(&mut Default::default(), group, replies, &all, empty))?;
     Ok(String::new())
 }
 
@@ -99,6 +99,24 @@ fn a_shard_that_was_lost_gets_exactly_the_slots_that_nobody_has() {
     let rows =
         [("db1 slots:0-99,200-299 || || db1 slots:400-16383", "send db1:6389: cluster addslotsrange 100 199 300 399")];
     table(&rows, |shop| deal(shop, &[shard(2)]));
+}
+
+#[test]
+fn a_node_is_forgotten_only_by_a_look_that_is_newer_than_its_listing() {
+    let shop = Shop::new("db1 slots:0-16383 || ");
+    let mut forgetting = bus::Forgetting::default();
+    let mut look = |gone: &str| {
+        let decision = shop.decide(&[], |group, replies| {
+            let teller = group.node(&address("db1")).unwrap();
+            forgetting.advance(group, replies, teller, |line| line.id == gone)
+        });
+        shown(decision.map(|()| String::new()))
+    };
+
+    for gone in ["db2:6389", "db3:6389"] {
+        assert!(look(gone).starts_with("wait"));
+        assert!(look(gone).starts_with(&format!("send db1: cluster forget {gone}")));
+    }
 }
 
 fn filling() -> Move {
