@@ -23,7 +23,8 @@ impl Catalog {
         let mut furthest = BTreeMap::new();
         for entry in self.entries() {
             let Some((own, scope)) = entry.name.end() else { continue };
-            let (position, last_ms) = (self.run_end(own), entry.name.period().last_ms);
+            let position = self.run_end(own);
+            let last_ms = entry.name.period().last_ms;
             let tip = ends.entry(key(position)).or_insert(Tip { position, scope, last_ms });
             tip.last_ms = tip.last_ms.max(last_ms);
 

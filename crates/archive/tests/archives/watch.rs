@@ -44,7 +44,9 @@ impl Watch {
         let run = (now_ms as u32) << 4 | place as u32;
         let predecessors = notes.intact.iter().filter(|note| note.place == place).map(|note| note.run);
         let mut note = Note { run, place, keyless: (0..SLOTS as Slot).collect(), ..Note::default() };
-        notes.intact.iter().filter(|note| note.place == place).for_each(|earlier| note.inherit(earlier));
+        for earlier in notes.intact.iter().filter(|note| note.place == place) {
+            note.inherit(earlier);
+        }
         let mut watch = Self {
             seeds: identity.places().to_vec(),
             identity,

@@ -88,7 +88,9 @@ impl<'a> Move<'a> {
         for element in &elements {
             self.to_end.push(target, element, &limits);
         }
-        offcuts.into_heavy().for_each(|list| e.store.discard_value(Value::List(list)));
+        for list in offcuts.into_heavy() {
+            e.store.discard_value(Value::List(list));
+        }
 
         // The change is counted once, as the pop.
         e.store.changed(Classes::LIST, self.to_end.pushed(), self.to, 0);
@@ -99,7 +101,9 @@ impl<'a> Move<'a> {
             elements.reverse();
         }
         e.out.array(count);
-        elements.iter().for_each(|element| e.out.bulk(element));
+        for element in &elements {
+            e.out.bulk(element);
+        }
         Ok(true)
     }
 

@@ -63,7 +63,10 @@ impl Oversight {
             }
             ("migrateslots", Task::Add(_)) => self.targets[who] = Some(last.clone()),
             // One of two commands with the same goal has finished or withdrawn, so anything may follow.
-            ("intent", _) if ["staying", "left"].contains(&last.as_str()) => (0..2).for_each(|who| self.end(who)),
+            ("intent", _) if ["staying", "left"].contains(&last.as_str()) => {
+                self.end(0);
+                self.end(1);
+            }
             _ => {}
         }
     }

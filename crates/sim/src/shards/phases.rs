@@ -168,7 +168,9 @@ fn finish_errands(world: &mut World) -> Result<(), Violation> {
             return Err(Violation { at: world.time(), what: format!("the verdict still says: {cure}") });
         }
 
-        world.colleagues.iter_mut().for_each(|all| all.follow(&cure));
+        if let Some(colleagues) = &mut world.colleagues {
+            colleagues.follow(&cure);
+        }
         wait(world, ERRANDS_MS, is_busy)?;
         if cure.contains("stop its servers") {
             stop_outsiders(world);
