@@ -12,6 +12,7 @@
 
 pub(crate) mod api;
 pub(crate) mod group_commit;
+mod leftovers;
 mod progress;
 mod retention;
 mod rewrites;
@@ -26,6 +27,7 @@ use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
 use api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
+use leftovers::Leftovers;
 use persist::SinkError;
 use persist::disk::Handle;
 use progress::Progress;
@@ -57,15 +59,6 @@ enum State {
     On,
 }
 
-/// The state of files that a member needs only until it has caught up.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Leftover {
-    #[default]
-    Absent,
-    Needed,
-    Outdated,
-}
-
 /// The append-only file of a running server.
 #[derive(Debug, Default)]
 pub struct Aof {
@@ -86,10 +79,7 @@ pub struct Aof {
     jobs: Jobs,
     /// The synced offset of the listed files, while they fail only for lack of space.
     full_at: Option<u64>,
-    /// The stored [`Doubt`](crate::Doubt).
-    doubt: Leftover,
-    /// The cut files beyond the newest few.
-    old_cuts: Leftover,
+    leftovers: Leftovers,
     /// The replication offset of the data in the listed base.
     base_offset: u64,
     /// A load is using the directory, so no job may start.
@@ -128,8 +118,7 @@ impl Aof {
         self.base_offset = base_offset;
         self.stats.base_bytes = base_bytes;
         self.needs_cleanup = true;
-        self.doubt = if opened.doubt.is_none() { Leftover::Absent } else { Leftover::Needed };
-        self.old_cuts = if opened.has_old_cuts { Leftover::Needed } else { Leftover::Absent };
+        self.leftovers = Leftovers::new(!opened.doubt.is_none(), opened.has_old_cuts);
 
         // The load has synced the files.
         self.gaps = node.gaps();
@@ -161,8 +150,7 @@ impl Aof {
     /// The data of that load is not used, so the files wait for a new base. `error` is what the load has failed with.
     pub fn abandon_files(&mut self, error: Option<AofError>) {
         self.is_lent = false;
-        // The load may have stored a doubt.
-        self.doubt = Leftover::Needed;
+        self.leftovers.assume_doubt();
         if let Some(error) = error.filter(AofError::loses_data) {
             self.fail(error);
         }
@@ -385,16 +373,12 @@ impl Aof {
     /// The files lack nothing that the server has acknowledged, so a stored [`Doubt`](crate::Doubt) is removed.
     #[inline]
     pub fn end_doubt(&mut self) {
-        if self.doubt == Leftover::Needed {
-            self.doubt = Leftover::Outdated;
-        }
+        self.leftovers.outdate_doubt();
     }
 
     /// The server has all that its commit quorum has committed, so only the newest few cut files stay.
     pub fn remove_old_cuts(&mut self) {
-        if self.old_cuts == Leftover::Needed {
-            self.old_cuts = Leftover::Outdated;
-        }
+        self.leftovers.outdate_old_cuts();
     }
 
     /// Whether a job's error makes the current files unusable. A failed sync does, because the kernel may have dropped the pages.
@@ -584,13 +568,8 @@ impl Aof {
         if self.state != State::On {
             return None;
         }
-        if self.doubt == Leftover::Outdated {
-            self.doubt = Leftover::Absent;
-            return Some(Work::EndDoubt);
-        }
-        if self.old_cuts == Leftover::Outdated {
-            self.old_cuts = Leftover::Absent;
-            return Some(Work::RemoveOldCuts);
+        if let Some(work) = self.leftovers.take_job() {
+            return Some(work);
         }
 
         if context.now_ms >= self.next_verify_ms {
