@@ -7,6 +7,7 @@ mod figure;
 mod floor;
 mod group;
 mod haproxy;
+mod journal;
 mod load;
 mod process;
 mod relay;
@@ -23,6 +24,7 @@ mod zipf;
 use anyhow::{Context, Result};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use figure::Figure;
+use journal::Journal;
 use runs::Plan;
 use server::Product;
 use std::ffi::OsString;
@@ -143,6 +145,9 @@ enum Run {
         /// Run all groups at once, and cut each case into so many turns. This compares builds on a noisy machine
         #[arg(long)]
         turns: Option<std::num::NonZeroU8>,
+        /// Put the data on an ext4 with a journal, on a loop device; needs root
+        #[arg(long)]
+        journal: bool,
     },
     /// The group of `rekindle init` far below full load, beside peers with `appendfsync everysec`
     Everyday {
@@ -151,6 +156,9 @@ enum Run {
         /// Only the case with this name, such as "600 SET"; may be given several times
         #[arg(long)]
         only: Vec<String>,
+        /// Put the data on an ext4 with a journal, on a loop device; needs root
+        #[arg(long)]
+        journal: bool,
     },
     /// CPU per write and at rest with three shards from `rekindle init`, beside one group and the peers' clusters
     Shards(Common),
@@ -346,8 +354,16 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
-        Run::Production { common, only, turns } => runs::production::run(&plan(common)?, &only, turns),
-        Run::Everyday { common, only } => runs::everyday::run(&plan(common)?, &only),
+        Run::Production { common, only, turns, journal } => {
+            let plan = plan(common)?;
+            let _journal = journal.then(Journal::mount).transpose()?;
+            runs::production::run(&plan, &only, turns)
+        }
+        Run::Everyday { common, only, journal } => {
+            let plan = plan(common)?;
+            let _journal = journal.then(Journal::mount).transpose()?;
+            runs::everyday::run(&plan, &only)
+        }
         Run::Shards(common) => runs::shards::run(&plan(common)?),
         Run::Recovery { common, selection } => runs::recovery::run(&plan(common)?, &selection),
         Run::BigWrites(common) => runs::big_writes::run(&plan(common)?),

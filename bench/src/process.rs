@@ -13,11 +13,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// What has to be removed. It is locked while something is added, so that nothing new appears during [`abort`].
-static OWNED: Mutex<Owned> = Mutex::new(Owned { processes: Vec::new(), folders: Vec::new() });
+static OWNED: Mutex<Owned> = Mutex::new(Owned { processes: Vec::new(), folders: Vec::new(), mount: None });
 
 struct Owned {
     processes: Vec<u32>,
     folders: Vec<PathBuf>,
+    /// The file system that gets the new folders.
+    mount: Option<PathBuf>,
 }
 
 fn owned() -> MutexGuard<'static, Owned> {
@@ -30,6 +32,9 @@ pub fn abort(reason: &str, status: i32) -> ! {
     let owned = owned();
     // The children include tools that were run to their end in one call, and so are not on the list.
     owned.processes.iter().copied().chain(children(std::process::id())).for_each(kill_with_descendants);
+    if let Some(place) = &owned.mount {
+        unmount(place);
+    }
     owned.folders.iter().for_each(|folder| remove(folder));
     // `eprintln!` would panic on a closed pipe, and the process would stay.
     writeln!(std::io::stderr(), "bench: {reason}").ok();
@@ -67,6 +72,30 @@ fn remove(folder: &Path) {
     }
 }
 
+fn unmount(place: &Path) {
+    // A process that was killed a moment ago may still have files open. The loop device goes with the last of them.
+    Command::new("umount").arg("--lazy").arg(place).output().ok();
+}
+
+/// The place of a file system that gets all new temporary folders; dropping it unmounts that.
+#[derive(Debug)]
+pub struct Mount(PathBuf);
+
+impl Mount {
+    /// Takes the place before the file system is mounted there, so that an interrupt cannot leave it behind.
+    pub fn own(place: PathBuf) -> Mount {
+        owned().mount = Some(place.clone());
+        Mount(place)
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        unmount(&self.0);
+        owned().mount = None;
+    }
+}
+
 /// A temporary folder; dropping it removes it.
 #[derive(Debug)]
 pub struct Folder(PathBuf);
@@ -75,7 +104,8 @@ impl Folder {
     /// Creates an empty one.
     pub fn new() -> Result<Folder> {
         let mut owned = owned();
-        let path = tempfile::Builder::new().prefix("rekindle-bench-").tempdir()?.keep();
+        let parent = owned.mount.clone().unwrap_or_else(std::env::temp_dir);
+        let path = tempfile::Builder::new().prefix("rekindle-bench-").tempdir_in(parent)?.keep();
         owned.folders.push(path.clone());
         Ok(Folder(path))
     }

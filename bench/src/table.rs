@@ -11,6 +11,14 @@ pub fn median(values: &[f64]) -> f64 {
     if n == 0 { f64::NAN } else { (sorted[(n - 1) / 2] + sorted[n / 2]) / 2.0 }
 }
 
+/// The least value that this share of all values does not exceed. NaN if there is none.
+pub fn percentile(values: &[f64], share: f64) -> f64 {
+    let mut sorted = values.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    let rank = (sorted.len() as f64 * share).ceil() as usize;
+    sorted.get(rank.saturating_sub(1)).copied().unwrap_or(f64::NAN)
+}
+
 /// How far the rounds lie apart, as a share of the median.
 pub fn spread(values: &[f64]) -> f64 {
     let least = values.iter().copied().fold(f64::INFINITY, f64::min);
@@ -73,6 +81,7 @@ mod tests {
         assert_eq!(median(&[3.0, 1.0, 2.0]), 2.0);
         assert_eq!(median(&[4.0, 1.0]), 2.5);
         assert!(median(&[]).is_nan());
+        assert_eq!(percentile(&[4.0, 1.0, 3.0, 2.0], 0.75), 3.0);
         assert_eq!(spread(&[1.0, 2.0, 3.0]), 1.0);
         assert_eq!(ratio(&[2.0, 9.0, 8.0], &[1.0, 3.0, 4.0]), 2.0);
     }

@@ -6,12 +6,13 @@
 use super::init::{Client, Folders, Running, start_ours};
 use super::production::start_peer;
 use super::results::Results;
+use super::waits::Waits;
 use super::{Plan, note};
 use crate::figure::Better::Less;
 use crate::figure::Figure;
 use crate::resp;
 use crate::server::Helper;
-use crate::table::median;
+use crate::table::{median, percentile};
 use anyhow::{Context, Result, anyhow, ensure};
 use std::fs;
 use std::time::{Duration, Instant};
@@ -21,6 +22,11 @@ const KEYS: u32 = 100_000;
 const CLIENTS: usize = 12;
 /// How long a case runs, unless it is to be quick.
 const CASE_MS: u64 = 4000;
+const SYNC_DELAY: Duration = Duration::from_millis(1);
+/// A new primary opens further links ten seconds after its election.
+const SETTLING_TIME: Duration = Duration::from_secs(15);
+/// One period of the heartbeats.
+const IDLE_TIME: Duration = Duration::from_secs(10);
 const JOBS: u64 = 120;
 const VALUE: &[u8] = &[b'v'; 64];
 const SCRIPT: &str = "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2])}";
@@ -38,6 +44,8 @@ const fn flow(per_second: f64, words: &'static str) -> Flow {
 
 const WRITES: Flow = flow(600.0, "SET KEY VALUE");
 const RELAYED: &str = "1,500 relayed GET beside 600 SET";
+const ONLY_WRITES: &str = "600 SET";
+const IDLE: &str = "idle";
 const BULLMQ: &str = "a BullMQ job, from add to its end";
 /// The latency of a case is that of its first flow.
 const CASES: &[(&str, &[Flow])] = &[
@@ -47,7 +55,7 @@ const CASES: &[(&str, &[Flow])] = &[
     ("1,500 MGET beside 600 SET", &[flow(1500.0, "MGET KEY KEY KEY KEY"), WRITES]),
     (RELAYED, &[flow(1500.0, "GET KEY"), WRITES]),
     ("600 PUBLISH", &[flow(600.0, "PUBLISH channel VALUE")]),
-    ("600 SET", &[WRITES]),
+    (ONLY_WRITES, &[WRITES]),
 ];
 
 /// What the processes of a group have used so far.
@@ -86,7 +94,7 @@ impl<'a> Trial<'a> {
         }
         let sha = client.ask_args(&["SCRIPT", "LOAD", SCRIPT])?;
 
-        folders.syncs.delay(Duration::from_millis(1))?;
+        folders.syncs.delay(SYNC_DELAY)?;
         Ok(Self { plan, product, group, folders, sha })
     }
 
@@ -164,6 +172,33 @@ impl<'a> Trial<'a> {
         if flows[0].words.contains("VALUE") {
             add("syncs", (after.syncs - before.syncs) / requests);
         }
+
+        if name == ONLY_WRITES {
+            add("p95 ms", percentile(&times.concat(), 0.95));
+            if self.group.proxy.is_none() {
+                self.split_writes(&times.concat(), results)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares these times of writes with the floor, and says what their median waits for.
+    fn split_writes(&self, times: &[f64], results: &mut Results) -> Result<()> {
+        let waits = Waits::measure(&self.folders, &self.group, SYNC_DELAY)?;
+        let floor_ms = waits.floor_ms();
+
+        for (unit, value) in [
+            ("the request, ms", waits.request_ms),
+            ("a sync, ms", waits.sync_ms),
+            ("a round trip between servers, ms", waits.round_trip_ms),
+            ("those three: the floor, ms", floor_ms),
+            ("what a lone write takes beyond that, ms", waits.lone_write_ms - floor_ms),
+            ("the wait for earlier writes, ms", median(times) - waits.lone_write_ms),
+            ("p50 / floor", median(times) / floor_ms),
+            ("p95 / floor", percentile(times, 0.95) / floor_ms),
+        ] {
+            results.add("the waits of 600 SET", unit, Less, self.product, value);
+        }
         Ok(())
     }
 
@@ -211,18 +246,47 @@ fn measure(plan: &Plan, product: usize, is_wanted: impl Fn(&str) -> bool, result
     if is_wanted(BULLMQ) { trial.measure_jobs(results) } else { Ok(()) }
 }
 
+/// Idle groups hardly disturb each other, so they run at the same time, and a slow spell of the machine hits all.
+fn measure_idle(plan: &Plan, results: &mut Results) -> Result<()> {
+    let trials = (0..plan.products.len()).map(|product| Trial::start(plan, product)).collect::<Result<Vec<_>>>()?;
+    let usages = || trials.iter().map(Trial::usage).collect::<Result<Vec<_>>>();
+    std::thread::sleep(SETTLING_TIME);
+
+    for _ in 0..plan.rounds {
+        let began = Instant::now();
+        let before = usages()?;
+        std::thread::sleep(IDLE_TIME);
+        let after = usages()?;
+        let seconds = began.elapsed().as_secs_f64();
+
+        for (product, (before, after)) in before.iter().zip(&after).enumerate() {
+            let mut add = |unit: &str, value: f64| results.add(IDLE, unit, Less, product, value / seconds);
+            add("% of a core", (after.cpu_ns - before.cpu_ns) / 1e7);
+            add("wake-ups a second", after.wake_ups - before.wake_ups);
+            add("syncs a second", after.syncs - before.syncs);
+        }
+    }
+    Ok(())
+}
+
 /// Measures the cases with these names, or all, and prints them.
 pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
-    let names: Vec<&str> = CASES.iter().map(|(name, _)| *name).chain([BULLMQ]).collect();
+    let names: Vec<&str> = CASES.iter().map(|(name, _)| *name).chain([IDLE, BULLMQ]).collect();
     ensure!(only.iter().all(|name| names.contains(&name.as_str())), "the cases are {names:?}");
     let is_wanted = |name: &str| only.is_empty() || only.iter().any(|own| own == name);
 
     let mut results = Results::new(plan);
-    for round in 0..plan.rounds {
+    let has_load = names.iter().any(|name| *name != IDLE && is_wanted(name));
+    for round in (0..plan.rounds).filter(|_| has_load) {
         note(&format!("everyday, round {} of {}", round + 1, plan.rounds));
         for product in plan.order(round) {
             measure(plan, product, is_wanted, &mut results).context(plan.products[product].name.clone())?;
         }
+    }
+
+    if is_wanted(IDLE) {
+        note("everyday, idle");
+        measure_idle(plan, &mut results)?;
     }
     Ok(results.print(plan, "Requests a second in the group of rekindle init; the peers have appendfsync everysec"))
 }

@@ -34,6 +34,7 @@ pub mod threads;
 pub mod throughput;
 pub mod tls;
 pub mod users;
+mod waits;
 
 use crate::load::{Load, Outcome};
 use crate::server::{Product, Server, cpu};
