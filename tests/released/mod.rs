@@ -6,6 +6,7 @@ mod archives;
 mod init;
 mod names;
 mod notes;
+mod padding;
 mod record;
 
 use crate::support::client::texts;

@@ -1,13 +1,15 @@
 /* Preloaded into a server, this injects disk faults and records what a power loss would keep.
  *
  * Faults are switched on by files in the directory $FAULTS. The record goes there too: `len.INODE` has the size of a file at its last
- * sync, `syncs` has a byte for each sync, and `names` links to a directory of hard links that mirrors appendonlydir at its last sync. */
+ * sync without any padding, `syncs` has a byte for each sync, and
+ * `names` links to a directory of hard links that mirrors appendonlydir at its last sync. */
 #define _GNU_SOURCE
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/filter.h>
 #include <linux/seccomp.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -98,7 +100,19 @@ ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
     if (on("read-only")) return fail(EROFS);
     if (on("io-error")) return fail(EIO);
     if (on("full") && (len /= 2) < 8) return fail(ENOSPC);
+    if (len > 8192 && len < 65536 && on("kill-in-write")) {
+        /* The kernel looks for a kill between two pages. */
+        syscall(SYS_pwrite64, fd, bytes, 8192 - at % 4096, at);
+        kill(getpid(), SIGKILL);
+    }
     return syscall(SYS_pwrite64, fd, bytes, len, at);
+}
+
+/* A later append replaces the padding, so it must not count as synced. */
+static off_t without_padding(int fd, off_t size) {
+    char line[36] = "";
+    if (size < 35 || pread(fd, line, 35, size - 35) != 35 || strncmp(line, "#END:", 5) != 0) return size;
+    return strtoll(line + 5, NULL, 10);
 }
 
 static int is_voter_file(int fd) {
@@ -112,6 +126,7 @@ int fdatasync(int fd) {
     struct stat before;
     char name[64];
     fstat(fd, &before);
+    before.st_size = without_padding(fd, before.st_size);
     dawdle();
     hang_while("hang");
     if (on("hang-voter-file") && is_voter_file(fd)) hang_while("hang-voter-file");

@@ -124,7 +124,7 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
     if aof::has_preamble(part.file) {
         println!("RDB preamble is OK, proceeding with AOF tail...");
     }
-    let size = part.file.stat().map_err(file_error(part.path))?.len;
+    let size = aof::data_len(part.file).map_err(file_error(part.path))?;
     let line = count_lines(part.file, intact).map_err(file_error(part.path))? + 1;
     println!(
         "AOF analyzed: filename={name}, size={size}, ok_up_to={intact}, ok_up_to_line={line}, diff={}",

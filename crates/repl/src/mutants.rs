@@ -120,6 +120,12 @@ pub enum Mutant {
     AofFeedsBeforeWrite,
     /// Commands after the last mark leave the position as it was.
     AofUnmarkedKeepsPosition,
+    /// A start believes that all is data which lies before the end that the padding states.
+    AofTakesPaddingForData,
+    /// An append follows one that has replaced padding and is not synced.
+    AofOverwritesBeforeSync,
+    /// An append of several pages replaces padding in one write.
+    AofOverwritesUncovered,
     /// A transaction without its end is replayed.
     AofHalfTransaction,
     /// A replica's new incremental file does not select the stream's database.

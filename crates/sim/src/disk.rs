@@ -1,6 +1,7 @@
 //! A [`persist::Disk`] in memory that keeps only what the trait promises.
 //!
 //! A power loss keeps any subset of the unsynced changes to names, and any prefix of a file's unsynced bytes, sometimes followed by zeros.
+//! If those bytes replace synced ones, it keeps any subset of their sectors. A kill can end such a write after any page.
 //! After a failed sync a file never becomes more durable, although later syncs succeed. The disk saves an [`Image`] after each change, so
 //! a test can crash at every point of a run.
 
@@ -13,6 +14,13 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, UNIX_EPOCH};
 
+/// The bytes that the disk stores whole, and those that the kernel writes whole. Both are small, as the appends are.
+const SECTOR_BYTES: usize = 64;
+const PAGE_BYTES: usize = 128;
+/// The padding that suits this disk.
+pub const PADDING: aof::Padding =
+    aof::Padding { line_bytes: SECTOR_BYTES as u64, page_bytes: PAGE_BYTES as u64, step_bytes: 2048 };
+
 /// How the disk misbehaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fault {
@@ -21,6 +29,8 @@ pub enum Fault {
     None,
     /// Writes stop halfway for lack of space.
     Full,
+    /// Only the writes that would grow a file by a step of the padding do so.
+    NearlyFull,
     /// Every change fails.
     ReadOnly,
     /// One change or sync fails with an I/O error, after this many have succeeded.
@@ -33,12 +43,30 @@ struct Inode {
     cached: Arc<Vec<u8>>,
     durable: Arc<Vec<u8>>,
     has_failed_sync: bool,
+    /// A write since the last sync has begun within the durable bytes.
+    is_overwritten: bool,
     modified: u64,
     /// The bytes in which a bit has flipped, each with that bit.
     flips: Vec<(usize, u8)>,
 }
 
 impl Inode {
+    /// The contents after a power loss that has stored the old or the new size, and any of the changed sectors.
+    fn mix_sectors(&self, rng: &mut Rng) -> Vec<u8> {
+        let len = [self.durable.len(), self.cached.len()][rng.below(2) as usize];
+        let mut bytes = self.durable.to_vec();
+        bytes.resize(len, 0);
+
+        for (stored, cached) in bytes.chunks_mut(SECTOR_BYTES).zip(self.cached.chunks(SECTOR_BYTES)) {
+            if rng.below(2) == 0 {
+                let common = stored.len().min(cached.len());
+                stored.fill(0);
+                stored[..common].copy_from_slice(&cached[..common]);
+            }
+        }
+        bytes
+    }
+
     fn flip(&mut self, at: usize, bit: u8) {
         for bytes in [&mut self.cached, &mut self.durable] {
             if let Some(byte) = Arc::make_mut(bytes).get_mut(at) {
@@ -101,7 +129,9 @@ impl Image {
         });
         self.names = self.durable_names.clone();
         for inode in self.inodes.iter_mut().filter(|inode| !Arc::ptr_eq(&inode.cached, &inode.durable)) {
-            if !inode.has_failed_sync && rng.below(3) > 0 {
+            if !inode.has_failed_sync && std::mem::take(&mut inode.is_overwritten) {
+                inode.durable = inode.mix_sectors(rng).into();
+            } else if !inode.has_failed_sync && rng.below(3) > 0 {
                 let common = inode.cached.iter().zip(&*inode.durable).take_while(|(a, b)| a == b).count();
                 let mut kept =
                     inode.cached[..common + rng.below((inode.cached.len() - common + 1) as u64) as usize].to_vec();
@@ -129,7 +159,7 @@ struct State {
 impl State {
     fn change(&mut self, apply: impl FnOnce(&mut Image)) -> io::Result<()> {
         match &mut self.fault {
-            Fault::None | Fault::Full => {}
+            Fault::None | Fault::Full | Fault::NearlyFull => {}
             Fault::ReadOnly => return Err(ErrorKind::ReadOnlyFilesystem.into()),
             Fault::ErrorAfter(0) => {
                 self.fault = Fault::None;
@@ -188,11 +218,13 @@ impl SimDisk {
 
     /// Flips a random bit of a file, and returns its byte.
     pub fn flip_bit(&self, path: &Path, rng: &mut Rng) -> Option<usize> {
+        let data_len = self.open(path, Mode::Read).and_then(|file| aof::data_len(&file)).ok()? as usize;
         let mut state = self.state();
         let inode = state.find(path).ok()?;
         let inode = Some(&mut state.image.inodes[inode]).filter(|inode| !inode.cached.is_empty())?;
         // The first and the last append have rules of their own.
-        let len = inode.cached.len();
+        let spares_padding = data_len < inode.cached.len() && rng.below(4) > 0;
+        let len = if spares_padding { data_len } else { inode.cached.len() };
         let places = [0..len.min(60), len.saturating_sub(60)..len, 0..len][rng.below(3) as usize].clone();
         let (at, bit) = (places.start + rng.below(places.len() as u64) as usize, 1 << rng.below(8));
         inode.flip(at, bit);
@@ -230,6 +262,20 @@ impl SimDisk {
 struct SimFile(SimDisk, usize);
 
 impl SimFile {
+    fn write_whole(&self, bytes: &[u8], at: usize) -> io::Result<()> {
+        let place = at..at + bytes.len();
+        self.0.state().change(|image| {
+            let inode = &mut image.inodes[self.1];
+            inode.is_overwritten |= at < inode.durable.len();
+            inode.flips.retain(|(flipped, _)| !place.contains(flipped));
+            inode.modified = image.changes;
+
+            let cached = Arc::make_mut(&mut inode.cached);
+            cached.resize(cached.len().max(place.end), 0);
+            cached[place].copy_from_slice(bytes);
+        })
+    }
+
     fn edit(&self, edit: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         self.0.state().change(|image| {
             edit(Arc::make_mut(&mut image.inodes[self.1].cached));
@@ -244,11 +290,21 @@ impl File for SimFile {
     }
 
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        let (at, len) = (at as usize, if self.space()? == 0 { bytes.len() / 2 } else { bytes.len() });
-        self.edit(|cached| {
-            cached.resize(cached.len().max(at + len), 0);
-            cached[at..at + len].copy_from_slice(&bytes[..len]);
-        })?;
+        let at = at as usize;
+        let file_len = self.stat()?.len as usize;
+        let is_large = at + bytes.len() >= file_len + PADDING.step_bytes as usize / 2;
+        let fault = self.0.state().fault;
+        let lacks_space = fault == Fault::Full || fault == Fault::NearlyFull && is_large;
+        let len = if lacks_space { bytes.len() / 2 } else { bytes.len() };
+
+        let mut done = 0;
+        // Where a file grows, a power loss leaves the same prefixes as a kill would.
+        while at + done < file_len && (at + done + 1).next_multiple_of(PAGE_BYTES) < at + len {
+            let next = (at + done + 1).next_multiple_of(PAGE_BYTES) - at;
+            self.write_whole(&bytes[done..next], at + done)?;
+            done = next;
+        }
+        self.write_whole(&bytes[done..len], at + done)?;
         if len < bytes.len() { Err(ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
@@ -265,6 +321,7 @@ impl File for SimFile {
             let inode = &mut image.inodes[self.1];
             if !inode.has_failed_sync {
                 inode.durable = inode.cached.clone();
+                inode.is_overwritten = false;
             }
         });
         state.image.inodes[self.1].has_failed_sync |= result.is_err();

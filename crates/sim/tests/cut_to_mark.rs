@@ -10,7 +10,7 @@ use persist::disk::{Cursor, Disk, Mode};
 use repl::mutants::{self, Mutant};
 use repl::{Node, ReplicationId};
 use resp::Args;
-use sim::disk::SimDisk;
+use sim::disk::{Fault, PADDING, SimDisk};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -73,6 +73,7 @@ struct Voter {
     snapshot: Vec<u8>,
     /// If set, it takes the jobs of the background lane, which then do not run.
     held: Option<Vec<Job>>,
+    now_ms: i64,
 }
 
 impl Voter {
@@ -84,10 +85,40 @@ impl Voter {
         let settings = Settings { enabled: true, fsync: Fsync::Always, timestamps, ..Settings::default() };
         let aof = Aof::resume(opened, settings, &mut node, &Context::default());
         let versions = vec![(START, 0)];
-        let mut voter =
-            Self { disk, directory, node, aof, data: Vec::new(), versions, snapshot: Vec::new(), held: None };
+        let mut voter = Self {
+            disk,
+            directory,
+            node,
+            aof,
+            data: Vec::new(),
+            versions,
+            snapshot: Vec::new(),
+            held: None,
+            now_ms: 0,
+        };
         voter.sync_all();
         voter
+    }
+
+    /// A member of a commit quorum, whose file has padding.
+    fn padded() -> Self {
+        let mut voter = Self::new(false);
+        voter.node.set_elective(true);
+        voter.configure(Fsync::Always);
+        voter.write(1);
+        voter.sync_all();
+
+        assert!(voter.has_padding());
+        voter
+    }
+
+    fn configure(&mut self, fsync: Fsync) {
+        self.aof.configure(Settings { enabled: true, fsync, padding: Some(PADDING), ..Settings::default() });
+    }
+
+    fn has_padding(&self) -> bool {
+        let file = self.disk.open(&self.last_file(), Mode::Read).unwrap();
+        aof::data_len(&file).unwrap() < file.stat().unwrap().len
     }
 
     /// A command, or a transaction of several.
@@ -101,7 +132,8 @@ impl Voter {
 
     fn round(&mut self, expects_writers: bool) {
         let unix_s = self.versions.len() as i64;
-        let context = Context { unix_s, can_snapshot: true, expects_writers, ..Context::default() };
+        let context =
+            Context { now_ms: self.now_ms, unix_s, can_snapshot: true, expects_writers, ..Context::default() };
         self.aof.observe(&mut self.node, &mut Vec::new(), &context);
         self.aof.advance(&mut self.node, &context);
         while let Some(action) = self.aof.poll_action() {
@@ -303,6 +335,150 @@ fn writes_are_synced_while_a_new_base_is_installed_and_survive_a_crash_at_any_st
     for image in images.iter().flat_map(|image| [image; 10]) {
         assert_eq!(voter.offset_after(&image.clone().after_power_loss(&mut rng)).0, voter.node.offset());
     }
+}
+
+/// Whether a start after each power loss keeps its files, with all that was synced.
+fn padded_file_survives_power_losses(seed: u64) -> bool {
+    let mut rng = Rng::new(seed);
+    let mut voter = Voter::padded();
+    voter.disk.take_images();
+
+    for _ in 0..60 {
+        let synced = voter.aof.synced_offset().unwrap();
+        match rng.below(20) {
+            0 => voter.aof.request_rewrite(),
+            // This append is larger than all the padding.
+            1 => (0..20).for_each(|_| voter.write(9)),
+            // The check of the files then comes between an append and its sync.
+            2..6 => voter.now_ms += 1000,
+            _ => {}
+        }
+        voter.write(1 + rng.below(6));
+
+        let was_padded = voter.has_padding();
+        voter.round(rng.below(4) == 0);
+        for image in voter.disk.take_images().into_iter().filter(|_| was_padded) {
+            let (Some((offset, data)), _) = start(&image.after_power_loss(&mut rng)) else { return false };
+            let (_, len) = voter.versions.iter().find(|(at, _)| *at == offset).unwrap();
+            if offset < synced || data != voter.data[..*len] {
+                return false;
+            }
+        }
+    }
+    true
+}
+
+#[test]
+fn a_hole_in_an_unsynced_append_is_a_torn_end_and_no_damage() {
+    for seed in 0..20 {
+        assert!(padded_file_survives_power_losses(seed), "seed {seed}");
+    }
+    assert!(!mutants::with(Mutant::AofOverwritesBeforeSync, || (0..20).all(padded_file_survives_power_losses)));
+}
+
+/// Whether a reader that knows no padding, as Redis, gets whole writes after a kill at any moment.
+fn any_reader_survives_kills() -> bool {
+    let mut voter = Voter::padded();
+    voter.disk.take_images();
+
+    for commands in (0..150).map(|number| 1 + number % 7) {
+        let synced = voter.data.len();
+        voter.write(commands);
+        voter.sync_all();
+
+        for disk in voter.disk.take_images().into_iter().map(|image| image.after_kill()) {
+            assert!(recover(&disk.image().resume()).1.len() >= synced);
+
+            // A further comment hides the end line.
+            let file = disk.open(&voter.last_file(), Mode::Write).unwrap();
+            file.write_at(b"#\n", file.stat().unwrap().len).unwrap();
+            let mut data = Data::default();
+            let scan = aof::read_file(&file, &voter.last_file(), &mut data, &mut Default::default());
+            if scan.is_err() || ![&voter.data[..synced], &voter.data].contains(&&data.0[..]) {
+                return false;
+            }
+        }
+    }
+    true
+}
+
+#[test]
+fn a_kill_after_any_page_leaves_no_padding_inside_a_command() {
+    assert!(any_reader_survives_kills());
+    assert!(!mutants::with(Mutant::AofOverwritesUncovered, any_reader_survives_kills));
+}
+
+#[test]
+fn a_lost_write_of_any_sector_changes_no_data_or_leaves_a_doubt() {
+    let mut voter = Voter::padded();
+    let path = voter.last_file();
+    let mut doubts = 0;
+
+    for commands in (0..20).map(|number| 1 + number % 3) {
+        let old = read(&voter.disk, &path);
+        voter.write(commands);
+        voter.sync_all();
+
+        let sector_bytes = PADDING.line_bytes as usize;
+        for (number, sector) in old.chunks(sector_bytes).enumerate() {
+            let disk = voter.disk.image().after_kill();
+            disk.open(&path, Mode::Write).unwrap().write_at(sector, (number * sector_bytes) as u64).unwrap();
+            let (offset, opened) = voter.offset_after(&disk);
+            assert!(offset == voter.node.offset() || opened.doubt == Doubt::END, "sector {number}");
+            doubts += u32::from(!opened.doubt.is_none());
+        }
+    }
+    assert!(doubts >= 20);
+}
+
+/// Whether a power loss keeps all that counts as synced, after an error at any step of an append or its sync.
+fn synced_offset_survives_errors() -> bool {
+    (0..8).all(|step| {
+        let mut voter = Voter::padded();
+        voter.disk.set_fault(Fault::ErrorAfter(step));
+
+        (0..6).all(|_| {
+            voter.write(2);
+            voter.round(false);
+            let crashed = voter.disk.image().after_power_loss(&mut Rng::new(step));
+            voter.aof.synced_offset().is_none_or(|synced| voter.offset_after(&crashed).0 >= synced)
+        })
+    })
+}
+
+#[test]
+fn nothing_counts_as_synced_past_a_failed_sync_of_a_padded_file() {
+    assert!(synced_offset_survives_errors());
+    assert!(!mutants::with(Mutant::AofRetriesSync, synced_offset_survives_errors));
+}
+
+#[test]
+fn a_disk_without_room_for_padding_takes_writes_and_gets_it_later() {
+    let mut voter = Voter::padded();
+    for (fault, has_padding) in [(Fault::NearlyFull, false), (Fault::None, true)] {
+        voter.disk.set_fault(fault);
+        for _ in 0..60 {
+            voter.write(1);
+            voter.sync_all();
+        }
+
+        assert_eq!(voter.has_padding(), has_padding);
+        let (offset, opened) = voter.offset_after(&voter.disk.image().after_power_loss(&mut Rng::new(1)));
+        assert_eq!((offset, opened.doubt), (voter.node.offset(), Doubt::default()));
+    }
+}
+
+#[test]
+fn each_append_is_synced_until_a_lazier_policy_has_removed_the_padding() {
+    let mut voter = Voter::padded();
+    voter.configure(Fsync::No);
+    voter.write(1);
+    voter.sync_all();
+    assert!(!voter.has_padding());
+
+    voter.write(1);
+    voter.round(false);
+    assert!(voter.aof.synced_offset() < Some(voter.node.offset()));
 }
 
 fn roll_back(disk: &SimDisk, forks: Forks) -> Result<Opened, aof::AofError> {

@@ -16,6 +16,7 @@ mod last_resorts;
 pub mod listeners;
 mod messages;
 mod narrow_links;
+mod padding;
 mod recoveries;
 mod replies;
 mod rewrites;

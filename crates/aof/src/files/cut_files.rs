@@ -2,14 +2,16 @@
 
 use crate::files::directory::Directory;
 use crate::format::error::{AofError, Operation};
-use persist::disk::{Appender, Cursor, Disk, Mode, found, parent};
+use crate::format::padding::data_len;
+use persist::disk::{Appender, Cursor, Disk, Handle, Mode, found, parent};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 
 /// How many of these files a member keeps once it has caught up with its group.
 const KEPT_MAX: usize = 3;
 
-/// Durably saves these parts beside the file at `path`. Returns the new file and its size.
-pub(crate) fn save(disk: &dyn Disk, path: &Path, parts: Vec<Cursor>) -> Result<(PathBuf, u64), AofError> {
+/// Durably saves the data of these files, each from a byte on, beside the file at `path`. Returns the new file and its size.
+pub(crate) fn save(disk: &dyn Disk, path: &Path, parts: Vec<(Handle, u64)>) -> Result<(PathBuf, u64), AofError> {
     let mut names =
         (last_number(disk, path) + 1..).map(|number| PathBuf::from(format!("{}.cut-{number}", path.display())));
     let copy = names.find(|name| disk.stat(name).is_err()).expect("a directory is finite");
@@ -17,7 +19,9 @@ pub(crate) fn save(disk: &dyn Disk, path: &Path, parts: Vec<Cursor>) -> Result<(
     let write = || {
         let mut target = Appender::new(disk.open(&copy, Mode::CreatePrivate)?, false);
         let mut bytes = 0;
-        for mut part in parts {
+        for (file, from) in parts {
+            let len = data_len(&file)?.saturating_sub(from);
+            let mut part = Cursor::at(file, from).take(len);
             bytes += std::io::copy(&mut part, &mut target)?;
         }
 

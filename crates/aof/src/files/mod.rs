@@ -5,4 +5,5 @@ pub(crate) mod directory;
 pub(crate) mod doubt_file;
 pub(crate) mod increment;
 pub(crate) mod location;
+pub(crate) mod room;
 pub(crate) mod scrub;

@@ -3,6 +3,7 @@
 use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, ManifestFault, Refusal};
 use crate::format::manifest::Manifest;
+use crate::format::padding::Padding;
 use crate::format::reader::{End, Preamble, Replay, Scan, read_file};
 use crate::format::record::{self, Checksum, Record};
 use crate::format::stream_index::StreamIndex;
@@ -89,6 +90,14 @@ fn with_valid_marks(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
+/// Adds padding whose end line states some length within the bytes, or just beyond them.
+fn with_padding(bytes: &[u8]) -> Vec<u8> {
+    let len = bytes.len() as u64;
+    let stated = u64::from(record::crc32c(bytes)) % (len + 8);
+    let layout = Padding { line_bytes: 64, ..Padding::STANDARD };
+    [bytes, &layout.lines(len..(len + 128).next_multiple_of(64), stated)].concat()
+}
+
 /// Reads `data` in every format of this crate.
 ///
 /// # Panics
@@ -104,7 +113,8 @@ pub fn fuzz_aof(data: &[u8]) {
     }
     let doubt = Doubt::from_file(data);
     assert!(doubt == Doubt::END || doubt.to_file().as_bytes() == data);
-    for bytes in [data, &with_valid_marks(data)] {
+    let marked = with_valid_marks(data);
+    for bytes in [data, &marked, &with_padding(&marked)] {
         let last = crate::format::marks::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");
         assert!(last.is_none_or(|last| bytes[..last.end as usize].ends_with(b"\r\n")));
         let (intact, commands) = match read_bytes(bytes) {

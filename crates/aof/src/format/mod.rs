@@ -6,6 +6,7 @@ pub(crate) mod error;
 pub mod fuzz;
 pub(crate) mod manifest;
 pub(crate) mod marks;
+pub(crate) mod padding;
 pub(crate) mod reader;
 pub(crate) mod record;
 pub(crate) mod stream_index;

@@ -4,6 +4,7 @@
 //! passes on the first command, so the caller never sees half a transaction. The buffer grows only with bytes that are in the file.
 
 use crate::format::error::{AofError, Damage, Operation, Refusal};
+use crate::format::padding::data_len;
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
 use crate::format::stream_index::{STRETCH_BYTES, StreamIndex};
 use persist::RdbError;
@@ -152,7 +153,7 @@ pub fn has_preamble(file: &Handle) -> bool {
     file.read_exact_at(&mut magic, 0).is_ok() && starts.iter().any(|start| magic.starts_with(start))
 }
 
-/// Replays a file and records in `stream_index` where it holds the replication stream.
+/// Replays a file up to its padding, and records in `stream_index` where it holds the replication stream.
 ///
 /// # Errors
 /// If the file is unreadable, or damaged in any other way than an incomplete end.
@@ -173,7 +174,7 @@ pub fn read_file(
         })?;
     let start = preamble.map_or(0, |preamble| preamble.len);
     let failed = Operation::Read.on(path);
-    let file_len = file.stat().map_err(&failed)?.len;
+    let file_len = data_len(file).map_err(&failed)?;
     let len = len_without_zeros(file, start..file_len).map_err(&failed)?;
     let scan = Scan {
         end: End::Whole,

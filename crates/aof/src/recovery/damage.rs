@@ -12,6 +12,7 @@ use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, Damage, ManifestFault, Operation, is_bad_sector};
 use crate::format::manifest::Manifest;
 use crate::format::marks::last_whole_append;
+use crate::format::padding::data_len;
 use persist::disk::{Handle, Mode};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -137,7 +138,7 @@ fn last_offset(directory: &Directory, names: &[String]) -> (u64, bool) {
     increments.sort_by_key(|name| number(name));
     let (mut offset, mut is_sure) = (None, true);
     for name in increments.into_iter().rev().take(2) {
-        let scan = |file: Handle| Ok((last_whole_append(&file)?, file.stat()?.len));
+        let scan = |file: Handle| Ok((last_whole_append(&file)?, data_len(&file)?));
         match directory.disk().open(&directory.location().dir.join(name), Mode::Read).and_then(scan) {
             Ok((last, len)) => {
                 offset = offset.max(last.map(|last| last.offset));

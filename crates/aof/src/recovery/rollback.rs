@@ -158,9 +158,9 @@ fn prepare(directory: &Directory, place: &Place) -> Result<PathBuf, AofError> {
         write_replacement(directory, &file, place)?;
     }
 
-    let mut parts = vec![Cursor::at(file, place.kept_bytes())];
+    let mut parts = vec![(file, place.kept_bytes())];
     for entry in &increments[1..] {
-        parts.push(Cursor::new(open(directory, entry, Mode::Read)?));
+        parts.push((open(directory, entry, Mode::Read)?, 0));
     }
     Ok(cut_files::save(directory.disk(), &directory.path(&increments[0]), parts)?.0)
 }

@@ -12,13 +12,14 @@ use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, Damage, Operation};
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::marks::{Marks, last_whole_append};
+use crate::format::padding::data_len;
 use crate::format::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
 use crate::format::record::{Position, unexpected};
 use crate::format::stream_index::StreamIndex;
 use crate::recovery::damage::{self, Claim, ClaimedEnd};
 use crate::recovery::rollback::{self, Rollback};
 use persist::SinkError;
-use persist::disk::{Cursor, Disk, Handle, Mode};
+use persist::disk::{Disk, Handle, Mode};
 use repl::mutants::{Mutant, breaks};
 use std::path::{Path, PathBuf};
 
@@ -185,6 +186,10 @@ pub fn recover(
         }
         bytes += scan.intact;
     }
+    if let Some((path, file)) = files.last() {
+        remove_padding(directory.disk(), path, file)?;
+    }
+
     // After `kill -9` the replayed bytes, and the manifest, may exist only in the page cache.
     if !breaks(Mutant::AofRecoveredUnsynced) {
         for (path, file) in &files {
@@ -231,9 +236,26 @@ pub fn recover(
     })
 }
 
+/// The length of a file's data, if padding follows it.
+fn len_before_padding(path: &Path, file: &Handle) -> Result<Option<u64>, AofError> {
+    let len = data_len(file).map_err(Operation::Read.on(path))?;
+    let file_len = file.stat().map_err(Operation::Read.on(path))?.len;
+    Ok((len < file_len).then_some(len))
+}
+
+fn remove_padding(disk: &dyn Disk, path: &Path, file: &Handle) -> Result<(), AofError> {
+    let Some(len) = len_before_padding(path, file)? else { return Ok(()) };
+    let file = disk.open(path, Mode::Write).map_err(Operation::Open.on(path))?;
+    file.truncate(len).map_err(Operation::Write.on(path))
+}
+
 /// Cuts off what an interrupted or damaged append has left after the last mark, and stores that the end is in doubt. `has_start`: the files
 /// before this one prove a position.
 fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: bool) -> Result<Option<Cut>, AofError> {
+    if breaks(Mutant::AofTakesPaddingForData) && len_before_padding(path, file)?.is_some() {
+        return Ok(None);
+    }
+
     let mut marks = Marks::default();
     let verdict = marks.verify(file, path);
     let good_len = marks.end.or(has_start.then_some(0));
@@ -317,7 +339,7 @@ pub fn create(
 /// If the copy cannot be saved, in which case the file is unchanged, or the file cannot be truncated.
 pub fn cut(disk: &dyn Disk, path: &Path, len: u64) -> Result<Cut, AofError> {
     let file = disk.open(path, Mode::Write).map_err(Operation::Open.on(path))?;
-    let (copy, bytes) = cut_files::save(disk, path, vec![Cursor::at(file.clone(), len)])?;
+    let (copy, bytes) = cut_files::save(disk, path, vec![(file.clone(), len)])?;
     file.truncate(len).and_then(|()| file.sync()).map_err(Operation::Write.on(path))?;
     Ok(Cut { path: path.to_owned(), len, bytes, copy, is_to_mark: false })
 }

@@ -1,6 +1,7 @@
 //! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
 
 use crate::files::scrub::Scrub;
+use crate::format::padding::Padding;
 use crate::format::record::Position;
 use crate::jobs::Job;
 use persist::disk::Handle;
@@ -26,6 +27,8 @@ pub struct Settings {
     pub fsync: Fsync,
     /// `no-appendfsync-on-rewrite`.
     pub no_fsync_on_rewrite: bool,
+    /// `aof-padding`. It applies in a commit quorum under [`Fsync::Always`].
+    pub padding: Option<Padding>,
     /// `aof-timestamp-enabled`.
     pub timestamps: bool,
     /// `aof-use-rdb-preamble`.
@@ -57,6 +60,8 @@ pub struct Context {
     pub is_saving: bool,
     /// More writers are about to join the next sync: see [`GroupCommit`](crate::GroupCommit).
     pub expects_writers: bool,
+    /// The files may be closed soon, so they should end with their data.
+    pub is_closing: bool,
     /// Both thresholds of an automatic rewrite are lower by so many percent.
     pub rewrite_lead_percent: u64,
 }

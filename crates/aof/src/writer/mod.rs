@@ -22,6 +22,7 @@ mod scrub_schedule;
 use crate::files::directory::{Keep, NextIncrement, ReceivedFile};
 use crate::files::increment::{Batch, OpenIncrement};
 use crate::format::error::AofError;
+use crate::format::padding::Padding;
 use crate::format::record::Position;
 use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
@@ -210,10 +211,11 @@ impl Aof {
         if !waits_for_group && !self.rewrites.is_preparing() {
             self.append(node, context, false);
         }
+        self.remove_unwanted_padding(node, context);
 
         if self.state != State::Off
             && !self.settings.enabled
-            && (!self.is_healthy() || self.progress.synced() == self.progress.seen())
+            && (!self.is_healthy() || self.progress.synced() == self.progress.seen() && !self.uses_padding())
         {
             self.failure = None;
             self.full_at = None;
@@ -319,7 +321,10 @@ impl Aof {
             Ok(Done::Planned(scrub)) => return self.actions.push_back(Action::Scrub(scrub)),
             _ if running.is_stale => return,
             Ok(Done::Nothing) => return,
-            Ok(Done::Synced) => self.stats.fsyncs += 1,
+            Ok(Done::Synced(padded)) => {
+                self.stats.fsyncs += 1;
+                self.open_increment().end_sync(padded);
+            }
             Ok(Done::Prepared { base, increment }) => self.prepared(base, increment),
             Ok(Done::Adopted { increment }) => self.adopted(increment),
             Ok(Done::Installed { base_bytes, base_offset, cleanup }) => {
@@ -540,7 +545,9 @@ impl Aof {
         }
         let is_due = self.take_due_sync(context);
         if is_due {
-            self.start(self.sync_job(), Lane::Commit, context);
+            let padding = self.wanted_padding(node, context);
+            let sync = self.open_increment().begin_sync(padding);
+            self.start(Work::Sync(sync), Lane::Commit, context);
         }
     }
 
@@ -549,8 +556,40 @@ impl Aof {
         self.actions.push_back(Action::Run(Job { work, lane }));
     }
 
-    fn sync_job(&self) -> Work {
-        Work::Sync(self.increment.as_ref().expect("a complete append-only file has an open incremental file").file())
+    fn open_increment(&mut self) -> &mut OpenIncrement {
+        self.increment.as_mut().expect("a complete append-only file has an open incremental file")
+    }
+
+    #[inline]
+    fn uses_padding(&self) -> bool {
+        self.increment.as_ref().is_some_and(|increment| increment.room().is_in_use())
+    }
+
+    /// Whether the next append ends in its only mark. Padding needs that, since only the mark shows a hole.
+    fn is_append_single(&self, node: &Node) -> bool {
+        self.progress.local().is_empty() && Self::position(node).is_some()
+    }
+
+    /// The padding that the open file should have. Only a member of a commit quorum recovers from a hole by itself.
+    fn wanted_padding(&self, node: &Node, context: &Context) -> Option<Padding> {
+        let syncs_each = self.is_healthy() && self.configured_policy(context) == Fsync::Always;
+        if !syncs_each || !node.is_elective() || !self.is_append_single(node) {
+            return None;
+        }
+
+        let awaits_rewrite = !self.rewrites.is_running() && self.is_rewrite_due(context);
+        let is_closing = context.is_closing || !self.settings.enabled || awaits_rewrite;
+        if is_closing { None } else { self.settings.padding }
+    }
+
+    fn remove_unwanted_padding(&mut self, node: &Node, context: &Context) {
+        if !self.uses_padding() || self.jobs.is_busy(Lane::Commit) || self.wanted_padding(node, context).is_some() {
+            return;
+        }
+        if let Err(error) = self.open_increment().remove_padding() {
+            self.fail(error);
+            self.start_over();
+        }
     }
 
     fn next_directory_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
@@ -594,6 +633,9 @@ impl Aof {
         if self.state != State::On {
             return false;
         }
+        if self.open_increment().room().awaits_sync() {
+            return true;
+        }
 
         let is_due = match self.policy(context) {
             Fsync::Always => true,
@@ -627,6 +669,11 @@ impl Aof {
         }
 
         if self.progress.written() == self.progress.seen() || context.now_ms < self.next_retry_ms {
+            return;
+        }
+
+        let is_single = self.is_append_single(node);
+        if !self.open_increment().room().takes_append(is_single) {
             return;
         }
 
@@ -667,7 +714,12 @@ impl Aof {
         self.increment.is_some() || self.state != State::Off && self.rewrites.is_preparing()
     }
 
+    /// After a change of the options, each append is still synced until the padding is gone.
     fn policy(&self, context: &Context) -> Fsync {
+        if self.uses_padding() { Fsync::Always } else { self.configured_policy(context) }
+    }
+
+    fn configured_policy(&self, context: &Context) -> Fsync {
         let is_suspended = self.settings.no_fsync_on_rewrite && (context.is_saving || self.rewrites.is_running());
         if is_suspended { Fsync::No } else { self.settings.fsync }
     }
@@ -759,13 +811,17 @@ impl Aof {
             self.rewrites.begin_installation();
             return Some(Work::Install(self.kept_history()));
         }
-        if self.rewrites.is_running() || !context.can_snapshot || !self.is_rewrite_due(context) {
+        if self.rewrites.is_running() || !context.can_snapshot || self.uses_padding() || !self.is_rewrite_due(context) {
             return None;
         }
 
         let unsynced_bytes = self.progress.written().offset.saturating_sub(self.progress.synced().offset);
         let syncs_first = self.rewrites.take_early_sync(if self.is_healthy() { unsynced_bytes } else { 0 });
-        Some(if syncs_first { self.sync_job() } else { self.begin_rewrite(node, context) })
+        Some(if syncs_first {
+            Work::Sync(self.open_increment().begin_sync(None))
+        } else {
+            self.begin_rewrite(node, context)
+        })
     }
 
     fn is_rewrite_due(&self, &Context { now_ms, rewrite_lead_percent, .. }: &Context) -> bool {

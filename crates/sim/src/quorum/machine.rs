@@ -210,7 +210,7 @@ impl Machine {
     /// Whether a small file is replaced, and whether that is known to have worked. An I/O error may come after the change.
     pub fn try_write(&self, rng: &mut Rng) -> (bool, bool) {
         match self.disk_fault {
-            disk::Fault::None => (true, true),
+            disk::Fault::None | disk::Fault::NearlyFull => (true, true),
             disk::Fault::Full | disk::Fault::ReadOnly => (false, false),
             disk::Fault::ErrorAfter(_) => [(true, true), (true, false), (false, false)][rng.below(3) as usize],
         }

@@ -6,7 +6,7 @@ use sim::disk;
 use sim::quorum::{Command, DamagedFile, DiskTrial, FaultKind, Loss, Order, Plan, World};
 
 fn plan(servers: usize) -> Plan {
-    Plan { failover_after_ms: 500, resumes_from_files: true, ..Plan::quiet(3, servers, ALWAYS) }
+    Plan { failover_after_ms: 500, resumes_from_files: true, has_padding: true, ..Plan::quiet(3, servers, ALWAYS) }
 }
 
 fn leader(world: &World) -> Option<usize> {
@@ -62,6 +62,20 @@ fn a_voter_that_has_lost_its_end_elects_nobody_with_one_that_lags() -> Verdict {
     stage.restart(1, Loss::Power);
     stage.run_for(2000);
     assert_eq!(stage.finish()?.elections, 0);
+    stage.start(0);
+    expect_whole_group(stage, value)
+}
+
+#[test]
+fn padding_alone_leaves_no_doubt_so_two_voters_elect_after_a_power_loss_of_all() -> Verdict {
+    let mut stage = Stage::new(plan(3))?;
+    let value = stage.write(0, 1)?;
+    stage.run_for(50);
+    (0..3).for_each(|s| stage.kill(s, Loss::Power));
+
+    (1..3).for_each(|s| stage.start(s));
+    stage.expect_soon(|world| leader(world).is_some(), "two voters elect nobody")?;
+    assert_eq!(stage.finish()?.doubts, 0);
     stage.start(0);
     expect_whole_group(stage, value)
 }
@@ -133,7 +147,8 @@ fn a_voter_with_a_damaged_voter_file_and_a_torn_end_finds_its_group() -> Verdict
 #[test]
 fn a_running_member_repairs_each_kind_of_file() -> Verdict {
     for file in [DamagedFile::Increment, DamagedFile::Voter] {
-        let mut stage = Stage::new(plan(3))?;
+        // A bit that flips in the padding harms no data, so no scrub looks there.
+        let mut stage = Stage::new(Plan { has_padding: false, ..plan(3) })?;
         let (value, ids) = (stage.write(0, 1)?, [0, 1, 2].map(|s| id(&stage, s)));
         (0..3).for_each(|s| stage.strike(s, FaultKind::FlippedBit(file), 0));
         stage.run_for(12_000);

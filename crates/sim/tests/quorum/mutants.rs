@@ -54,11 +54,14 @@ const BY_PROCEDURE: &[(Mutant, u64)] = &[
 
 /// The same for the rules about bad disks.
 const BY_BAD_DISK: &[(Mutant, u64)] = &[
-    (Mutant::QuorumServesUncheckedBytes, 1238),
+    (Mutant::QuorumServesUncheckedBytes, 1267),
     (Mutant::QuorumDoubtCountsInFull, 196),
     (Mutant::QuorumFixedTimers, 1),
     (Mutant::QuorumHungDiskCounts, 5),
 ];
+
+/// The same for padded files.
+const BY_PADDING: &[(Mutant, u64)] = &[(Mutant::AofTakesPaddingForData, 71)];
 
 /// The same for the rules about ill machines.
 const BY_ILLNESS: &[(Mutant, u64)] = &[
@@ -362,6 +365,7 @@ fn random_worlds_find_broken_rules() {
 #[test]
 fn worlds_with_a_bad_disk_find_broken_rules() {
     search(BY_BAD_DISK, |seed| Plan::without_procedures(seed).with_bad_disk());
+    search(BY_PADDING, |seed| Plan::without_procedures(seed).with_bad_disk().with_padding());
 }
 
 #[test]

@@ -271,6 +271,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
         aof: aof::Settings {
             enabled: fsync.is_some(),
             fsync: fsync.unwrap_or_default(),
+            padding: plan.has_padding.then_some(crate::disk::PADDING),
             rewrite_percent: if plan.rewrites_by_size { 100 } else { 0 },
             rewrite_min_bytes: 6000,
             backlog_disk_bytes: if plan.resumes_from_files { 1 << 20 } else { 0 },

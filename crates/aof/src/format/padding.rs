@@ -1,0 +1,168 @@
+//! *Padding* is comment lines after the data of the open incremental file. An append that replaces them does not grow
+//! the file, so its sync needs no commit of the file system's journal.
+//!
+//! ```text
+//!   … commands #POS │ ######\n ######\n … ###\n #END:00000000000000009147 3a9d07c4\n
+//!   data            │ padding                   the end line: the length of the data, and a checksum of that text
+//! ```
+//! The *end line* does what the size does for a file without padding. It lies in another page than the data, so a lost
+//! write of the last append leaves padding *before* the end, where it reads as a torn append. It ends in a bare line
+//! feed, which no command does, so no value can pass for it.
+
+use crate::format::record::{crc32c, number};
+use persist::disk::Handle;
+use std::io;
+use std::ops::Range;
+
+const END_PREFIX: &[u8] = b"#END:";
+const END_DIGITS: usize = 20;
+pub(crate) const END_LINE_BYTES: usize = END_PREFIX.len() + END_DIGITS + 10;
+/// No layout has more padding than this.
+const PADDING_BYTES_MAX: u64 = 1 << 20;
+
+/// The start of a command that is longer than any padding. It hides an append until all of that is in the file: Redis
+/// would take the padding after half a value for the rest of it.
+pub(crate) const COVER: &[u8] = b"*1\r\n$4194304\r\n";
+
+/// The layout of padding, in bytes. Each size is a multiple of the one before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Padding {
+    /// A line. It fits a sector, and Redis's limit for a comment.
+    pub line_bytes: u64,
+    /// The kernel ends the write of a killed process only at a multiple of this.
+    pub page_bytes: u64,
+    /// How far the padding reaches beyond the data when it has just been written.
+    pub step_bytes: u64,
+}
+
+impl Padding {
+    /// The layout for real disks.
+    pub const STANDARD: Self = Self { line_bytes: 512, page_bytes: 4096, step_bytes: 256 << 10 };
+
+    /// The contents of this last part of a file whose data has this length.
+    pub(crate) fn lines(self, part: Range<u64>, data_len: u64) -> Vec<u8> {
+        let mut bytes = vec![b'#'; (part.end - part.start) as usize];
+        // A line feed at the very start would be an empty line, which is no comment.
+        let first_end = (part.start + 2).next_multiple_of(self.line_bytes);
+        for end in (first_end..part.end).step_by(self.line_bytes as usize) {
+            bytes[(end - 1 - part.start) as usize] = b'\n';
+        }
+
+        let line_at = bytes.len() - END_LINE_BYTES;
+        bytes[line_at - 1] = b'\n';
+        bytes[line_at..].copy_from_slice(&end_line(data_len));
+        bytes
+    }
+}
+
+pub(crate) fn end_line(data_len: u64) -> [u8; END_LINE_BYTES] {
+    let mut line = [b' '; END_LINE_BYTES];
+    let (text, tail) = line.split_at_mut(END_PREFIX.len() + END_DIGITS);
+    let (prefix, digits) = text.split_at_mut(END_PREFIX.len());
+    prefix.copy_from_slice(END_PREFIX);
+    write_digits::<10>(digits, data_len);
+
+    write_digits::<16>(&mut tail[1..9], crc32c(text).into());
+    tail[9] = b'\n';
+    line
+}
+
+fn write_digits<const BASE: u64>(digits: &mut [u8], mut number: u64) {
+    for digit in digits.iter_mut().rev() {
+        *digit = b"0123456789abcdef"[(number % BASE) as usize];
+        number /= BASE;
+    }
+}
+
+fn parse_end_line(line: &[u8; END_LINE_BYTES]) -> Option<u64> {
+    let digits = &line[END_PREFIX.len()..][..END_DIGITS];
+    let zeros = digits[..END_DIGITS - 1].iter().take_while(|digit| **digit == b'0').count();
+    number(&digits[zeros..]).filter(|len| end_line(*len) == *line)
+}
+
+/// The length of a file without its padding.
+///
+/// # Errors
+/// Those of the disk.
+pub fn data_len(file: &Handle) -> io::Result<u64> {
+    let file_len = file.stat()?.len;
+    let Some(line_at) = file_len.checked_sub(END_LINE_BYTES as u64) else { return Ok(file_len) };
+
+    let mut line = [0; END_LINE_BYTES];
+    file.read_exact_at(&mut line, line_at)?;
+    let is_in_reach = |stated: &u64| *stated <= line_at && line_at - stated <= PADDING_BYTES_MAX;
+    let Some(stated) = parse_end_line(&line).filter(is_in_reach) else { return Ok(file_len) };
+
+    let mut rest = vec![0; (line_at - stated) as usize];
+    file.read_exact_at(&mut rest, stated)?;
+    Ok(stated + unstated_len(&rest) as u64)
+}
+
+/// How much data follows the stated end. A crash can come between an append and the change of the end line.
+fn unstated_len(rest: &[u8]) -> usize {
+    let is_data = |byte: &u8| !matches!(byte, b'#' | b'\n' | 0);
+    let Some(first) = rest.iter().position(is_data) else { return 0 };
+    if rest[first..].starts_with(COVER) {
+        return 0;
+    }
+
+    // The last such byte of a whole append is the CR of its mark.
+    let last = rest.iter().rposition(is_data).unwrap_or(first);
+    rest.len().min(last + 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::fuzz::{file_of, read_bytes};
+    use crate::format::reader::End;
+
+    const SMALL: Padding = Padding { line_bytes: 64, page_bytes: 128, step_bytes: 512 };
+
+    fn set(value: &[u8]) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        resp::encode_command(&mut bytes, [b"SET", &b"k"[..], value].into_iter());
+        bytes
+    }
+
+    #[test]
+    fn padding_is_short_comments_wherever_the_data_ends() {
+        for len in 0..200 {
+            let data = set(&vec![b'#'; len]);
+            let padding = SMALL.lines(data.len() as u64..1024, data.len() as u64);
+            for line in padding.split_inclusive(|byte| *byte == b'\n') {
+                assert!(line.starts_with(b"#") && line.ends_with(b"\n") && line.len() <= 65, "{len}");
+            }
+
+            let (scan, commands) = read_bytes(&[&data[..], &padding].concat()).unwrap();
+            assert_eq!((scan.end, scan.intact, commands.0.len()), (End::Whole, data.len() as u64, 1), "{len}");
+        }
+    }
+
+    #[test]
+    fn no_value_passes_for_padding() {
+        let padding = SMALL.lines(0..128, 0);
+        for value in [&padding[..], &padding[..127], &padding[..126]] {
+            let data = set(value);
+            assert_eq!(data_len(&file_of(&data)).unwrap(), data.len() as u64);
+        }
+    }
+
+    #[test]
+    fn padding_is_not_taken_for_the_rest_of_a_value() {
+        let half = &set(&[b'v'; 100])[..60];
+        let (scan, commands) = read_bytes(&[half, &SMALL.lines(60..1024, 0)].concat()).unwrap();
+        assert_eq!((scan.end, commands.0.len()), (End::Torn, 0));
+    }
+
+    #[test]
+    fn an_end_line_with_a_flipped_bit_states_nothing() {
+        let line = end_line(9147);
+        assert_eq!(parse_end_line(&line), Some(9147));
+        for (at, bit) in (0..END_LINE_BYTES).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
+            let mut damaged = line;
+            damaged[at] ^= 1 << bit;
+            assert_eq!(parse_end_line(&damaged), None);
+        }
+    }
+}
