@@ -12,8 +12,9 @@
 
 /// The longest wait, nanoseconds.
 const WAIT_NS_MAX: u64 = 10_000_000;
-/// The wait ends after an average sync without progress, but not before this time. A reply and the next request need it through a relay.
-const PATIENCE_NS_MIN: u64 = 1_000_000;
+/// The wait ends after an average sync without progress, but not before this time. A reply and the next request need it through a relay,
+/// if the machines are busy.
+const PATIENCE_NS_MIN: u64 = 2_000_000;
 /// After so many average syncs, the wait ends as soon as it has so many writers. One sync less gains little then, and it is better to sync
 /// while the others are answered.
 const LONG_WAIT_SYNCS: u64 = 4;
