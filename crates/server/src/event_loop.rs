@@ -314,7 +314,8 @@ impl EventLoop {
 
     fn run_timers(&mut self) {
         self.engine.end_waits();
-        let is_tick = self.timers.begin_tick(self.engine.steady_ms());
+        let is_in_quorum = self.services.membership.group().is_some();
+        let is_tick = self.timers.begin_tick(self.engine.steady_ms(), is_in_quorum);
         if !is_tick {
             if self.has_effects() || self.has_departures() {
                 self.end_round();

@@ -68,6 +68,19 @@ impl CpuClock {
         }
         Ok(Duration::new(time.tv_sec as u64, time.tv_nsec as u32))
     }
+
+    /// Sleeps until the thread, which is not the caller, has run for this much longer.
+    ///
+    /// # Errors
+    /// If a signal ends the sleep, or the system cannot sleep by such a clock.
+    pub fn sleep(self, time: Duration) -> io::Result<()> {
+        let time = libc::timespec { tv_sec: time.as_secs() as _, tv_nsec: time.subsec_nanos() as _ };
+        // SAFETY: the call only reads the structure, and gets no place for the remaining time.
+        match unsafe { libc::clock_nanosleep(self.0, 0, &raw const time, std::ptr::null_mut()) } {
+            0 => Ok(()),
+            code => Err(io::Error::from_raw_os_error(code)),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -80,6 +93,18 @@ mod tests {
         let goal = clock.read().unwrap() + Duration::from_millis(20);
         while clock.read().unwrap() < goal {}
         assert!(std::thread::spawn(move || clock.read().unwrap()).join().unwrap() >= goal);
+    }
+
+    #[test]
+    fn a_sleep_by_the_clock_of_a_thread_ends_only_when_that_thread_computes() {
+        let clock = CpuClock::of_this_thread().unwrap();
+        let before = clock.read().unwrap();
+        let sleeper = std::thread::spawn(move || clock.sleep(Duration::from_millis(20)).and_then(|()| clock.read()));
+
+        std::thread::sleep(Duration::from_millis(50));
+        while !sleeper.is_finished() && clock.read().unwrap() < before + Duration::from_secs(10) {}
+        assert!(sleeper.is_finished());
+        assert!(sleeper.join().unwrap().unwrap() >= before + Duration::from_millis(20));
     }
 
     #[test]

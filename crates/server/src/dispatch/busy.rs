@@ -5,6 +5,7 @@
 //! ```
 //! The watcher reads the count of rounds and the loop's CPU clock, so a command costs nothing extra. An event loop that waits for a
 //! disk or sleeps uses no processor time, and a frozen process runs no thread. Neither sends a notice.
+//! Beside an idle loop the watcher sleeps by that clock, so it hardly ever wakes.
 
 use super::Context;
 use crate::os::dialer::{self, Age};
@@ -28,6 +29,8 @@ use sys::scheduling::CpuClock;
 const SAMPLE: Duration = Duration::from_millis(BusyNotice::PERIOD_MS / 2);
 /// The loop counts as running in an interval if it has used this much processor time. A wait that polls uses less.
 const RUNNING: Duration = Duration::from_millis(2);
+/// The watcher of an idle loop wakes when that loop has used this much processor time.
+const AWAKE: Duration = Duration::from_millis(5);
 /// The limit for each step of sending a notice, and the time for which an unused connection stays open.
 const STEP: Duration = Duration::from_secs(2);
 /// The maximum length of a reply to a notice or a login.
@@ -88,20 +91,30 @@ struct Detector {
     last: (u64, Duration),
     /// The intervals of this round in which the loop has run, since the last notice.
     busy_intervals: u8,
+    /// The loop has hardly run in the last interval, and no notice is on its way to being due.
+    is_idle: bool,
 }
 
 impl Detector {
     /// Takes a sample. A notice needs two busy intervals in one round, because a round that hangs on a disk has also run before it hung.
     fn sample(&mut self, round: u64, cpu_time: Duration) -> bool {
         let (last_round, last_cpu_time) = std::mem::replace(&mut self.last, (round, cpu_time));
+        let has_run = cpu_time >= last_cpu_time + RUNNING;
+        self.is_idle = !has_run && self.busy_intervals == 0;
+
         if round != last_round {
             self.busy_intervals = 0;
-        } else if cpu_time >= last_cpu_time + RUNNING {
+        } else if has_run {
             self.busy_intervals += 1;
         }
         let is_due = self.busy_intervals == 2;
         self.busy_intervals %= 2;
         is_due
+    }
+
+    /// Begins the next interval at this sample, after a sleep.
+    fn restart(&mut self, round: u64, cpu_time: Duration) {
+        *self = Self { last: (round, cpu_time), ..Self::default() };
     }
 }
 
@@ -109,6 +122,12 @@ fn watch(cpu_clock: CpuClock, deliveries: &Receiver<Delivery>, noticed_ms: &Atom
     let Ok(mut delivery) = deliveries.recv().map(Arc::new) else { return };
     let (mut detector, mut senders) = (Detector::default(), BTreeMap::new());
     loop {
+        if detector.is_idle
+            && let Ok(cpu_time) = cpu_clock.sleep(AWAKE).and_then(|()| cpu_clock.read())
+        {
+            detector.restart(process::rounds(), cpu_time);
+        }
+
         match deliveries.recv_timeout(SAMPLE) {
             Ok(next) => {
                 senders.retain(|voter, _| next.voters.contains(voter));
@@ -230,5 +249,14 @@ mod tests {
         assert_eq!(notices(&[(1, 0), (1, 9), (1, 9), (1, 9), (1, 9)]), 0, "a hung disk");
         assert_eq!(notices(&[(1, 0), (1, 1), (1, 2), (1, 3), (1, 4)]), 0, "a wait that polls");
         assert_eq!(notices(&[(1, 0), (1, 50), (2, 100), (2, 150), (3, 200)]), 0, "many short rounds");
+    }
+
+    #[test]
+    fn the_watcher_sleeps_beside_an_idle_loop_and_not_between_two_busy_intervals() {
+        let mut detector = Detector::default();
+        for (round, cpu_ms, is_idle) in [(1, 1, true), (2, 50, false), (2, 100, false), (2, 100, false)] {
+            detector.sample(round, Duration::from_millis(cpu_ms));
+            assert_eq!(detector.is_idle, is_idle, "{round} {cpu_ms}");
+        }
     }
 }

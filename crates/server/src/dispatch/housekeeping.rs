@@ -16,6 +16,9 @@ use engine::store::defrag::Defragmenter;
 const BUSY_TICK_MS: i64 = 4;
 /// The interval between ticks while memory in use is still above `maxmemory` and there is more to evict, in milliseconds.
 const EVICTION_TICK_MS: i64 = 1;
+/// In a commit quorum a tick may come so much earlier, in milliseconds. The ticks of an idle group then fall into the
+/// rounds of the primary's probes, which come every 90 ms, and need no wake-up of their own.
+const EARLY_TICK_MS: i64 = 15;
 /// The time limit of one expiry cycle in nanoseconds. It is multiplied by `active-expire-effort`.
 const EXPIRE_NS: u64 = 1_000_000;
 /// How many keys are removed between two reads of the clock.
@@ -34,6 +37,8 @@ const TOKENS_PER_TICK: usize = 20_000;
 #[derive(Debug)]
 pub struct Timers {
     next_ms: i64,
+    /// When the last tick began.
+    tick_ms: i64,
     /// When the once-a-second work last ran. `seconds` counts its runs.
     second_ms: i64,
     seconds: u64,
@@ -42,7 +47,7 @@ pub struct Timers {
 impl Timers {
     /// The first tick is due at once.
     pub fn new(now_ms: i64) -> Self {
-        Self { next_ms: 0, second_ms: now_ms, seconds: 0 }
+        Self { next_ms: 0, tick_ms: now_ms, second_ms: now_ms, seconds: 0 }
     }
 
     /// When the next tick is due.
@@ -52,9 +57,11 @@ impl Timers {
 
     /// Begins a tick, if one is due.
     #[inline]
-    pub fn begin_tick(&mut self, now_ms: i64) -> bool {
-        let is_due = now_ms >= self.next_ms;
+    pub fn begin_tick(&mut self, now_ms: i64, is_in_quorum: bool) -> bool {
+        let may_be_early = is_in_quorum && now_ms - self.tick_ms >= Timer::Tick.ms() - EARLY_TICK_MS;
+        let is_due = now_ms >= self.next_ms || may_be_early;
         if is_due {
+            self.tick_ms = now_ms;
             self.next_ms = now_ms + Timer::Tick.ms();
         }
         is_due
@@ -281,6 +288,27 @@ fn close_idle_clients(cx: &mut Context) {
         } else if !may_read_at_relay {
             log!(Verbose, "Closing idle client");
             cx.engine.close(key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ticks_of_a_voter_fall_into_the_rounds_of_its_probes() {
+        for (is_in_quorum, expected) in [(true, 0), (false, 90)] {
+            let mut timers = Timers::new(0);
+            let mut own_rounds = 0;
+            for now_ms in 0..12_000 {
+                let has_probe = now_ms % 90 == 41;
+                if has_probe || now_ms >= timers.next_ms() {
+                    timers.begin_tick(now_ms, is_in_quorum);
+                    own_rounds += i32::from(!has_probe && now_ms >= 3000);
+                }
+            }
+            assert_eq!(own_rounds, expected);
         }
     }
 }
