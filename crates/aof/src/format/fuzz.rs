@@ -3,7 +3,7 @@
 use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, ManifestFault, Refusal};
 use crate::format::manifest::Manifest;
-use crate::format::padding::Padding;
+use crate::format::padding::{Padding, data_len};
 use crate::format::reader::{End, Preamble, Replay, Scan, read_file};
 use crate::format::record::{self, Checksum, Record};
 use crate::format::stream_index::StreamIndex;
@@ -124,7 +124,9 @@ pub fn fuzz_aof(data: &[u8]) {
         };
         let intact = &bytes[..intact as usize];
         // Like Redis, the parser does not look at the two bytes after an argument. Zeros there read as a torn write.
-        if !intact.ends_with(&[0]) {
+        // An end line among the comments becomes the file's own when the part ends there.
+        let has_padding = data_len(&file_of(intact)).expect("the bytes are in memory") < intact.len() as u64;
+        if !intact.ends_with(&[0]) && !has_padding {
             let (scan, again) = read_bytes(intact).expect("the intact part loads");
             assert_eq!(scan.end, End::Whole);
             assert!(commands.is_none_or(|commands| commands == again));
