@@ -130,6 +130,11 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         "AOF analyzed: filename={name}, size={size}, ok_up_to={intact}, ok_up_to_line={line}, diff={}",
         size - intact
     );
+    let padding = part.file.stat().map_err(file_error(part.path))?.len.saturating_sub(size);
+    if padding > 0 && part.is_of_member {
+        println!("{padding} bytes of padding follow, which are no data");
+    }
+
     let goal = match end {
         End::Whole => {
             println!("{} {name} is {}", part.label, if size == 0 { "empty" } else { "valid" });

@@ -62,6 +62,7 @@ fn the_peers_and_the_voter_itself_load_its_padded_file_after_a_kill() {
     }
     let check = Command::new(program()).arg("check-aof").arg(aof_dir(&group.0[2])).output().unwrap();
     assert!(check.status.success(), "{check:?}");
+    assert!(String::from_utf8_lossy(&check.stdout).contains("bytes of padding follow"), "{check:?}");
 
     let voter_file = fs::read_to_string(super::voter_file(&group.0[2])).unwrap();
     group.0[2].restart();
