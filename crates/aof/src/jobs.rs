@@ -58,14 +58,15 @@ impl Job {
             Work::EndDoubt => doubt_file::remove(directory).map(|()| Done::Nothing),
             Work::RemoveOldCuts => cut_files::remove_surplus(directory).map(|()| Done::Nothing),
             Work::Prepare { next, rdb, position } => {
-                directory.prepare(next, rdb, position).map(|(base, increment)| Done::Prepared { base, increment })
+                let prepared = directory.prepare(next, rdb, position);
+                prepared.map(|(base, increment)| Done::Prepared { base, increment: increment.map(Box::new) })
             }
             Work::Adopt { received, was_off } => {
                 let adopted = directory.adopt(&received, was_off);
                 if adopted.is_err() {
                     directory.discard(received);
                 }
-                adopted.map(|increment| Done::Adopted { increment })
+                adopted.map(|increment| Done::Adopted { increment: increment.map(Box::new) })
             }
             Work::Discard(received) => {
                 directory.discard(received);
@@ -150,10 +151,10 @@ pub(crate) enum Done {
     Planned(Scrub),
     Prepared {
         base: Handle,
-        increment: Option<OpenIncrement>,
+        increment: Option<Box<OpenIncrement>>,
     },
     Adopted {
-        increment: Option<OpenIncrement>,
+        increment: Option<Box<OpenIncrement>>,
     },
     Installed {
         base_bytes: u64,

@@ -325,8 +325,8 @@ impl Aof {
                 self.stats.fsyncs += 1;
                 self.open_increment().end_sync(padded);
             }
-            Ok(Done::Prepared { base, increment }) => self.prepared(base, increment),
-            Ok(Done::Adopted { increment }) => self.adopted(increment),
+            Ok(Done::Prepared { base, increment }) => self.prepared(base, increment.map(|increment| *increment)),
+            Ok(Done::Adopted { increment }) => self.adopted(increment.map(|increment| *increment)),
             Ok(Done::Installed { base_bytes, base_offset, cleanup }) => {
                 self.base_offset = base_offset;
                 self.installed(base_bytes, cleanup, context);
