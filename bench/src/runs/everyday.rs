@@ -277,7 +277,8 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
 
     let mut results = Results::new(plan);
     let has_load = names.iter().any(|name| *name != IDLE && is_wanted(name));
-    for round in (0..plan.rounds).filter(|_| has_load) {
+    let rounds = if has_load { plan.rounds } else { 0 };
+    for round in 0..rounds {
         note(&format!("everyday, round {} of {}", round + 1, plan.rounds));
         for product in plan.order(round) {
             measure(plan, product, is_wanted, &mut results).context(plan.products[product].name.clone())?;

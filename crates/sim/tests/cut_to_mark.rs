@@ -348,7 +348,11 @@ fn padded_file_survives_power_losses(seed: u64) -> bool {
         match rng.below(20) {
             0 => voter.aof.request_rewrite(),
             // This append is larger than all the padding.
-            1 => (0..20).for_each(|_| voter.write(9)),
+            1 => {
+                for _ in 0..20 {
+                    voter.write(9);
+                }
+            }
             // The check of the files then comes between an append and its sync.
             2..6 => voter.now_ms += 1000,
             _ => {}
@@ -357,7 +361,12 @@ fn padded_file_survives_power_losses(seed: u64) -> bool {
 
         let was_padded = voter.has_padding();
         voter.round(rng.below(4) == 0);
-        for image in voter.disk.take_images().into_iter().filter(|_| was_padded) {
+        let images = voter.disk.take_images();
+        if !was_padded {
+            continue;
+        }
+
+        for image in images {
             let (Some((offset, data)), _) = start(&image.after_power_loss(&mut rng)) else { return false };
             let (_, len) = voter.versions.iter().find(|(at, _)| *at == offset).unwrap();
             if offset < synced || data != voter.data[..*len] {

@@ -71,9 +71,12 @@ fn padding_alone_leaves_no_doubt_so_two_voters_elect_after_a_power_loss_of_all()
     let mut stage = Stage::new(plan(3))?;
     let value = stage.write(0, 1)?;
     stage.run_for(50);
-    (0..3).for_each(|s| stage.kill(s, Loss::Power));
+    for s in 0..3 {
+        stage.kill(s, Loss::Power);
+    }
 
-    (1..3).for_each(|s| stage.start(s));
+    stage.start(1);
+    stage.start(2);
     stage.expect_soon(|world| leader(world).is_some(), "two voters elect nobody")?;
     assert_eq!(stage.finish()?.doubts, 0);
     stage.start(0);
