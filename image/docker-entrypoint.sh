@@ -1,5 +1,5 @@
 #!/bin/sh
-# What compose files and volumes made for the official Redis and Valkey images rely on. docs/containers.md lists the rules.
+# What compose files and volumes made for the official Redis and Valkey images rely on. docs/install.md lists the rules.
 set -euf
 
 case ${1--} in

@@ -83,7 +83,7 @@ fn prometheus_scrapes_a_group_and_alerts_on_its_failover() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_examples_of_the_document_work() {
-    replay("docs/containers.md");
+    replay("docs/install.md");
 }
 
 #[test]

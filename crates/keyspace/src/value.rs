@@ -2,7 +2,7 @@
 //!
 //! A container implements [`Container`] and has a row in [`containers`]. The enums here and the entry's code that stores, clones and
 //! frees a handle (`entry/objects.rs`) are generated from that table. Strings, hashes, lists, sets and sorted sets are not in it,
-//! because small ones are stored inside their entry. See `docs/developers/adding-a-type.md`.
+//! because small ones are stored inside their entry. See `docs/developers/adding.md`.
 
 use crate::defrag::Mover;
 use crate::hash::{Hash, HashMut, HashRef};

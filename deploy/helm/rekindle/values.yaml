@@ -109,7 +109,7 @@ networkPolicy:
   # Further ports for those clients, such as that of a sidecar.
   extraPorts: []
 
-# The service mesh that the pods are in: none, istio (sidecars), istio-ambient or linkerd. See docs/reference/kubernetes.md.
+# The service mesh that the pods are in: none, istio (sidecars), istio-ambient or linkerd. See docs/reference/groups.md.
 mesh: none
 # Leaves the user and the groups of podSecurityContext to OpenShift.
 openShift: false

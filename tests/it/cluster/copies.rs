@@ -84,7 +84,7 @@ fn a_node_that_has_stopped_starts_at_another_address() {
     wait_for(&nodes[0], "GET c", &format!("MOVED 7365 {}", nodes.address(1)));
 }
 
-/// The steps are those of "Start a copy" in docs/cluster.md.
+/// The steps are those of "Start a copy" in docs/reference/cluster.md.
 #[test]
 fn copies_with_replaced_addresses_are_a_cluster_of_their_own() {
     let nodes = Nodes::form(Product::Ours, &[0], &["--group-name", "shop"]);

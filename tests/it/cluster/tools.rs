@@ -39,7 +39,7 @@ fn sorted(server: &Server, line: &str) -> Vec<String> {
 
 #[test]
 #[ignore = "nightly"]
-fn a_cluster_is_set_up_grown_and_shrunk_as_documented() {
+fn a_cluster_is_set_up_grown_shrunk_and_recovered_as_documented() {
     if have("redis-cli") {
         replay(&Shell::start(), &with_own_ports(&document("docs/cluster.md")));
     }

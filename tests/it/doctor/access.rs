@@ -60,7 +60,7 @@ fn bulk(text: &str) -> String {
 
 #[test]
 fn the_documented_permissions_are_enough_and_a_missing_one_is_named() {
-    let page = document("docs/doctor.md");
+    let page = document("docs/monitoring.md");
     let rules: Vec<&str> = page.lines().filter(|line| line.starts_with("ACL SETUSER doctor")).collect();
     let servers = watched_pair(Product::Ours);
     let sentinels = sentinels(Product::Ours, &servers[0], &[3, 4, 5]);

@@ -109,5 +109,5 @@ fn send(server: &Server, line: &str) {
 #[test]
 fn the_manual_is_true() {
     use crate::support::session::{document, replay, with_own_ports};
-    replay(&crate::support::shell::Shell::start(), &with_own_ports(&document("docs/doctor.md")));
+    replay(&crate::support::shell::Shell::start(), &with_own_ports(&document("docs/monitoring.md")));
 }

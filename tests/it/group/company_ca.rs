@@ -1,5 +1,5 @@
 //! A group with the certificates of a company's CA, which `openssl` plays.
-//! The steps are those of docs/reference/certificates.md.
+//! The steps are those of "A company's CA" in docs/reference/groups.md.
 
 use crate::support::groups::shop::{Outcome, Running, Shop};
 use crate::support::session::document;
@@ -337,7 +337,7 @@ fn a_ca_that_strict_clients_refuse_gets_one_warning_whose_fix_works() {
     assert_eq!(init("plain", "--ca @root.crt"), 1);
     company.run(&shop, "init --renew --ca @root.crt --ca-key @root.key").expect(0, &["CA 'plain'", "keyUsage="]);
 
-    let page = document("docs/reference/certificates.md");
+    let page = document("docs/reference/groups.md");
     let fix = page.split("```sh\n").find(|block| block.starts_with("printf")).unwrap().split("```").next().unwrap();
     assert!(Command::new("sh").args(["-ec", fix]).current_dir(company.0.path()).status().unwrap().success());
     assert_eq!(warnings("init --renew --ca @new.crt --ca-key @root.key"), 0);

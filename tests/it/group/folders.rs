@@ -180,11 +180,11 @@ fn new_folders_do_not_pass_for_a_change_of_the_passwords() {
     shop.use_default_timers();
     shop.start(&[0, 1, 2]);
     shop.run_until(&["group"], 1, &["the password of app.url is refused"]);
-    shop.run(&["group", "found"]).expect(1, &["still work for app, archiver and monitor", "admin-folder.md"]);
+    shop.run(&["group", "found"]).expect(1, &["still work for app, archiver and monitor", "groups.md"]);
     assert!(!fs::exists(shop.admin_file("app.url")).unwrap());
 }
 
-/// The steps are those of "Replace a lost or leaked admin folder" in docs/reference/admin-folder.md. They use nothing of the old folder.
+/// The steps are those of "Replace a lost or leaked admin directory" in docs/reference/groups.md. They use nothing of the old one.
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_lost_or_leaked_admin_folder_is_replaced_while_the_group_serves() {

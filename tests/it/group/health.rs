@@ -36,7 +36,7 @@ fn a_group_without_its_archiver_is_not_healthy_however_it_came_to_that() {
     shop.run_until(&["group"], 1, &[NO_BACKUP]);
 }
 
-/// The steps are those of "Recover from the loss of all disks" in docs/reference/admin-folder.md.
+/// The steps are those of "Recover from the loss of all disks" in docs/reference/groups.md.
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn after_a_total_loss_the_restore_brings_the_users_back_and_locks_nobody_out() {

@@ -12,18 +12,8 @@ fn follow(shell: &Shell, page: &str) {
 }
 
 #[test]
-fn replicas_are_made_chained_and_promoted_as_documented() {
-    follow(&Shell::start(), "docs/replicas-by-hand.md");
-}
-
-#[test]
-fn replaced_data_is_recovered_as_documented() {
-    follow(&Shell::start(), "docs/replaced-data.md");
-}
-
-#[test]
-fn sentinels_are_set_up_and_fail_over_as_documented() {
-    follow(&Shell::start(), "docs/sentinel.md");
+fn replicas_and_sentinels_fail_over_and_replaced_data_is_recovered_as_documented() {
+    follow(&Shell::start(), "docs/replication.md");
 }
 
 #[test]
@@ -36,21 +26,36 @@ fn one_address_reaches_the_primary_and_replicas_answer_reads_as_documented() {
     follow(&Shell::start(), "docs/one-address.md");
 }
 
+/// The part on users and the part on TLS. The example of each begins in an empty directory.
+fn users_and_tls() -> (String, String) {
+    let page = document("docs/users.md");
+    let (users, tls) = page.split_once("\n## TLS\n").unwrap();
+    (users.to_owned(), tls.to_owned())
+}
+
+#[test]
+fn users_are_shared_and_a_password_is_rotated_as_documented() {
+    let (users, _) = users_and_tls();
+    replay(&Shell::start(), &with_own_ports(&users));
+}
+
 #[test]
 fn a_group_gets_tls_users_the_aof_and_three_sentinels_as_documented() {
     if have("openssl") {
-        follow(&Shell::start(), "docs/tls.md");
+        let (_, tls) = users_and_tls();
+        replay(&Shell::start(), &with_own_ports(&tls));
     }
 }
 
 #[test]
-fn the_group_with_tls_has_the_users_of_the_page_on_users() {
-    let (group, users) = (document("docs/tls.md"), document("docs/users.md"));
-    let rules: Vec<&str> = group.lines().filter_map(|line| line.strip_prefix("> user ")).collect();
+fn the_servers_with_tls_have_the_users_of_the_part_on_users() {
+    let (users, tls) = users_and_tls();
+    // The sentinels' own users stand only in the example.
+    let (servers, _) = tls.split_once("\n**Sentinels.**").unwrap();
+    let rules: Vec<&str> = servers.lines().filter_map(|line| line.strip_prefix("> user ")).collect();
     assert!(rules.len() >= 5, "the users were not found");
     for rule in rules {
-        let forms = ["ACL SETUSER", "user"].map(|form| format!("\n{form} {rule}\n"));
-        assert!(forms.iter().any(|line| users.contains(line)), "docs/users.md lacks {rule}");
+        assert!(users.contains(&format!("\nACL SETUSER {rule}\n")), "docs/users.md lacks ACL SETUSER {rule}");
     }
 }
 
@@ -80,24 +85,13 @@ fn data_moves_in_from_the_installed_redis_and_back_as_documented() {
 }
 
 #[test]
-fn users_are_shared_and_a_password_is_rotated_as_documented() {
-    follow(&Shell::start(), "docs/users.md");
-}
-
-#[test]
 fn a_group_is_upgraded_as_documented() {
     follow(&Shell::start(), "docs/upgrading.md");
 }
 
 #[test]
 fn big_keys_hot_keys_and_slow_commands_are_found_as_documented() {
-    follow(&Shell::start(), "docs/slow-commands.md");
-}
-
-#[test]
-#[ignore = "runs in .ci/nightly"]
-fn a_cluster_without_most_primaries_is_recovered_as_documented() {
-    follow(&Shell::start(), "docs/cluster-recovery.md");
+    follow(&Shell::start(), "docs/performance.md");
 }
 
 #[test]

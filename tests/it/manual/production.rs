@@ -52,8 +52,9 @@ fn a_group_is_set_up_and_operated_as_documented() {
 
 #[test]
 fn a_standby_site_is_set_up_and_used_as_documented() {
-    let mut page = document("docs/sites.md");
-    assert!(page.split_whitespace().count() <= 1200, "{}", page.split_whitespace().count());
+    let mut page = document("docs/zones.md");
+    let words = page.split_once("\n## A standby site\n").unwrap().1.split_whitespace().count();
+    assert!(words <= 1200, "{words}");
     let first = "rekindle init shop db1 db2 db3 --no-tls\n$ start shop/db1 shop/db2 shop/db3\n\
         $ export REKINDLE_GROUP=$PWD/shop/admin; rekindle group found\n$ start shop/db4 shop/db5 shop/db6";
     for (command, step) in [

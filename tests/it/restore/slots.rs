@@ -182,7 +182,7 @@ fn one_shard_does_not_pass_for_the_backup_of_a_whole_group() {
     assert!(!shop.run(&["backup", "all.rdb"]).expect(0, &["Saved"]).printed.contains("Warning"));
 }
 
-/// The steps are those of docs/reference/restore.md.
+/// The steps are those of "One lost shard" in docs/reference/archive.md.
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_shard_that_has_lost_all_disks_returns_from_the_archive_and_the_others_keep_their_writes() {

@@ -190,7 +190,7 @@ fn what_cannot_be_compared_gives_status_2_and_the_cause() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_documented_permissions_are_enough() {
-    let page = crate::support::session::document("docs/doctor.md");
+    let page = crate::support::session::document("docs/monitoring.md");
     let rule = page.lines().find(|line| line.starts_with("ACL SETUSER differ")).unwrap();
     let servers = [(); 2].map(|()| ours(&["--requirepass", "s3cret"]));
     for server in &servers {

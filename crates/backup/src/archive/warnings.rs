@@ -15,7 +15,7 @@ const HEAD_BYTES: u64 = 256 << 10;
 const SKEW_MS: i64 = 60_000;
 
 /// The former replication IDs in an ancestry or in the record of a group with sites, each with the offset at which its
-/// stream was left. The grammar is in docs/developers/quorum-protocol.md.
+/// stream was left. The grammar is in crates/member/src/quorum/formats/ancestry.rs.
 pub(crate) fn forks_in(record: &str) -> Vec<Position> {
     let of_entry = || record.strip_prefix("quorum-ids ")?.split_once(' ');
     let Some((_, ids)) = record.split_once("=ids:").or_else(of_entry) else { return Vec::new() };

@@ -10,7 +10,7 @@ const RANGES_MAX: usize = 8;
 
 /// Where to read on if no node has a shard's data.
 pub(super) const LOST_SHARD: &str =
-    "If all disks of a shard are lost, docs/reference/restore.md has the steps under One lost shard.";
+    "If all disks of a shard are lost, docs/reference/archive.md has the steps under One lost shard.";
 
 /// The first ranges of a set of slots, in words.
 pub fn slot_ranges(slots: &SlotSet) -> String {
@@ -83,7 +83,7 @@ fn stranded(topology: &Topology, found: &mut Findings) {
         let reason =
             format!("The node has granted {slots} to a shard that it cannot reach, so their clients get no answer.");
         let cure = "Keep the servers of that shard running, and start those that are down. If the cluster has forgotten \
-                    them, or they are lost for good, docs/reference/slot-migration.md has the steps.";
+                    them, or they are lost for good, docs/reference/cluster.md has the steps under Between commit quorums.";
         found.add(Critical, "slots-stranded", &[seen.at], &reason, cure).summarize("Slots without service");
     }
 }

@@ -1,7 +1,7 @@
 //! The one verdict on a group's health, which `rekindle group`, `doctor`, `top` and the page all show. This module has no I/O.
 //!
 //! The verdict rests on a [`Topology`], and on the admin folder where a tool has one ([`SetUp`]). It describes the group's present
-//! state. `doctor` adds further findings about options and users. Each check has a row in docs/reference/checks.md.
+//! state. `doctor` adds further findings about options and users. Each check has a row in docs/reference/monitoring.md.
 //!
 //! Texts quote other machines: escape them for the place where they are shown.
 

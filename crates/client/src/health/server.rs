@@ -178,7 +178,8 @@ fn kept_copies(seen: Seen, found: &mut Findings) {
         copies.newest
     );
     let cure = "rekindle restore FILE --keys PATTERN --into-group brings keys back, and rekindle restore FILE --into DIR --without-shared \
-        opens a copy for a separate server. Fetch what you need as docs/replaced-data.md shows, and delete the copy.";
+        opens a copy for a separate server. Fetch what you need, and delete the copy: docs/replication.md has the steps under \
+        Get the data back.";
     found
         .add(Warning, "replaced-data-kept", &[seen.at], &reason, cure)
         .summarize("Replaced writes may be only in a kept copy");

@@ -1,4 +1,4 @@
-//! What every type must do (see `docs/developers/adding-a-type.md`), checked against a real Redis.
+//! What every type must do (see `docs/developers/adding.md`), checked against a real Redis.
 
 pub mod every_type;
 mod newer_streams;

@@ -68,7 +68,7 @@ impl fmt::Display for CopyError {
             Identity::Node(id) => write!(
                 f,
                 "node id, {id}. To move the node, stop that server first. To run copies beside the cluster, follow \"Start a copy\" in \
-                 docs/cluster.md."
+                 docs/reference/cluster.md."
             ),
             Identity::Voter(_) => f.write_str(
                 "voter ID. To move the voter, stop that server first. To add a member to its group, remove the file quorum-PORT.voter. \

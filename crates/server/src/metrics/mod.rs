@@ -5,7 +5,7 @@
 //!   Census, Process  ─┴─► table ─► Snapshot ───┴─► prometheus       on the admin thread
 //! ```
 //!
-//! The table gets shared references only, so reading changes nothing. docs/developers/adding-a-metric.md says how to add a metric.
+//! The table gets shared references only, so reading changes nothing. docs/developers/adding.md says how to add a metric.
 
 mod census;
 pub mod figures;

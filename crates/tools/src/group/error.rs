@@ -117,7 +117,7 @@ pub enum Error {
     /// The group exists, and these users have passwords that the admin folder does not.
     #[error(
         "these servers have a group already, and other passwords than this directory's still work for {}. Nothing was changed.\n\
-         New directories replace no password, and rekindle group names the command that does. docs/reference/admin-folder.md has the steps for a lost or leaked admin directory.",
+         New directories replace no password, and rekindle group names the command that does. docs/reference/groups.md has the steps for a lost or leaked admin directory.",
         list(.0.iter().map(|role| role.user()))
     )]
     OtherPasswords(Vec<Role>),

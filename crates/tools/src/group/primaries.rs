@@ -109,7 +109,7 @@ impl<'a> Primaries<'a> {
                     format!(": {}", as_line(job.message.trim_end_matches('.')))
                 };
                 return wait(format!(
-                    "shard {} is in a move of slots{obstacle}. If that lasts, see docs/reference/slot-migration.md",
+                    "shard {} is in a move of slots{obstacle}. If that lasts, see Between commit quorums in docs/reference/cluster.md",
                     primary.number
                 ));
             }

@@ -85,7 +85,7 @@ fn remove(remote: &mut Remote, before: &Picture, leaving: &[Address]) -> Result<
         if let Some(copies) = before.server(address).and_then(|server| server.disk.kept_copies.as_ref()) {
             say(format_args!(
                 "Warning: {} has a kept copy of replaced data, {:.200}, which the verdict no longer reports. \
-                 Fetch what you need before you erase its disk: see docs/replaced-data.md",
+                 Fetch what you need before you erase its disk: see Get the data back in docs/replication.md",
                 names(std::slice::from_ref(address)),
                 copies.newest
             ));

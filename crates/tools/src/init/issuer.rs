@@ -215,7 +215,7 @@ impl Issuer {
             Some(authority) => format!(
                 "the CA '{}': {why}. Have its certificate issued again for the same key, with key identifiers, \
                  basicConstraints=critical,CA:TRUE and keyUsage=critical,keyCertSign, and name that one with --ca. \
-                 docs/reference/certificates.md has the commands",
+                 docs/reference/groups.md has the commands",
                 chains::name_of(authority)
             ),
             None => {

@@ -298,7 +298,7 @@ fn adopt(admin: &AdminFolder, issuer: &Issuer) -> Result<(), Error> {
 
     say(format_args!(
         "The root CA is new. Before you copy any {CERTIFICATE}, give {}, which has both roots, to the machines, \
-         the applications, the archiver, the load balancer and Prometheus. docs/reference/certificates.md has the steps.",
+         the applications, the archiver, the load balancer and Prometheus. docs/reference/groups.md has the steps.",
         admin.path().join(AUTHORITY).display()
     ));
     Ok(())

@@ -1,7 +1,7 @@
 //! What the engine needs from each type of value, apart from its commands: one trait, and one file for each type.
 //!
 //! RDB files and `DUMP`, the AOF rewrite, `DEBUG DIGEST`, `OBJECT ENCODING`, the audit of debug builds and the fuzzers all reach a
-//! value through `with_type!`, and name no type themselves. See `docs/developers/adding-a-type.md`.
+//! value through `with_type!`, and name no type themselves. See `docs/developers/adding.md`.
 
 mod hash;
 mod list;

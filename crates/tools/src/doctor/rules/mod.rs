@@ -1,5 +1,5 @@
 //! The rules about a group's set-up: pure functions from facts to findings.
-//! Each check's name is part of the output, and has a row in docs/reference/checks.md.
+//! Each check's name is part of the output, and has a row in docs/reference/monitoring.md.
 //!
 //! A rule says nothing where a fact is missing, because `nodes.rs` reports the node or the permission that would have supplied it.
 

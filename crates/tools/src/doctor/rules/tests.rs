@@ -245,7 +245,7 @@ fn the_manual_explains_exactly_the_checks_that_the_rules_have() {
     let code: String = files.filter(|path| !path.ends_with("tests.rs")).map(read).collect();
     let checks: std::collections::BTreeSet<_> =
         code.split(".add(").skip(1).filter_map(|call| call.split('"').nth(1)).collect();
-    let page = read(root.join("../../docs/reference/checks.md"));
+    let page = read(root.join("../../docs/reference/monitoring.md"));
     let table = page.lines().skip_while(|line| !line.starts_with("| Check")).take_while(|line| line.starts_with('|'));
     let explained = table.flat_map(|row| row.split('|').nth(1).unwrap().split('`').skip(1).step_by(2)).collect();
     assert_eq!(checks, explained);
