@@ -252,7 +252,7 @@ impl Timer {
 }
 
 const _: () = {
-    // Safety: the old primary's lease has ended before the winner commits (rule 17).
+    // Safety: the old primary's lease has ended before the winner commits (rule 16).
     assert!(Timer::LeaseWait.outlasts(Timer::Lease, 1));
 
     // A few lost probes neither end a lease nor make a voter suspect its primary.
