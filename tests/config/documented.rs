@@ -27,11 +27,21 @@ fn pages() -> Vec<String> {
         .collect()
 }
 
+/// The words of a Markdown file, or of all those below a folder.
+fn words_in(path: &Path) -> usize {
+    if path.is_dir() {
+        std::fs::read_dir(path).unwrap().map(|entry| words_in(&entry.unwrap().path())).sum()
+    } else if path.extension().is_some_and(|extension| extension == "md") {
+        std::fs::read_to_string(path).unwrap().split_whitespace().count()
+    } else {
+        0
+    }
+}
+
 #[test]
-fn the_pages_to_start_and_operate_have_at_most_35000_words() {
-    let words = |page: &String| crate::support::session::document(page).split_whitespace().count();
-    let total: usize = pages().iter().filter(|page| !page.starts_with("docs/reference/")).map(words).sum();
-    assert!(total <= 35_000, "{total} words: remove repetition, or move what is only looked up to docs/reference/");
+fn the_manual_has_at_most_95000_words() {
+    let total = words_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
+    assert!(total <= 95_000, "{total} words: state each fact once, and link to it from the other pages");
 }
 
 #[test]
