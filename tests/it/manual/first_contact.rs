@@ -1,9 +1,9 @@
 //! What a new user types first, with the default ports and paths. Each shell has a network and mounts of its own.
 
 use crate::support::admission::admit;
-use crate::support::session::{Terminal, document, expect};
+use crate::support::session::{Terminal, document, expect, replay};
 use crate::support::shell::Shell;
-use crate::support::{have, program};
+use crate::support::{have, missing, program};
 use std::collections::BTreeSet;
 
 #[track_caller]
@@ -69,6 +69,52 @@ fn each_form_of_up_in_the_readme_works_as_typed() {
             });
         }
     });
+}
+
+/// The first terminal of the page is one of `script`. What is written to descriptor 3 is typed in it, and `screen` has what it shows.
+#[test]
+fn getting_started_works_as_typed_and_its_application_loses_no_write() {
+    if !have("script") {
+        return;
+    }
+    let Some(shell) = Shell::isolated() else { return };
+    let (has_redis_py, _) = shell.enter_lines("python3 -c 'import redis'");
+    if !has_redis_py {
+        return missing("redis-py");
+    }
+
+    let page = document("docs/getting-started.md");
+    let block = |tag: &str| page.split_once(tag).unwrap().1.split_once("\n```").unwrap().0.to_owned();
+    let (up, application) = (block("\n```sh\n"), block("\n```python\n"));
+    let press = |key: &str| {
+        assert!(page.to_lowercase().contains(&format!("press `{key}`")), "the page does not name the key {key}");
+        enter(&shell, &format!("printf {key} >&3"));
+    };
+
+    enter(&shell, "mkdir tmp && mkfifo keys && exec 3<>keys");
+    let in_terminal = format!("script -qefc 'stty rows 40 cols 120; exec {up}' screen <keys >/dev/null");
+    enter(&shell, &format!("TMPDIR=$PWD/tmp TERM=xterm {in_terminal} & terminal=$!"));
+    expect(&shell, "cat screen", "...voters...");
+    replay(&shell, &page);
+    expect(&shell, "ls tmp", "rekindle-up-...");
+
+    enter(&shell, &format!("cat >app.py <<'END'\n{application}\nEND"));
+    enter(&shell, "python3 -u app.py >app.log 2>&1 & application=$!");
+    expect(&shell, "cat app.log", "...3 acknowledged, 0 lost...");
+
+    press("k");
+    expect(&shell, "rekindle cli -p 6379 ping", "...Connection refused...");
+    expect(&shell, "for port in 6380 6381; do rekindle cli -p $port info replication; done", "...role:master...");
+    enter(&shell, "before=$(grep -c acknowledged, app.log)");
+    expect(&shell, "grep acknowledged, app.log | tail -n +$((before + 3))", "... acknowledged, 0 lost");
+
+    press("r");
+    expect(&shell, "rekindle cli -p 6379 info replication", "...role:slave...master_link_status:up...");
+
+    // A background job ignores the signal of Ctrl-C, so the application gets another one.
+    enter(&shell, r"kill $application && printf '\003' >&3 && wait $terminal");
+    expect(&shell, "grep acknowledged, app.log | grep -v ', 0 lost$'", "");
+    expect(&shell, "ls tmp", "");
 }
 
 /// A shell with a running group on the default ports of three addresses, and with `REKINDLE_GROUP`.
