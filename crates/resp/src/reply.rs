@@ -83,6 +83,20 @@ impl Out {
         self.inserts.len_from(offset)
     }
 
+    /// Passes the last `len` bytes of the replies to `take`, shared strings included.
+    #[inline]
+    pub fn read_last(&self, len: usize, mut take: impl FnMut(&[u8])) {
+        if self.inserts.is_empty() {
+            return take(&self.buf[self.buf.len() - len..]);
+        }
+
+        let mut skipped = self.len() - len;
+        self.inserts.read(&self.buf, |bytes| {
+            take(&bytes[skipped.min(bytes.len())..]);
+            skipped = skipped.saturating_sub(bytes.len());
+        });
+    }
+
     /// Drops the replies that were written since `buf` was `len` bytes long.
     pub fn truncate(&mut self, len: usize) {
         self.buf.truncate(len);
