@@ -380,6 +380,23 @@ impl Settings {
         Ok(Connector::new(context.build()))
     }
 
+    /// Like [`Settings::connector`], but the connections show a certificate only if one is given.
+    ///
+    /// # Errors
+    /// If a file is missing or unusable.
+    pub fn guest_connector(&self) -> Result<Connector, SettingsError> {
+        if !self.identity.certificate.is_empty() {
+            return self.connector();
+        }
+        if !self.authority.is_given() {
+            return Err(SettingsError::Missing("tls-ca-cert-file"));
+        }
+
+        let mut context = self.context()?;
+        context.set_verify(SslVerifyMode::PEER);
+        Ok(Connector::new(context.build()))
+    }
+
     /// Whether they trust only authorities that `rekindle init` has made.
     pub fn has_own_authority(&self) -> bool {
         let Authority { file, folder } = &self.authority;
