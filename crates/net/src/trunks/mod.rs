@@ -91,6 +91,7 @@ struct Channel {
     ending: Ending,
     /// What the peer is told of the close.
     close: PeerEnd,
+    has_lost_trunk: bool,
 }
 
 impl Channel {
@@ -191,6 +192,7 @@ impl Layer {
             is_sending: false,
             ending: Ending::Open,
             close: PeerEnd::Closed,
+            has_lost_trunk: false,
         });
         let conns = &mut find_trunk(&mut self.trunks, trunk).expect("a channel is added to a trunk").conns;
         conns.resize(conns.len().max(usize::from(name.slot) + 1), conn);
@@ -273,7 +275,9 @@ impl Layer {
         for name in trunk.multiplexer.names() {
             let channel = find_channel(&mut self.channels, trunk.conns[usize::from(name.slot)]);
             let error = error.map(|error| io::Error::new(error.kind(), error.to_string()));
-            channel.expect("each channel has its connection").lose(error, events);
+            let channel = channel.expect("each channel has its connection");
+            channel.has_lost_trunk = true;
+            channel.lose(error, events);
         }
         trunk.multiplexer = Multiplexer::new(Side::Accepting, Vec::new());
     }
@@ -359,6 +363,11 @@ impl Net {
     /// The trunk of a channel. It may be closed by now.
     pub fn trunk_of(&self, conn: ConnId) -> Option<ConnId> {
         self.trunks.channel(conn).map(|channel| channel.trunk)
+    }
+
+    /// Whether this is a channel whose trunk has ended, unless the peer had closed the channel before.
+    pub fn has_lost_trunk(&self, conn: ConnId) -> bool {
+        self.trunks.channel(conn).is_some_and(|channel| channel.has_lost_trunk)
     }
 
     /// What a trunk carries. `None` for any other connection.
