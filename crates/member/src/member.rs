@@ -618,6 +618,14 @@ impl Member {
         Some(ReadOffset { history: self.history().id, offset, is_committed })
     }
 
+    /// What a majority has, if this server leads a commit quorum and its first record is committed.
+    pub fn commit_offset(&self) -> Option<u64> {
+        match self.quorum.role_state.commit_point() {
+            CommitPoint::NOTHING | CommitPoint::ALL => None,
+            CommitPoint { offset, .. } => Some(offset),
+        }
+    }
+
     /// `QUORUM`.
     pub fn answer_peer(&mut self, now: Now, request: PeerRequest) -> PeerAnswer {
         let answer = self.quorum.answer(now, request, &mut self.cx);
@@ -794,7 +802,13 @@ impl Member {
 
         self.restart.note_files(&self.cx, is_replayed, position.is_some());
         if let Some((id, offset)) = position {
-            self.cx.node.restore_with_backlog(id, offset, aof.as_ref().map_or(&[], |opened| &opened.backlog));
+            let backlog = aof.as_ref().map_or(&[][..], |opened| &opened.backlog);
+            self.cx.node.restore_with_backlog(
+                id,
+                offset,
+                backlog,
+                aof.as_ref().and_then(|opened| opened.first_boundary()),
+            );
         }
         if has_snapshot_keys && started_as_primary {
             let offset = position.map(|(_, offset)| offset);

@@ -113,7 +113,7 @@ mod tests {
 
     fn restarted(offset: u64, backlog: &[u8]) -> Node {
         let mut node = Node::new([7; 20], Settings::default());
-        node.restore_with_backlog(ReplicationId::parse(OLD).unwrap(), offset, backlog);
+        node.restore_with_backlog(ReplicationId::parse(OLD).unwrap(), offset, backlog, None);
         node.begin_to_serve(0);
         node
     }

@@ -97,10 +97,10 @@ impl Node {
     }
 
     /// The reloaded data has this position, and `backlog` is the stream before it.
-    pub fn restore_reloaded(&mut self, id: ReplicationId, offset: u64, backlog: &[u8]) {
+    pub fn restore_reloaded(&mut self, id: ReplicationId, offset: u64, backlog: &[u8], boundary: Option<u64>) {
         assert!(self.is_reloading && self.lineage.is_missing(), "a reload replaces the data that it has dropped");
         self.lineage.adopt(id, offset - backlog.len() as u64);
-        self.lineage.receive(backlog, false);
+        self.lineage.receive_backlog(backlog, boundary);
         self.replicas.timeline.clear();
         self.replicas.archive = None;
     }

@@ -296,6 +296,20 @@ impl Lineage {
         self.check();
     }
 
+    /// Notes that a command of the log begins at this offset.
+    #[inline]
+    pub fn note_boundary(&mut self, offset: u64) {
+        self.log.note_boundary(offset);
+    }
+
+    /// Takes the last bytes of the stream from a file, into an empty log. A command begins at the offset `boundary`.
+    pub fn receive_backlog(&mut self, backlog: &[u8], boundary: Option<u64>) {
+        self.receive(backlog, false);
+        if let Some(boundary) = boundary {
+            self.log.note_boundary(boundary);
+        }
+    }
+
     /// Drops what no reader of the log needs.
     pub fn trim(&mut self, readers: impl Iterator<Item = Needs>) {
         self.log.trim(readers);

@@ -19,6 +19,8 @@ use alloc::vec::Vec;
 
 /// Bytes of a block.
 const BLOCK_BYTES: usize = 16 << 10;
+/// The least distance between two noted boundaries.
+const BOUNDARY_BYTES: u64 = 4 << 10;
 
 /// What a reader of the log needs kept, in memory or on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,12 +57,14 @@ pub struct Log {
     end: u64,
     /// How often the log was restarted.
     restarts: u64,
+    /// Some of the positions in memory at which a command begins, rising.
+    boundaries: VecDeque<u64>,
 }
 
 impl Log {
     /// An empty log whose next byte has this position.
     pub fn starting_at(position: u64) -> Self {
-        Self { blocks: VecDeque::new(), first: position, first_in_memory: position, end: position, restarts: 0 }
+        Self { first: position, first_in_memory: position, end: position, ..Self::default() }
     }
 
     /// The position after the last byte: the replication offset.
@@ -137,6 +141,29 @@ impl Log {
         self.blocks.get(index).map_or(&[], |block| &block[within..])
     }
 
+    /// Notes that a command begins at this position.
+    #[inline]
+    pub fn note_boundary(&mut self, position: u64) {
+        if self.boundaries.back().is_none_or(|last| position >= last + BOUNDARY_BYTES) {
+            self.boundaries.push_back(position);
+        }
+    }
+
+    /// The last noted boundary in memory that is not after `position`.
+    pub fn boundary_before(&self, position: u64) -> Option<u64> {
+        let count = self.boundaries.partition_point(|boundary| *boundary <= position);
+        Some(self.boundaries[count.checked_sub(1)?])
+    }
+
+    /// What the log has in memory now. The copy shares all full blocks.
+    pub fn copy(&self) -> Self {
+        let mut blocks = self.blocks.clone();
+        if let Some(last) = blocks.back_mut() {
+            Arc::make_mut(last);
+        }
+        Self { blocks, first: self.first_in_memory, boundaries: self.boundaries.clone(), ..*self }
+    }
+
     /// Drops what none of its readers needs.
     pub fn trim(&mut self, readers: impl Iterator<Item = Needs>) {
         let keep_from = readers.map(|needs| needs.first(self.end)).min().unwrap_or(self.end);
@@ -158,6 +185,10 @@ impl Log {
             }
             self.first_in_memory = block_end;
             self.blocks.pop_front();
+        }
+
+        while self.boundaries.front().is_some_and(|boundary| *boundary < self.first_in_memory) {
+            self.boundaries.pop_front();
         }
     }
 
@@ -227,6 +258,23 @@ mod tests {
         log.push(&[1, 2, 3]);
         assert_eq!(lent.len(), BLOCK_BYTES);
         assert_eq!(log.read(500 + 10 * block), [7, 7, 7, 7, 7, 7, 7, 7, 7, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_copy_keeps_the_bytes_and_boundaries_that_the_log_drops() {
+        let mut log = Log::starting_at(100);
+        for _ in 0..10 {
+            log.note_boundary(log.end());
+            log.push(&[7; 5000]);
+        }
+        let copy = log.copy();
+        log.push(&[8; 5000]);
+        log.trim([Needs::Last(10_000)].into_iter());
+
+        assert_eq!([99, 100, 5099, 5100].map(|at| copy.boundary_before(at)), [None, Some(100), Some(100), Some(5100)]);
+        assert_eq!((copy.end(), copy.read(50_099)), (50_100, &[7][..]));
+        assert_eq!(log.first_in_memory(), 100 + 2 * BLOCK_BYTES as u64);
+        assert_eq!([35_099, 35_100].map(|at| log.boundary_before(at)), [None, Some(35_100)]);
     }
 
     #[test]

@@ -219,11 +219,12 @@ impl Node {
     /// Restores the position that the data file names, so that this server or its replicas can resume from there. An offset beyond
     /// [`OFFSET_MAX`] is ignored.
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
-        self.restore_with_backlog(id, offset, &[]);
+        self.restore_with_backlog(id, offset, &[], None);
     }
 
     /// Restores a position as [`Node::restore`] does, and puts `backlog`, the last bytes of the stream before it, into the log.
-    pub fn restore_with_backlog(&mut self, id: ReplicationId, offset: u64, backlog: &[u8]) {
+    /// One of its commands begins at the offset `boundary`.
+    pub fn restore_with_backlog(&mut self, id: ReplicationId, offset: u64, backlog: &[u8], boundary: Option<u64>) {
         assert!(!self.serves, "only the data of the start comes from a file");
         if offset > OFFSET_MAX {
             return self.warn(format!(
@@ -231,7 +232,7 @@ impl Node {
             ));
         }
         self.lineage.restore(id, offset - backlog.len() as u64);
-        self.lineage.receive(backlog, false);
+        self.lineage.receive_backlog(backlog, boundary);
         self.is_shared = true;
         if let Some(link) = &mut self.link {
             link.from_start = true;

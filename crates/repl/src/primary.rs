@@ -517,6 +517,9 @@ impl Node {
     /// Drops the part of the log that neither the backlog nor a reader needs. Called after each batch, so that a flood of writes leaves
     /// nothing more in memory. Returns the size of the backlog, or `None` if the log is no longer than that.
     pub fn trim(&mut self) -> Option<u64> {
+        // Between two batches the log ends with a whole command.
+        self.lineage.note_boundary(self.log().end());
+
         // Nobody can resume from a history that only the append-only file has read, and a backlog counts against `maxmemory`.
         let is_private = self.aof.is_some() && !self.is_shared;
         let window = if is_private { 0 } else { self.settings.backlog_bytes }.max(BACKLOG_BYTES_MIN);

@@ -98,6 +98,11 @@ impl StreamIndex {
         Some(self.stretches.front()?.offsets.start..self.stretches.back()?.offsets.end)
     }
 
+    /// The first offset from `offset` on at which a stretch begins. A mark proves that a command begins there.
+    pub(crate) fn boundary_from(&self, offset: u64) -> Option<u64> {
+        self.stretches.iter().map(|stretch| stretch.offsets.start).find(|start| *start >= offset)
+    }
+
     /// The bytes of the stream that lie in other files than `current`.
     pub(crate) fn bytes_before(&self, current: Option<&Path>) -> u64 {
         let count = self.stretches.partition_point(|stretch| Some(&*stretch.path) != current);

@@ -277,6 +277,14 @@ fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: boo
     Ok(Some(Cut { is_to_mark: true, ..cut(directory.disk(), path, len)? }))
 }
 
+impl Opened {
+    /// The first offset in `backlog` at which a command is known to begin.
+    pub fn first_boundary(&self) -> Option<u64> {
+        let end = self.stream_index.offsets()?.end;
+        self.stream_index.boundary_from(end - self.backlog.len() as u64)
+    }
+}
+
 fn read_backlog(disk: &dyn Disk, stream_index: &mut StreamIndex, bytes: u64) -> Option<Vec<u8>> {
     let offsets = stream_index.offsets()?;
     let (mut backlog, mut at) = (Vec::new(), offsets.end.saturating_sub(bytes).max(offsets.start));

@@ -201,7 +201,7 @@ impl Rollback {
             id = fork.id;
             self.failed = None;
         }
-        cx.node.restore_reloaded(id, offset, &opened.backlog);
+        cx.node.restore_reloaded(id, offset, &opened.backlog, opened.first_boundary());
         files.position = Some((id, offset));
 
         local.identity.data_rolled_back(offset);
