@@ -24,6 +24,7 @@ Start:
   up            start a primary, two replicas and three sentinels on this machine and show them live
   init          write the configuration, certificates and passwords for production: machines in a commit quorum
   server        run a server (redis-server's options and files)
+  proxy         run beside an application, which then sees such a group as one server that never fails
   sentinel      watch primaries and their replicas, and fail over (redis-sentinel's files)
   migrate       move a running Redis or Valkey to Rekindle, or back, without losing a write
 
@@ -49,9 +50,10 @@ so do links for the other commands.
 Try: rekindle help COMMAND; rekindle --version
 ";
 
-const COMMANDS: [&str; 20] = [
+const COMMANDS: [&str; 21] = [
     "server",
     "sentinel",
+    "proxy",
     "init",
     "group",
     "cli",
@@ -131,6 +133,7 @@ fn run(command: &str, args: &[OsString], started_as: Name) -> ExitCode {
         }
         "server" => server::main(args),
         "sentinel" => server::sentinel_main(args),
+        "proxy" => server::proxy_main(args),
         "init" => init::main(args),
         "group" => group::main(args),
         "benchmark" => benchmark::main(args, started_as),

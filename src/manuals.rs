@@ -57,6 +57,10 @@ fn write_all(folder: &Path) -> io::Result<()> {
     let commands = [
         (with_settings(Role::Server).about("Runs a server"), Some(server::USAGE)),
         (with_settings(Role::Sentinel).about("Watches servers and fails over"), Some(server::SENTINEL_USAGE)),
+        (
+            with_flags_in("proxy", server::PROXY_USAGE).about("Connects an application to a group"),
+            Some(server::PROXY_USAGE),
+        ),
         (init::Options::command().name("init"), None),
         (group::Options::command().name("group"), None),
         (with_flags_in("cli", cli::HELP).about("Sends commands to a server"), Some(cli::HELP)),

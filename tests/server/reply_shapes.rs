@@ -527,6 +527,7 @@ const APART: &[&str] = &[
     "command|docs",
     "memory|stats",
     "client|capa",
+    "client|relay",
     "client|no-touch",
     "client|setinfo",
     "hexpire",

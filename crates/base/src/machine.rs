@@ -7,6 +7,9 @@ use core::str::FromStr;
 
 /// The port of a machine that is written without one.
 pub const DEFAULT_PORT: u16 = 6379;
+/// The port of `rekindle proxy`, unless it is given another. Its probes and metrics have the port below. Both are free
+/// on a server's machine too.
+pub const PROXY_PORT: u16 = 6378;
 /// The most machines that the option `group` may name.
 pub const MACHINES_MAX: usize = 32;
 /// The limits of DNS.
@@ -27,6 +30,10 @@ pub mod files {
     pub const ADMIN_HASH: &str = "admin.sha256";
     /// The token of the admin port.
     pub const ADMIN_TOKEN: &str = "admin.token";
+    /// The options of `rekindle proxy`, in the application's folder.
+    pub const PROXY_OPTIONS: &str = "proxy.conf";
+    /// The application's password, in that folder.
+    pub const APP_PASSWORD: &str = "app.password";
 }
 
 /// `HOST`, `HOST:PORT` or `[IPV6]:PORT`. The machine also uses the two ports after that one.

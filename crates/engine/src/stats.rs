@@ -519,7 +519,9 @@ pub(crate) fn without_secrets<'a>(command: &Command, args: &Args<'a>) -> Vec<&'a
             });
             login.unwrap_or_default()
         }
-        Some(Secrets::SessionState) => (2..words.len()).filter(|i| is(words[i - 1], "state")).collect(),
+        Some(Secrets::SessionState) => (2..words.len())
+            .filter(|i| ["state", "doubt", "earlier"].iter().any(|name| is(words[i - 1], name)))
+            .collect(),
         Some(Secrets::OptionValues) => {
             let is_secret = |name: &[u8]| options::find(name).is_some_and(|option| option.mutability.is_secret());
             (3..words.len()).step_by(2).filter(|i| is_secret(words[i - 1])).collect()

@@ -17,6 +17,8 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 pub mod clustered;
+pub mod guests;
+pub mod receipts;
 pub mod round;
 
 use cluster::Cluster;

@@ -22,6 +22,10 @@ impl Group {
         self.name.is_set()
     }
 
+    pub(super) fn name(&self) -> GroupName {
+        self.name
+    }
+
     /// The machines, which may include this one.
     pub fn seeds(&self) -> &[Machine] {
         &self.seeds
@@ -234,6 +238,8 @@ impl Config {
         }
         if self.shard().is_some() {
             self.imply_cluster();
+        } else {
+            self.imply("primary-port-receipts", "yes");
         }
         self.imply_addresses(is_secure);
     }
@@ -328,7 +334,7 @@ impl Config {
         }
     }
 
-    fn imply(&mut self, name: &str, value: &str) {
+    pub(super) fn imply(&mut self, name: &str, value: &str) {
         let option = find(name.as_bytes()).expect("the table has each implied option");
         if !self.given.contains_key(option.name) {
             option.parse(self, &[value.as_bytes()]).expect("an implied value is valid");

@@ -21,6 +21,7 @@ pub mod nearest;
 pub mod notify;
 mod password_files;
 mod primary_port;
+pub mod proxy;
 mod quorum;
 mod renames;
 mod row;
@@ -166,6 +167,8 @@ pub struct Config {
     pub renamed: Vec<(String, String)>,
     /// Whether this process is a sentinel, which reads the `sentinel` lines and serves no data.
     pub sentinel: bool,
+    /// The group that this process serves as `rekindle proxy`. Such a process has no data, and is no member.
+    proxied: Option<group::Group>,
     /// The `sentinel` lines of included files, the command line and the standard input, in their order.
     pub sentinel_lines: Vec<SentinelLine>,
     /// The last `dir`, if it is relative and follows another one. The option holds the folder that both lead to.

@@ -660,6 +660,9 @@ options! {
     tls_primary_port: Port = Int(0), "tls-primary-port", Fixed, Works(Failover), marks [Own];
     /// How long a connection of `primary-port` waits for a primary before it is closed.
     primary_port_timeout: Int<10, 3_600_000> = Int(10_000), "primary-port-timeout", Live, Works(Failover), unit "milliseconds", marks [Own, Shared];
+    /// Whether the primary of a commit quorum writes receipts into the stream, by which a connection of `primary-port` or `rekindle proxy`
+    /// continues after a crash with each write applied once. A change applies to the connections that open or move afterwards.
+    primary_port_receipts: bool = false, "primary-port-receipts", Live, Works(Failover), marks [Own, Shared];
     /// Which server answers the reads that come to a replica's `primary-port`. With `local` and `replicate-acl yes`, the replica answers
     /// most of them from its own data, and none is stale.
     primary_port_reads: PrimaryPortReads = PrimaryPortReads::Primary, "primary-port-reads", Live, Works(Failover), marks [Own, Shared];

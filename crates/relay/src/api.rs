@@ -1,6 +1,9 @@
 //! What goes into a [`Relay`](crate::Relay), and what comes out.
 
 use crate::carried::{Script, Subscription};
+use crate::closure::Closure;
+use crate::receipts::{Doubt, RequestKind};
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -18,6 +21,8 @@ pub enum LinkId {
     Questions,
     /// The link over which a relay and the primary of its commit quorum tell each other that they are there.
     Contact,
+    /// The link over which a guest asks the machine with this index for the primary.
+    Watch(usize),
 }
 
 /// Where the server believes the primary to be.
@@ -64,6 +69,10 @@ pub struct Settings {
     pub reads_locally: bool,
     /// Whether a request changes nothing, so that it may run again if its primary is lost. Without this, none may.
     pub is_repeatable: Option<fn(&resp::Args) -> bool>,
+    /// Rule 7. Without this, a session with an unanswered write is closed when its primary is lost.
+    pub kind_of: Option<fn(&resp::Args) -> RequestKind>,
+    /// The relay is `rekindle proxy`, whose primary believes nothing that it says.
+    pub is_guest: bool,
     /// Without this, the time of a move adds to the timeout of a blocking command.
     pub shorten_timeout: Option<ShortenTimeout>,
     /// The server's run ID.
@@ -130,6 +139,8 @@ pub enum Event<'a> {
     Connected,
     /// The link was not made, because the server has reached `maxclients`.
     NoRoom,
+    /// The trunk of the session's link has broken, so the primary has not closed the link on purpose.
+    TrunkLost(&'a str),
     /// These bytes have arrived over the session's link.
     FromPrimary(&'a [u8]),
     /// The link could not be made or has ended, for this reason. The driver has closed it.
@@ -163,6 +174,13 @@ pub enum Action {
         /// Replies that are still to be sent to the client.
         replies: Vec<u8>,
     },
+    /// This server is the primary, and is to resolve the doubt of a session with this token. The driver answers with
+    /// [`Relay::resolve_here`](crate::Relay::resolve_here).
+    AskHere(SessionId, Box<(SessionToken, Doubt)>),
+    /// A guest follows this primary from now on, which has this epoch.
+    Found(HostPort, u64),
+    /// A guest has learned that its group has these machines. Store them for its next start.
+    Learned(Vec<HostPort>),
     /// Tell the operator why sessions do not reach a primary.
     Warn(String),
     /// Tell the operator that the contact with the primary at this address has lapsed, and that so many links were dropped.
@@ -201,6 +219,10 @@ pub struct Counts {
     pub cut: u64,
     /// Sessions that were closed after `primary-port-timeout`.
     pub timed_out: u64,
+    /// Sessions that have continued although a write was unanswered when their link was lost.
+    pub continued: u64,
+    /// Sessions that have lost their primary and were closed, for each of [`Closure::ALL`].
+    pub closed: [u64; Closure::ALL.len()],
 }
 
 /// Returns a request with so many milliseconds taken off its timeout, if it has one.

@@ -6,10 +6,13 @@
 //!   R  replies      I  replies, after which the session is at rest
 //!   S  its state    M  the session has to move; the payload is a request that was blocked, and runs again first
 //!   L  a script that it relies on, or nothing if it no longer relies on any      C  a subscription, before `M`
+//!   P  `written` is a later settled offset      A  the resolution of a doubt, as the first frame of a link
 //! ```
 
 use crate::api::SessionToken;
 use crate::carried::{Script, Subscription};
+use crate::mutants::{Mutant, breaks};
+use crate::receipts::{Journal, Owner, RESOLUTION_BYTES_MAX, RequestKind, Resolution, Written};
 use crate::state::STATE_BYTES_MAX;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,6 +21,8 @@ use resp::{Inserts, Out};
 const HEADER_BYTES: usize = 25;
 /// The maximum length of a blocked request that can move to the next primary.
 pub const REPLAY_BYTES_MAX: usize = 1 << 20;
+/// On a link with receipts, the replies of a frame up to this size reach the client together or not at all.
+const WHOLE_BYTES_MAX: u64 = 1 << 20;
 
 /// How far a session has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,8 +64,26 @@ fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
 struct Checkpoint {
     /// It counts from the same point as `Framer::released`.
     output_end: u64,
-    executed: u64,
-    is_at_rest: bool,
+    progress: Progress,
+}
+
+/// An offset that is settled once the replies up to this position have left.
+#[derive(Clone, Copy, Debug)]
+struct Settling {
+    replied: u64,
+    offset: u64,
+}
+
+impl Resolution {
+    /// Appends the frame `A`.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        push_frame(
+            out,
+            b'A',
+            &self.replies,
+            Progress { executed: self.executed, written: self.written, is_at_rest: true },
+        );
+    }
 }
 
 /// The primary's end of a link.
@@ -75,12 +98,26 @@ pub struct Framer {
     checkpoints: VecDeque<Checkpoint>,
     /// The bytes of output that have left ahead of waiting replies.
     released: u64,
+    /// The bytes of replies that have been framed.
+    replied: u64,
+    /// It is there if the link's writes get receipts.
+    journal: Option<Journal>,
+    settling: Option<Settling>,
 }
 
 impl Framer {
     /// Creates a framer after a handshake of `received` bytes, of whose replies `unsent` bytes are still to be sent.
     pub fn new(received: u64, unsent: usize) -> Self {
-        Self { unframed: unsent, handshake_bytes: received, executed: 0, checkpoints: VecDeque::new(), released: 0 }
+        Self {
+            unframed: unsent,
+            handshake_bytes: received,
+            executed: 0,
+            checkpoints: VecDeque::new(),
+            released: 0,
+            replied: 0,
+            journal: None,
+            settling: None,
+        }
     }
 
     /// Records how many bytes of the connection have been executed in total, including the handshake.
@@ -88,27 +125,27 @@ impl Framer {
         self.executed = bytes.saturating_sub(self.handshake_bytes);
     }
 
-    /// Some of the `unsent` bytes of output have to wait. `executed` is as in [`Framer::note_executed`], and `is_at_rest`
-    /// says whether the session would be at rest after all of them.
-    pub fn note_waiting(&mut self, unsent: usize, executed: u64, is_at_rest: bool) {
+    /// Some of the `unsent` bytes of output have to wait. `progress` is that after all of them, and counts its bytes as
+    /// [`Framer::note_executed`] does.
+    pub fn note_waiting(&mut self, unsent: usize, progress: Progress) {
         let output_end = self.released + unsent as u64;
         while self.checkpoints.back().is_some_and(|last| last.output_end >= output_end) {
             self.checkpoints.pop_back();
         }
-        self.checkpoints.push_back(Checkpoint { output_end, executed, is_at_rest });
+        self.checkpoints.push_back(Checkpoint { output_end, progress });
     }
 
-    /// The first `len` bytes of the output leave, and the rest waits. Returns whether the session was at rest after them.
-    pub fn release(&mut self, len: usize) -> bool {
+    /// The first `len` bytes of the output leave, and the rest waits. Returns the progress that was noted for exactly them.
+    pub fn release(&mut self, len: usize) -> Option<Progress> {
         self.released += len as u64;
 
-        let mut is_at_rest = false;
+        let mut reached = None;
         while let Some(&checkpoint) = self.checkpoints.front().filter(|first| first.output_end <= self.released) {
             self.checkpoints.pop_front();
-            self.note_executed(checkpoint.executed);
-            is_at_rest = checkpoint.is_at_rest && checkpoint.output_end == self.released;
+            self.note_executed(checkpoint.progress.executed);
+            reached = (checkpoint.output_end == self.released).then_some(checkpoint.progress);
         }
-        is_at_rest
+        reached
     }
 
     /// The replies that were waiting have all left, or some were replaced.
@@ -134,7 +171,8 @@ impl Framer {
         let progress = Progress { executed: self.executed, written, is_at_rest };
         let (framed_inserts, replies_len) = (inserts.split_off(start), output.len() - start);
         let kind = if is_at_rest { b'I' } else { b'R' };
-        output.splice(start..start, header(kind, replies_len + framed_inserts.len(), progress));
+        let payload_len = replies_len + framed_inserts.len();
+        output.splice(start..start, header(kind, payload_len, progress));
         if !notes.is_empty() {
             let mut frames = Vec::new();
             for note in notes {
@@ -148,6 +186,13 @@ impl Framer {
         }
         if !framed_inserts.is_empty() {
             inserts.append(output.len() - replies_len, framed_inserts);
+        }
+
+        let sent = self.replied;
+        self.replied += payload_len as u64;
+        if let Some(journal) = &mut self.journal {
+            journal.note_sent(sent, self.replied);
+            self.take_settled(output);
         }
     }
 
@@ -176,6 +221,84 @@ impl Framer {
         }
         push_frame(&mut output.buf, b'M', replay, progress);
     }
+
+    // Receipts. `out` is always the link's unsent output.
+
+    /// From now on the link's writes get receipts for this owner.
+    pub fn keep_receipts(&mut self, owner: Owner) {
+        self.journal.get_or_insert(Journal::new(owner)).set_owner(owner);
+    }
+
+    /// Whether the link's writes get receipts.
+    #[inline]
+    pub fn has_receipts(&self) -> bool {
+        self.journal.is_some()
+    }
+
+    /// The position of the end of `out` among the link's replies.
+    #[inline]
+    fn end_of(&self, out: &Out) -> u64 {
+        self.replied + out.len().saturating_sub(self.unframed) as u64
+    }
+
+    /// The request that ends after so many bytes of the connection is about to run.
+    #[inline]
+    pub fn begin_request(&mut self, out: &Out, bytes: u64, kind: RequestKind) {
+        let replied = self.end_of(out);
+        if let Some(journal) = &mut self.journal {
+            journal.begin(out, replied, bytes.saturating_sub(self.handshake_bytes), kind);
+        }
+    }
+
+    /// The output of the running request may have more than its reply, so no receipt gets it.
+    pub fn hide_reply(&mut self) {
+        if let Some(journal) = &mut self.journal {
+            journal.hide();
+        }
+    }
+
+    /// The running request has its reply. The call does nothing after [`Framer::end_write`].
+    #[inline]
+    pub fn end_request(&mut self, out: &Out) {
+        let replied = self.end_of(out);
+        if let Some(journal) = &mut self.journal {
+            journal.end(out, replied);
+        }
+    }
+
+    /// The running request has its reply, and has changed data. Appends its receipt to `stream`.
+    #[inline]
+    pub fn end_write(&mut self, out: &Out, written: Written, stream: &mut Vec<u8>) {
+        let replied = self.end_of(out);
+        if let Some(journal) = &mut self.journal {
+            journal.end_write(out, replied, written, stream);
+        }
+    }
+
+    /// The bytes of the connection before the request in which it is blocked. A frame that counts only these lets the
+    /// relay keep that request. `unsent` is the length of all output that is not framed yet.
+    pub fn bytes_before_blocked(&self, unsent: usize) -> Option<u64> {
+        let replied = self.replied + unsent.saturating_sub(self.unframed) as u64;
+        Some(self.journal.as_ref()?.start_of_unanswered(replied)? + self.handshake_bytes)
+    }
+
+    /// Rule 6: each write of the link before this offset has its reply, which has left or is in `out`.
+    pub fn settle(&mut self, out: &Out, offset: u64) {
+        // A busy link always has unsent replies, so a later offset must not keep putting the earlier one off.
+        if self.has_receipts() && self.settling.is_none_or(|earlier| earlier.replied <= self.replied) {
+            let replied = if breaks(Mutant::SettlesBeforeReplies) { 0 } else { self.end_of(out) };
+            self.settling = Some(Settling { replied, offset });
+        }
+    }
+
+    /// Appends the frame `P`, if the replies that it speaks of have been framed.
+    #[inline]
+    pub fn take_settled(&mut self, frames: &mut Vec<u8>) {
+        if let Some(settling) = self.settling.take_if(|settling| settling.replied <= self.replied && self.unframed == 0)
+        {
+            push_frame(frames, b'P', &[], Progress { written: settling.offset, ..Progress::default() });
+        }
+    }
 }
 
 /// A frame that has arrived whole.
@@ -187,6 +310,8 @@ pub enum Frame {
     NoScripts,
     Subscription(Subscription),
     Move(Progress, Vec<u8>),
+    Settled(u64),
+    Resolution(Resolution),
 }
 
 /// The bytes are not a valid frame.
@@ -199,11 +324,33 @@ pub struct Reader {
     header: [u8; HEADER_BYTES],
     header_len: usize,
     payload_len: u64,
-    /// The payload of a frame that has no replies, as far as it has arrived.
+    /// The payload of a frame that is not passed on as it comes, as far as it has arrived.
     note: Vec<u8>,
+    /// Replies wait for the end of their frame. A session can continue only between two frames, or by a receipt.
+    waits_for_whole: bool,
+    /// The bytes of replies that have been passed on.
+    delivered: u64,
 }
 
 impl Reader {
+    /// A reader for a link with receipts.
+    pub fn of_whole_frames() -> Self {
+        Self { waits_for_whole: true, ..Self::default() }
+    }
+
+    pub fn delivered(&self) -> u64 {
+        self.delivered
+    }
+
+    /// Whether the link could as well have ended after its last whole frame.
+    pub fn can_end_here(&self) -> bool {
+        self.is_between_frames() || self.waits_for_whole && self.payload_len == self.note.len() as u64
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.note.capacity()
+    }
+
     pub fn is_between_frames(&self) -> bool {
         self.header_len == 0
     }
@@ -220,8 +367,13 @@ impl Reader {
         let number = |i: usize| u64::from_le_bytes(self.header[1 + 8 * i..][..8].try_into().expect("eight bytes"));
         let (kind, len) = (self.header[0], number(0));
         let progress = Progress { executed: number(1), written: number(2), is_at_rest: kind == b'I' };
+        let is_whole = self.payload_len == 0 && bytes.len() as u64 >= len;
+        let is_passed_on = matches!(kind, b'R' | b'I') && (is_whole || !self.waits_for_whole || len > WHOLE_BYTES_MAX);
         let payload = match kind {
-            b'R' | b'I' => replies,
+            b'R' | b'I' if is_passed_on => &mut *replies,
+            b'R' | b'I' => &mut self.note,
+            b'P' if len == 0 => &mut self.note,
+            b'A' if len <= RESOLUTION_BYTES_MAX as u64 => &mut self.note,
             b'S' if len <= STATE_BYTES_MAX as u64 => &mut self.note,
             b'M' | b'L' | b'C' if len <= REPLAY_BYTES_MAX as u64 => &mut self.note,
             _ => return Err(NoFrame),
@@ -229,6 +381,9 @@ impl Reader {
         let (part, rest) = bytes.split_at((len - self.payload_len).min(bytes.len() as u64) as usize);
         payload.extend_from_slice(part);
         self.payload_len += part.len() as u64;
+        if is_passed_on {
+            self.delivered += part.len() as u64;
+        }
         *bytes = rest;
         if self.payload_len < len {
             return Ok(None);
@@ -241,7 +396,19 @@ impl Reader {
             b'L' => Frame::Script(Script::decode(&note()).filter(|script| script.text.is_some()).ok_or(NoFrame)?),
             b'C' => Frame::Subscription(Subscription::decode(&note()).ok_or(NoFrame)?),
             b'M' => Frame::Move(progress, note()),
-            _ => Frame::Replies(progress),
+            b'P' => Frame::Settled(progress.written),
+            b'A' => Frame::Resolution(Resolution {
+                executed: progress.executed,
+                written: progress.written,
+                replies: note(),
+            }),
+            _ => {
+                if !is_passed_on {
+                    replies.append(&mut note());
+                    self.delivered += len;
+                }
+                Frame::Replies(progress)
+            }
         }))
     }
 }

@@ -67,6 +67,7 @@ pub fn fuzz_relay(data: &[u8]) {
                 Action::Disconnect(_) => has_link = false,
                 Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) | Action::Poll(_) | Action::RunHere { .. } => {}
+                Action::AskHere(..) | Action::Found(..) | Action::Learned(_) => {}
             }
         }
         if has_link {

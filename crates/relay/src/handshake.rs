@@ -9,9 +9,11 @@
 //! before the handshake has ended.
 
 use crate::api::{Settings, View};
+use crate::frames::{Frame, Reader};
 use crate::greeting::{Greeting, Rejection, greet, line_of, shown};
 use crate::introduction::{Answer, Introduction};
 use crate::mutants::{Mutant, breaks};
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -68,6 +70,8 @@ pub struct Handshake {
     introduction: Introduction,
     /// For each script of the session, whether the server has asked for its text.
     needed: Vec<bool>,
+    /// The answer of a primary that has taken a session in doubt, while the resolution is arriving.
+    resolving: Option<(Answer, Reader)>,
     /// Received bytes that are not parsed yet. Once the handshake has ended, they are the beginning of the frames.
     pub input: Vec<u8>,
     /// What is to be sent.
@@ -81,7 +85,16 @@ impl Handshake {
         resp::encode_command(&mut output, [&b"HELLO"[..], b"2"].into_iter());
         introduction.encode(|_| false, &mut output);
         let needed = alloc::vec![false; introduction.token.scripts.len()];
-        Self { step: Step::Hello, greeting, is_replica: false, introduction, needed, input: Vec::new(), output }
+        Self {
+            step: Step::Hello,
+            greeting,
+            is_replica: false,
+            introduction,
+            needed,
+            resolving: None,
+            input: Vec::new(),
+            output,
+        }
     }
 
     /// The term of the contact that the link was introduced with.
@@ -104,7 +117,7 @@ impl Handshake {
 
     pub fn receive(&mut self, bytes: &[u8]) -> Option<Outcome> {
         self.input.extend_from_slice(bytes);
-        loop {
+        while self.resolving.is_none() {
             let reply = match self.greeting.next_reply(&mut self.input) {
                 Ok(reply) => reply?,
                 Err(Rejection::Full) => return Some(Outcome::Full),
@@ -113,6 +126,28 @@ impl Handshake {
             if let Some(outcome) = self.take(&reply) {
                 return Some(outcome);
             }
+        }
+        self.read_resolution()
+    }
+
+    /// Rule 13: the link opens only with the whole resolution, so at most one link of a session is in doubt.
+    fn read_resolution(&mut self) -> Option<Outcome> {
+        let (_, reader) = self.resolving.as_mut()?;
+        let mut rest = &self.input[..];
+        let mut replies = Vec::new();
+        let frame = reader.read(&mut rest, &mut replies);
+        self.input.drain(..self.input.len() - rest.len());
+
+        match frame {
+            Ok(None) if replies.is_empty() => None,
+            Ok(Some(Frame::Resolution(found))) => {
+                let (mut answer, _) = self.resolving.take()?;
+                if let Answer::Relaying { resolution, .. } = &mut answer {
+                    *resolution = Some(Box::new(found));
+                }
+                Some(Outcome::Answered(answer))
+            }
+            Ok(_) | Err(_) => Some(later("it has not answered the session's doubt".into())),
         }
     }
 
@@ -138,7 +173,12 @@ impl Handshake {
             }
             Step::Introduction => match Answer::parse(&text) {
                 Some(Answer::NeedsScripts(asked)) if self.send_scripts(&asked) => Step::Introduction,
+                Some(answer @ Answer::Relaying { grant: Some(_), .. }) if self.introduction.doubt.is_some() => {
+                    self.resolving = Some((answer, Reader::default()));
+                    Step::Introduction
+                }
                 Some(answer) => return Some(Outcome::Answered(answer)),
+                None if self.introduction.address.is_none() => return unexpected("CLIENT RELAY"),
                 None => return unexpected("REPLCONF"),
             },
             Step::Reset if *reply == Value::Simple(b"RESET".to_vec()) => Step::Ping,

@@ -3,11 +3,16 @@
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
 //!            [version 2] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
+//!            [once 1] [doubt DOUBT] [earlier TAG]
 //! ```
+//! A [guest](crate::guest) sends `CLIENT RELAY session` and the same pairs.
 
 use crate::api::{HostPort, SessionToken};
 use crate::carried::{SCRIPTS_MAX, Script, Subscription};
 use crate::contact::Tie;
+use crate::guest::SESSION;
+use crate::receipts::{Doubt, Grant, Resolution, Tag};
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -17,8 +22,8 @@ use core::net::SocketAddr;
 /// The request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// The client's `ip:port`.
-    pub address: String,
+    /// The client's `ip:port`. A guest names none.
+    pub address: Option<String>,
     /// The session's state.
     pub token: SessionToken,
     /// The run ID of the primary whose link ended without an `M` frame. If that process is still running, it closed the session on purpose.
@@ -31,13 +36,19 @@ pub struct Introduction {
     pub carries: bool,
     /// The contact that the link is to belong to, in a commit quorum.
     pub tie: Option<Tie>,
+    /// The relay knows receipts.
+    pub wants_receipts: bool,
+    /// The session's last link was lost with unanswered writes.
+    pub doubt: Option<Doubt>,
+    /// The tag of the session's last link, by which a guest proves that the session is its own.
+    pub earlier: Option<Tag>,
 }
 
 impl Introduction {
     /// Writes the request. `has_text` says for the index of each script whether its text is sent.
     pub(crate) fn encode(&self, has_text: impl Fn(usize) -> bool, out: &mut Vec<u8>) {
         let mut pairs: Vec<(&str, Vec<u8>)> = alloc::vec![
-            ("relay", self.address.clone().into()),
+            ("relay", self.address.as_deref().unwrap_or(SESSION).into()),
             ("state", self.token.state.clone()),
             ("written", self.token.written.to_string().into()),
         ];
@@ -48,31 +59,37 @@ impl Introduction {
             ("lost", self.lost.clone()),
             ("group", self.group.clone()),
             ("group-name", self.group_name.clone()),
+            ("once", self.wants_receipts.then(|| "1".into())),
+            ("earlier", self.earlier.map(Tag::encode)),
         ];
         for (name, value) in optional {
             pairs.extend(value.map(|value| (name, value.into())));
         }
+        pairs.extend(self.doubt.as_ref().map(|doubt| ("doubt", doubt.encode())));
         for (index, script) in self.token.scripts.iter().enumerate() {
             pairs.push(("script", script.encode(has_text(index))));
         }
         for subscription in &self.token.subscriptions {
             pairs.push(("subscription", subscription.encode()));
         }
-        let mut words: Vec<&[u8]> = alloc::vec![b"REPLCONF"];
+        let mut words: Vec<&[u8]> = alloc::vec![if self.address.is_some() { b"REPLCONF" } else { b"CLIENT" }];
         for (name, value) in &pairs {
             words.extend([name.as_bytes(), value]);
         }
         resp::encode_command(out, words.into_iter());
     }
 
-    /// Parses the arguments of `REPLCONF`. Unknown pairs are skipped.
+    /// Parses the arguments of `REPLCONF` or `CLIENT`. Unknown pairs are skipped.
     pub fn parse(words: &[&[u8]]) -> Option<Self> {
         let values = |name: &'static str| {
             words.chunks_exact(2).filter(move |pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
         };
         let value = |name| values(name).next();
         let address = core::str::from_utf8(value("relay")?).ok()?;
-        address.parse::<SocketAddr>().ok()?;
+        let is_guest = address.eq_ignore_ascii_case(SESSION);
+        if !is_guest {
+            address.parse::<SocketAddr>().ok()?;
+        }
         if values("script").count() > SCRIPTS_MAX {
             return None;
         }
@@ -83,9 +100,14 @@ impl Introduction {
             subscriptions: values("subscription").map(Subscription::decode).collect::<Option<_>>()?,
             link_number: value("link").map_or(Some(0), parse_i64)?.try_into().ok()?,
         };
+        // Skipping a doubt would run its writes again.
+        let doubt = match value("doubt") {
+            Some(bytes) => Some(Doubt::parse(bytes)?),
+            None => None,
+        };
         let text = |name| value(name).map(|word| String::from_utf8_lossy(word).into());
         Some(Self {
-            address: address.into(),
+            address: (!is_guest).then(|| address.into()),
             token,
             lost: text("lost"),
             group: text("group"),
@@ -93,6 +115,9 @@ impl Introduction {
             carries: value("version").and_then(parse_i64) >= Some(2),
             // A link with an unreadable tie works, and stays untied.
             tie: value("contact").and_then(Tie::parse),
+            wants_receipts: value("once") == Some(b"1"),
+            doubt,
+            earlier: value("earlier").and_then(Tag::parse),
         })
     }
 }
@@ -121,6 +146,10 @@ pub enum Answer {
         group: Option<String>,
         /// What else the primary does.
         support: Support,
+        /// The link's tag, if the relay has asked for receipts and the primary knows them.
+        grant: Option<Grant>,
+        /// The answer to the introduction's doubt. It follows the line as a frame.
+        resolution: Option<Box<Resolution>>,
     },
     /// The primary needs the texts of some scripts. The list says for each script of the introduction whether it is one of them.
     NeedsScripts(Vec<bool>),
@@ -140,14 +169,23 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history, group, support } => {
+            Self::Relaying { run_id, history, group, support, grant, resolution } => {
                 let rest = match (support, group.as_deref()) {
                     (Support::Basic, None) => String::new(),
                     (Support::Basic, Some(group)) => format!(" {group}"),
                     (Support::Carried, group) => format!(" {} carried", group.unwrap_or("-")),
                     (Support::Tied, group) => format!(" {} tied", group.unwrap_or("-")),
                 };
-                return out.simple(&format!("RELAYING {run_id} {history}{rest}"));
+                let once = match grant {
+                    Some(Grant { tag, settled: Some(offset) }) => format!(" once {} {offset}", tag.encode()),
+                    Some(Grant { tag, settled: None }) => format!(" once {} -", tag.encode()),
+                    None => String::new(),
+                };
+                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}"));
+                if let Some(resolution) = resolution {
+                    resolution.encode(&mut out.buf);
+                }
+                return;
             }
             Self::NeedsScripts(needed) => {
                 format!(
@@ -179,6 +217,14 @@ impl Answer {
                         Some(_) => Support::Carried,
                         None => Support::Basic,
                     },
+                    grant: match words.next() {
+                        Some("once") => Some(Grant {
+                            tag: Tag::parse(words.next()?.as_bytes())?,
+                            settled: words.next()?.parse().ok(),
+                        }),
+                        Some(_) | None => None,
+                    },
+                    resolution: None,
                 }
             }
             "NOSCRIPT" => Self::NeedsScripts(rest.bytes().map(|digit| digit == b'1').collect()),

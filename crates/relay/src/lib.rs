@@ -6,10 +6,11 @@
 //! ```
 //! The relay forwards requests and replies without parsing them. The primary reports how many bytes of requests it has executed, and the session's state.
 //! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
-//! After a crash it repeats the unanswered requests only if all of them are reads.
+//! After a crash it repeats unanswered reads. In a commit quorum, `receipts/` also tells it which writes have run.
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
 //! `links/` opens and closes the links that [`Relay`] asks for, and `trunks/` lets them share a few connections.
+//! `guest/` lets `rekindle proxy` run a relay beside the application.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.
 #![no_std]
@@ -20,33 +21,39 @@ extern crate alloc;
 
 mod api;
 mod carried;
+mod closure;
 mod contact;
 mod drain;
 mod frames;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod greeting;
+pub mod guest;
 mod handshake;
 mod introduction;
 mod leave;
 mod links;
 pub mod mutants;
 mod reads;
+mod receipts;
 mod refusals;
 mod relay;
 mod requests;
 mod route;
 mod session;
 mod state;
+mod tally;
 #[cfg(test)]
 mod tests;
 mod trunks;
 mod unreported;
+mod view_change;
 
 pub use api::{
     Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, SessionToken, Settings, Usage, View,
 };
 pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
+pub use closure::Closure;
 pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
@@ -54,6 +61,8 @@ pub use links::{Destination, Failure, LinkAction, LinkEvent, Links, Network, Roo
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};
+pub use receipts::{Backlog, Doubt, Grant, Index, Inquiry, Owner, RequestKind, Resolution, Tag, Unproven, Written};
+pub use receipts::{RESOLUTION_BYTES_MAX, is_receipt};
 pub use refusals::{OTHER_NAME, STRANGER};
 pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;

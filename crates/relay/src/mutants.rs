@@ -25,6 +25,20 @@ pub enum Mutant {
     DeadTrunkKeepsContact,
     /// After the loss of a primary, all unanswered requests run again.
     RepeatsWrites,
+    /// Rule 6: a primary settles an offset while the replies to earlier writes still wait.
+    SettlesBeforeReplies,
+    /// Rule 9: a primary answers a doubt while the lost link can still run requests.
+    ResolvesWithoutFence,
+    /// Rule 9: a primary answers a doubt with the reply to a write that is not committed.
+    AnswersBeforeCommit,
+    /// Rule 10: what a backlog does not reach back to has not run.
+    TrustsShortBacklog,
+    /// Rule 11: a receipt counts although its effects were cut off.
+    CountsCutReceipt,
+    /// Rule 12: a primary leaves out the replies that it cannot restore.
+    SkipsMissingReplies,
+    /// Rule 13: a session continues in the middle of a transaction.
+    ContinuesOutsideRest,
 }
 
 base::mutant_switch!(Mutant);

@@ -2,21 +2,25 @@
 
 use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, Usage, View};
 use crate::carried::ScriptTexts;
+use crate::closure::Closure;
 use crate::contact::Contact;
 use crate::drain::Drain;
+use crate::guest::{Finder, Finding, Search};
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::leave::Leave;
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
-use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, STRANGER};
+use crate::receipts::Resolution;
+use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, REFUSED_GUEST, STRANGER};
 use crate::requests::Requests;
 use crate::route::Route;
-use crate::session::{BUFFER_BYTES, News, Phase, Session};
+use crate::session::{Accepted, BUFFER_BYTES, Loss, News, Phase, Session};
+use crate::tally::{Tally, named};
+use crate::view_change::{Reaction, ViewChange};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 /// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying
@@ -24,8 +28,6 @@ use alloc::vec::Vec;
 const ENDED_MS: i64 = 1000;
 /// How often a stopping server looks at all sessions.
 const DRAIN_PERIOD_MS: i64 = 20;
-/// The least time between two warnings.
-const WARN_MS: i64 = 10_000;
 /// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
 const CHECKED_SESSIONS_PER_EVENT: usize = 16;
 
@@ -41,17 +43,15 @@ pub struct Relay {
     route: Option<Route>,
     /// No deadline expires and no connection attempt is due before this time.
     wake_ms: Option<i64>,
-    /// Why the last link failed, and when the operator was last warned.
-    failure: String,
-    warned_ms: Option<i64>,
     reads: LocalReads,
     contact: Contact,
+    finder: Finder,
     scripts: ScriptTexts,
     /// How many links the sessions have opened.
     links: u64,
     /// Set while the server stops: when it has last looked at all sessions.
     drained_ms: Option<i64>,
-    counts: Counts,
+    tally: Tally,
     actions: VecDeque<Action>,
     /// The events since a debug build last checked the invariants.
     unchecked_events: usize,
@@ -77,24 +77,24 @@ impl Relay {
     /// When [`Relay::tick`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        self.wake_ms.into_iter().chain(self.contact.wake_ms()).min()
+        self.wake_ms.into_iter().chain(self.contact.wake_ms()).chain(self.finder.wake_ms()).min()
     }
 
     /// Whether the relay holds no session and no link.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle()
+        self.tally.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle() && !self.settings.is_guest
     }
 
     /// Whether the relay holds a session.
     pub fn has_sessions(&self) -> bool {
-        self.counts.sessions > 0
+        self.tally.counts.sessions > 0
     }
 
     /// See [`Counts`].
     pub fn counts(&self) -> Counts {
         let waits = |id: &&SessionId| !matches!(self.get(**id).phase, Phase::Framed(_));
-        Counts { waiting: self.pending.iter().filter(waits).count(), ..self.counts }
+        Counts { waiting: self.pending.iter().filter(waits).count(), ..self.tally.counts }
     }
 
     /// Checks the rules that hold between any two events. Debug builds call this after their events.
@@ -102,7 +102,7 @@ impl Relay {
     /// # Panics
     /// With the rule that is broken.
     pub fn check_invariants(&self) {
-        assert_eq!(self.sessions.iter().flatten().count(), self.counts.sessions, "each session is counted");
+        assert_eq!(self.sessions.iter().flatten().count(), self.tally.counts.sessions, "each session is counted");
         assert!(self.pending.iter().all(|id| self.has(*id)), "each pending session exists");
 
         for (id, session) in self.sessions.iter().enumerate() {
@@ -120,13 +120,7 @@ impl Relay {
             }
         }
 
-        let followed = self.route.as_ref().map(Route::followed);
-        match &self.view.place {
-            Place::Via(via) => assert_eq!(followed, Some(via), "the route begins at the server that this one follows"),
-            Place::Here => assert_eq!(followed, None, "a primary has no route"),
-            Place::Unknown => {}
-        }
-
+        Route::check_start(self.route.as_ref(), &self.view.place);
         if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
             // If the session that tries the route were not opening a link, all other sessions would wait for it
             // forever.
@@ -211,6 +205,7 @@ impl Relay {
             LinkId::Session(id) => self.has_requests(id),
             LinkId::Questions => self.reads.has_questions(),
             LinkId::Contact => self.contact.has_output(),
+            LinkId::Watch(index) => self.finder.watch(index).is_some_and(|watch| watch.has_output()),
         }
     }
 
@@ -220,6 +215,27 @@ impl Relay {
             LinkId::Session(id) => self.take_requests(id, out),
             LinkId::Questions => self.reads.take_questions(out),
             LinkId::Contact => self.contact.take_output(out),
+            LinkId::Watch(index) => self.finder.watch_mut(index).map_or((), |watch| watch.take_output(out)),
+        }
+    }
+
+    // A guest's search for the primary.
+
+    /// Begins to ask these machines. A guest's driver calls this once, and never [`Relay::set_view`].
+    pub fn find_primary(&mut self, now_ms: i64, seeds: Vec<HostPort>, learned: Vec<HostPort>) {
+        self.finder = Finder::new(now_ms, seeds, learned);
+    }
+
+    /// See [`Search`].
+    pub fn search(&self, now_ms: i64) -> Search {
+        self.finder.search(now_ms)
+    }
+
+    fn act_on(&mut self, now_ms: i64, finding: Option<Finding>) {
+        match finding {
+            Some(Finding::View(view)) => self.set_view(now_ms, view),
+            Some(Finding::Lapse) => self.lapse(now_ms),
+            None => {}
         }
     }
 
@@ -228,6 +244,15 @@ impl Relay {
     /// The primary that gets the notices of this server while it is busy.
     pub fn contacted_primary(&self) -> Option<&HostPort> {
         self.contact.primary().map(|(target, _)| target)
+    }
+
+    /// The primary whose signs of life come over this link, if they do.
+    pub fn primary_heard_over(&self, link: LinkId) -> Option<&HostPort> {
+        match link {
+            LinkId::Contact => self.contacted_primary(),
+            LinkId::Watch(index) => self.finder.primary_at(index),
+            LinkId::Session(_) | LinkId::Questions => None,
+        }
     }
 
     /// The server with this run ID has sent a busy notice.
@@ -260,10 +285,10 @@ impl Relay {
         }
     }
 
-    /// Drops all tied links. The sessions that can move wait for a primary, and the others are closed.
+    /// Drops all tied links, or all links of a guest. The sessions that can move wait for a primary, and the others are closed.
     fn lapse(&mut self, now_ms: i64) {
         self.contact.end_term(now_ms, &mut self.actions);
-        let target = self.contacted_primary().cloned();
+        let target = self.contacted_primary().cloned().or(self.finder.search(now_ms).primary.map(|(at, _)| at));
         if let Some(route) = &mut self.route
             && let Some(target) = &target
         {
@@ -275,7 +300,8 @@ impl Relay {
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
             session.excuse_lost_link();
-            if !session.is_tied() {
+            let is_of_guest = self.settings.is_guest && matches!(session.phase, Phase::Framed(_));
+            if !session.is_tied() && !is_of_guest {
                 continue;
             }
 
@@ -393,7 +419,7 @@ impl Relay {
 
         assert!(!self.has(id), "the id is free");
         self.sessions[id] = Some(Box::new(Session::new(arrival)));
-        self.counts.sessions += 1;
+        self.tally.counts.sessions += 1;
 
         self.begin(now_ms, id);
         self.check_after_event();
@@ -416,9 +442,47 @@ impl Relay {
                     self.lapse(now_ms);
                 }
             }
+            LinkId::Watch(index) => {
+                let finding = self.finder.handle(now_ms, (index, event), &self.settings, &mut self.actions);
+                self.act_on(now_ms, finding);
+            }
         }
 
         self.check_after_event();
+    }
+
+    /// The answer to [`Action::AskHere`]: a resolution, or the text of a refusal.
+    pub fn resolve_here(&mut self, now_ms: i64, id: SessionId, answer: Result<Resolution, &str>) {
+        if !self.has(id) || self.get(id).doubt().is_none() || !matches!(self.get(id).phase, Phase::Waiting(_)) {
+            return;
+        }
+
+        match answer {
+            Ok(resolution) => {
+                if self.resolve(now_ms, id, Some(resolution)) {
+                    self.try_link(now_ms, id);
+                }
+            }
+            Err(why) => self.cut(now_ms, id, Closure::of_refusal(why), why),
+        }
+        self.check_after_event();
+    }
+
+    /// Rule 14: ends a session's doubt, if it has one, or else the session. Returns whether the session continues.
+    fn resolve(&mut self, now_ms: i64, id: SessionId, resolution: Option<Resolution>) -> bool {
+        let session = self.get_mut(id);
+        if session.doubt().is_none() {
+            return true;
+        }
+
+        let closure = if resolution.is_some() { Closure::Refused } else { Closure::NoReceipts };
+        let is_resolved = resolution.is_some_and(|resolution| session.resolve(resolution));
+        if is_resolved {
+            self.tally.counts.continued += 1;
+        } else {
+            self.cut(now_ms, id, closure, "the new primary cannot tell which of its requests have run");
+        }
+        is_resolved
     }
 
     #[inline]
@@ -438,7 +502,7 @@ impl Relay {
                 }
                 self.try_link(now_ms, id);
             }
-            (Event::FromClient(bytes), _) => session.requests.push(bytes),
+            (Event::FromClient(bytes), _) => session.push_requests(now_ms, bytes),
             (Event::ClientEnded, _) => self.end(now_ms, id),
             (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
             (Event::NoRoom, Phase::Opening { .. }) => self.opened(now_ms, id, Outcome::Full),
@@ -455,16 +519,13 @@ impl Relay {
                 self.read(now_ms, id, bytes);
             }
             (Event::FromPrimary(bytes), Phase::Plain) => session.replies.extend_from_slice(bytes),
-            (Event::LinkLost(why), Phase::Opening { .. }) => {
+            (Event::LinkLost(why) | Event::TrunkLost(why), Phase::Opening { .. }) => {
                 self.opened(now_ms, id, Outcome::Answered(Answer::Later(why.into())));
             }
-            (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => {
-                // The primary may have closed the link on purpose, so the session does not count as cut.
-                let has_left = session.leave_unreported(&self.settings, true);
-                if has_left { self.wait(now_ms, id) } else { self.close(now_ms, id, None) }
-            }
+            (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => self.lose_link(now_ms, id, Loss::Closed),
+            (Event::TrunkLost(_), Phase::Framed(_) | Phase::Plain) => self.lose_link(now_ms, id, Loss::OfTrunk),
             (
-                Event::Connected | Event::NoRoom | Event::FromPrimary(_) | Event::LinkLost(_),
+                Event::Connected | Event::NoRoom | Event::FromPrimary(_) | Event::LinkLost(_) | Event::TrunkLost(_),
                 Phase::Fresh | Phase::Waiting(_),
             )
             | (Event::Connected | Event::NoRoom, Phase::Framed(_) | Phase::Plain) => {
@@ -479,61 +540,31 @@ impl Relay {
             return;
         }
 
-        let old = core::mem::replace(&mut self.view, view);
-        let former = self.route.as_ref().map(|route| route.followed().clone());
-        let followed = match &self.view.place {
-            Place::Via(followed) => Some(followed.clone()),
-            Place::Here => None,
-            Place::Unknown => former.clone(),
-        };
-
-        let is_here = self.view.place == Place::Here;
-        let has_turned = followed != former;
-        let has_new_history = self.view.history != old.history;
-        let has_lost_link = old.is_linked && !self.view.is_linked;
-
-        if old.is_linked != self.view.is_linked {
+        if self.view.is_linked != view.is_linked {
             self.contact.note_stream_change(now_ms);
         }
 
-        if has_turned || has_new_history {
-            self.route = followed.clone().map(Route::new);
+        let former = self.route.as_ref().map(|route| route.followed().clone());
+        let change = ViewChange::new(&self.view, view.clone(), former, self.settings.is_guest);
+        self.view = view;
+        if change.ends_route() {
+            self.route = change.followed().cloned().map(Route::new);
             self.reads.forget_primary(now_ms, &mut self.sessions, &mut self.actions);
         }
 
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
-            match &mut session.phase {
-                Phase::Fresh if is_here => self.begin(now_ms, id),
-                // The new primary may have taken this subscriber already, and have published to it. Another link would
-                // miss that.
-                Phase::Opening { is_connected: true, .. } if !is_here && !session.token.subscriptions.is_empty() => {}
-                // Give up the handshake: its target may never answer.
-                Phase::Opening { deadline_ms, .. } if has_turned || has_new_history => {
-                    let deadline_ms = *deadline_ms;
-                    self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+            match change.reaction(session, &self.contact) {
+                Reaction::Nothing => {}
+                Reaction::Begin => self.begin(now_ms, id),
+                Reaction::Wait(deadline_ms) => self.enter(now_ms, id, Phase::Waiting(deadline_ms)),
+                Reaction::Stay => {
+                    session.stay();
+                    self.pending.remove(&id);
+                    self.actions.push_back(Action::Poll(LinkId::Session(id)));
                 }
-                // The server follows the same primary, perhaps by way of another replica now.
-                Phase::Framed(link) if self.view.is_linked && link.history == self.view.history => {
-                    let has_contact = self.contact.is_with(&link.run_id);
-                    let may_resume = |leave: Leave| !link.is_tied || has_contact && !leave.is_extended();
-                    if link.leave.is_some_and(may_resume) {
-                        link.leave = None;
-                        self.pending.remove(&id);
-                        self.actions.push_back(Action::Poll(LinkId::Session(id)));
-                    }
-                }
-                Phase::Framed(link) if link.leave.is_none() && Some(&link.target) != followed.as_ref() => {
-                    let is_former = has_turned && Some(&link.target) == former.as_ref();
-                    let is_outdated = has_new_history && link.history != self.view.history;
-                    if is_here || is_former || is_outdated {
-                        self.leave_soon(now_ms, id);
-                    }
-                }
-                // A primary without relay support shows a change of its role only by dropping its replicas.
-                Phase::Plain if has_turned || has_lost_link => self.cut(now_ms, id, "its primary may have changed"),
-                Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => {}
-                Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
+                Reaction::Leave => self.leave_soon(now_ms, id),
+                Reaction::Cut => self.cut(now_ms, id, Closure::NoReceipts, "its primary may have changed"),
             }
         }
 
@@ -594,6 +625,10 @@ impl Relay {
     /// Lets waiting sessions try to connect, and ends the waits that have timed out.
     pub fn tick(&mut self, now_ms: i64) {
         self.check_contact(now_ms);
+        if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
+            self.act_on(now_ms, finding);
+        }
         self.wake_ms = None;
 
         for id in self.pending.clone() {
@@ -607,7 +642,7 @@ impl Relay {
             } else if matches!(session.phase, Phase::Framed(_)) {
                 self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
             } else {
-                self.time_out(now_ms, id);
+                self.give_up(now_ms, id, NO_PRIMARY);
             }
         }
 
@@ -652,10 +687,16 @@ impl Relay {
     }
 
     /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's
-    /// report.
+    /// report. With receipts it need not wait for a primary that is silent.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
-        let Phase::Framed(link) = &mut self.get_mut(id).phase else { unreachable!("the session has a primary") };
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
+        let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
         let deadline_ms = link.leave.insert(Leave::new(now_ms)).deadline_ms();
+        if is_silent && session.has_receipts() && session.leave_unreported(&self.settings, Loss::GivenUp).is_ok() {
+            return self.wait(now_ms, id);
+        }
+
         self.pending.insert(id);
         self.wake_by(deadline_ms);
         self.read(now_ms, id, &[]);
@@ -664,13 +705,25 @@ impl Relay {
     /// Gives a link up that has brought no report.
     fn move_or_cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
         let session = self.sessions[id].as_mut().expect("the session is there");
-        let has_left = session.leave_unreported(&self.settings, false);
-        if has_left { self.wait(now_ms, id) } else { self.cut(now_ms, id, why) }
+        match session.leave_unreported(&self.settings, Loss::GivenUp) {
+            Ok(()) => self.wait(now_ms, id),
+            Err(closure) => self.cut(now_ms, id, closure, why),
+        }
+    }
+
+    /// The primary may have closed the link on purpose, so a session that cannot continue does not count as cut.
+    fn lose_link(&mut self, now_ms: i64, id: SessionId, loss: Loss) {
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        let Err(closure) = session.leave_unreported(&self.settings, loss) else { return self.wait(now_ms, id) };
+        if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
+            self.tally.count_closure(closure);
+        }
+        self.close(now_ms, id, None);
     }
 
     fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
         self.enter(now_ms, id, Phase::Closing);
-        self.counts.sessions -= 1;
+        self.tally.counts.sessions -= 1;
         let session = self.sessions[id].take().expect("the session is there");
         self.scripts.release(&session.token.scripts);
         session
@@ -690,12 +743,15 @@ impl Relay {
         }
 
         if self.get(id).may_have_unreported_scripts() {
-            return self.cut(now_ms, id, "its former primary runs a release that cannot move its scripts");
+            return self.cut(
+                now_ms,
+                id,
+                Closure::State,
+                "its former primary runs a release that cannot move its scripts",
+            );
         }
 
-        let session = self.get_mut(id);
-        session.held_since_ms = (!session.requests.is_empty()).then_some(now_ms);
-
+        self.get_mut(id).hold_requests(now_ms);
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
         self.try_link(now_ms, id);
     }
@@ -709,7 +765,16 @@ impl Relay {
             // Close a session whose client has half-closed its connection. As a local client, this server would never
             // learn of that close.
             (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
-            (Phase::Waiting(_), Place::Here, _) => self.run_here(now_ms, id),
+            (Phase::Waiting(_), Place::Here, _) => match session.doubt() {
+                Some(doubt) => {
+                    let question = Box::new((session.token.clone(), doubt.clone()));
+                    self.actions.push_back(Action::AskHere(id, question));
+                }
+                None => self.run_here(now_ms, id),
+            },
+            (Phase::Waiting(_), ..) if session.origin == Origin::New && self.finder.is_refused() => {
+                self.give_up(now_ms, id, REFUSED_GUEST);
+            }
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
                 Some(target) => {
                     let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
@@ -737,7 +802,7 @@ impl Relay {
         session.deduct_move(now_ms, &self.settings);
 
         let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
-        self.counts.moved += u64::from(origin == Origin::Moved);
+        self.tally.counts.moved += u64::from(origin == Origin::Moved);
         self.actions.push_back(Action::RunHere { id, address, token, requests: requests.into_bytes(), replies });
     }
 
@@ -748,9 +813,11 @@ impl Relay {
         let session = self.get_mut(id);
         session.has_ended = true;
 
+        // Rule 14: no request runs again after its client has closed.
+        let is_in_doubt = session.doubt().is_some();
         match &mut session.phase {
             Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
-                if !has_no_primary && !session.requests.is_empty() =>
+                if !has_no_primary && !is_in_doubt && !session.requests.is_empty() =>
             {
                 *deadline_ms = (*deadline_ms).min(last_ms);
                 self.wake_by(last_ms);
@@ -782,27 +849,23 @@ impl Relay {
         );
         let frees_others = is_primary && route.confirm(id, &target);
         if is_primary {
-            self.failure.clear();
+            self.tally.note_success();
         }
 
         match outcome {
             Outcome::Answered(Answer::Relaying { support: Support::Basic, .. }) if session.carries_something() => {
-                self.cut(now_ms, id, "the new primary cannot restore its scripts or subscriptions");
+                self.cut(now_ms, id, Closure::State, "the new primary cannot restore its scripts or subscriptions");
             }
             // The term has ended since the introduction, so the primary is about to close this link.
             Outcome::Answered(Answer::Relaying { support: Support::Tied, .. }) if !is_of_term => {
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
             }
-            Outcome::Answered(Answer::Relaying { run_id, history, support, .. }) => {
-                self.counts.moved += u64::from(session.origin == Origin::Moved);
-                session.deduct_move(now_ms, &self.settings);
-                session.accept(target.clone(), run_id.clone(), history, support);
-                self.pending.remove(&id);
-                if support == Support::Tied {
-                    self.note_tie(now_ms, &target, &run_id);
+            Outcome::Answered(Answer::Relaying { run_id, history, support, grant, resolution, .. }) => {
+                if self.resolve(now_ms, id, resolution.map(|resolution| *resolution)) {
+                    self.accept(now_ms, id, Accepted { target, run_id, history, support, grant });
+                    self.read(now_ms, id, &rest);
                 }
-                self.read(now_ms, id, &rest);
             }
             Outcome::Answered(Answer::Lapsed) => {
                 route.fail(now_ms, id, &target);
@@ -811,10 +874,12 @@ impl Relay {
                     self.lapse(now_ms);
                 }
             }
-            Outcome::Answered(Answer::NeedsScripts(_)) => self.cut(now_ms, id, "the primary refuses its scripts"),
+            Outcome::Answered(Answer::NeedsScripts(_)) => {
+                self.cut(now_ms, id, Closure::Refused, "the primary refuses its scripts");
+            }
             Outcome::Plain { is_open } => self.relay_plainly(now_ms, id, is_open),
             Outcome::Answered(Answer::Follows(next)) => {
-                self.failure = format!("{}: it follows {}", named(&target), named(&next));
+                self.tally.note_failure(&target, &format!("it follows {}", named(&next)));
                 route.redirect(now_ms, id, &target, next);
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
@@ -829,7 +894,7 @@ impl Relay {
                 if why == STRANGER || why.starts_with(OTHER_NAME) {
                     self.actions.push_back(Action::Avoid(id));
                 }
-                self.failure = format!("{}: {}", named(&target), base::text::as_line(&why));
+                self.tally.note_failure(&target, &why);
                 route.fail(now_ms, id, &target);
                 let phase = if session.has_ended { Phase::Closing } else { Phase::Waiting(deadline_ms) };
                 self.enter(now_ms, id, phase);
@@ -839,7 +904,9 @@ impl Relay {
                 self.actions.push_back(Action::Note(format!("{}: {}", session.address, base::text::as_line(&error))));
                 self.close(now_ms, id, Some(&error));
             }
-            Outcome::Answered(Answer::Gone(why)) => self.cut(now_ms, id, &base::text::as_line(&why)),
+            Outcome::Answered(Answer::Gone(why)) => {
+                self.cut(now_ms, id, Closure::of_refusal(&why), &base::text::as_line(&why));
+            }
         }
 
         if frees_others {
@@ -847,11 +914,23 @@ impl Relay {
         }
     }
 
+    fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted) {
+        if accepted.support == Support::Tied {
+            self.note_tie(now_ms, &accepted.target, &accepted.run_id);
+        }
+
+        let session = self.sessions[id].as_mut().expect("the session is there");
+        self.tally.counts.moved += u64::from(session.origin == Origin::Moved);
+        session.deduct_move(now_ms, &self.settings);
+        session.accept(now_ms, accepted);
+        self.pending.remove(&id);
+    }
+
     /// The primary has no relay support, so it can take only a new client.
     fn relay_plainly(&mut self, now_ms: i64, id: SessionId, is_open: bool) {
         let session = self.sessions[id].as_mut().expect("the session is there");
         match session.origin {
-            Origin::Moved => self.cut(now_ms, id, "the new primary cannot continue a session"),
+            Origin::Moved => self.cut(now_ms, id, Closure::Refused, "the new primary cannot continue a session"),
             Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
             Origin::New if is_open && self.settings.is_protected && !session.is_local => {
                 self.close(now_ms, id, Some(PROTECTED));
@@ -865,7 +944,7 @@ impl Relay {
 
     fn read(&mut self, now_ms: i64, id: SessionId, bytes: &[u8]) {
         let session = self.sessions[id].as_mut().expect("the session is there");
-        let news = session.read(bytes, &mut self.scripts);
+        let news = session.read(now_ms, bytes, &mut self.scripts);
         let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
 
         match news {
@@ -873,7 +952,7 @@ impl Relay {
             News::Nothing if link.leave.is_none() => {}
             News::Nothing => {
                 session.note_delivery(!bytes.is_empty());
-                let has_left = session.is_at_rest() && session.leave_unreported(&self.settings, false);
+                let has_left = session.is_at_rest() && session.leave_unreported(&self.settings, Loss::GivenUp).is_ok();
                 if has_left {
                     self.wait(now_ms, id);
                 }
@@ -884,41 +963,47 @@ impl Relay {
                 }
                 self.wait(now_ms, id);
             }
-            News::Cut(why) => self.cut(now_ms, id, why),
+            News::Cut(closure, why) => self.cut(now_ms, id, closure, why),
         }
     }
 
-    fn time_out(&mut self, now_ms: i64, id: SessionId) {
-        let session = self.get(id);
+    /// Closes a session that has found no primary.
+    fn give_up(&mut self, now_ms: i64, id: SessionId, error: &str) {
+        let session = self.sessions[id].as_ref().expect("the session is there");
+        let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
+        let why = self.finder.obstacle(now_ms).unwrap_or_else(|| match self.view.place {
+            Place::Via(_) => self.tally.failure(opening),
+            Place::Here | Place::Unknown => "this server does not serve, and follows no other".into(),
+        });
+
+        // The users of a proxy may never see its log.
+        let error = if self.settings.is_guest { format!("{error}. {why}") } else { error.into() };
+        let error = (!session.requests.is_empty()).then_some(error);
         if !session.has_ended {
-            let why = match (&self.view.place, &session.phase) {
-                (Place::Via(_), Phase::Opening { target, .. }) if self.failure.is_empty() => {
-                    format!("{}: it does not answer", named(target))
-                }
-                (Place::Via(_), _) => self.failure.clone(),
-                (Place::Here | Place::Unknown, _) => "this server does not serve, and follows no other".into(),
-            };
-            self.counts.timed_out += 1;
-            if self.warned_ms.is_none_or(|then_ms| now_ms - then_ms >= WARN_MS) {
-                self.warned_ms = Some(now_ms);
+            self.tally.counts.timed_out += 1;
+            if session.origin == Origin::Moved {
+                self.tally.count_closure(Closure::Timeout);
+            }
+            if self.tally.take_warning(now_ms) {
                 self.actions.push_back(Action::Warn(why));
             }
         }
-
-        let error = if self.get(id).requests.is_empty() { None } else { Some(NO_PRIMARY) };
-        self.close(now_ms, id, error);
+        self.close(now_ms, id, error.as_deref());
     }
 
     /// Closes a session that cannot continue, and counts it.
-    fn cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
-        self.counts.cut += 1;
+    fn cut(&mut self, now_ms: i64, id: SessionId, closure: Closure, why: &str) {
+        self.tally.counts.cut += 1;
+        self.tally.count_closure(closure);
         self.actions.push_back(Action::Note(format!("{}: {why}", self.get(id).address)));
         self.close(now_ms, id, None);
     }
 
-    /// Closes a session. Pass an `error` only if none of the session's unanswered requests can have run.
+    /// Closes a session. An `error` says that its unanswered requests have not run, so a session in doubt gets none.
     fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
-        if let Some(error) = error {
+        if let Some(error) = error
+            && self.get(id).doubt().is_none()
+        {
             let mut out = resp::Out::default();
             out.error(error.as_bytes());
             self.get_mut(id).replies.append(&mut out.buf);
@@ -929,10 +1014,6 @@ impl Relay {
         // Free the requests now: none of them will run, and the client may take long to read its last replies.
         self.get_mut(id).requests = Requests::new(Vec::new());
     }
-}
-
-fn named((host, port): &HostPort) -> String {
-    format!("{}:{port}", base::text::as_word(host))
 }
 
 #[cfg(test)]

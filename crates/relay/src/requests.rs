@@ -88,6 +88,12 @@ impl Requests {
         self.bytes.iter().zip(prefix).all(|(ours, its)| ours == its).then_some(self.bytes.len() >= prefix.len())
     }
 
+    /// Whether the bytes before `position` are kept and end with `suffix`, whatever their case.
+    pub fn has_before(&self, position: u64, suffix: &[u8]) -> bool {
+        let Some(start) = position.checked_sub(self.first + suffix.len() as u64) else { return false };
+        self.bytes.range(start as usize..).zip(suffix).all(|(ours, its)| ours.eq_ignore_ascii_case(its))
+    }
+
     /// Appends the bytes that were not forwarded to `out`, and keeps at most `kept_max` of the forwarded ones.
     pub fn forward(&mut self, out: &mut Vec<u8>, kept_max: usize) {
         for bytes in self.after(self.forwarded) {

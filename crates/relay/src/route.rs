@@ -2,7 +2,7 @@
 //!
 //! After a failover all sessions want a link at once. Those that nobody waits for take turns, so that a writer is behind few of them.
 
-use crate::api::{HostPort, SessionId};
+use crate::api::{HostPort, Place, SessionId};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -45,6 +45,17 @@ pub struct Route {
 }
 
 impl Route {
+    /// # Panics
+    /// If a server in this place must have another route.
+    pub fn check_start(route: Option<&Self>, place: &Place) {
+        let followed = route.map(Self::followed);
+        match place {
+            Place::Via(via) => assert_eq!(followed, Some(via), "the route begins at the server that this one follows"),
+            Place::Here => assert_eq!(followed, None, "a primary has no route"),
+            Place::Unknown => {}
+        }
+    }
+
     pub fn new(followed: HostPort) -> Self {
         Self {
             hops: alloc::vec![followed],

@@ -8,6 +8,7 @@
 
 use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings, Usage};
 use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts, Subscription};
+use crate::closure::Closure;
 use crate::contact::Tie;
 use crate::drain::Drain;
 use crate::frames::{Frame, NoFrame, Progress, Reader};
@@ -17,6 +18,7 @@ use crate::introduction::{Introduction, Support};
 use crate::leave::Leave;
 use crate::mutants::{Mutant, breaks};
 use crate::reads;
+use crate::receipts::{Doubt, Grant, Resolution, Survey, Tag};
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
 use crate::state::{NO_EVICT_SWITCH, State};
@@ -44,9 +46,36 @@ pub struct Link {
     script_watch: Option<ScriptWatch>,
     reader: Reader,
     progress: Progress,
+    grant: Option<Grant>,
+    /// The session has come with a transaction, and no frame has said that it is over.
+    has_moved_transaction: bool,
+    /// The last request that has run is `QUIT`.
+    has_quit: bool,
+}
+
+/// What a primary has said when it took a session.
+#[derive(Debug)]
+pub struct Accepted {
+    pub target: HostPort,
+    pub run_id: String,
+    pub history: String,
+    pub support: Support,
+    pub grant: Option<Grant>,
+}
+
+/// How a link has ended without a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The relay has given it up.
+    GivenUp,
+    /// Its trunk has broken.
+    OfTrunk,
+    /// The primary may have closed it on purpose.
+    Closed,
 }
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all sessions have a link")]
 pub enum Phase {
     /// The client has just connected. A link is opened once its first bytes show that the client is not itself a relay.
     Fresh,
@@ -72,7 +101,7 @@ pub enum News {
     /// The primary has handed the session back, and the session's requests are ready to be sent to the next primary.
     Moves,
     /// The session cannot continue, for this reason.
-    Cut(&'static str),
+    Cut(Closure, &'static str),
 }
 
 /// The parts of a session's state that the client limits depend on.
@@ -113,6 +142,12 @@ pub struct Session {
     /// The first requests were sent to a primary that was lost, and are still unanswered. They get no third try, so that
     /// a request which crashes its server does not take the whole group down.
     is_repeating: bool,
+    /// What the next primary has to resolve before any request leaves, and how many bytes of requests it is about.
+    doubt: Option<(Doubt, usize)>,
+    /// The tag of the last link.
+    tag: Option<Tag>,
+    /// Since when the first of the requests has been unanswered.
+    unanswered_since_ms: i64,
     pub requests: Requests,
     pub replies: Vec<u8>,
     pub token: SessionToken,
@@ -137,6 +172,9 @@ impl Session {
             drain: None,
             is_stopped: false,
             is_repeating: false,
+            doubt: None,
+            tag: None,
+            unanswered_since_ms: connected_ms,
             requests,
             replies,
             standing: Standing::of(&token.state),
@@ -156,9 +194,10 @@ impl Session {
     }
 
     pub fn usage(&self) -> Usage {
+        let frame_bytes = if let Phase::Framed(link) = &self.phase { link.reader.memory_bytes() } else { 0 };
         Usage {
             reply_bytes: self.replies.len(),
-            memory_bytes: self.requests.capacity() + self.replies.capacity() + self.reader.memory_bytes(),
+            memory_bytes: self.requests.capacity() + self.replies.capacity() + self.reader.memory_bytes() + frame_bytes,
             is_logged_in: self.standing.is_logged_in,
             is_protected: self.standing.is_protected,
             is_fresh: matches!(self.phase, Phase::Fresh),
@@ -179,8 +218,51 @@ impl Session {
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => {
                 assert_eq!(self.requests.forwarded(), 0, "a session that awaits a link has no request in flight");
             }
-            Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
+            Phase::Framed(_) | Phase::Plain => assert!(self.doubt.is_none(), "no request leaves while any is in doubt"),
+            Phase::Closing => {}
         }
+    }
+
+    /// The client has sent these bytes while the session has a primary.
+    #[inline]
+    pub fn push_requests(&mut self, now_ms: i64, bytes: &[u8]) {
+        if self.requests.is_empty() {
+            self.unanswered_since_ms = now_ms;
+        }
+        self.requests.push(bytes);
+    }
+
+    /// The session begins to wait for a primary.
+    pub fn hold_requests(&mut self, now_ms: i64) {
+        // A primary's report has the rest of a blocked request's timeout. Without one, the relay counts the whole wait.
+        let since_ms = if self.doubt.is_some() { self.unanswered_since_ms } else { now_ms };
+        self.held_since_ms = (!self.requests.is_empty()).then_some(since_ms);
+    }
+
+    /// What the next primary has to resolve, if the first requests may have run.
+    pub fn doubt(&self) -> Option<&Doubt> {
+        self.doubt.as_ref().map(|(doubt, _)| doubt)
+    }
+
+    /// Rule 13: delivers the missing replies, and drops the requests that have run. Returns false if the resolution does
+    /// not fit the doubt.
+    pub fn resolve(&mut self, mut resolution: Resolution) -> bool {
+        let Some((doubt, forwarded)) = &self.doubt else { return false };
+        let Some(len) = resolution.executed.checked_sub(doubt.executed).filter(|len| *len <= *forwarded as u64) else {
+            return false;
+        };
+        if resolution.replies.is_empty() && len > 0 {
+            return false;
+        }
+
+        self.is_repeating = len < *forwarded as u64;
+        self.requests.remove_front(len as usize);
+        self.replies.append(&mut resolution.replies);
+        if resolution.written > 0 {
+            self.token.written = resolution.written;
+        }
+        self.doubt = None;
+        true
     }
 
     pub fn has_link(&self) -> bool {
@@ -203,13 +285,16 @@ impl Session {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
         let (group, tie) = quorum.unzip();
         let introduction = Introduction {
-            address: self.address.clone(),
+            address: (!settings.is_guest).then(|| self.address.clone()),
             token: self.token.clone(),
             lost: self.lost.clone(),
             group,
             group_name: settings.group_name.clone(),
             carries: true,
-            tie,
+            tie: if settings.is_guest { None } else { tie },
+            wants_receipts: settings.kind_of.is_some(),
+            doubt: self.doubt().cloned(),
+            earlier: if settings.is_guest { self.tag } else { None },
         };
         let handshake = Box::new(Handshake::new(settings, introduction));
         self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
@@ -232,10 +317,12 @@ impl Session {
         }
     }
 
-    pub fn accept(&mut self, target: HostPort, run_id: String, history: String, support: Support) {
+    pub fn accept(&mut self, now_ms: i64, Accepted { target, run_id, history, support, grant }: Accepted) {
         // From now on the subscriptions exist only on the primary, so they bind the session to it.
         let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
-        let (progress, reader) = (Progress { executed: 0, written: self.token.written, is_at_rest }, Reader::default());
+        let progress = Progress { executed: 0, written: self.token.written, is_at_rest };
+        let has_receipts = grant.is_some_and(|grant| grant.settled.is_some());
+        let reader = if has_receipts { Reader::of_whole_frames() } else { Reader::default() };
         let (is_tied, script_watch) = (support == Support::Tied, (support == Support::Basic).then(ScriptWatch::new));
         let link = Link {
             target,
@@ -247,8 +334,13 @@ impl Session {
             script_watch,
             reader,
             progress,
+            grant,
+            has_moved_transaction: has_transaction(&self.token.state),
+            has_quit: false,
         };
         self.phase = Phase::Framed(link);
+        self.tag = grant.map(|grant| grant.tag);
+        self.unanswered_since_ms = now_ms;
         (self.origin, self.lost) = (Origin::Moved, None);
     }
 
@@ -358,7 +450,7 @@ impl Session {
     }
 
     /// Parses and applies frames from the primary.
-    pub fn read(&mut self, mut bytes: &[u8], texts: &mut ScriptTexts) -> News {
+    pub fn read(&mut self, now_ms: i64, mut bytes: &[u8], texts: &mut ScriptTexts) -> News {
         let Phase::Framed(link) = &mut self.phase else { unreachable!("frames follow the handshake") };
         while !bytes.is_empty() {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
@@ -370,7 +462,7 @@ impl Session {
                 }
                 Ok(Some(Frame::Script(script))) => {
                     if !add_script(&mut self.token.scripts, script, texts) {
-                        return News::Cut("the primary has reported more scripts than a relay keeps");
+                        return News::Cut(Closure::Refused, "the primary has reported more scripts than a relay keeps");
                     }
                     continue;
                 }
@@ -381,23 +473,39 @@ impl Session {
                 Ok(Some(Frame::Subscription(subscription))) => {
                     link.subscription_bytes += Subscription::size_of(&subscription.name);
                     if link.subscription_bytes > CARRIED_BYTES_MAX {
-                        return News::Cut("the primary has reported more subscriptions than a relay keeps");
+                        return News::Cut(
+                            Closure::Refused,
+                            "the primary has reported more subscriptions than a relay keeps",
+                        );
                     }
                     self.token.subscriptions.push(subscription);
                     continue;
                 }
+                Ok(Some(Frame::Settled(offset))) => {
+                    if let Some(Grant { settled: Some(settled), .. }) = &mut link.grant {
+                        *settled = offset;
+                    }
+                    continue;
+                }
                 Ok(Some(Frame::Replies(progress))) => (progress, None),
                 Ok(Some(Frame::Move(progress, replay))) => (progress, Some(replay)),
-                Err(NoFrame) => return News::Cut("the primary has sent no frame"),
+                Ok(Some(Frame::Resolution(_))) | Err(NoFrame) => {
+                    return News::Cut(Closure::Refused, "the primary has sent no frame");
+                }
             };
             if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
-                return News::Cut("the primary has miscounted its requests");
+                return News::Cut(Closure::Refused, "the primary has miscounted its requests");
             }
-            self.is_repeating &= progress.executed == 0;
+            if progress.executed > link.progress.executed {
+                self.is_repeating = false;
+                self.unanswered_since_ms = now_ms;
+                link.has_moved_transaction &= !progress.is_at_rest;
+                link.has_quit = !progress.is_at_rest && self.requests.has_before(progress.executed, b"quit\r\n");
+            }
             (link.progress, self.token.written) = (progress, progress.written);
             match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
                 Some(true) => return News::Moves,
-                Some(false) => return News::Cut("more of its requests were waiting than a relay keeps"),
+                Some(false) => return News::Cut(Closure::Size, "more of its requests were waiting than a relay keeps"),
                 None => self.requests.forget(progress.executed),
             }
         }
@@ -414,35 +522,100 @@ impl Session {
         }
     }
 
+    /// The link no longer leaves.
+    pub fn stay(&mut self) {
+        if let Phase::Framed(link) = &mut self.phase {
+            link.leave = None;
+        }
+    }
+
     /// See [`Leave::extend`].
     pub fn extend_leave(&mut self, now_ms: i64) -> Option<i64> {
         let Phase::Framed(Link { leave: Some(leave), .. }) = &mut self.phase else { return None };
         leave.extend(now_ms, self.replies.len() >= BUFFER_BYTES)
     }
 
-    /// Prepares to leave the primary without an `M` frame, and returns whether that is possible. The session must be at
-    /// rest, but for unanswered requests that may run again.
-    pub fn leave_unreported(&mut self, settings: &Settings, is_lost: bool) -> bool {
-        let Phase::Framed(Link { progress, run_id, reader, .. }) = &self.phase else { return false };
-        if !progress.is_at_rest || !reader.is_between_frames() {
-            return false;
-        }
+    /// Whether the end of the link is one that the client has asked for.
+    pub fn expects_end(&self) -> bool {
+        self.has_ended || matches!(&self.phase, Phase::Framed(link) if link.has_quit)
+    }
 
-        let Some(unanswered) = self.requests.in_flight(progress.executed) else { return false };
-        if !unanswered.is_empty() {
-            if self.is_repeating {
-                return false;
+    /// Whether the next primary could tell what has become of the unanswered requests.
+    pub fn has_receipts(&self) -> bool {
+        matches!(&self.phase, Phase::Framed(Link { grant: Some(Grant { settled: Some(_), .. }), .. }))
+    }
+
+    /// Prepares to leave the primary without an `M` frame. Unanswered requests must be able to run again, or the next
+    /// primary must be able to tell which of them have run.
+    ///
+    /// # Errors
+    /// With the reason why the session cannot continue. It is unchanged then.
+    pub fn leave_unreported(&mut self, settings: &Settings, loss: Loss) -> Result<(), Closure> {
+        let Phase::Framed(link) = &self.phase else { return Err(Closure::NoReceipts) };
+        let executed = link.progress.executed;
+        let unanswered = self.requests.in_flight(executed).ok_or(Closure::Size)?;
+        let is_at_rest = link.progress.is_at_rest && link.reader.can_end_here();
+
+        if unanswered.is_empty() {
+            if !is_at_rest {
+                return Err(Closure::State);
             }
-            let Some(is_repeatable) = settings.is_repeatable else { return false };
-            if !reads::Parser::default().are_all(unanswered, is_repeatable) && !breaks(Mutant::RepeatsWrites) {
-                return false;
+        } else {
+            let is_repeatable = |test| reads::Parser::default().are_all(unanswered, test);
+            let may_repeat = settings.is_repeatable.is_some_and(is_repeatable) || breaks(Mutant::RepeatsWrites);
+            if !is_at_rest || !may_repeat {
+                let doubt = link.doubt(settings, unanswered, &self.token, self.is_repeating)?;
+                self.doubt = Some((doubt, unanswered.len()));
+            } else if self.is_repeating {
+                return Err(Closure::Repeated);
             }
             self.is_repeating = true;
         }
 
-        self.lost = is_lost.then(|| run_id.clone());
-        self.requests.rewind(progress.executed, Vec::new())
+        // Only a tag lets the same primary end a link whose trunk has broken.
+        let may_be_closed = loss == Loss::Closed || loss == Loss::OfTrunk && link.grant.is_none();
+        self.lost = may_be_closed.then(|| link.run_id.clone());
+        let is_kept = self.requests.rewind(executed, Vec::new());
+        assert!(is_kept, "the unanswered requests were just seen");
+        Ok(())
     }
+}
+
+impl Link {
+    /// Rules 7, 8 and 14: the question about these unanswered requests.
+    fn doubt(
+        &self,
+        settings: &Settings,
+        unanswered: &[u8],
+        token: &SessionToken,
+        is_repeating: bool,
+    ) -> Result<Doubt, Closure> {
+        let (Some(Grant { tag, settled: Some(settled) }), Some(kind_of)) = (self.grant, settings.kind_of) else {
+            return Err(if self.progress.is_at_rest { Closure::NoReceipts } else { Closure::State });
+        };
+        let survey = Survey::of(unanswered, kind_of).ok_or(Closure::Command)?;
+        if is_repeating && !survey.only_blocks {
+            return Err(Closure::Repeated);
+        }
+        // The next primary would open the transaction again, although a receipt may have ended it.
+        if has_transaction(&token.state) {
+            return Err(Closure::State);
+        }
+
+        Ok(Doubt {
+            tag,
+            history: self.history.clone(),
+            settled,
+            received: self.reader.delivered(),
+            executed: self.progress.executed,
+            is_at_rest: self.progress.is_at_rest && self.reader.can_end_here() && !self.has_moved_transaction,
+            requests: unanswered[..survey.reads_end].into(),
+        })
+    }
+}
+
+fn has_transaction(encoded_state: &[u8]) -> bool {
+    State::decode(encoded_state).is_some_and(|state| state.transaction.is_open())
 }
 
 /// Adds a script to those of a session, or notes that it is now kept. Returns false if the session has too many.

@@ -120,10 +120,11 @@ impl World {
                     let server = (0..3).find(|server| address(*server) == to).unwrap();
                     assert!(self.clients[id].link.replace(Link { server, ..Link::default() }).is_none());
                 }
-                Action::Connect(link @ (LinkId::Questions | LinkId::Contact), _)
-                | Action::Disconnect(link @ (LinkId::Questions | LinkId::Contact)) => {
+                Action::Connect(link @ (LinkId::Questions | LinkId::Contact | LinkId::Watch(_)), _)
+                | Action::Disconnect(link @ (LinkId::Questions | LinkId::Contact | LinkId::Watch(_))) => {
                     unreachable!("no use for {link:?}")
                 }
+                Action::AskHere(..) | Action::Found(..) | Action::Learned(_) => unreachable!("no use for {action:?}"),
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) => {}
                 Action::Disconnect(LinkId::Session(id)) => self.clients[id].link = None,
                 Action::RunHere { id, requests, replies, .. } => {
@@ -212,6 +213,8 @@ impl World {
                         history: self.epoch.to_string(),
                         group: None,
                         support: Support::Carried,
+                        grant: None,
+                        resolution: None,
                     }
                     .encode(&mut out);
                     link.session =
@@ -568,12 +571,12 @@ fn a_read_whose_reply_waits_behind_released_ones_runs_again() {
     for (released, expected) in [(5, Some("GET l\r\nGET m\r\n")), (10, None)] {
         let mut relay = in_flight(b"GET l\r\nGET m\r\n");
         let mut framer = Framer::new(0, 0);
-        framer.note_waiting(5, 7, true);
-        framer.note_waiting(15, 21, true);
+        framer.note_waiting(5, Progress { executed: 7, written: 0, is_at_rest: true });
+        framer.note_waiting(15, Progress { executed: 21, written: 0, is_at_rest: true });
 
         let mut out = Out::default();
         out.raw(&b"+OK\r\n+OK\r\n"[..released]);
-        let is_at_rest = framer.release(released);
+        let is_at_rest = framer.release(released).is_some_and(|progress| progress.is_at_rest);
         framer.frame(out.parts_mut(), &[], 0, is_at_rest);
 
         relay.handle(0, 0, Event::FromPrimary(&out.buf));

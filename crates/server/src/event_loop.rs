@@ -185,7 +185,7 @@ impl EventLoop {
 
         let now = Now { ms: clock::steady_ms(), ns: clock::monotonic_ns(), unix_s: 0 };
         let mode_ms = match &self.services.mode {
-            Mode::Standalone => self.services.relay.wake_ms(),
+            Mode::Standalone | Mode::Proxy => self.services.relay.wake_ms(),
             Mode::Sentinel(driver, _) => Some(now.ms + driver.wakes_in_ms()),
             Mode::Cluster(driver) => {
                 let wait_ms = driver.wakes_in_ms(&self.services.membership, now.ms, !self.services.cron_paused);
@@ -276,7 +276,7 @@ impl EventLoop {
     }
 
     fn has_work_for_member(&self) -> bool {
-        !self.services.membership.is_linked()
+        !self.services.membership.is_linked() && !self.engine.config().is_proxy()
             || self.dispatcher.has_input()
             || self.engine.script_suspended()
             || self.services.membership.has_actions()
@@ -756,7 +756,7 @@ impl RoundHost for EventLoop {
                     let slots_with_keys = cx.engine.slots_with_keys();
                     clustered::loaded(&mut driver.host(cx.engine, cx.membership), &slots_with_keys);
                 });
-                self.services.sockets.announce();
+                self.services.sockets.announce(self.engine.config());
             }
             Action::Replication(action) => {
                 self.services.replication.run(cx, action);
@@ -861,7 +861,7 @@ impl RoundHost for EventLoop {
     #[inline]
     fn drive_mode(&mut self) {
         match &mut self.services.mode {
-            Mode::Standalone => {}
+            Mode::Standalone | Mode::Proxy => {}
             Mode::Sentinel(driver, threads) => driver.run(context!(self), threads),
             Mode::Cluster(driver) => {
                 driver.end_round(context!(self));

@@ -23,4 +23,4 @@ mod start;
 
 #[cfg(any(test, feature = "fuzz"))]
 pub use admin::fuzz_route;
-pub use start::{SENTINEL_USAGE, USAGE, main, sentinel_main};
+pub use start::{PROXY_USAGE, SENTINEL_USAGE, USAGE, main, proxy_main, sentinel_main};

@@ -61,6 +61,8 @@ pub enum Mode {
     Sentinel(Box<sentinel::Driver>, LoopHandle<::sentinel::Event>),
     /// A node of a cluster.
     Cluster(Box<cluster::Driver>),
+    /// `rekindle proxy`: only the driver of `primary-port` has work.
+    Proxy,
 }
 
 impl Mode {
@@ -70,13 +72,14 @@ impl Mode {
             Self::Standalone => "standalone",
             Self::Sentinel(..) => "sentinel",
             Self::Cluster(_) => "cluster",
+            Self::Proxy => "proxy",
         }
     }
 
     /// The driver of a sentinel.
     pub fn sentinel(&self) -> Option<&sentinel::Driver> {
         match self {
-            Self::Standalone | Self::Cluster(_) => None,
+            Self::Standalone | Self::Cluster(_) | Self::Proxy => None,
             Self::Sentinel(driver, _) => Some(driver),
         }
     }
@@ -84,7 +87,7 @@ impl Mode {
     /// The driver of a sentinel.
     pub fn sentinel_mut(&mut self) -> Option<&mut sentinel::Driver> {
         match self {
-            Self::Standalone | Self::Cluster(_) => None,
+            Self::Standalone | Self::Cluster(_) | Self::Proxy => None,
             Self::Sentinel(driver, _) => Some(driver),
         }
     }
@@ -157,6 +160,8 @@ pub enum NotReady {
     NoSlots,
     /// A script has run for longer than `busy-reply-threshold`.
     Busy,
+    /// The process is a proxy that has found no primary, or has lost it for longer than a failover takes.
+    NoPrimary,
 }
 
 impl NotReady {
@@ -185,6 +190,7 @@ impl NotReady {
             Self::Unfit(Ailment::ClockWrong) => "not ready: the clock is far from those of the other voters\n",
             Self::ClusterDown => "not ready: the cluster is down\n",
             Self::NoSlots => "not ready: this node knows no owner of any slot\n",
+            Self::NoPrimary => "not ready: the proxy finds no primary; its log says why\n",
             Self::Busy => "not ready: a script keeps the server busy\n",
             // The reason may quote keys, and this route needs no token.
             Self::BrokenStream => {
@@ -211,6 +217,7 @@ impl Services {
             + engine.held_bytes()
             + self.mode.cluster_mut().map_or(0, cluster::Driver::exempt_bytes)
             + self.relay.memory_bytes()
+            + self.relay.receipts.memory_bytes(&self.membership)
             + batch_bytes;
         let backlog_bytes = self.membership.log().memory_bytes().min(engine.config().repl_backlog_size.get() as usize);
         engine.set_server_memory(uncounted_bytes, self.facts.startup_memory, backlog_bytes);
@@ -224,6 +231,9 @@ impl Services {
     /// What `/readyz?for=clients` reports: whether a new client of `primary-port` will be served, now or after the running election.
     pub fn readiness_for_clients(&self, engine: &Engine) -> Result<(), NotReady> {
         let config = engine.config();
+        if config.is_proxy() {
+            return self.readiness(engine);
+        }
         if config.primary_port.get() == 0 && config.tls_primary_port.get() == 0 {
             return Err(NotReady::NoPrimaryPort);
         }
@@ -231,7 +241,7 @@ impl Services {
         let keeps_clients_out = |obstacle: &NotReady| match obstacle {
             NotReady::Stopping | NotReady::AskingSentinels | NotReady::Loading => true,
             NotReady::CutOff | NotReady::Removed | NotReady::NoPrimaryPort => true,
-            NotReady::ClusterDown | NotReady::NoSlots | NotReady::Unconverted => true,
+            NotReady::ClusterDown | NotReady::NoSlots | NotReady::Unconverted | NotReady::NoPrimary => true,
             // Every election has these for a moment.
             NotReady::NoQuorum | NotReady::StaleLink => reach == Reach::Unknown,
             // A relay needs no data and no vote, and each machine leads to the same busy primary.
@@ -269,6 +279,7 @@ impl Services {
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (status.quorum_group.is_some() && core.is_some_and(|core| core.summary().size == 0), NotReady::NoSlots),
             (engine.busy().is_some(), NotReady::Busy),
+            (engine.config().is_proxy() && !self.relay.core().search(engine.steady_ms()).is_ready, NotReady::NoPrimary),
         ];
         let reasons = reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason));
 

@@ -64,6 +64,46 @@ Examples:
        rekindle sentinel ./sentinel.conf --port 26380
 ";
 
+/// What `proxy --help` prints.
+pub const PROXY_USAGE: &str = "Usage: rekindle proxy DIRECTORY [--OPTION VALUE]...
+
+Runs beside an application, and makes a group from `rekindle init` look like one server that never fails. DIRECTORY is
+the one named `app` that `rekindle init` has written. Its file `url` has the address for the application.
+
+Options, which may also stand in DIRECTORY/local.conf:
+  --port PORT                  The port for the application: 6378 by default, or 0 for none
+  --bind ADDRESS...            Listen there instead of on the loopback. The application's connections are not encrypted
+  --unixsocket PATH            Also listen on a Unix socket. See --unixsocketperm and --unixsocketgroup
+  --admin-port PORT            The port for /readyz, /healthz and /metrics: the one below --port by default, or 0 for none
+  --admin-bind ADDRESS...      Listen there for those, instead of on the loopback. See --admin-token
+  --dir PATH                   Where the proxy keeps the machines that it has learned: DIRECTORY by default
+  --primary-port-timeout MS    How long a client waits for a primary: 10000 by default
+  --masteruser USER            The user as which the proxy asks for the primary: app by default. See --masterauth-file
+
+It also takes these options of the server, which `rekindle server --help OPTION` explains: client-output-buffer-limit,
+group, group-tls, io-backend, log-format, logfile, loglevel, masterauth, maxclients, maxmemory-clients, pidfile,
+supervised, tcp-keepalive, tls-ca-cert-file, tls-cert-file and tls-key-file.
+
+Example:
+       rekindle proxy shop/app
+";
+
+/// Runs a proxy with these arguments (the program's name left out).
+pub fn proxy_main(args: &[String]) -> ExitCode {
+    if args.iter().any(|arg| arg == "-h" || arg == "--help") {
+        print!("{PROXY_USAGE}");
+        return ExitCode::SUCCESS;
+    }
+
+    match crate::config::proxy::read(args) {
+        Ok(config) => serve(config, None, None),
+        Err(error) => {
+            eprintln!("rekindle proxy: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Runs a sentinel with these arguments (the program's name left out).
 pub fn sentinel_main(args: &[String]) -> ExitCode {
     run(args, true)
@@ -105,7 +145,15 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         }
     };
     let next_start = NextStart::record(args, &config);
-    match start(config, driver, next_start) {
+    serve(config, driver, next_start)
+}
+
+fn serve(
+    config: Config,
+    sentinel: Option<Box<crate::drivers::sentinel::Driver>>,
+    next_start: Option<NextStart>,
+) -> ExitCode {
+    match start(config, sentinel, next_start) {
         Ok((server, quorum)) => {
             let code = server.run(quorum);
             log::flush();
@@ -126,7 +174,7 @@ fn program() -> String {
     let mut args = std::env::args_os().map(|arg| arg.to_string_lossy().into_owned());
     let name = args.next().unwrap_or_default();
     match args.next() {
-        Some(role) if role == "server" || role == "sentinel" => format!("{name} {role}"),
+        Some(role) if ["server", "sentinel", "proxy"].contains(&role.as_str()) => format!("{name} {role}"),
         _ => name,
     }
 }
@@ -139,6 +187,8 @@ fn start(
     let launch = Launch::record(&config);
     if sentinel.is_some() {
         log::set_role(b'X');
+    } else if config.is_proxy() {
+        log::set_role(b'P');
     }
     log::set_level(config.loglevel);
     base::private::hide(config.hide_user_data_from_log);
@@ -206,23 +256,10 @@ fn start(
     crate::os::crash::prepare(config.crash_log_enabled);
     process::bind_to_processors(config.server_cpulist.get());
     keyspace::memory::free_in_background(config.jemalloc_bg_thread);
-    log!(Warning, "oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo");
-    log!(
-        Warning,
-        "Redis version={REDIS_VERSION}, bits=64, commit=00000000, modified=0, pid={}, just started",
-        std::process::id()
-    );
-    log!(Warning, "Rekindle version={}", env!("CARGO_PKG_VERSION"));
-    match &config.file {
-        Some(_) => log!(Warning, "Configuration loaded"),
-        None => log!(
-            Warning,
-            "Warning: no config file specified, using the default config. In order to specify a config file use rekindle server /path/to/rekindle.conf"
-        ),
-    }
+    log_start(&config);
     crate::config::read::warn(&config);
     // Skip this on a sentinel: it has no data, and its scripts would inherit the huge page setting.
-    if sentinel.is_none() {
+    if !config.has_no_data() {
         process::choose_page_size(&config);
     }
     let wanted = config.maxclients.get() + descriptors::reserved_files(&config);
@@ -259,7 +296,7 @@ fn start(
         crate::commands::acl::start(&mut engine)
             .map_err(|e| format!("Aborting Redis startup because of ACL errors: {e}"))?;
     }
-    if !engine.config().sentinel {
+    if !engine.config().has_no_data() {
         crate::config::saved_users::read(&mut engine)?;
     }
     let freer = Freer::start(engine.config().bio_cpulist.get()).map_err(|e| format!("Can't start a thread: {e}"))?;
@@ -296,11 +333,15 @@ fn start(
         },
         cron_paused: false,
     };
+    if engine.config().is_proxy() {
+        services.mode = Mode::Proxy;
+        services.relay.become_guest(&engine);
+    }
     let (config, mut connections) = (engine.config(), Connections::new(net));
     banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });
     services.encryption.change(config).map_err(|error| format!("Failed to configure TLS: {error}"))?;
     services.encryption.warn_of_expiry(engine.store().now_ms / 1000);
-    if !config.sentinel {
+    if !config.has_no_data() {
         crate::config::group::check_machine(config).map_err(|error| error.to_string())?;
         let node =
             if config.is_cluster() { cluster::stored_node(config, &threads.map(WorkerEvent::Cluster)) } else { None };
@@ -333,6 +374,28 @@ fn start(
     Ok((EventLoop::new(connections, engine, services, discovery, admin, workers, launch), quorum))
 }
 
+fn log_start(config: &Config) {
+    let version = env!("CARGO_PKG_VERSION");
+    if config.is_proxy() {
+        return log!(Notice, "Rekindle version={version}, a proxy for the group {}", config.group_name);
+    }
+
+    log!(Warning, "oO0OoO0OoO0Oo Redis is starting oO0OoO0OoO0Oo");
+    log!(
+        Warning,
+        "Redis version={REDIS_VERSION}, bits=64, commit=00000000, modified=0, pid={}, just started",
+        std::process::id()
+    );
+    log!(Warning, "Rekindle version={version}");
+    match &config.file {
+        Some(_) => log!(Warning, "Configuration loaded"),
+        None => log!(
+            Warning,
+            "Warning: no config file specified, using the default config. In order to specify a config file use rekindle server /path/to/rekindle.conf"
+        ),
+    }
+}
+
 /// Creates the data folder if it is missing. That is safe for a server of a group, which gets the data from the others before it votes.
 fn create_data_folder(dir: &Path) -> Result<(), String> {
     if dir.is_dir() {
@@ -348,7 +411,7 @@ fn create_data_folder(dir: &Path) -> Result<(), String> {
 }
 
 fn banner(config: &Config, mode: &str) {
-    let port = config.any_port();
+    let port = if config.is_proxy() { config.primary_port.get() as u16 } else { config.any_port() };
     if config.always_show_logo {
         log::raw(&format!(
             "\n    Rekindle {} (Redis {REDIS_VERSION}) 64 bit\n    Running in {mode} mode\n    Port: {port}\n    PID: {}\n\n",

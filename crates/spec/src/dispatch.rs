@@ -132,7 +132,7 @@ pub enum Secrets {
     HelloLogin,
     /// The password after `AUTH`, or the user and password after `AUTH2`.
     MigrateLogin,
-    /// The argument after `STATE`: a relayed session's state includes its password.
+    /// The arguments of a relay's introduction that have a session's password, or the tag of its link.
     SessionState,
     /// The values of secret options, among pairs of name and value.
     OptionValues,

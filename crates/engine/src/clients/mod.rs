@@ -12,6 +12,7 @@ pub mod memory;
 pub(crate) mod moving_subscribers;
 pub mod pause;
 pub mod pubsub;
+pub(crate) mod receipts;
 pub mod relayed;
 mod relied_scripts;
 pub mod sessions;
@@ -125,6 +126,7 @@ impl Clients {
     pub fn remove(&mut self, key: ClientKey) -> Option<Box<Client>> {
         let client = self.slab.try_remove(key.0 as usize)?;
         self.by_id.remove(&client.id);
+        self.sessions.forget_tag(client.tag());
         self.dirty.retain(|other| *other != key);
         // The next client may get the same key.
         self.actions.retain(|action| action.client() != Some(key));

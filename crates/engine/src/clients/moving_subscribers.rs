@@ -7,11 +7,13 @@
 //! The wait only makes a missed message rare. The list of channels is what keeps a subscriber from continuing after one.
 
 use base::glob::glob_matches;
-use relay::{Subscription, SubscriptionKind};
+use relay::{Subscription, SubscriptionKind, Tag};
 use std::collections::BTreeSet;
 
 /// How the argument of the announcing `PING` begins.
 pub(crate) const ANNOUNCEMENT: &str = "rekindle-subscribers ";
+/// How the argument of a second `PING` begins, which names the subscribers of proxies with eight bytes each.
+pub(crate) const GUESTS: &[u8] = b"rekindle-guests ";
 /// An announcement counts for a promotion within this time. After that its failover has been called off.
 const ANNOUNCED_MS: i64 = 10_000;
 /// Publishing waits this long for the next subscriber, and at most [`WAIT_MS_MAX`] in all.
@@ -23,15 +25,23 @@ const LISTING_MS: i64 = 30_000;
 const CHANNELS_MAX: usize = 1024;
 const CHANNEL_BYTES_MAX: usize = 256 << 10;
 
-#[derive(Clone, Copy, Debug)]
+/// What an announcement calls the link with this tag.
+pub(crate) fn name_of_guest(tag: Tag) -> u64 {
+    tag.owner(b"").name
+}
+
+#[derive(Debug)]
 struct Announcement {
     subscribers: usize,
+    guests: BTreeSet<u64>,
     at_ms: i64,
 }
 
 #[derive(Debug)]
 struct Wait {
     expected: usize,
+    /// Any user can claim to be a proxy's subscriber. Only these count, so that nobody can end or prolong the wait.
+    guests: BTreeSet<u64>,
     /// The client IDs of those that have arrived. A subscriber arrives twice if its relay has given the first link up.
     arrived: BTreeSet<u64>,
     /// The promotion, or the last arrival.
@@ -60,7 +70,15 @@ impl MovingSubscribers {
     /// A primary that is handing its role over has this many subscribers that can move. It may be this server, which takes its role back
     /// if the failover fails.
     pub fn announce(&mut self, now_ms: i64, subscribers: usize) {
-        self.announcement = (subscribers > 0).then_some(Announcement { subscribers, at_ms: now_ms });
+        self.announcement =
+            (subscribers > 0).then_some(Announcement { subscribers, guests: BTreeSet::new(), at_ms: now_ms });
+    }
+
+    /// These of the announced subscribers are those of proxies.
+    pub fn announce_guests(&mut self, names: &[u8]) {
+        if let Some(announcement) = &mut self.announcement {
+            announcement.guests = names.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
+        }
     }
 
     /// Whether an announcement has come since this server's last promotion.
@@ -71,9 +89,9 @@ impl MovingSubscribers {
     /// This server has become the primary.
     pub fn promote(&mut self, now_ms: i64) {
         let announcement = self.announcement.take().filter(|announcement| now_ms - announcement.at_ms <= ANNOUNCED_MS);
-        self.promotion = announcement.map(|Announcement { subscribers, .. }| Promotion {
+        self.promotion = announcement.map(|Announcement { subscribers, guests, .. }| Promotion {
             at_ms: now_ms,
-            wait: Some(Wait { expected: subscribers, arrived: BTreeSet::new(), progress_ms: now_ms }),
+            wait: Some(Wait { expected: subscribers, guests, arrived: BTreeSet::new(), progress_ms: now_ms }),
             channels: BTreeSet::new(),
             shard_channels: BTreeSet::new(),
             bytes: 0,
@@ -111,6 +129,20 @@ impl MovingSubscribers {
             wait.progress_ms = now_ms;
         }
         promotion.wait.take_if(|wait| wait.arrived.len() == wait.expected);
+        self.has_missed_nothing(subscriptions)
+    }
+
+    /// The same for the subscriber of a proxy, which has proven this name.
+    pub fn admit_guest(&mut self, now_ms: i64, name: Option<u64>, subscriptions: &[Subscription]) -> bool {
+        let wait = self.promotion.as_mut().and_then(|promotion| promotion.wait.as_mut());
+        match name.zip(wait).and_then(|(name, wait)| wait.guests.take(&name)) {
+            Some(name) => self.admit(now_ms, name, subscriptions),
+            None => self.has_missed_nothing(subscriptions),
+        }
+    }
+
+    fn has_missed_nothing(&self, subscriptions: &[Subscription]) -> bool {
+        let Some(promotion) = &self.promotion else { return false };
         let has_missed = |Subscription { kind, name }: &Subscription| match kind {
             SubscriptionKind::Channel => promotion.channels.contains(&name[..]),
             SubscriptionKind::Pattern => promotion.channels.iter().any(|channel| glob_matches(name, channel, false)),

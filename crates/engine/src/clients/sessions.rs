@@ -7,16 +7,20 @@
 use crate::clients::action::Action;
 use crate::clients::cursors::CursorForm;
 use crate::clients::moving_subscribers::MovingSubscribers;
+use crate::clients::receipts::{Tagged, gets_messages};
 use crate::clients::relayed::RelayedClients;
 use crate::clients::relied_scripts::{News, ReliedScripts};
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
 use crate::error::Error;
 use crate::scripts::{Scripts, Sha};
+use crate::store::effects::{Mark, Stream};
+use acl::Users;
 use relay::{
-    Framer, Login, NO_EVICT_SWITCH, Note, Origin, REPLAY_BYTES_MAX, STATE_BYTES_MAX, SessionToken, State, Subscription,
-    Transaction,
+    Framer, Grant, Login, NO_EVICT_SWITCH, Note, Origin, Progress, REPLAY_BYTES_MAX, RequestKind, STATE_BYTES_MAX,
+    SessionToken, State, Subscription, Tag, Transaction, Written,
 };
-use resp::{Inserts, Protocol};
+use resp::{Inserts, Out, Protocol};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The letter of `CLIENT NO-TOUCH` in a session's state.
@@ -63,6 +67,10 @@ pub struct Sessions {
     /// The last client ID that a new session has got.
     last_id: u64,
     pub(crate) subscribers: MovingSubscribers,
+    /// Some client has redirected its invalidations to a session.
+    pub(crate) has_redirected: bool,
+    /// The links that have a tag.
+    tagged: BTreeMap<Tag, ClientKey>,
 }
 
 impl Sessions {
@@ -77,6 +85,23 @@ impl Sessions {
             has_warned: false,
             last_id: (rng.below(ID_RANGES) + 1) << 32,
             subscribers: MovingSubscribers::default(),
+            has_redirected: false,
+            tagged: BTreeMap::new(),
+        }
+    }
+
+    /// The links that have a tag.
+    pub fn tagged_links(&self) -> impl Iterator<Item = ClientKey> {
+        self.tagged.values().copied()
+    }
+
+    pub(crate) fn link_with(&self, tag: Tag) -> Option<ClientKey> {
+        self.tagged.get(&tag).copied()
+    }
+
+    pub(crate) fn forget_tag(&mut self, tag: Option<Tag>) {
+        if let Some(tag) = tag {
+            self.tagged.remove(&tag);
         }
     }
 
@@ -112,6 +137,24 @@ pub struct Session {
     is_pinned: bool,
     /// So many of its next requests were queued on the last primary, which has answered them.
     answered_requests: usize,
+    tagged: Option<Tagged>,
+    /// Its relay is `rekindle proxy`.
+    is_guest: bool,
+    /// Its state is too long to move, so its relay has an earlier one.
+    is_oversized: bool,
+    /// Replies that were waiting have been dropped, so no frame may count their requests.
+    has_dropped_replies: bool,
+}
+
+/// What a relay's link is, besides its session.
+#[derive(Clone, Copy, Debug)]
+pub struct LinkTerms {
+    /// The relay carries scripts and subscriptions.
+    pub carries: bool,
+    /// The relay is `rekindle proxy`. The texts of scripts are none of its business, and the group keeps them anyway.
+    pub is_guest: bool,
+    /// The link's tag, and whether its writes get receipts.
+    pub grant: Option<Grant>,
 }
 
 /// A session that leaves this server.
@@ -152,6 +195,8 @@ pub enum Unfit {
     Subscription,
     /// It may have missed a message for one of its subscriptions.
     MissedMessage,
+    /// A guest has brought state that the session's user could not have set up.
+    Rights,
 }
 
 impl fmt::Display for Unfit {
@@ -169,6 +214,7 @@ impl fmt::Display for Unfit {
             Self::Script => "The primary cannot cache a script that the session relies on",
             Self::Subscription => "The session's user may not have its subscriptions on the primary",
             Self::MissedMessage => "The session may have missed a message",
+            Self::Rights => "The session's user may not run the commands that set its state up",
         })
     }
 }
@@ -188,6 +234,10 @@ impl Session {
             subscriptions: Vec::new(),
             is_pinned: false,
             answered_requests: 0,
+            tagged: None,
+            is_guest: false,
+            is_oversized: false,
+            has_dropped_replies: false,
         })
     }
 
@@ -249,7 +299,7 @@ impl Session {
         state.switches = switches.map(|(letter, _)| *letter).collect();
         state.name = client.name.to_vec();
         (state.lib_name, state.lib_version) = (client.lib_name.to_vec(), client.lib_version.to_vec());
-        self.encoded = Some(state.encode());
+        self.is_oversized = self.encoded.insert(state.encode()).len() > STATE_BYTES_MAX;
         true
     }
 
@@ -278,9 +328,14 @@ fn is_in_transaction(client: &Client) -> bool {
 }
 
 fn is_bound_besides_subscriptions(client: &Client) -> bool {
+    client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) || has_local_state(client)
+}
+
+/// Whether a client has anything but subscriptions and a transaction that only this server knows.
+fn has_local_state(client: &Client) -> bool {
     let listening = ClientFlags::TRACKING | ClientFlags::MONITOR;
     let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::REPLY_SKIP_NEXT;
-    let others = ClientFlags::DEBUGS | ClientFlags::DEBUGGING | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY;
+    let others = ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
     client.flags.any(listening | silent | others) || client.session.as_ref().is_some_and(|session| session.is_bound())
 }
 
@@ -300,19 +355,132 @@ impl Client {
         self.session.as_ref().map_or(0, |session| session.link_number)
     }
 
-    /// Whether a relay could take the session to another primary after its present replies.
+    /// Whether the connection is a link whose writes get receipts.
     #[inline]
-    fn can_leave(&self) -> bool {
+    pub fn has_receipts(&self) -> bool {
+        self.framer().is_some_and(Framer::has_receipts)
+    }
+
+    pub(crate) fn tag(&self) -> Option<Tag> {
+        Some(self.session.as_ref()?.tagged.as_ref()?.tag)
+    }
+
+    /// Whether the connection is a link of `rekindle proxy`.
+    pub(crate) fn is_guest(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_guest)
+    }
+
+    #[inline]
+    fn framer(&self) -> Option<&Framer> {
+        self.session.as_ref()?.framer.as_ref()
+    }
+
+    #[inline]
+    fn framer_mut(&mut self) -> Option<&mut Framer> {
+        self.session.as_mut()?.framer.as_mut()
+    }
+
+    /// How far the link has come with `unsent` bytes of output, when the first `executed` bytes of the connection have run.
+    #[inline]
+    fn progress(&self, executed: u64, unsent: usize) -> Progress {
+        let is_blocked = self.flags.any(ClientFlags::BLOCKED);
+        let before_blocked =
+            if is_blocked { self.framer().and_then(|framer| framer.bytes_before_blocked(unsent)) } else { None };
+        let is_answered = !is_blocked || before_blocked.is_some();
+
+        Progress {
+            executed: before_blocked.unwrap_or(executed),
+            written: self.write_offset,
+            is_at_rest: is_answered
+                && !self.flags.any(ClientFlags::MOVING)
+                && !is_bound(self)
+                && !is_in_transaction(self),
+        }
+    }
+
+    /// Whether the session could have moved at an earlier point, as far as its present state tells. A later request that
+    /// blocks or begins a transaction changes nothing about that, nor does the end of the link.
+    #[inline]
+    fn could_leave_earlier(&self) -> bool {
+        if self.has_receipts() {
+            return !self.flags.any(ClientFlags::PUBSUB) && !has_local_state(self);
+        }
         !self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING) && !is_bound(self) && !is_in_transaction(self)
     }
 
     /// Some of the replies to the first `executed` bytes of the connection wait for a commit.
     #[inline(never)]
     pub fn note_waiting_replies(&mut self, executed: u64) {
-        let is_at_rest = self.can_leave();
-        if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
-            framer.note_waiting(self.out.buf.len(), executed, is_at_rest);
+        let progress = self.progress(executed, self.out.len());
+        let unsent = self.out.buf.len();
+        if let Some(framer) = self.framer_mut() {
+            framer.note_waiting(unsent, progress);
         }
+    }
+
+    /// The last replies have been dropped, since their writes may or may not survive. Only the next primary can tell.
+    pub fn note_dropped_replies(&mut self) {
+        match &mut self.session {
+            Some(session) if session.framer.as_ref().is_some_and(Framer::has_receipts) => {
+                session.has_dropped_replies = true
+            }
+            Some(_) | None => self.forget_waiting_replies(),
+        }
+    }
+
+    /// The link's request that ends after `bytes` of the connection is about to run. `out` is the client's output.
+    #[inline]
+    pub(crate) fn begin_linked_request(&mut self, out: &Out, bytes: u64, kind: RequestKind, users: &Users) {
+        let Some(Session { framer: Some(framer), tagged: Some(tagged), .. }) = self.session.as_deref_mut() else {
+            return;
+        };
+        tagged.follow_user(framer, self.user, users);
+        framer.begin_request(out, bytes, tagged.kind_in_transaction(self.flags, kind));
+        self.hide_messages();
+    }
+
+    #[inline]
+    fn hide_messages(&mut self) {
+        if (gets_messages(self) || self.session.as_ref().is_some_and(|session| session.is_pinned))
+            && let Some(framer) = self.framer_mut()
+        {
+            framer.hide_reply();
+        }
+    }
+
+    /// That request has its reply.
+    #[inline]
+    pub(crate) fn end_linked_request(&mut self, out: &Out) {
+        if let Some(framer) = self.framer_mut() {
+            framer.end_request(out);
+        }
+    }
+
+    /// Rule 2: that request has its reply, and gets a receipt if the stream has grown since `mark`.
+    #[inline]
+    pub(crate) fn write_receipt(&mut self, out: &Out, stream: &mut Stream, mark: Mark) {
+        let is_at_rest = self.could_leave_earlier() && !is_in_transaction(self);
+        let Some(Session { framer: Some(framer), is_oversized, .. }) = self.session.as_deref_mut() else { return };
+
+        let is_at_rest = is_at_rest && !*is_oversized;
+        let append =
+            |effect_bytes, bytes: &mut Vec<u8>| framer.end_write(out, Written { effect_bytes, is_at_rest }, bytes);
+        if stream.precede(mark, append) {
+            self.write_offset = stream.end_offset;
+        }
+    }
+
+    /// Rule 6: settles an offset. If the link `is_idle` and has no output, returns the frame that says so. That frame is
+    /// sent past the output, so that it waits for no commit and counts as no activity.
+    pub fn settle(&mut self, offset: u64, is_idle: bool) -> Vec<u8> {
+        let mut frame = Vec::new();
+        if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
+            framer.settle(&self.out, offset);
+            if is_idle && self.out.is_empty() {
+                framer.take_settled(&mut frame);
+            }
+        }
+        frame
     }
 
     /// Replies that were waiting have been taken out of the output.
@@ -326,26 +494,33 @@ impl Client {
     /// where that is known, and `is_all` says that no output stays behind.
     #[inline(never)]
     pub fn frame(&mut self, output: (&mut Vec<u8>, &mut Inserts), executed: Option<u64>, is_all: bool) {
-        let Some(mut session) = self.session.take_if(|session| session.framer.is_some()) else { return };
-        let mut framer = session.framer.take().expect("it was just seen");
+        if !self.is_relay_link() {
+            return;
+        }
+        let present = executed.map(|bytes| self.progress(bytes, output.0.len() + output.1.len()));
+        let could_leave = self.could_leave_earlier();
+
+        let mut session = self.session.take().expect("a link has a session");
+        let mut framer = session.framer.take().expect("a link has a framer");
         let has_begun = framer.has_begun_after(output.0.len());
         let has_changed = has_begun && session.refresh(self);
-        let is_answered = if is_all {
+        let progress = if is_all && !session.has_dropped_replies {
             framer.forget_waiting();
-            if let Some(bytes) = executed {
-                framer.note_executed(bytes);
-            }
-            executed.is_some()
+            present.inspect(|progress| framer.note_executed(progress.executed))
         } else {
             framer.release(output.0.len())
         };
-        let is_at_rest = is_answered && self.can_leave() && !session.is_bound() && session.encoded().is_some();
+
+        // The client's last write may be among those that wait, and the next primary may lack it.
+        let written = progress.map_or(self.write_offset, |progress| progress.written);
+        let is_at_rest =
+            progress.is_some_and(|progress| progress.is_at_rest) && could_leave && session.encoded().is_some();
         let news = if has_begun { session.scripts.take_news() } else { News::default() };
         let mut notes = Vec::new();
         notes.extend(session.encoded().filter(|_| has_changed).map(Note::State));
         notes.extend(news.drops_earlier.then_some(Note::NoScripts));
         notes.extend(news.added.iter().map(Note::Script));
-        framer.frame(output, &notes, self.write_offset, is_at_rest);
+        framer.frame(output, &notes, written, is_at_rest);
         session.framer = Some(framer);
         self.session = Some(session);
     }
@@ -371,7 +546,7 @@ impl Clients {
     }
 
     /// Gives a client the next free ID of this server's sessions, and returns it.
-    fn number_session(&mut self, key: ClientKey) -> u64 {
+    pub(crate) fn number_session(&mut self, key: ClientKey) -> u64 {
         self.sessions.last_id += 1;
         while self.key_of(self.sessions.last_id).is_some() {
             self.sessions.last_id += 1;
@@ -384,6 +559,10 @@ impl Clients {
     #[inline]
     pub(crate) fn note_script(&mut self, sha: &Sha, scripts: &Scripts) {
         let Some(session) = self.caller_mut().and_then(|client| client.session.as_mut()) else { return };
+        if session.is_guest {
+            return;
+        }
+
         if session.is_carried {
             session.scripts.add(sha, scripts);
         } else {
@@ -402,6 +581,7 @@ impl Clients {
 
     /// Keeps a session from moving. Ignored for other clients.
     pub(crate) fn pin_session(&mut self, key: ClientKey) {
+        self.sessions.has_redirected |= self[key].session.is_some();
         if self[key].session.as_mut().is_some_and(|session| !std::mem::replace(&mut session.is_pinned, true)) {
             self.prompt_frame(key);
         }
@@ -424,10 +604,7 @@ impl Clients {
     /// Closes the running client if it is a session that takes a sentinel's name. A sentinel that watched `primary-port` would point the
     /// replicas at it. Since it names itself first, it now learns of no replica, and finds that address down.
     pub(crate) fn refuse_sentinel_session(&mut self, name: &[u8]) -> crate::error::Result {
-        let id = name
-            .strip_prefix(b"sentinel-")
-            .and_then(|rest| rest.strip_suffix(b"-cmd").or(rest.strip_suffix(b"-pubsub")));
-        if id.is_none_or(|id| id.len() != 8) || !self.caller_has(ClientFlags::SESSION) {
+        if !is_name_of_sentinel(name) || !self.caller_has(ClientFlags::SESSION) {
             return Ok(());
         }
         if !std::mem::replace(&mut self.sessions.has_warned, true) {
@@ -457,20 +634,29 @@ impl Clients {
         if has_small_cursors { CursorForm::Small(cursor_mark) } else { CursorForm::Wide(cursor_mark) }
     }
 
-    /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed. `carries` says
-    /// whether that relay carries scripts and subscriptions.
-    pub fn begin_frames(&mut self, answer_end: usize, carries: bool) {
+    /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed.
+    pub(crate) fn begin_frames(&mut self, answer_end: usize, terms: LinkTerms, users: &Users) {
         let client = &mut self.slab[self.current.0 as usize];
-        let framer = Framer::new(client.traffic.received_bytes, answer_end);
         let session = client.session.as_mut().expect("the session has been restored");
-        (session.framer, session.is_carried) = (Some(framer), carries);
-        if carries {
+        let framer = session.framer.insert(Framer::new(client.traffic.received_bytes, answer_end));
+        if let Some(Grant { tag, settled }) = terms.grant {
+            let tagged = session.tagged.insert(Tagged::new(tag));
+            if settled.is_some() {
+                tagged.follow_user(framer, client.user, users);
+            }
+            self.sessions.tagged.insert(tag, self.current);
+        }
+
+        session.is_guest = terms.is_guest;
+        session.is_carried = terms.carries;
+        if terms.carries {
             session.scripts.begin_reports();
         }
     }
 
     /// Ends a moving session here, and returns what continues it. A session that cannot move is closed instead.
     pub(crate) fn take_session(&mut self, key: ClientKey, scripts: &Scripts) -> Option<Leaving> {
+        self.sessions.forget_tag(self[key].tag());
         let client = &mut self[key];
         let mut session = client.session.take()?;
         session.pack_transaction(client);
@@ -506,6 +692,7 @@ impl Clients {
     /// Gives a client the state of a session. The caller has checked the state, logged the client in and cached the token's scripts. A client
     /// that has the session's ID loses it.
     pub(crate) fn adopt_session(&mut self, key: ClientKey, mut state: State, token: &SessionToken, scripts: &Scripts) {
+        self.sessions.forget_tag(self[key].tag());
         if state.id == 0 {
             state.id = self.number_session(key);
         } else {
@@ -552,4 +739,18 @@ impl Clients {
         session.encoded = None;
         self.sessions.moving.push(key);
     }
+}
+
+/// For each switch of a session's state, a request that turns it on.
+pub(crate) fn request_for_switch(letter: u8) -> Option<&'static [&'static str]> {
+    let requests: [&[&str]; SWITCHES.len()] =
+        [&["client", "no-evict", "on"], &["client", "no-touch", "on"], &["readonly"], &["client", "capa", "redirect"]];
+    SWITCHES.iter().position(|(known, _)| *known == letter).map(|index| requests[index])
+}
+
+/// Whether a client with this name would be taken for a sentinel.
+pub(crate) fn is_name_of_sentinel(name: &[u8]) -> bool {
+    let id =
+        name.strip_prefix(b"sentinel-").and_then(|rest| rest.strip_suffix(b"-cmd").or(rest.strip_suffix(b"-pubsub")));
+    id.is_some_and(|id| id.len() == 8)
 }

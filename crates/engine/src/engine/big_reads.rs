@@ -295,6 +295,7 @@ impl Engine {
             self.out.append(std::mem::take(&mut waiting.later));
             self.clients.note_output(key);
         }
+        self.end_linked_request();
         self.end();
         finish
     }

@@ -208,7 +208,7 @@ impl Engine {
             // `MIGRATE` may have taken its keys, which is what wakes a reader of a group.
             match self.is_cluster().then(|| self.redirect_for(request, request.command.flags)).flatten() {
                 Some(error) => _ = self.refuse(Some(request.command), error),
-                None => _ = self.call(host, request),
+                None => self.call_again(host, request),
             }
         }
         let served = self.blocking.end_retry(outer_retry);

@@ -16,6 +16,7 @@ pub enum HostCommand {
     AclSave,
     BgRewriteAof,
     BgSave,
+    ClientRelay,
     Cluster,
     ConfigGet,
     ConfigHelp,

@@ -27,6 +27,7 @@ mod footprints;
 mod frame;
 #[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
+mod guests;
 mod handlers;
 pub mod host;
 mod interface;
@@ -38,6 +39,7 @@ mod monitor;
 mod notes;
 mod pause;
 pub mod permissions;
+mod receipts;
 pub mod replay;
 mod scripts;
 mod sessions;
@@ -74,6 +76,7 @@ pub use handlers::{sentinel_commands, server_commands};
 pub use long_values::may_leave_out;
 use memory::Memory;
 use options::Config;
+pub use receipts::kind_of_unanswered;
 use resp::{Args, Out};
 use scripts::Runs;
 pub use sessions::{is_repeatable, shorten_timeout};
@@ -130,6 +133,8 @@ pub struct Engine {
     stats: Stats,
     clock: Clock,
     memory: Memory,
+    /// The running request gets a receipt if it changes data.
+    owes_receipt: bool,
     /// When the operator was last warned of an HTTP client, on the steady clock.
     http_warned_ms: Option<i64>,
 }
@@ -170,6 +175,7 @@ impl Engine {
             stats: Stats::new(handlers.table.indices),
             clock: Clock::new(monotonic_ns),
             memory: Memory::default(),
+            owes_receipt: false,
             http_warned_ms: None,
             config,
         };
@@ -293,7 +299,8 @@ impl Engine {
         }
 
         self.note_unshardable(command, args);
-        let is_special = self.call(host, &request);
+        let is_special =
+            if self.owes_receipt { self.call_with_receipt(host, &request) } else { self.call(host, &request) };
         if is_special || self.store.has_ready() { self.after_command(host) } else { Flow::Done }
     }
 

@@ -4,10 +4,10 @@
 use super::commands::connection::check_name;
 use super::handlers::Handlers;
 use super::{Action, Conditions, Engine};
-use crate::clients::moving_subscribers::ANNOUNCEMENT;
+use crate::clients::moving_subscribers::{ANNOUNCEMENT, GUESTS, name_of_guest};
 use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
-use crate::clients::sessions::{Leaving, Unfit, is_bound, is_movable_subscriber, is_session_id};
+use crate::clients::sessions::{Leaving, LinkTerms, Unfit, is_bound, is_movable_subscriber, is_session_id};
 use crate::clients::timeouts::{timeout_ms, with_timeout};
 use crate::clients::{Client, ClientKey};
 use crate::engine::ClientFlags;
@@ -51,7 +51,8 @@ impl Engine {
             return Err(Unfit::Malformed);
         }
         // A client with the session's ID and address is another link of the same session. The relay has given one of the two up.
-        let mut earlier_link = self.clients.key_of(state.id);
+        // A guest may have claimed any free ID, so it gives way.
+        let mut earlier_link = self.clients.key_of(state.id).filter(|other| !self.clients[*other].is_guest());
         if let Some(other) = earlier_link {
             if self.clients[other].addr != self.clients[key].addr {
                 return Err(Unfit::Id);
@@ -63,23 +64,8 @@ impl Engine {
                 Ordering::Equal => (state.id, earlier_link) = (0, None),
             }
         }
-        if state.db >= self.store.keyspace.databases() {
-            return Err(Unfit::Database);
-        }
-        self.become_default_user(key);
-        let is_known = match &state.login {
-            Login::Anonymous => self.clients[key].authenticated || !state.is_admitted,
-            Login::Password { user, password } => self.become_user_with(key, user, password),
-            Login::Certificate(_) if !may_vouch => return Err(Unfit::Unvouched),
-            Login::Certificate(user) => self.become_named_user(key, user),
-        };
-        if !is_known {
-            return Err(Unfit::Login);
-        }
-        let may_subscribe = |Subscription { kind, name }: &Subscription| {
-            self.client_may_send(key, [commands_of(*kind).0, name].into_iter())
-        };
-        if !token.subscriptions.iter().all(may_subscribe) {
+        self.log_in_session(&state, may_vouch)?;
+        if !self.may_subscribe_to_all(&token.subscriptions) {
             return Err(Unfit::Subscription);
         }
         if !token.scripts.iter().all(|script| self.restore_script(script)) {
@@ -96,6 +82,38 @@ impl Engine {
         self.clients.adopt_session(key, state, token, &self.scripts);
         self.store.no_touch = self.clients.caller_has(ClientFlags::NO_TOUCH);
         Ok(())
+    }
+
+    /// Makes the running client the user of a session with this state.
+    ///
+    /// # Errors
+    /// If the session's login or its database is not valid here.
+    pub fn log_in_session(&mut self, state: &State, may_vouch: bool) -> Result<(), Unfit> {
+        if state.db >= self.store.keyspace.databases() {
+            return Err(Unfit::Database);
+        }
+
+        let key = self.clients.current;
+        self.become_default_user(key);
+        let is_known = match &state.login {
+            Login::Anonymous => self.clients[key].authenticated || !state.is_admitted,
+            Login::Password { user, password } => self.become_user_with(key, user, password),
+            Login::Certificate(_) if !may_vouch => return Err(Unfit::Unvouched),
+            Login::Certificate(user) => self.become_named_user(key, user),
+        };
+        if is_known { Ok(()) } else { Err(Unfit::Login) }
+    }
+
+    pub(super) fn may_subscribe_to_all(&self, subscriptions: &[Subscription]) -> bool {
+        subscriptions.iter().all(|Subscription { kind, name }| {
+            let words = [commands_of(*kind).0, name].into_iter();
+            self.clients.client().authenticated && self.client_may_send(self.clients.current, words)
+        })
+    }
+
+    /// The running client is a restored session whose relay has just been answered. All further output is framed.
+    pub fn begin_frames(&mut self, terms: LinkTerms) {
+        self.clients.begin_frames(self.out.buf.len(), terms, &self.acl.users);
     }
 
     /// Caches a script of an arriving session, and returns whether that has worked.
@@ -121,6 +139,7 @@ impl Engine {
         let keys: Vec<_> = self.clients.iter().filter(|(_, client)| runs(client)).map(|(key, _)| key).collect();
         let is_planned = self.status.hands_over || self.pause.is_held_by(Holder::Sentinel, self.clock.steady_ms);
         let moves_subscribers = is_planned && self.clients.sessions.subscribers.is_announced();
+        let guests = self.names_of_moving_guests();
         let mut subscribers = 0;
         for key in keys {
             let mut subscriptions = Vec::new();
@@ -145,6 +164,7 @@ impl Engine {
         }
         // The subscribers come back if this server takes its role back.
         self.clients.sessions.subscribers.announce(self.clock.steady_ms, subscribers);
+        self.clients.sessions.subscribers.announce_guests(&guests);
     }
 
     /// The request in which a session is blocked, as the next primary is to run it.
@@ -176,6 +196,12 @@ impl Engine {
         is_movable_subscriber(client) && (client.is_relay_link() || !self.status.is_stopping)
     }
 
+    /// The names of the subscribers that proxies will bring, one after another.
+    fn names_of_moving_guests(&self) -> Vec<u8> {
+        let guests = self.clients.iter().filter(|(_, client)| client.is_guest() && self.moves_as_subscriber(client));
+        guests.filter_map(|(_, client)| client.tag()).flat_map(|tag| name_of_guest(tag).to_le_bytes()).collect()
+    }
+
     /// A planned failover begins: tells the replicas how many subscribers the next primary is to wait for.
     pub(crate) fn announce_subscribers(&mut self) {
         if self.store.is_replica {
@@ -185,14 +211,25 @@ impl Engine {
         // An announcement of 0 cancels that of a failover which was called off.
         if count > 0 || self.clients.sessions.subscribers.is_announced() {
             self.clients.sessions.subscribers.announce(self.clock.steady_ms, count);
-            // Like a message, the announcement goes into the stream although it changes no data.
-            let mut request = Vec::new();
-            resp::encode_command(&mut request, [&b"PING"[..], format!("{ANNOUNCEMENT}{count}").as_bytes()].into_iter());
-            self.store.fx.always();
-            self.propagate(self.store.propagation.selected().unwrap_or(0), &request);
+            self.propagate_announcement(format!("{ANNOUNCEMENT}{count}").as_bytes());
+
+            let guests = self.names_of_moving_guests();
+            if !guests.is_empty() {
+                self.clients.sessions.subscribers.announce_guests(&guests);
+                self.propagate_announcement(&[GUESTS, &guests].concat());
+            }
+
             // The successor must acknowledge this too, and would otherwise do so only within a second.
             self.clients.actions.push_back(Action::AskReplicas);
         }
+    }
+
+    /// Like a message, an announcement goes into the stream although it changes no data.
+    fn propagate_announcement(&mut self, text: &[u8]) {
+        let mut request = Vec::new();
+        resp::encode_command(&mut request, [b"PING", text].into_iter());
+        self.store.fx.always();
+        self.propagate(self.store.propagation.selected().unwrap_or(0), &request);
     }
 
     /// The server's role has changed.
@@ -209,6 +246,15 @@ impl Engine {
     /// no message.
     pub fn admit_subscriber(&mut self, id: u64, subscriptions: &[Subscription]) -> bool {
         let has_missed_nothing = self.clients.sessions.subscribers.admit(self.clock.steady_ms, id, subscriptions);
+        self.review_subscribers();
+        has_missed_nothing
+    }
+
+    /// The same for a guest's session, whose last link had this tag.
+    pub fn admit_guest_subscriber(&mut self, earlier: Option<relay::Tag>, subscriptions: &[Subscription]) -> bool {
+        let subscribers = &mut self.clients.sessions.subscribers;
+        let has_missed_nothing =
+            subscribers.admit_guest(self.clock.steady_ms, earlier.map(name_of_guest), subscriptions);
         self.review_subscribers();
         has_missed_nothing
     }

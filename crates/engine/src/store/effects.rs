@@ -248,6 +248,17 @@ pub struct Stream {
     deferred: Vec<u8>,
     /// There is a transaction or a deferred message, or effects are tapped. One flag stands for all, because every write asks.
     is_diverted: bool,
+    /// The offsets of the last `SELECT` that has followed a transaction.
+    trailing_select: Range<u64>,
+}
+
+/// The end of the stream before a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mark {
+    /// The offset of the first byte that the server had not taken.
+    first: u64,
+    offset: u64,
+    index: usize,
 }
 
 /// A transaction's commands, kept until its end tells whether they are several.
@@ -363,6 +374,7 @@ impl Stream {
     /// The server has taken the commands into the replication log.
     pub fn clear_bytes(&mut self) {
         self.inserts = Inserts::default();
+        self.trailing_select = 0..0;
         release(&mut self.bytes);
     }
 
@@ -434,9 +446,50 @@ impl Stream {
             && transaction.has_select
             && self.has_newer_commands.contains(&true)
         {
+            let start = self.end_offset;
             self.select(db);
+            self.trailing_select = start..self.end_offset;
         }
         transaction.commands > 0
+    }
+
+    /// The present end.
+    #[inline]
+    pub(crate) fn mark(&self) -> Mark {
+        let first = self.end_offset.wrapping_sub((self.bytes.len() + self.inserts.len()) as u64);
+        Mark { first, offset: self.end_offset, index: self.bytes.len() }
+    }
+
+    /// If the stream has grown since `mark`, puts a command before the new ones, and returns true. `append` gets their
+    /// length up to the end of the last one that changes anything, and appends the command.
+    #[inline]
+    pub(crate) fn precede(&mut self, mut mark: Mark, append: impl FnOnce(u64, &mut Vec<u8>)) -> bool {
+        // A transaction is kept until its end, so the server has taken nothing of the request's own effects.
+        let Mark { first, .. } = self.mark();
+        if mark.first != first {
+            mark = Mark { first, offset: first, index: 0 };
+        }
+
+        let end =
+            if self.trailing_select.end == self.end_offset { self.trailing_select.start } else { self.end_offset };
+        if self.bytes.len() == mark.index || end <= mark.offset {
+            return false;
+        }
+
+        let old_len = self.bytes.len();
+        append(end - mark.offset, &mut self.bytes);
+        let added = self.bytes.len() - old_len;
+        self.bytes[mark.index..].rotate_right(added);
+        self.end_offset += added as u64;
+
+        if !self.inserts.is_empty() {
+            let later = self.inserts.split_off(mark.index);
+            self.inserts.append(mark.index + added, later);
+        }
+        for (offset, _) in self.local.iter_mut().rev().take_while(|(offset, _)| *offset > mark.offset) {
+            *offset += added as u64;
+        }
+        true
     }
 
     #[inline]

@@ -27,6 +27,8 @@ pub const BUSY_OPTION: &str = "relay-busy";
 pub const BEAT: &[u8] = b"\n";
 /// The contact lapses after this much silence.
 pub const LAPSE_MS: i64 = 3000;
+/// A primary that has been silent for this long is not handing its role over, so no report of it is waited for.
+pub const SILENT_MS: i64 = 700;
 /// The period of the beats, and of each end's check.
 const BEAT_MS: i64 = 250;
 /// The longest time for which replication alone keeps the contact up.

@@ -1,6 +1,6 @@
 //! The relay's end of the contact.
 
-use super::{BEAT, BEAT_MS, CONTACT_OPTION, Silence, Tie};
+use super::{BEAT, BEAT_MS, CONTACT_OPTION, SILENT_MS, Silence, Tie};
 use crate::api::{Action, Event, HostPort, LinkId, Settings};
 use crate::greeting::{ANSWER_BYTES_MAX, log_in};
 use crate::mutants::{Mutant, breaks};
@@ -77,6 +77,12 @@ impl Contact {
     /// Whether the contact is with the process that has this run ID.
     pub fn is_with(&self, run_id: &str) -> bool {
         self.primary().is_some_and(|(_, primary)| primary == run_id)
+    }
+
+    /// Whether the contact is with this process, and that has missed its last beats.
+    pub fn is_silent(&self, now_ms: i64, run_id: &str) -> bool {
+        let has_missed_beats = |primary: &Primary| now_ms - primary.silence.heard_ms >= SILENT_MS;
+        self.is_with(run_id) && self.primary.as_ref().is_some_and(has_missed_beats)
     }
 
     /// When [`Contact::check`] is due.
@@ -226,7 +232,7 @@ impl Contact {
                 Reading::Lapsed => return true,
                 Reading::Refused => self.close_link(actions),
             },
-            Event::NoRoom | Event::LinkLost(_) => self.close_link(actions),
+            Event::NoRoom | Event::LinkLost(_) | Event::TrunkLost(_) => self.close_link(actions),
             Event::FromClient(_) | Event::ClientEnded | Event::ClientGone => unreachable!("this link has no client"),
         }
         false

@@ -1,10 +1,10 @@
-//! The links from a relay to primaries: one for each session, and the two without a client.
+//! The links from a relay to primaries: one for each session, and a few without a client.
 //!
 //! ```text
 //!   Closed ─► Waiting ─┬─► AwaitingTrunk ─► Open, as a channel
 //!                      └─► Connecting ────► Open, as a socket
 //! ```
-//! A session's link is a channel of a trunk if the primary takes trunks, and otherwise a socket. The other two are
+//! A session's link is a channel of a trunk if the primary takes trunks, and otherwise a socket. The others are
 //! always sockets, so that they wait behind no client's bytes. A link skips the waits that it does not need.
 
 mod api;
@@ -53,6 +53,7 @@ pub struct Links<C> {
     of_sessions: Vec<Link<C>>,
     questions: Link<C>,
     contact: Link<C>,
+    watches: Vec<Link<C>>,
     pacing: Pacing,
     trunks: Trunks<Destination, C>,
     /// See [`LinkEvent::Replication`].
@@ -69,6 +70,7 @@ impl<C> Default for Links<C> {
             of_sessions: Vec::new(),
             questions: Link::Closed,
             contact: Link::Closed,
+            watches: Vec::new(),
             pacing: Pacing::default(),
             trunks: Trunks::default(),
             replication: None,
@@ -183,7 +185,7 @@ impl<C: Copy + PartialEq> Links<C> {
                     *self.get_mut(link) = Link::Open { conn, address, is_shut: false };
                     self.actions.push_back(LinkAction::Read(conn));
                 }
-                if link == LinkId::Contact {
+                if matches!(link, LinkId::Contact | LinkId::Watch(_)) {
                     self.trunks.restart_watches(|trunk| network.load_of(trunk));
                 }
             }
@@ -221,6 +223,7 @@ impl<C: Copy + PartialEq> Links<C> {
             LinkId::Session(id) => self.of_sessions.get(id).unwrap_or(&Link::Closed),
             LinkId::Questions => &self.questions,
             LinkId::Contact => &self.contact,
+            LinkId::Watch(index) => self.watches.get(index).unwrap_or(&Link::Closed),
         }
     }
 
@@ -232,11 +235,16 @@ impl<C: Copy + PartialEq> Links<C> {
             }
             LinkId::Questions => &mut self.questions,
             LinkId::Contact => &mut self.contact,
+            LinkId::Watch(index) => {
+                self.watches.resize_with(self.watches.len().max(index + 1), || Link::Closed);
+                &mut self.watches[index]
+            }
         }
     }
 
     fn ids(&self) -> impl Iterator<Item = LinkId> + use<C> {
-        (0..self.of_sessions.len()).map(LinkId::Session).chain([LinkId::Questions, LinkId::Contact])
+        let sessions = (0..self.of_sessions.len()).map(LinkId::Session);
+        sessions.chain([LinkId::Questions, LinkId::Contact]).chain((0..self.watches.len()).map(LinkId::Watch))
     }
 
     fn awaited_target(&self, link: LinkId) -> Option<&HostPort> {
@@ -267,7 +275,7 @@ impl<C: Copy + PartialEq> Links<C> {
     fn reach(&mut self, now_ms: i64, link: LinkId, to: Destination, network: &impl Network<C>) {
         let way = match link {
             LinkId::Session(_) => self.trunks.choose(now_ms, &to, |trunk| network.load_of(trunk)),
-            LinkId::Questions | LinkId::Contact => Way::Socket,
+            LinkId::Questions | LinkId::Contact | LinkId::Watch(_) => Way::Socket,
         };
 
         match way {

@@ -324,7 +324,7 @@ impl LocalReads {
                     self.close_link(now_ms, actions);
                 }
             }
-            Event::NoRoom | Event::LinkLost(_) => self.close_link(now_ms, actions),
+            Event::NoRoom | Event::LinkLost(_) | Event::TrunkLost(_) => self.close_link(now_ms, actions),
             Event::FromClient(_) | Event::ClientEnded | Event::ClientGone => unreachable!("this link has no client"),
         }
     }

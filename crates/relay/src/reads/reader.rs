@@ -99,8 +99,13 @@ impl Parser {
     /// Parses the first request of `bytes`. `progress` resumes an earlier attempt that found the request incomplete.
     #[inline]
     fn continue_with<'a>(&'a mut self, progress: &mut RequestParser, bytes: &'a [u8]) -> Front<'a> {
+        self.parse(progress, bytes, LIMITS)
+    }
+
+    #[inline]
+    fn parse<'a>(&'a mut self, progress: &mut RequestParser, bytes: &'a [u8], limits: Limits) -> Front<'a> {
         self.spans.clear();
-        match progress.parse(bytes, LIMITS, &mut self.spans) {
+        match progress.parse(bytes, limits, &mut self.spans) {
             Ok(Status::Complete { len }) => Front::Request(Args::new(&bytes[..len], &self.spans), len),
             Ok(Status::Inline { len, request }) => {
                 self.inline = request;
@@ -116,6 +121,11 @@ impl Parser {
     #[inline]
     pub fn front<'a>(&'a mut self, bytes: &'a [u8]) -> Front<'a> {
         self.continue_with(&mut RequestParser::default(), &bytes[..bytes.len().min(REQUEST_BYTES_MAX)])
+    }
+
+    /// Like [`Parser::front`], for a request of any length that a relay keeps.
+    pub fn any_front<'a>(&'a mut self, bytes: &'a [u8]) -> Front<'a> {
+        self.parse(&mut RequestParser::default(), bytes, Limits { bulk_bytes_max: i64::MAX, ..LIMITS })
     }
 
     /// Whether each whole request in `bytes` passes a test.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::api::SessionToken;
+use alloc::string::String;
 
 /// A relay whose only session is opening a link.
 fn opening() -> Relay {

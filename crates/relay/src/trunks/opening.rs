@@ -7,6 +7,7 @@
 
 use crate::api::Settings;
 use crate::greeting::{Greeting, Rejection, greet, line_of, shown};
+use crate::guest::TRUNK;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -43,7 +44,9 @@ impl Opening {
     pub fn new(settings: &Settings) -> Self {
         let mut output = Vec::new();
         let logs_in = greet(settings, &mut output);
-        let words = ["REPLCONF", TRUNK_OPTION, TRUNK_VERSION, "login", if logs_in { "password" } else { "none" }];
+        let command: &[&str] =
+            if settings.is_guest { &["CLIENT", "RELAY", TRUNK] } else { &["REPLCONF", TRUNK_OPTION] };
+        let words = [command, &[TRUNK_VERSION, "login", if logs_in { "password" } else { "none" }]].concat();
         resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
         Self { greeting: Greeting::Ping { logs_in }, input: Vec::new(), output }
     }
@@ -67,7 +70,7 @@ impl Opening {
             // No frame can have come yet, since no channel is open.
             TrunkAnswer::Accepted
         } else {
-            TrunkAnswer::Refused(format!("REPLCONF gets {}", shown(line)))
+            TrunkAnswer::Refused(format!("the request for a trunk gets {}", shown(line)))
         }
     }
 }

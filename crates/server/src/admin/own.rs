@@ -92,6 +92,8 @@ impl Knowledge {
                 let core = services.membership.data_node().cluster();
                 knowledge.cluster = core.map(|core| (core.listing(config.tls_replication), core.is_down()));
             }
+            // The page must not show the group to whoever reaches the proxy, with the application's login.
+            Mode::Proxy => knowledge.login = None,
             Mode::Sentinel(driver, _) => knowledge.add_group(driver.machine().first_group()),
         }
         knowledge

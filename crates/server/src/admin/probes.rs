@@ -39,6 +39,8 @@ impl Probes {
         let obstacles = || services.obstacles(engine).filter(stops_clients);
         let (primary, replica_lag_ms) = if services.mode.sentinel().is_some() {
             (Err("this is a sentinel\n"), Err("this is a sentinel\n"))
+        } else if engine.config().is_proxy() {
+            (Err("this is a proxy\n"), Err("this is a proxy\n"))
         } else if let Some(link) = member.link() {
             let lag_ms =
                 link.data_age_ms(now_ms, member.replication_report(now_ms).settings.heartbeat_s.saturating_mul(1000));

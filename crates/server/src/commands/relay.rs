@@ -1,42 +1,99 @@
 //! The options of `REPLCONF` for `primary-port`. With `relay` a replica introduces a client, with `read-offset` it asks for the primary's
 //! offset before it answers that client's reads, and `relay-contact` and `relay-busy` keep up the contact between the two servers.
-//! `relay-trunk` lets the links of many clients share one connection.
+//! `relay-trunk` lets the links of many clients share one connection. `rekindle proxy` uses `CLIENT RELAY` instead.
 
 use super::replication::seen_ip;
-use crate::dispatch::{accept, sessions};
+use crate::dispatch::sessions::{self, Bringer};
+use crate::dispatch::{accept, membership};
+use crate::os::fill_random;
 use crate::services::Services;
 use engine::clients::ClientFlags;
-use engine::clients::sessions::Unfit;
+use engine::clients::sessions::{LinkTerms, Unfit};
+use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use options::values::TlsAuthClientsUser;
-use relay::{Answer, History, Introduction, Lapsed, Position, ReadOffset, Reason, Script, Support, Terms, Tie};
+use relay::guest;
+use relay::{Answer, Grant, Introduction, Lapsed, Script, State, Support, Tag, Tie, Unproven};
+use relay::{History, Position, ReadOffset, Reason, Terms};
 use resp::Args;
 
 /// `REPLCONF relay`: the connection becomes the introduced client's, unless this server is not the primary or refuses the client.
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, "relay")?;
-    let introduction = Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()).ok_or(error::SYNTAX)?;
+    let introduction = parse_introduction(a).filter(|introduction| introduction.address.is_some());
+    take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
+}
+
+/// `CLIENT RELAY where|trunk|session …`: what `rekindle proxy` asks, with the rights of an application.
+pub fn serve_guest(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    if e.config().is_cluster() {
+        return Err(Error::new(format!("{} A proxy cannot serve a group with shards or a cluster", guest::NO_PROXY)));
+    }
+    let roles =
+        ClientFlags::SESSION | ClientFlags::REPLICA | ClientFlags::PRIMARY | ClientFlags::VOTER | ClientFlags::SENTINEL;
+    // The session's user must inherit nothing of the proxy's login.
+    let state = ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR | ClientFlags::DEBUGS;
+    if e.is_nested() || e.client().flags.any(roles | state) || !e.client().watched.is_empty() {
+        return Err(Error::fixed("ERR CLIENT RELAY needs a new connection to the ordinary port"));
+    }
+
+    if is(&a[2], guest::WHERE) {
+        services.relay.note_proxy(e);
+        let group_name = e.config().group_name.to_string();
+        node::guests::whereabouts(&services.membership, membership::now(e), group_name).encode(e.out());
+        Ok(())
+    } else if is(&a[2], guest::TRUNK) {
+        promise_trunk(services, e, &a[3], a.get(5))
+    } else {
+        let introduction = parse_introduction(a).filter(|introduction| introduction.address.is_none());
+        take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
+    }
+}
+
+fn parse_introduction(a: &Args) -> Option<Introduction> {
+    Introduction::parse(&a.iter_from(1).collect::<Vec<_>>())
+}
+
+fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction: Introduction) -> Result {
     refuse_reserve(services, e)?;
     services.membership.catch_up(e);
-    let answer = admit(services, e, introduction);
+
+    let is_guest = introduction.address.is_none();
+    let Some(mut state) = State::decode(&introduction.token.state) else {
+        Answer::Gone(Unfit::Malformed.to_string()).encode(e.out());
+        return Ok(());
+    };
+    if let Some(refusal) = refuse_elsewhere(services, e, &introduction) {
+        refusal.encode(e.out());
+        return Ok(());
+    }
+    if is_guest && !e.log_in_guest(a, &state, Error::new(format!("GONE {}", Unfit::Login)))? {
+        return Ok(());
+    }
+
+    let answer = admit(services, e, introduction, &mut state).unwrap_or_else(|refusal| refusal);
     answer.encode(e.out());
-    if let Answer::Relaying { support, .. } = answer {
-        let answer_end = e.out().buf.len();
-        e.clients_mut().begin_frames(answer_end, support != Support::Basic);
+    if let Answer::Relaying { support, grant, .. } = answer {
+        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_guest, grant });
     }
     Ok(())
 }
 
-/// `REPLCONF relay-trunk 1 login password|none`: the connection stops being a client at the end of the round, and carries channels.
+/// `REPLCONF relay-trunk 1 login password|none`.
 pub fn open_trunk(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, relay::TRUNK_OPTION)?;
+    promise_trunk(services, e, &a[2], a.get(4))
+}
+
+/// The connection stops being a client at the end of the round, and carries channels.
+fn promise_trunk(services: &mut Services, e: &mut Engine, version: &[u8], login: Option<&[u8]>) -> Result {
     let no_trunk = |why: &str| Err(Error::new(format!("{} {why}", relay::NO_TRUNK)));
-    if a[2] != *relay::TRUNK_VERSION.as_bytes() {
+    if version != relay::TRUNK_VERSION.as_bytes() {
         return no_trunk("This server knows only version 1 of the frames");
     }
     // A trunk outlasts the removal of a user and the revocation of a certificate, so its certificate must not log its channels in.
-    let has_password = a.get(4).is_some_and(|login| login == b"password");
+    let has_password = login == Some(b"password");
     let may_be_certified = e.config().tls_auth_clients_user != TlsAuthClientsUser::Off;
     if !has_password && may_be_certified && e.client().flags.any(ClientFlags::TLS) {
         return no_trunk("A certificate logs in only the connection that has shown it");
@@ -137,48 +194,83 @@ pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     Ok(())
 }
 
-fn admit(services: &mut Services, e: &mut Engine, introduction: Introduction) -> Answer {
-    let Introduction { address, token, lost, group, group_name, carries, tie } = introduction;
-    if e.config().group_name.excludes(group_name.unwrap_or_default().as_bytes()) {
-        return Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config().group_name));
-    }
-    let (membership, run_id) = (&services.membership, services.facts.run_id.clone());
-    if group.is_some() && group != membership.group().map(|name| format!("{name:016x}")) {
-        return Answer::Later(relay::STRANGER.into());
-    }
-    let Some(history) = membership.serving_history().map(str::to_owned) else {
+/// The answer, if this server is not the primary that the relay is looking for.
+fn refuse_elsewhere(services: &Services, e: &Engine, introduction: &Introduction) -> Option<Answer> {
+    let Introduction { address, group, group_name, .. } = introduction;
+    let membership = &services.membership;
+
+    if e.config().group_name.excludes(group_name.as_deref().unwrap_or_default().as_bytes()) {
+        Some(Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config().group_name)))
+    } else if (group.is_some() || address.is_none()) && (group.is_none() || *group != membership.group_text()) {
+        Some(Answer::Later(relay::STRANGER.into()))
+    } else if membership.serving_history().is_none() {
         let later = || Answer::Later("it does not serve as a primary now".into());
-        return membership.primary().cloned().map_or_else(later, Answer::Follows);
-    };
-    // A lapse explains a lost link, so look at the tie first.
-    let tie = tie.filter(|_| carries).and_then(|tie| usable_tie(services, e, tie));
+        Some(membership.primary().cloned().map_or_else(later, Answer::Follows))
+    } else {
+        None
+    }
+}
+
+/// Makes the running client the introduced session. The error is the refusal.
+fn admit(
+    services: &mut Services,
+    e: &mut Engine,
+    introduction: Introduction,
+    state: &mut State,
+) -> std::result::Result<Answer, Answer> {
+    let Introduction { address, mut token, lost, group, carries, tie, wants_receipts, doubt, earlier, .. } =
+        introduction;
+    let run_id = services.facts.run_id.clone();
+    let history = services.membership.history().id.to_string();
+
+    // A lapse explains a lost link, so look at the tie first. A primary logs in at a tie's address, so a guest has none.
+    let tie = if carries && address.is_some() { tie.and_then(|tie| usable_tie(services, e, tie)) } else { None };
     if tie.as_ref().is_some_and(|tie| services.relay.contacts.admit(e, tie) == Err(Lapsed)) {
-        return Answer::Lapsed;
+        return Err(Answer::Lapsed);
     }
-    if lost.as_ref() == Some(&run_id) {
-        return Answer::Gone("The primary has closed the session".into());
+    // A primary that steps down closes links too, and may win the next election.
+    if lost.as_ref() == Some(&run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
+        return Err(Answer::Gone("The primary has closed the session".into()));
     }
-    if accept::is_protected_from(e, &address) {
-        return Answer::Denied("The primary runs in protected mode, and has no password for the default user".into());
+
+    let bringer = match &address {
+        Some(address) => {
+            check_for_server(e, address, &token.scripts)?;
+            // A user who may change users could become any of them anyway, so such a relay may vouch for its client's user.
+            Bringer::Server { may_vouch: e.may_run(&["acl", "setuser", "default"]) }
+        }
+        None => {
+            e.vet_guest(state, &mut token, earlier).map_err(refusal_of)?;
+            Bringer::Guest(earlier)
+        }
+    };
+
+    let mut resolution = None;
+    if let Some(doubt) = &doubt {
+        e.log_in_session(state, bringer.may_vouch()).map_err(refusal_of)?;
+        let receipts = &mut services.relay.receipts;
+        let found =
+            sessions::resolve(e, &mut services.membership, receipts, state, doubt).map_err(
+                |unproven| match unproven {
+                    Unproven::NotYet => Answer::Later(unproven.to_string()),
+                    Unproven::Backlog | Unproven::Reply | Unproven::State => Answer::Gone(unproven.to_string()),
+                },
+            )?;
+        // Rule 12: the receipt has proven that this server has all of the session's answered writes.
+        if found.written > 0 {
+            token.written = found.written;
+            state.history = history.clone().into();
+        }
+        resolution = Some(Box::new(found));
     }
-    let is_missing = |script: &Script| e.scripts().get(&script.sha).is_none();
-    if token.scripts.iter().any(|script| is_missing(script) && script.text.is_none()) {
-        return Answer::NeedsScripts(token.scripts.iter().map(is_missing).collect());
-    }
-    if e.script_suspended() && token.scripts.iter().any(is_missing) {
-        return Answer::Later("it is running a long script, and cannot load another".into());
-    }
-    // A user who may change users could become any of them anyway, so such a relay may vouch for its client's user.
-    let may_vouch = e.may_run(&["acl", "setuser", "default"]);
-    let own_address = std::mem::replace(&mut e.client().addr, address);
-    if let Err(unfit) = sessions::resume(e, &services.membership, &token, may_vouch) {
+
+    let own_address = e.client().addr.clone();
+    e.client().addr = address.unwrap_or_else(|| own_address.clone());
+    if let Err(unfit) = sessions::resume(e, &services.membership, (state.clone(), &token), bringer) {
         e.client().addr = own_address;
-        return if unfit == Unfit::Unvouched {
-            Answer::Denied(unfit.to_string())
-        } else {
-            Answer::Gone(unfit.to_string())
-        };
+        return Err(refusal_of(unfit));
     }
+
     let support = match &tie {
         Some(tie) => {
             services.relay.contacts.add_session(e, tie);
@@ -187,5 +279,35 @@ fn admit(services: &mut Services, e: &mut Engine, introduction: Introduction) ->
         None if carries => Support::Carried,
         None => Support::Basic,
     };
-    Answer::Relaying { run_id, history, group, support }
+    let grant = if wants_receipts && carries { grant(services, e) } else { None };
+    Ok(Answer::Relaying { run_id, history, group, support, resolution: grant.and(resolution), grant })
+}
+
+/// Whether a client at this address may connect, and whether its scripts are at hand.
+fn check_for_server(e: &Engine, address: &str, scripts: &[Script]) -> std::result::Result<(), Answer> {
+    let is_missing = |script: &Script| e.scripts().get(&script.sha).is_none();
+
+    if accept::is_protected_from(e, address) {
+        Err(Answer::Denied("The primary runs in protected mode, and has no password for the default user".into()))
+    } else if scripts.iter().any(|script| is_missing(script) && script.text.is_none()) {
+        Err(Answer::NeedsScripts(scripts.iter().map(is_missing).collect()))
+    } else if e.script_suspended() && scripts.iter().any(is_missing) {
+        Err(Answer::Later("it is running a long script, and cannot load another".into()))
+    } else {
+        Ok(())
+    }
+}
+
+fn refusal_of(unfit: Unfit) -> Answer {
+    if unfit == Unfit::Unvouched { Answer::Denied(unfit.to_string()) } else { Answer::Gone(unfit.to_string()) }
+}
+
+/// Rule 1: the tag of a new link. Outside a commit quorum no receipt would prove anything.
+fn grant(services: &Services, e: &Engine) -> Option<Grant> {
+    services.membership.commit_offset()?;
+
+    let mut random = [0; 16];
+    fill_random(&mut random);
+    let settled = e.config().primary_port_receipts.then(|| services.membership.offset());
+    Some(Grant { tag: Tag::new(random), settled })
 }

@@ -16,7 +16,7 @@ pub fn settings(config: &Config) -> Settings {
         replica_serves_stale_data: config.replica_serve_stale_data,
         min_replicas: min_replicas(config),
         min_replicas_lag_s: config.min_replicas_max_lag.get(),
-        has_save_points: !config.save.0.is_empty() && !config.sentinel,
+        has_save_points: !config.save.0.is_empty() && !config.has_no_data(),
         skips_last_snapshot: config.group.is_set(),
         stops_writes_on_save_error: config.stop_writes_on_bgsave_error,
         shutdown_timeout_ms: config.shutdown_timeout.get() * 1000,
@@ -33,7 +33,7 @@ pub fn stop_mode(
     config: &Config,
     ShutdownMode { save, nosave, now, force, failover, safe: _ }: ShutdownMode,
 ) -> StopMode {
-    StopMode { save: save && !config.sentinel, nosave, now, force, failover }
+    StopMode { save: save && !config.has_no_data(), nosave, now, force, failover }
 }
 
 /// The port at which other servers reach this one.
@@ -110,7 +110,7 @@ fn replication(config: &Config) -> repl::Settings {
 
 fn aof(config: &Config) -> aof::Settings {
     aof::Settings {
-        enabled: config.appendonly && !config.sentinel,
+        enabled: config.appendonly && !config.has_no_data(),
         fsync: match config.appendfsync {
             AppendFsync::Always => Fsync::Always,
             AppendFsync::EverySec => Fsync::EverySec,

@@ -6,6 +6,7 @@ mod logins;
 pub mod member;
 pub mod next_start;
 pub mod ports;
+pub mod proxy;
 pub mod read;
 pub mod saved_users;
 

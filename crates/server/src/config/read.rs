@@ -65,7 +65,7 @@ fn read_sources(args: &[String], base: &Path, mut config: Config) -> Result<Conf
 }
 
 /// A conflict, after the line that has given its option. An implied option has no line.
-fn at_line_of(option: &str, conflict: &str, config: &Config) -> String {
+pub(super) fn at_line_of(option: &str, conflict: &str, config: &Config) -> String {
     config.given.get(option).map_or_else(|| conflict.into(), |place| format!("{place}\n{conflict}"))
 }
 
@@ -154,7 +154,7 @@ fn read_file(path: &str, config: &mut Config, include: Include) -> Result<(), St
 /// Converts command-line options to configuration lines, and returns whether to read standard input before them. The
 /// word after an option's bare name is its value, even if it looks like an option. Elsewhere two dashes start a new
 /// option, and any other word is a further value.
-fn option_lines(args: &[String]) -> (String, bool) {
+pub(super) fn option_lines(args: &[String]) -> (String, bool) {
     let mut text = String::new();
     let mut awaits_value = false;
     let mut rest = args.iter().peekable();
@@ -188,7 +188,7 @@ fn option_lines(args: &[String]) -> (String, bool) {
 }
 
 /// Reads included files. A name may contain wildcards, which need not match anything.
-fn include(pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
+pub(super) fn include(pattern: &str) -> Result<Vec<(String, Vec<u8>)>, String> {
     let files = match pattern.contains(WILDCARDS) {
         true => matching(Path::new(pattern)).into_iter().filter(|path| !path.is_dir()).collect(),
         false => vec![PathBuf::from(pattern)],
@@ -249,19 +249,19 @@ pub fn warn(config: &Config) {
     }
     let writes_files = config.appendonly || !config.save.0.is_empty() || config.replicaof.0.is_some();
     let dir = Path::new(config.dir.get());
-    if !config.sentinel
+    if !config.has_no_data()
         && writes_files
         && let Err(error) = datafiles::disk::check_writable(dir)
     {
         log!(Warning, "WARNING: No data can be saved in {}: {error}.{}", dir.display(), files::cure(dir, &error));
     }
-    if !config.sentinel && config.dbfilename.0.is_empty() && !config.save.0.is_empty() {
+    if !config.has_no_data() && config.dbfilename.0.is_empty() && !config.save.0.is_empty() {
         log!(
             Warning,
             "WARNING: dbfilename is empty, so every save will fail. Name a file, or turn saving off with `save \"\"`."
         );
     }
-    if !config.sentinel
+    if !config.has_no_data()
         && !config.appendonly
         && let Some(path) = append_only_data(dir, config)
     {

@@ -110,6 +110,12 @@ impl Context<'_> {
 
             if conn.is_sending() {
                 client.traffic.backed_up_bytes = len;
+                // The commit gate may release exactly these replies later.
+                if client.has_receipts()
+                    && let Some(executed) = executed_bytes(conn, client)
+                {
+                    client.note_waiting_replies(executed);
+                }
                 self.connections.net_mut().want_completions();
                 return limits::check_output(self, id);
             }
@@ -212,7 +218,10 @@ impl Context<'_> {
         let Some(conn) = self.connections.get(id) else { return };
         let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
 
-        client.active_ms = now_ms;
+        // A frame that only settles an offset is sent past the output, and is no activity of the client.
+        if client.traffic.sending_bytes > 0 || !client.is_relay_link() {
+            client.active_ms = now_ms;
+        }
         let traffic = &mut client.traffic;
         traffic.sending_bytes = 0;
         traffic.sending_shared_bytes = 0;

@@ -116,7 +116,12 @@ pub fn changes_by_stream<'a>(
 
     let parts = if footprints.is_some() { &[] } else { &batch.parts[..] };
     let is_stream = |part: &&Part| connections.get(part.conn).is_none_or(|conn| conn.peer == Peer::Primary);
-    let requests = parts.iter().filter(is_stream).flat_map(|part| part.requests.clone());
+    let requests = parts.iter().filter(is_stream).flat_map(move |part| {
+        let bytes = connections.bytes(part);
+        let is_receipt =
+            move |at: usize| bytes.is_some_and(|bytes| relay::is_receipt(&batch.args(bytes, &batch.requests[at])));
+        part.requests.clone().filter(move |at| !is_receipt(*at))
+    });
     known.chain(requests.map(|at| match access(batch.requests[at].command, batch.hashes[at]) {
         Access::Write(key) => key,
         Access::Read(_) | Access::NoKey | Access::Offset | Access::Users | Access::Nothing => None,
@@ -334,8 +339,11 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
         || client.tracking.is_some() && client.out.protocol == resp::Protocol::V3;
     let stays_in_step = output.is_one_reply && output.end == client.out.buf.len() && !may_have_pushes;
 
+    // An error in place of a reply would contradict the reply's receipt.
+    let closes = closes || client.has_receipts();
+
     client.out.truncate(output.start);
-    client.forget_waiting_replies();
+    client.note_dropped_replies();
     if !closes {
         client.out.error(error.text());
     }

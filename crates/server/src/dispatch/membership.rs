@@ -165,7 +165,7 @@ impl Membership {
 
         let status = self.node.member().status(now.ms);
         // While the append-only file is failing, apply even an unchanged status, because the error's text may have changed.
-        if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config().sentinel {
+        if (self.applied != Some(status) || status.has(Reason::AofFailed)) && !engine.config().has_no_data() {
             self.apply(engine, now, status);
         }
     }
@@ -392,6 +392,11 @@ impl Membership {
     #[inline]
     pub fn serving_history(&self) -> Option<&str> {
         self.applied.filter(Status::takes_sessions).map(|_| self.history().id.as_str())
+    }
+
+    /// The commit quorum, as relays name it.
+    pub fn group_text(&self) -> Option<String> {
+        self.group().map(|name| format!("{name:016x}"))
     }
 
     /// Where in the replication stream the data stands, if that is known.

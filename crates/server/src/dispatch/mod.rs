@@ -202,11 +202,14 @@ impl Dispatcher {
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
 
             let first_part = self.batch.parts.len();
+            let unparsed = slot.map_or(conn.input_len(), |slot| cx.connections.net().data(slot).len());
+            let bytes_before = client.traffic.received_bytes.wrapping_sub(unparsed as u64);
             let resolve = |args: &Args| {
                 let command = engine.find_plain(args);
                 (command, first_key(command, args).map_or(0, |key| engine.store().keyspace.hash(key)))
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
+            self.batch.parts[first_part].bytes_before = bytes_before;
 
             let input_bytes_max = engine.config().client_query_buffer_limit.get() as usize;
             // The server's read-ahead is not the client's fault, so only a single oversized request closes the client here. An unfinished
@@ -346,16 +349,26 @@ impl Dispatcher {
         let Some(conn) = connections.get(part.conn) else { return };
         let from_primary = conn.peer == Peer::Primary;
         let has_values = conn.has_values();
+        let has_receipts = engine.client().has_receipts();
         let hashes = &batch.hashes[requests.clone()];
 
         for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
             let args = batch.args(bytes, request);
+            // A receipt changes nothing, and no monitor or slow log may show its replies.
+            if from_primary && relay::is_receipt(&args) {
+                host.as_mut().receive(engine, args.raw());
+                continue;
+            }
+
             if let Some(name) = first_key(request.command, &args) {
                 engine.store_mut().hint(name, *hash);
             }
-            let flow = match if has_values { conn.value_of(request) } else { None } {
-                None => engine.execute(host, request.command, &args),
-                Some(value) => execute_long(engine, host, request.command, &args, value),
+            let value = if has_values { conn.value_of(request) } else { None };
+            let flow = if has_receipts {
+                let bytes = part.bytes_before + conn.len_through(request) as u64;
+                execute_linked(engine, host, (request.command, &args), value, bytes)
+            } else {
+                execute(engine, host, request.command, &args, value)
             };
             engine.store_mut().clear_hint();
 
@@ -661,6 +674,26 @@ fn count_input(engine: &mut Engine, conn: &Conn) {
 fn note_input(traffic: &mut Traffic, conn: &Conn) {
     (traffic.argument_bytes, traffic.query_bytes, traffic.query_capacity) = conn.input_memory();
     traffic.values_capacity = conn.values_capacity();
+}
+
+#[inline(always)]
+fn execute(engine: &mut Engine, host: &mut dyn Host, command: Command, args: &Args, value: Option<&Value>) -> Flow {
+    match value {
+        None => engine.execute(host, command, args),
+        Some(value) => execute_long(engine, host, command, args, value),
+    }
+}
+
+/// Runs a request of a link with receipts. It ends after so many bytes of its connection.
+#[inline(never)]
+fn execute_linked(
+    engine: &mut Engine,
+    host: &mut dyn Host,
+    (command, args): (Command, &Args),
+    value: Option<&Value>,
+    bytes: u64,
+) -> Flow {
+    engine.execute_linked((command, args), bytes, |engine| execute(engine, host, command, args, value))
 }
 
 /// Runs a request whose long value was received separately. A postponed request keeps its value.

@@ -4,23 +4,64 @@
 use super::Membership;
 use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
-use relay::{SessionToken, State};
+use node::receipts::Receipts;
+use relay::{Doubt, Resolution, SessionToken, State, Tag, Unproven};
 
-/// Makes the running client the session of this token. See [`Engine::restore_session`].
+/// Who brings a session.
+#[derive(Clone, Copy, Debug)]
+pub enum Bringer {
+    /// A server.
+    Server {
+        /// It is believed that a certificate names the user.
+        may_vouch: bool,
+    },
+    /// `rekindle proxy`, with the tag of the session's last link. [`Engine::vet_guest`] has checked the session.
+    Guest(Option<Tag>),
+}
+
+impl Bringer {
+    /// Whether it is believed that a certificate names the user.
+    pub fn may_vouch(self) -> bool {
+        matches!(self, Self::Server { may_vouch: true })
+    }
+}
+
+/// Resolves the doubt of a session with this state, as whose user the running client is logged in.
+///
+/// # Errors
+/// If the session cannot continue, or not yet.
+pub fn resolve(
+    engine: &mut Engine,
+    membership: &mut Membership,
+    receipts: &mut Receipts,
+    state: &State,
+    doubt: &Doubt,
+) -> Result<Resolution, Unproven> {
+    let owner = engine.fence(doubt.tag)?;
+    // The lost link may have written in this very batch.
+    membership.catch_up(engine);
+    receipts.resolve(engine.steady_ms(), membership, (doubt, owner), &mut |args| engine.read_again(state, args))
+}
+
+/// Makes the running client the session of this state and this token. See [`Engine::restore_session`].
 ///
 /// # Errors
 /// If the session does not fit this server.
 pub fn resume(
     engine: &mut Engine,
     membership: &Membership,
-    token: &SessionToken,
-    may_vouch: bool,
+    (state, token): (State, &SessionToken),
+    bringer: Bringer,
 ) -> Result<(), Unfit> {
-    let state = State::decode(&token.state).ok_or(Unfit::Malformed)?;
     if !token.subscriptions.is_empty() {
         // The engine knows only the messages since its own promotion, so the session must come straight from the primary before it.
         let is_from_predecessor = membership.history().second_id.as_str().as_bytes() == state.history;
-        if !is_from_predecessor || !engine.admit_subscriber(state.id, &token.subscriptions) {
+        let has_missed_nothing = is_from_predecessor
+            && match bringer {
+                Bringer::Server { .. } => engine.admit_subscriber(state.id, &token.subscriptions),
+                Bringer::Guest(earlier) => engine.admit_guest_subscriber(earlier, &token.subscriptions),
+            };
+        if !has_missed_nothing {
             return Err(Unfit::MissedMessage);
         }
     }
@@ -29,7 +70,7 @@ pub fn resume(
         return Err(Unfit::LostWrite);
     }
     let state = State { history: membership.history().id.as_str().into(), ..state };
-    engine.restore_session(state, token, may_vouch)
+    engine.restore_session(state, token, bringer.may_vouch())
 }
 
 /// Gives the sessions small cursors unless an earlier release could become their primary. Call it with each tick.

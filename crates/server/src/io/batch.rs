@@ -41,6 +41,8 @@ pub struct Part {
     /// The connection.
     pub conn: ConnId,
     pub(super) slot: Option<DataSlot>,
+    /// How many bytes the connection has brought before these. The caller of the parser sets it.
+    pub bytes_before: u64,
     /// How many bytes were run or refused. The bytes after them are kept.
     pub(super) consumed: usize,
     /// Set if the connection had to wait before all requests ran: the number of requests that were answered.
@@ -199,6 +201,7 @@ impl<C> Batch<C> {
         self.parts.push(Part {
             conn,
             slot,
+            bytes_before: 0,
             consumed: at,
             cut: None,
             more,

@@ -186,6 +186,12 @@ impl Conn {
         request.range().map_or(0, |range| range.len()) + self.value_of(request).map_or(0, |value| value.len)
     }
 
+    /// The length of a part up to the end of one of its requests, including the values that are kept apart.
+    #[inline]
+    pub fn len_through<C>(&self, request: &Request<C>) -> usize {
+        if self.has_values() { self.input.len_from(0) - self.input.len_from(request.next) } else { request.next }
+    }
+
     /// The memory of the long values that are kept apart, in bytes.
     #[inline]
     pub fn values_capacity(&self) -> usize {

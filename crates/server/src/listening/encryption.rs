@@ -237,6 +237,11 @@ impl Encryption {
 
     /// Under a company's CA, a server of `rekindle init` checks that each member's certificate is for its host.
     fn new_connector(&self, config: &Config, settings: &Settings) -> Result<Connector, SettingsError> {
+        if config.is_proxy() {
+            let connector = settings.guest_connector()?;
+            return Ok(if settings.has_own_authority() { connector } else { connector.checking_names() });
+        }
+
         let connector = settings.connector()?;
         let Some(machine) = &config.group_machine.0 else { return Ok(connector) };
         // Without `group-shard`, the nodes of a cluster dial each other by IP address.

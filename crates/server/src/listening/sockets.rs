@@ -167,7 +167,8 @@ impl Sockets {
             let id = connections.net_mut().listen(fd);
             self.listeners.push(Listener { id, kind: Listening::Unix, endpoint: None });
         }
-        if self.listeners.iter().all(|listener| matches!(listener.kind, Listening::Primary { .. })) {
+        let is_primary_port = |listener: &Listener| matches!(listener.kind, Listening::Primary { .. });
+        if self.listeners.iter().all(|listener| is_primary_port(listener) && !config.is_proxy()) {
             return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
         }
         Ok(())
@@ -207,7 +208,13 @@ impl Sockets {
     }
 
     /// Logs that the server is ready, once for each kind of socket.
-    pub fn announce(&self) {
+    pub fn announce(&self, config: &Config) {
+        if config.is_proxy() {
+            for (endpoint, _) in &self.open {
+                log!(Notice, "Ready to accept connections on {}", endpoint.addr);
+            }
+        }
+
         for kind in [Listening::Tcp, Listening::Tls, Listening::Unix] {
             if self.listeners.iter().any(|listener| listener.kind == kind) {
                 log!(Notice, "Ready to accept connections {}", kind.name());

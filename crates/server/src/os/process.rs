@@ -249,6 +249,7 @@ fn title_variable(config: &Config, program: &str, name: &str) -> String {
         "unixsocket" => config.unixsocket.get().to_owned(),
         "config-file" => config.file.clone().unwrap_or_default(),
         "server-mode" if config.sentinel => "[sentinel]".to_owned(),
+        "server-mode" if config.is_proxy() => "[proxy]".to_owned(),
         "server-mode" if config.is_cluster() => "[cluster]".to_owned(),
         // `server-mode` is empty for a server outside a cluster.
         _ => String::new(),

@@ -118,6 +118,18 @@ pub struct Counts {
     pub returned_sessions: u64,
     /// Reads that were answered after a relay had sent them over a second link.
     pub repeated_reads: u64,
+    /// Relayed calls that were answered.
+    pub relayed_calls: u64,
+    /// Those of them that went through the proxy.
+    pub proxied_calls: u64,
+    /// Doubts that a primary has resolved.
+    pub resolutions: u64,
+    /// Resolutions that have restored a write's reply.
+    pub restored_writes: u64,
+    /// Large reads that a resolution has run again.
+    pub reads_again: u64,
+    /// Sessions with calls that a relay has closed after the loss of their primary, for each [`relay::Closure`].
+    pub closures: [u64; relay::Closure::ALL.len()],
     /// Writes that ran, and whose clients never learned the outcome.
     pub unknown_writes: u64,
     /// Runs in which the group had to serve again.
@@ -204,6 +216,14 @@ impl std::ops::AddAssign for Counts {
         self.lapses += other.lapses;
         self.returned_sessions += other.returned_sessions;
         self.repeated_reads += other.repeated_reads;
+        self.relayed_calls += other.relayed_calls;
+        self.proxied_calls += other.proxied_calls;
+        self.resolutions += other.resolutions;
+        self.restored_writes += other.restored_writes;
+        self.reads_again += other.reads_again;
+        for (own, others) in self.closures.iter_mut().zip(other.closures) {
+            *own += others;
+        }
         self.unknown_writes += other.unknown_writes;
         self.recoveries += other.recoveries;
         self.trials += other.trials;

@@ -136,6 +136,8 @@ pub enum FaultKind {
     Crash(Loss),
     /// The same just before or after it next stores its voter file.
     CrashAtStore(Loss),
+    /// It crashes when it has next sent a receipt to its replicas, before the receipt's effects.
+    CrashAtReceipt(Loss),
     /// All servers crash.
     Outage(Loss),
     /// All servers of its zone crash, or without a loss are cut off.
@@ -391,6 +393,11 @@ impl World {
             FaultKind::CrashAtStore(loss) => {
                 if let Some(process) = &mut server.process {
                     process.crashes_at_store = Some((loss, ms));
+                }
+            }
+            FaultKind::CrashAtReceipt(loss) => {
+                if let Some(process) = &mut server.process {
+                    process.crashes_at_receipt = Some((loss, ms));
                 }
             }
             FaultKind::Outage(loss) => {

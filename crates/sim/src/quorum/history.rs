@@ -94,6 +94,12 @@ impl History {
         self.calls.len() as u32 - 1
     }
 
+    /// A relay has sent a call to another primary. Returns the number of that try, whose outcome is its own.
+    pub fn repeat(&mut self, number: u32) -> u32 {
+        self.calls.push(Call { ran: None, end: End::Unknown, group: None, ..self.calls[number as usize] });
+        self.calls.len() as u32 - 1
+    }
+
     /// A server runs it.
     pub fn run(&mut self, number: u32) {
         self.instant += 1;

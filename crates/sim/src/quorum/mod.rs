@@ -23,7 +23,7 @@
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
-//! | `relays/` | `primary-port`: the links between relays and the primary must end with their contact |
+//! | `relays/` | `primary-port` and the proxy: links end with their contact, and each relayed write runs once |
 //! | `listeners.rs` | subscribers, tracking clients and slow scripts: nobody hears of a write that may not survive |
 //! | `recoveries.rs` | that a full sync has a reason, and that a rollback drops only what cannot commit |
 //! | `revocations.rs` | that an acknowledged deletion of a shared user is never undone |
@@ -73,6 +73,7 @@ pub use phases::{NO_RECOVERY, SELF_FAILOVER_BOUND_MS, SENTINEL_BOUND_MS, run};
 pub use plan::{Persistence, Plan, Sentinels};
 pub use procedures::{RETIREMENT_FAILS, Retirement};
 pub use recoveries::NEEDLESS_FULL_SYNC;
+pub use relays::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, CALLER_IS_OUT_OF_STEP, TRANSACTION_IS_LOST};
 pub use relays::{
     DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying,
     SLOW_WORK_LAPSES, WRITE_RUNS_TWICE,

@@ -18,6 +18,8 @@ pub const FIRST_SENTINEL: NodeId = 16;
 pub const FIRST_CLIENT: NodeId = 19;
 /// How many nodes there can be.
 pub const NODES: usize = 24;
+/// In a world with relays, this client's node runs a proxy.
+pub const PROXY: NodeId = NODES - 1;
 
 /// A slow link delivers the stream in pieces that take this long, milliseconds.
 const PIECE_MS: u64 = 40;
@@ -129,6 +131,8 @@ pub enum Happening {
     SentinelSaved(usize, sentinel::SaveId),
     /// A client thinks of its next call.
     ClientDue(usize),
+    /// The proxy's event loop wakes.
+    ProxyDue,
     /// The operator sets `quorum-voters` on the primary, and in every file.
     Found,
     /// The fault at this place of the plan is due, or its moment has come on this server.

@@ -7,9 +7,12 @@ use super::faults::{Loss, Repair};
 use super::history::End;
 use super::machine::Machine;
 use super::plan::{Plan, SENTINELS, SERVERS_MAX, Sentinels};
+use super::relays::{Proxy, Surroundings};
 use super::sentinels::Watcher;
 use super::store::{Command, KEYS, Value};
-use super::wire::{FIRST_CLIENT, FIRST_SENTINEL, Handshakes, Happening, NAME_PREFIX, NODES, Parcel, Socket, Wire};
+use super::wire::{
+    FIRST_CLIENT, FIRST_SENTINEL, Handshakes, Happening, NAME_PREFIX, NODES, PROXY, Parcel, Socket, Wire,
+};
 use crate::net::Network;
 use crate::{Time, Violation};
 use base::rng::Rng;
@@ -38,6 +41,7 @@ pub struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) sentinels: Vec<Watcher>,
     pub(super) clients: Vec<Client>,
+    proxy: Option<Box<Proxy>>,
     /// The faults that wait for their moments.
     pub(crate) lurking: Vec<usize>,
     /// Clients read each key that no call from this number on has read.
@@ -75,7 +79,9 @@ impl World {
         if let Some(at) = plan.founds_at.or(plan.has_seeds.then_some(20)) {
             wire.after(at, Happening::Found);
         }
+        let proxy = plan.relaying.map(|_| Box::new(Proxy::start(&plan, &mut wire)));
         let mut world = Self {
+            proxy,
             wire,
             check: Checker::default(),
             servers: machines.into_iter().map(|machine| Server { machine, process: None }).collect(),
@@ -162,6 +168,7 @@ impl World {
                 let (habits, unread) = (self.plan.clients[index], self.unread_key());
                 self.clients[index].act(habits, &mut self.wire, &mut self.check, servers, unread);
             }
+            Happening::ProxyDue => self.with_proxy(Proxy::wake),
             Happening::Found if self.plan.has_seeds => self.order(0, Order::Found),
             Happening::Found => {
                 self.servers.iter_mut().for_each(|server| server.machine.voters = self.plan.voters);
@@ -219,8 +226,15 @@ impl World {
             FIRST_SENTINEL..FIRST_CLIENT => {
                 self.sentinels[node - FIRST_SENTINEL].receive(&mut self.wire, socket, parcel)
             }
+            PROXY if self.proxy.is_some() => self.with_proxy(|proxy, around| proxy.read(around, socket, parcel)),
             FIRST_CLIENT.. => self.clients[node - FIRST_CLIENT].receive(&mut self.wire, &mut self.check, parcel),
         }
+    }
+
+    fn with_proxy(&mut self, call: impl FnOnce(&mut Proxy, &mut Surroundings)) {
+        let Self { proxy, plan, wire, check, .. } = self;
+        let mut around = Surroundings { s: PROXY, now_ms: wire.now as i64, plan, wire, check, server: None };
+        call(proxy.as_deref_mut().expect("the world has a proxy"), &mut around);
     }
 
     // Servers.

@@ -167,6 +167,7 @@ impl World {
             | Happening::Report { .. }
             | Happening::SentinelDue(_)
             | Happening::SentinelSaved(..)
+            | Happening::ProxyDue
             | Happening::Found
             | Happening::Repair(_) => self.stage.happen(what),
         }

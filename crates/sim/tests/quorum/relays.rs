@@ -4,6 +4,7 @@ use super::stage::{ALWAYS, Stage, Verdict};
 use relay::mutants::{Mutant, with};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
+use sim::quorum::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, CALLER_IS_OUT_OF_STEP, TRANSACTION_IS_LOST};
 use sim::quorum::{
     Counts, DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying,
     SLOW_WORK_LAPSES, WRITE_RUNS_TWICE, run,
@@ -62,6 +63,8 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     }
     assert!(all.relayed_replies >= 1000 && all.lapses >= 10 && all.returned_sessions >= 2, "{all:?}");
     assert!(all.relay_channels >= 30 && all.repeated_reads >= 10, "{all:?}");
+    assert!(all.relayed_calls >= 5000 && all.proxied_calls >= 1000, "{all:?}");
+    assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
@@ -76,7 +79,7 @@ fn assert_found(finding: &str, first: u64, spoiled: impl Fn(Plan) -> Result<(Out
 
 #[test]
 fn without_ties_dead_workers_are_served_clients_hang_and_old_writes_run() {
-    for (finding, first) in [(DEAD_RELAY_IS_SERVED, 4), (RELAY_HANGS, 4), (OLD_WRITE_RUNS, 244)] {
+    for (finding, first) in [(DEAD_RELAY_IS_SERVED, 21), (RELAY_HANGS, 4), (OLD_WRITE_RUNS, 244)] {
         assert_found(finding, first, |mut plan| {
             plan.relaying.as_mut().unwrap().has_ties = false;
             run(&plan, false)
@@ -89,7 +92,7 @@ fn each_broken_rule_of_the_contact_is_found() {
     let faults = [
         (Mutant::PrimaryKeepsLapsedLinks, DEAD_RELAY_IS_SERVED, 21),
         (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 7),
-        (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 244),
+        (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 404),
         (Mutant::BusyCountsAsLapse, SLOW_WORK_LAPSES, 6),
         (Mutant::DeadTrunkKeepsContact, DEAD_TRUNK_IS_SERVED, 17),
         (Mutant::RepeatsWrites, WRITE_RUNS_TWICE, 1),
@@ -99,10 +102,35 @@ fn each_broken_rule_of_the_contact_is_found() {
     }
 }
 
+#[test]
+fn a_client_that_resends_doubles_a_write_without_receipts() {
+    assert_found(WRITE_RUNS_TWICE, 1, |mut plan| {
+        plan.relaying = plan.relaying.map(|usual| Relaying { has_receipts: false, resends: true, ..usual });
+        run(&plan, false)
+    });
+}
+
+#[test]
+fn each_broken_rule_of_the_receipts_is_found() {
+    let faults = [
+        (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 1),
+        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 84),
+        (Mutant::AnswersBeforeCommit, "with data that no majority has", 53),
+        (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
+        (Mutant::TrustsShortBacklog, CALL_IS_OUT_OF_ORDER, 1),
+        (Mutant::CountsCutReceipt, ANSWERS_LOST_WRITE, 77),
+        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 7),
+        (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 3),
+    ];
+    for (fault, finding, first) in faults {
+        assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
+    }
+}
+
 /// The primary's machine loses its power twice, and runs for `between_ms` in between. That run resets a relay's contact
 /// link, whose next attempt vanishes in the second outage. The relay's server then replicates from the third process.
 fn lose_power_twice(between_ms: u64) -> Verdict {
-    let relaying = Some(Relaying { has_ties: true, undisturbed_until: 0 });
+    let relaying = Some(Relaying::USUAL);
     let mut stage = Stage::new(Plan { relaying, ..Plan::quiet(3, 3, ALWAYS) })?;
     stage.run_for(1000);
 

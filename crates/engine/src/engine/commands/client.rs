@@ -673,6 +673,7 @@ fn help(e: &mut Engine, _: &Args) -> Result {
             ("NO-EVICT (ON|OFF)", "Keep this connection from being closed for its memory."),
             ("NO-TOUCH (ON|OFF)", "Let reads of this connection not count as accesses to keys."),
             ("PAUSE <milliseconds> [WRITE|ALL]", "Put off all commands, or those that may write."),
+            ("RELAY <request> <arg> [<arg> ...]", "For `rekindle proxy` only."),
             ("REPLY (ON|OFF|SKIP)", "Send replies, send none, or leave out the next one."),
             ("SETINFO (LIB-NAME|LIB-VER) <value>", "Tell which client library this is."),
             ("SETNAME <name>", "Give this connection a name."),

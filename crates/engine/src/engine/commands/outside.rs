@@ -24,6 +24,7 @@ outside! {
     "acl|save" => AclSave,
     "bgrewriteaof" => BgRewriteAof,
     "bgsave" => BgSave,
+    "client|relay" => ClientRelay,
     "config|get" => ConfigGet,
     "config|help" => ConfigHelp,
     "config|resetstat" => ConfigResetStat,

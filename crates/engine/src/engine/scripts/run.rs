@@ -544,6 +544,7 @@ impl Engine {
             // on, but keys still must not expire between two of its commands.
             time.1 = self.clock.time_us();
         }
+        let mark = self.store.propagation.mark();
         let outer = self.lay_down();
         let outer_ms = self.store.now_ms;
         self.take_up(own);
@@ -585,6 +586,7 @@ impl Engine {
         }
         self.count_resumed_for_slot(began_ns, reply_start);
         self.end_late(client, outer, unwanted_from);
+        self.write_late_receipt(client, mark);
         if was_debugged {
             self.clients.close_after_reply(client);
         }

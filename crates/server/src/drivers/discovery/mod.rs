@@ -22,7 +22,7 @@ pub struct Discovery {
 /// What the options and the last run say about this server's role.
 pub fn recall(engine: &Engine) -> Start {
     let config = engine.config();
-    if config.sentinel || config.is_cluster() {
+    if config.has_no_data() || config.is_cluster() {
         return Start::default();
     }
     let files = Files::of(engine);

@@ -332,7 +332,7 @@ impl Loading {
         claim: Option<Claim>,
     ) {
         let (path, appends) = (data_path(engine), engine.config().appendonly);
-        if engine.config().sentinel || !appends && is_missing(&path) {
+        if engine.config().has_no_data() || !appends && is_missing(&path) {
             return membership.handle(engine, Event::Loaded(Box::default()));
         }
         let mut options = LoadOptions::from_config(engine.config(), engine.store().now_ms);

@@ -78,7 +78,7 @@ impl Persistence {
 
     /// Begins to load the data files at startup, if there are any. See [`aof::RecoverOptions::claim`].
     pub fn begin_load(&mut self, engine: &mut Engine, membership: &mut Membership, claim: Option<aof::Claim>) {
-        if !engine.config().sentinel {
+        if !engine.config().has_no_data() {
             remove_leftovers(engine);
         }
         self.loading.begin(engine, membership, &self.appending.directory, claim);

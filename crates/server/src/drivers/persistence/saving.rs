@@ -392,7 +392,7 @@ fn save_snapshot(
 /// Claims the data file for as long as the result lives, and warns if another server on this machine has claimed it. The claim is a
 /// socket in the abstract namespace, so it leaves nothing in the directory.
 fn claim_data_file(engine: &Engine) -> Option<UnixDatagram> {
-    if engine.config().sentinel || engine.config().save.0.is_empty() {
+    if engine.config().has_no_data() || engine.config().save.0.is_empty() {
         return None;
     }
     let (device, inode) = RealDisk.stat(".".as_ref()).ok()?.identity;

@@ -125,7 +125,7 @@ impl VoterFile {
 
     /// What the member needs to know at the start, except the commit note.
     pub(super) fn recall(&mut self, config: &Config) -> Result<Start, Unreadable> {
-        let voter_file = if config.sentinel { None } else { self.content()? };
+        let voter_file = if config.has_no_data() { None } else { self.content()? };
         // Without the lock another server could write the append-only file. So the boot ID is withheld, and the voter file states no
         // durability.
         let boot_id = disk::read_text("/proc/sys/kernel/random/boot_id").ok().filter(|_| config.aof_require_lock);

@@ -30,7 +30,7 @@ impl Network<ConnId> for ServerNetwork<'_, '_> {
     }
 
     fn room(&self) -> Room {
-        let limits = Limits::of(self.0.engine.config(), self.is_member());
+        let limits = Limits::of(self.0.engine.config(), self.0.membership.group().is_some());
         let open = self.0.connections.len();
         if open >= limits.all {
             Room::Full
@@ -42,7 +42,7 @@ impl Network<ConnId> for ServerNetwork<'_, '_> {
     }
 
     fn is_member(&self) -> bool {
-        self.0.membership.group().is_some()
+        self.0.membership.group().is_some() || self.0.engine.config().is_proxy()
     }
 }
 
@@ -133,7 +133,7 @@ impl Links {
 
     fn find(&mut self, cx: &Context, link: LinkId, target: HostPort) {
         let is_encrypted = cx.engine.config().tls_replication;
-        let event = match self.names.find(cx.engine.steady_ms(), &target, cx.membership.group().is_some()) {
+        let event = match self.names.find(cx.engine.steady_ms(), &target, ServerNetwork(cx).is_member()) {
             Some(Ok(address)) => LinkEvent::Found(link, Destination { target, address, is_encrypted }),
             Some(Err(why)) => LinkEvent::NotFound(link, why),
             None => LinkEvent::Resolving(link, target),
@@ -144,7 +144,7 @@ impl Links {
     fn dial_link(&mut self, cx: &mut Context, link: LinkId, to: &Destination) {
         let priority = match link {
             LinkId::Session(_) => Priority::Crowd,
-            LinkId::Questions | LinkId::Contact => Priority::Group,
+            LinkId::Questions | LinkId::Contact | LinkId::Watch(_) => Priority::Group,
         };
 
         match dial(cx, to, Peer::Relay, priority) {

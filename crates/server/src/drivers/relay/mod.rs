@@ -12,12 +12,16 @@ mod limits;
 mod links;
 mod names;
 mod outflow;
+mod proxies;
+mod receipts;
 mod reports;
 mod trunks;
 
 pub use names::Resolved;
 
-use crate::dispatch::{self, Context, Membership, sessions};
+use crate::config::proxy::MachinesFile;
+use crate::dispatch::sessions::{self, Bringer};
+use crate::dispatch::{self, Context, Membership};
 use crate::io::{Conn, Connections, Peer};
 use crate::listening::is_local;
 use crate::os::log::log;
@@ -25,16 +29,18 @@ use crate::os::worker::LoopHandle;
 use contacts::Contacts;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
-use engine::clients::sessions::Leaving;
+use engine::clients::sessions::{Leaving, Unfit};
 use engine::clients::{Client, ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use links::Links;
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
+use node::receipts::Receipts;
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
+use proxies::Proxies;
 use relay::{
-    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, View, Woken,
+    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, State, View, Woken,
 };
 use repl::ReplicationId;
 use reports::Reports;
@@ -121,6 +127,11 @@ pub struct Relay {
     promised_trunks: Vec<u64>,
     /// As a primary, the contacts with other relays.
     pub contacts: Contacts,
+    /// As a primary, the receipts in its backlog.
+    pub receipts: Receipts,
+    proxies: Proxies,
+    /// In `rekindle proxy`, where it keeps the machines of its group.
+    machines_file: Option<MachinesFile>,
     run_id: String,
     /// The bytes that replication had brought at the last round.
     replicated_bytes: u64,
@@ -142,6 +153,9 @@ impl Relay {
             links: Links::new(threads),
             promised_trunks: Vec::new(),
             contacts: Contacts::default(),
+            receipts: Receipts::default(),
+            proxies: Proxies::default(),
+            machines_file: None,
             run_id,
             replicated_bytes: 0,
             view_inputs: None,
@@ -150,6 +164,24 @@ impl Relay {
             next_measure_ms: 0,
             ready_to_exit_ms: None,
         }
+    }
+
+    /// The process is `rekindle proxy`, and begins to look for its group's primary.
+    pub fn become_guest(&mut self, engine: &Engine) {
+        let (file, learned) = MachinesFile::open(engine.config());
+        self.machines_file = Some(file);
+        self.core.configure(self.settings(engine));
+        self.core.find_primary(engine.steady_ms(), engine.config().proxy_seeds(), learned);
+    }
+
+    /// The running client is a proxy.
+    pub fn note_proxy(&mut self, engine: &mut Engine) {
+        self.proxies.note(engine);
+    }
+
+    /// How many proxies are connected.
+    pub fn proxies(&self, engine: &Engine) -> usize {
+        self.proxies.count(engine)
     }
 
     /// The state machine.
@@ -194,7 +226,7 @@ impl Relay {
 
         let is_new = |client: &Client| client.lacks_session() && now_ms - client.created_ms < HANDSHAKE_MS;
         let expects_clients = has_listener
-            && cx.membership.is_replica()
+            && (cx.membership.is_replica() || cx.engine.config().is_proxy())
             && (waited_ms < ACCEPT_MS || cx.engine.clients().iter().any(|(_, client)| is_new(client)));
 
         let has_sessions = self.core.has_sessions() || !cx.engine.sessions().moving.is_empty();
@@ -229,6 +261,7 @@ impl Relay {
     /// output first, because a session takes along any output that the gate does not hold.
     #[inline]
     pub fn end_round(&mut self, cx: &mut Context) {
+        receipts::end_round(&mut self.receipts, cx);
         if !self.core.is_empty() || !cx.engine.sessions().moving.is_empty() {
             self.advance(cx);
         }
@@ -259,17 +292,12 @@ impl Relay {
         }
         let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
         let old_inputs = self.view_inputs.replace(view_inputs);
-        if old_inputs != Some(view_inputs) {
+        if old_inputs != Some(view_inputs) && !self.core.settings().is_guest {
             self.tell_links(cx, LinkEvent::Replication(is_linked.then_some(view_inputs.attempt)));
 
             let member = &*cx.membership;
             let place = if serves { Place::Here } else { member.primary().cloned().map_or(Place::Unknown, Place::Via) };
-            let view = View {
-                place,
-                history: history.to_string(),
-                is_linked,
-                group: group.map(|name| format!("{name:016x}")),
-            };
+            let view = View { place, history: history.to_string(), is_linked, group: cx.membership.group_text() };
             self.configure(cx);
             self.core.set_view(now_ms, view);
             self.next_measure_ms = now_ms;
@@ -317,26 +345,29 @@ impl Relay {
     }
 
     fn configure(&mut self, cx: &Context) {
-        let config = cx.engine.config();
+        self.core.configure(self.settings(cx.engine));
+        self.core.note_user_removals(cx.engine.user_removals());
+    }
+
+    fn settings(&self, engine: &Engine) -> Settings {
+        let config = engine.config();
         let login = crate::config::login(config).unwrap_or_default();
-        self.core.configure(Settings {
+        let knows_commands = !engine.has_renamed_commands();
+        Settings {
             group_name: config.group_name.is_set().then(|| config.group_name.to_string()),
             timeout_ms: config.primary_port_timeout.get(),
-            grace_ms: cx.engine.sessions().grace_ms,
+            grace_ms: engine.sessions().grace_ms,
             user: login.user,
             password: login.password,
             is_protected: config.protected_mode,
             reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
-            is_repeatable: if cx.engine.has_renamed_commands() { None } else { Some(engine::engine::is_repeatable) },
-            shorten_timeout: if cx.engine.has_renamed_commands() {
-                None
-            } else {
-                Some(engine::engine::shorten_timeout)
-            },
+            is_repeatable: knows_commands.then_some(engine::engine::is_repeatable),
+            kind_of: knows_commands.then_some(engine::engine::kind_of_unanswered),
+            is_guest: config.is_proxy(),
+            shorten_timeout: knows_commands.then_some(engine::engine::shorten_timeout),
             run_id: self.run_id.clone(),
             address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),
-        });
-        self.core.note_user_removals(cx.engine.user_removals());
+        }
     }
 
     // The limits of clients.
@@ -495,7 +526,9 @@ impl Relay {
         cx.connections.touch(conn);
         engine.begin(key);
         // This server has checked the certificate itself.
-        let resumed = sessions::resume(engine, cx.membership, token, true);
+        let resume =
+            |state| sessions::resume(engine, cx.membership, (state, token), Bringer::Server { may_vouch: true });
+        let resumed = State::decode(&token.state).ok_or(Unfit::Malformed).and_then(resume);
         engine.end();
         engine.count_client_memory(key);
         if let Err(unfit) = resumed {
@@ -562,9 +595,7 @@ impl Relay {
         self.run(cx);
         self.poll_link(cx, link);
 
-        if link == LinkId::Contact
-            && let Some(primary) = self.core.contacted_primary().cloned()
-        {
+        if let Some(primary) = self.core.primary_heard_over(link).cloned() {
             self.tell_links(cx, LinkEvent::ContactHeard(&primary));
             self.run(cx);
         }
@@ -605,8 +636,11 @@ impl Relay {
             (None, _) => {}
             (Some(Side::Client(id)), error) => self.client_left(cx, id, error.is_some()),
             (Some(Side::Link(link)), error) => {
+                let has_lost_trunk = cx.connections.net().has_lost_trunk(conn);
                 self.tell_links(cx, LinkEvent::Disconnect(link));
-                self.report(cx, link, Event::LinkLost(&cause_of(error)));
+
+                let why = cause_of(error);
+                self.report(cx, link, if has_lost_trunk { Event::TrunkLost(&why) } else { Event::LinkLost(&why) });
             }
         }
     }
@@ -677,6 +711,21 @@ impl Relay {
                 Action::RunHere { id, address, token, requests, replies } => {
                     self.run_here(cx, id, address, &token, [requests, replies]);
                 }
+                Action::AskHere(id, question) => {
+                    let answer = receipts::resolve_here(&mut self.receipts, cx, &question.0, &question.1);
+                    match answer {
+                        Ok(resolution) => self.core.resolve_here(cx.engine.steady_ms(), id, Ok(resolution)),
+                        Err(why) => self.core.resolve_here(cx.engine.steady_ms(), id, Err(&why)),
+                    }
+                }
+                Action::Found((host, port), epoch) => {
+                    log!(Notice, "The primary is {}:{port}, in epoch {epoch}", base::text::as_word(&host));
+                    self.tell_links(cx, LinkEvent::Replication(Some(epoch)));
+                }
+                Action::Learned(machines) => self.machines_file.as_ref().expect("only a proxy learns").store(&machines),
+                Action::Warn(why) if self.core.settings().is_guest => {
+                    log!(Warning, "The proxy finds no primary: {why}")
+                }
                 Action::Warn(why) => log!(Warning, "primary-port closes clients, since it finds no primary: {why}"),
                 Action::Lapse((host, port), links) => {
                     let host = base::text::as_word(&host);
@@ -734,7 +783,7 @@ impl Relay {
     fn poll_link(&mut self, cx: &mut Context, link: LinkId) {
         match link {
             LinkId::Session(id) => self.poll_session(cx, id),
-            LinkId::Questions | LinkId::Contact => self.send_own_output(cx, link),
+            LinkId::Questions | LinkId::Contact | LinkId::Watch(_) => self.send_own_output(cx, link),
         }
     }
 

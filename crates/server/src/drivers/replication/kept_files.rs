@@ -105,7 +105,7 @@ impl KeptFiles {
     /// Reads the folder at the start.
     pub(super) fn find(engine: &Engine) -> Self {
         let mut files = Self { summary: Summary::default(), look_at_ms: None };
-        if !engine.config().sentinel {
+        if !engine.config().has_no_data() {
             files.seen(engine.steady_ms(), Place::of(engine).summarize().ok());
         }
         if let Some(newest) = &files.summary.newest {

@@ -8,6 +8,7 @@ mod group;
 mod group_options;
 mod memory;
 mod persistence;
+mod proxy;
 mod quorum;
 mod replication;
 mod sentinel;
@@ -17,7 +18,7 @@ mod stats;
 
 use super::Source;
 use super::row::{Labels, RECORD_ID, RECORD_NAME, Snapshot, Value, rows};
-use crate::services::Services;
+use crate::services::{Mode, Services};
 
 /// A part of the table.
 pub struct Section {
@@ -78,7 +79,19 @@ const OF_SENTINEL: &[Section] = &[
     section("TLS", Listed::WithTls, server::tls),
 ];
 
+const OF_PROXY: &[Section] = &[
+    section("Server", Listed::Always, server::server),
+    section("Clients", Listed::Always, server::clients),
+    section("CPU", Listed::Always, server::cpu),
+    section("Proxy", Listed::Always, proxy::proxy),
+    section("TLS", Listed::WithTls, server::tls),
+];
+
 /// The sections of this kind of process, in the order of INFO.
 pub fn sections(services: &Services) -> &'static [Section] {
-    if services.mode.sentinel().is_some() { OF_SENTINEL } else { OF_SERVER }
+    match services.mode {
+        Mode::Standalone | Mode::Cluster(_) => OF_SERVER,
+        Mode::Sentinel(..) => OF_SENTINEL,
+        Mode::Proxy => OF_PROXY,
+    }
 }

@@ -136,7 +136,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         "total_blocking_keys_on_nokey" => e.store().keys_awaited_for_changes(),
             Gauge "redis_total_blocking_keys_on_nokey": "Keys whose deletion unblocks a client.";
     );
-    if e.config().primary_port.get() > 0 || e.config().tls_primary_port.get() > 0 {
+    if e.config().primary_port.get() > 0 || e.config().tls_primary_port.get() > 0 || e.config().is_proxy() {
         let counts = source.services.relay.core().counts();
         rows!(out,
             "relayed_clients" => counts.sessions,
@@ -150,8 +150,32 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             "relay_timed_out_clients" => counts.timed_out,
                 Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed after primary-port-timeout.";
         );
-        rows!(out, "data_deviation" => engine::store::deviation::text(e.store().deviation.number()););
-        local_reads(source.services.relay.core().read_counts(), out);
+        losses(counts, out);
+        if !e.config().is_proxy() {
+            rows!(out,
+                "connected_proxies" => source.services.relay.proxies(e),
+                    Gauge "rekindle_connected_proxies": "Processes of rekindle proxy that watch this server. Each watches the primary.";
+                "data_deviation" => engine::store::deviation::text(e.store().deviation.number());
+            );
+            local_reads(source.services.relay.core().read_counts(), out);
+        }
+    }
+}
+
+/// What has become of the clients that have lost their primary.
+fn losses(counts: relay::Counts, out: &mut Snapshot) {
+    const REASON: Labels = &[("reason", RECORD_ID)];
+    rows!(out,
+        "relay_continued_clients" => counts.continued,
+            Counter "rekindle_relay_continued_clients_total": "Clients that have kept their connections although their primary was lost with an unanswered write.";
+    );
+    for (closure, count) in relay::Closure::ALL.into_iter().zip(counts.closed) {
+        out.record("relay_closed_", closure.word(), |out| {
+            rows!(out,
+                "clients" => count,
+                    Counter "rekindle_relay_closed_clients_total" by REASON: "Clients that have lost their primary, and were closed.";
+            );
+        });
     }
 }
 

@@ -238,6 +238,9 @@ impl Driver<'_> {
         {
             at += args.raw().len();
             self.p.node.member_mut().receive(args.raw(), false);
+            if relay::is_receipt(&args) {
+                continue;
+            }
             if let Some(text) = record_in(&args) {
                 let record = self.check.record_named(text);
                 self.p.store.take_record(&mut self.check.tree, record);

@@ -177,6 +177,10 @@ pub struct Process {
     busy: busy::Busy,
     /// It is to crash in this way, and for so long, when it next stores its voter file.
     pub crashes_at_store: Option<(Loss, u64)>,
+    /// The same when it next sends a receipt.
+    pub crashes_at_receipt: Option<(Loss, u64)>,
+    /// The link whose call runs now, and that call's number.
+    relayed_call: Option<(Socket, u32)>,
     /// The stores of the voter file that are under way, each with the time of its end.
     stores: VecDeque<(Time, Option<String>)>,
     /// What the next write of a client costs.
@@ -227,6 +231,7 @@ impl Process {
     /// The faults that wait for an action of this process never strike.
     pub fn disarm_faults(&mut self) {
         (self.crashes_at_store, self.next_write_cost) = (None, None);
+        self.crashes_at_receipt = None;
     }
 
     /// Whether a store of the voter file is under way.
@@ -367,6 +372,8 @@ impl Process {
             freeze: None,
             busy: busy::Busy::default(),
             crashes_at_store: None,
+            crashes_at_receipt: None,
+            relayed_call: None,
             stores: VecDeque::new(),
             next_write_cost: None,
             exit: None,
@@ -495,6 +502,7 @@ impl Driver<'_> {
                 }
             }
         }
+        self.run_relayed_requests();
         self.run_stream();
         self.resume_script();
     }
@@ -785,6 +793,7 @@ impl RoundHost for Driver<'_> {
             self.advance_local_reads();
         }
         self.with_relays(Relays::end_round);
+        self.close_lost_links();
         self.p.node.member_mut().feeder().trim();
     }
 

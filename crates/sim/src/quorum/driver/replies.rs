@@ -30,6 +30,8 @@ pub struct Session {
     pub socket: Socket,
     /// It is a peer or a replica.
     pub is_server: bool,
+    /// It is a relay's link, whose bytes are with [`Relays`](crate::quorum::relays::Relays).
+    pub is_link: bool,
     pub is_sentinel: bool,
     pub hears_hellos: bool,
     /// Its last command was `ASKING`.
@@ -64,6 +66,11 @@ impl Session {
         self.has_new_message = true;
     }
 
+    /// The last reply that is unsent.
+    pub fn last_output(&self) -> Option<&Parcel> {
+        self.output.back().map(|(parcel, _)| parcel)
+    }
+
     /// What its unsent output shows.
     pub fn shown_mut(&mut self) -> impl Iterator<Item = &mut Shows> {
         self.output.iter_mut().map(|(_, shows)| shows)
@@ -92,6 +99,7 @@ impl Driver<'_> {
         let session = Session {
             socket,
             is_server: false,
+            is_link: false,
             is_sentinel: false,
             hears_hellos: false,
             is_asking: false,
@@ -128,10 +136,12 @@ impl Driver<'_> {
         }
     }
 
-    /// Closes all but servers, after the output that the gate has seen and released.
+    /// Closes all but servers and links, after the output that the gate has seen and released.
     pub(super) fn close_clients(&mut self) {
         for slot in 0..self.p.sessions.len() {
-            if let Some(session) = self.p.sessions[slot].as_mut().filter(|session| !session.is_server) {
+            if let Some(session) =
+                self.p.sessions[slot].as_mut().filter(|session| !session.is_server && !session.is_link)
+            {
                 session.output.truncate(session.seen);
                 self.send_output(slot);
                 self.close_session(slot);
@@ -277,6 +287,7 @@ impl Driver<'_> {
             } else {
                 command.encode(number, self.check.costs.get(&number).map_or(0, |cost| cost.bytes), &mut bytes);
             }
+            self.record_receipt(number, answer, bytes.len());
             self.record(&bytes);
             bytes.clear();
             self.p.buffer = bytes;
@@ -379,6 +390,7 @@ impl Driver<'_> {
     pub(super) fn refuse(&mut self, Refused { client, output, closes }: Refused) {
         let slot = client as usize;
         let Some(session) = self.p.sessions[slot].as_mut() else { return };
+        let closes = closes || session.is_link;
         let stays_in_step = !closes && output.is_one_reply && output.end == session.output.len();
         let mut refused = session.output.split_off(output.start.min(session.output.len()));
         let error = match refused.pop_front().filter(|_| !closes) {
@@ -414,11 +426,16 @@ impl Driver<'_> {
         let (client, len) = (slot as u32, self.session(slot).output.len());
         let member = self.p.node.member_mut();
         let count = member.sendable(client).inspect(|count| member.shift_output(client, Some(*count))).unwrap_or(len);
+        let Session { socket, is_link, .. } = *self.session(slot);
         for _ in 0..count {
-            let session = self.session(slot);
-            let (socket, (parcel, shows)) = (session.socket, session.output.pop_front().expect("the gate has seen it"));
+            let (parcel, shows) = self.session(slot).output.pop_front().expect("the gate has seen it");
             self.judge_output(&parcel, shows);
-            self.send(socket, parcel);
+            if !is_link {
+                self.send(socket, parcel);
+            }
+        }
+        if is_link && count > 0 {
+            self.with_relays(|relays, around| relays.primary.release(around, socket, count));
         }
         self.session(slot).seen = len - count;
         self.session(slot).has_new_message = false;

@@ -286,6 +286,7 @@ impl Driver<'_> {
     }
 
     pub(super) fn send_log(&mut self, may_flush: bool) {
+        let mut is_cut = false;
         let mut last = None;
         while let Some(replica) = self.p.node.member_mut().feeder().next_due(last, may_flush) {
             last = Some(replica);
@@ -301,15 +302,18 @@ impl Driver<'_> {
                         None => break self.close_replica(replica),
                     },
                     Feed::Bytes { more, .. } => {
-                        if !self.has_crashed() {
-                            self.wire.send_stream(socket, &bytes);
-                        }
-                        if !more {
+                        let has_cut = self.send_stream(socket, &bytes);
+                        is_cut |= has_cut;
+                        if !more || has_cut {
                             break;
                         }
                     }
                 }
             }
+        }
+
+        if is_cut && !self.has_crashed() {
+            self.crash_at_receipt();
         }
     }
 }

@@ -4,25 +4,38 @@
 //! |---|---|
 //! | `replica.rs` | the relay, with a worker, a writer, a reader and an idle client |
 //! | `reader.rs` | that reader, which checks its replies |
+//! | `callers.rs` | three more clients, whose calls change data and are judged with all others |
+//! | `calls.rs` | the requests and replies of those calls, and the checks that each runs once and in order |
+//! | `proxy.rs` | the same relay and clients as a guest, on a machine of its own |
 //! | `sockets.rs` | the sockets, trunks and channels that its real [`relay::Links`] ask for |
-//! | `primary.rs` | the links that a primary serves. Their requests change no data |
+//! | `primary.rs` | the links that a primary serves, and its answers to doubts |
+//! | `session.rs` | the session of one such link, with its real [`relay::Framer`] |
 //! | this file | the plans, what a process has heard of whom, and the findings |
 //!
 //! The checks use what has arrived at a process, and not what the contact makes of it. So they also judge a world without ties.
 
+mod callers;
+mod calls;
 mod primary;
+mod proxy;
 mod reader;
 mod replica;
+mod session;
 mod sockets;
 
+pub use calls::Request;
+pub use proxy::Proxy;
+
+use super::Point;
+use super::check::Checker;
 use super::faults::{Clocks, Fault, FaultKind, Loss, Target, Way};
 use super::plan::{Plan, between, pick};
 use super::slow_work::Cost;
+use super::store::Store;
 use super::wire::{Parcel, Socket, Wire};
-use super::{Counts, Point};
 use crate::Time;
 use base::rng::Rng;
-use member::Member;
+use member::{Member, Now};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A primary keeps a link although it has heard nothing of the relay's process for more than 4 s.
@@ -35,6 +48,16 @@ pub const DEAD_TRUNK_IS_SERVED: &str = "a primary keeps a link of a dead trunk";
 pub const OLD_WRITE_RUNS: &str = "a primary runs a write that was given up";
 /// A relay has sent a write again.
 pub const WRITE_RUNS_TWICE: &str = "a write runs twice";
+/// A call runs again although a later write of its client is in the data.
+pub const CALL_IS_OUT_OF_ORDER: &str = "a call runs after a later one of its pipeline";
+/// A receipt has counted whose effects were cut off.
+pub const ANSWERS_LOST_WRITE: &str = "a primary restores the reply to a write that it lacks";
+/// A reply is missing, doubled or torn.
+pub const CALLER_IS_OUT_OF_STEP: &str = "a caller gets the reply to another request";
+/// A session has continued without the state that it had set up.
+pub const TRANSACTION_IS_LOST: &str = "the end of a transaction runs without its beginning";
+/// A relay has answered with an error.
+const WRITE_IS_DENIED: &str = "a client is told that a write has not run, although it may have";
 /// A reply is missing or doubled.
 const READER_IS_OUT_OF_STEP: &str = "a reader gets the reply to another request";
 /// Only a second loss, a refusal or a timeout may close it.
@@ -60,6 +83,15 @@ pub struct Relaying {
     pub has_ties: bool,
     /// Until this time the plan has no fault but slow work.
     pub undisturbed_until: Time,
+    /// `primary-port-receipts`.
+    pub has_receipts: bool,
+    /// A client whose connection is closed sends its unanswered calls again, as some libraries do.
+    pub resends: bool,
+}
+
+impl Relaying {
+    /// The servers of this release, with clients that resend nothing.
+    pub const USUAL: Self = Self { has_ties: true, undisturbed_until: 0, has_receipts: true, resends: false };
 }
 
 impl Plan {
@@ -95,12 +127,26 @@ impl Plan {
             self.heal_at = self.heal_at.max(at + ms).max(reads_end_at);
         }
         if !is_undisturbed {
+            self.add_doubts();
             self.add_dropped_trunks();
         }
 
-        self.relaying =
-            Some(Relaying { has_ties: true, undisturbed_until: if is_undisturbed { self.heal_at } else { 0 } });
+        let undisturbed_until = if is_undisturbed { self.heal_at } else { 0 };
+        self.relaying = Some(Relaying { undisturbed_until, ..Relaying::USUAL });
         self
+    }
+
+    /// Half of the plans get the smallest backlog, and a third a crash between a receipt and its effects.
+    fn add_doubts(&mut self) {
+        let rng = &mut Rng::new(self.seed ^ 0x0CE);
+        if rng.below(2) == 0 {
+            self.backlog_bytes = 300;
+        }
+        if rng.below(3) == 0 {
+            let at = between(rng, 1000, self.heal_at - 500);
+            let kind = FaultKind::CrashAtReceipt(pick(rng, &[Loss::Process, Loss::Power]));
+            self.faults.push(Fault { at, waits_for: None, ms: pick(rng, &[200, 2000]), target: Target::Primary, kind });
+        }
     }
 
     /// Half of the plans get this fault, and in a third of those it replaces all others.
@@ -135,6 +181,7 @@ pub struct RelayChecker {
     first_sockets: BTreeMap<usize, Vec<u64>>,
     /// The writes that have run: the address of the client, and when it has sent the write.
     writes: BTreeSet<(String, Time)>,
+    calls: calls::Calls,
     /// The rules that were broken. A run continues after one, so that it can show the consequences too.
     pub findings: BTreeSet<&'static str>,
 }
@@ -175,18 +222,35 @@ impl Hearing {
     }
 }
 
-/// What the two sides of a server can touch.
+/// What the two sides of a server can touch, or the proxy.
 pub struct Surroundings<'a> {
     pub s: usize,
     pub now_ms: i64,
     pub plan: &'a Plan,
     pub wire: &'a mut Wire,
-    pub checker: &'a mut RelayChecker,
-    pub counts: &'a mut Counts,
-    pub member: &'a Member,
+    pub check: &'a mut Checker,
+    pub server: Option<Server<'a>>,
 }
 
-impl Surroundings<'_> {
+/// What the relays see of their server.
+#[derive(Clone, Copy)]
+pub struct Server<'a> {
+    pub member: &'a Member,
+    pub store: &'a Store,
+    pub now: Now,
+    /// A script is suspended.
+    pub has_script: bool,
+}
+
+impl<'a> Surroundings<'a> {
+    fn server(&self) -> Server<'a> {
+        self.server.expect("the proxy is no server")
+    }
+
+    fn member(&self) -> &'a Member {
+        self.server().member
+    }
+
     fn relaying(&self) -> Relaying {
         self.plan.relaying.expect("the world has relays")
     }
@@ -198,7 +262,7 @@ impl Surroundings<'_> {
     }
 
     fn find(&mut self, what: &'static str) {
-        if self.checker.findings.insert(what) {
+        if self.check.relays.findings.insert(what) {
             self.wire.tell(|| format!("server {}: WRONG: {what}", self.s));
         }
     }
@@ -206,7 +270,7 @@ impl Surroundings<'_> {
     /// This server has dropped links in a lapse.
     fn note_lapse(&mut self) {
         self.wire.tell(|| format!("server {}: a contact has LAPSED", self.s));
-        self.counts.lapses += 1;
+        self.check.counts.lapses += 1;
         if self.wire.now < self.relaying().undisturbed_until {
             self.find(SLOW_WORK_LAPSES);
         }
@@ -218,7 +282,7 @@ impl Surroundings<'_> {
 pub struct Relays {
     run_id: String,
     replica: replica::Replica,
-    primary: primary::Primary,
+    pub primary: primary::Primary,
     hearing: Hearing,
 }
 
@@ -226,7 +290,7 @@ impl Relays {
     /// `host` is the name that the server announces, if any.
     pub fn new(run_id: String, host: String, now_ms: i64) -> Self {
         Self {
-            replica: replica::Replica::new(run_id.clone(), host),
+            replica: replica::Replica::new(run_id.clone(), Some(host)),
             primary: primary::Primary::new(run_id.clone()),
             hearing: Hearing { round_ms: now_ms, ..Hearing::default() },
             run_id,
@@ -255,11 +319,11 @@ impl Relays {
 
     /// Notes any parcel that the process reads. `is_stream` says that it belongs to the server's replication link.
     pub fn note_parcel(&mut self, around: &Surroundings, socket: Socket, is_stream: bool) {
-        self.hearing.last_ms.insert(around.checker.peer_of(socket, around.wire), around.now_ms);
+        self.hearing.last_ms.insert(around.check.relays.peer_of(socket, around.wire), around.now_ms);
         self.hearing.parcels.entry(socket.number()).or_insert((around.now_ms, 0)).1 += 1;
 
         // The server does not count the replies of a handshake either.
-        if is_stream && around.member.is_linked() {
+        if is_stream && around.member().is_linked() {
             self.replica.core.hear_replication(around.now_ms);
         }
     }
@@ -283,8 +347,15 @@ impl Relays {
     }
 
     pub fn end_round(&mut self, around: &mut Surroundings) {
-        self.replica.end_round(around, &self.hearing);
+        self.replica.follow_server(around);
+        self.replica.end_round(around);
+        self.replica.judge_contact(around, &self.hearing);
         self.primary.end_round(around, &self.hearing);
+
+        while let Some((id, doubt)) = self.replica.next_question() {
+            let answer = self.primary.resolve(around, &doubt);
+            self.replica.resolve_here(around, id, answer);
+        }
     }
 
     /// When the next round is due, by the process's clock.

@@ -1,13 +1,19 @@
 //! The links of relays that a server serves. It answers their handshakes as the real one does.
 
+use super::calls::{Reply, Request, number_in};
+use super::session::Session;
 use super::{
     DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, Surroundings,
     WRITE_RUNS_TWICE,
 };
 use crate::Time;
+use crate::quorum::store::{self, Command};
 use crate::quorum::wire::{Parcel, Socket};
 use member::Member;
-use relay::{Answer, Contacts, Duty, Framer, HostPort, Introduction, SessionToken, Support, Tie, Traffic};
+use node::receipts::Receipts;
+use relay::mutants::{Mutant, breaks};
+use relay::{Answer, Contacts, Duty, Framer, HostPort, Introduction, Support, Tie, Traffic};
+use relay::{Doubt, Grant, Resolution, Tag, Unproven};
 use resp::{Out, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,19 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const UNDER_WAY_MS: u64 = 3000;
 /// A worker gets a job in one of this many rounds.
 const JOB_ONE_IN: u64 = 50;
+/// How long a winner keeps the backlog that it has found, and the size of the smallest backlog.
+const KEEP_MS: i64 = 10_000;
+const BACKLOG_BYTES_MIN: u64 = 16 << 10;
 /// In one of this many worlds the servers want a socket for each link.
 const NO_TRUNKS_ONE_IN: u64 = 4;
-
-#[derive(Debug)]
-struct Session {
-    framer: Framer,
-    address: String,
-    token: SessionToken,
-    began_at: Time,
-    is_blocked: bool,
-    /// Both servers were in a commit quorum when the link began, so the promise covers it.
-    is_covered: bool,
-}
 
 #[derive(Debug)]
 struct Link {
@@ -35,6 +33,8 @@ struct Link {
     received: u64,
     session: Option<Session>,
     is_trunk: bool,
+    /// A guest asks for the primary over it.
+    is_watch: bool,
     /// It is a trunk on which the relay has opened a channel.
     gets_heartbeats: bool,
 }
@@ -48,6 +48,7 @@ pub struct Primary {
     /// The addresses of the sessions whose last link was closed in a lapse.
     dropped: BTreeSet<String>,
     next_heartbeat_ms: i64,
+    receipts: Receipts,
 }
 
 struct Received<'a> {
@@ -78,6 +79,7 @@ impl Primary {
             links: BTreeMap::new(),
             dropped: BTreeSet::new(),
             next_heartbeat_ms: 0,
+            receipts: Receipts::default(),
         }
     }
 
@@ -88,7 +90,7 @@ impl Primary {
     pub fn adopt(&mut self, socket: Socket) {
         self.links.insert(
             socket.number(),
-            Link { socket, received: 0, session: None, is_trunk: false, gets_heartbeats: false },
+            Link { socket, received: 0, session: None, is_trunk: false, is_watch: false, gets_heartbeats: false },
         );
     }
 
@@ -98,7 +100,7 @@ impl Primary {
     }
 
     /// Runs the requests of a parcel. Returns the run ID of a busy notice, which the server's relay must hear of too.
-    pub fn read(
+    pub(super) fn read(
         &mut self,
         around: &mut Surroundings,
         hearing: &Hearing,
@@ -109,18 +111,34 @@ impl Primary {
             self.links.remove(&socket.number());
             return None;
         };
-        // The parcel was waiting when this server closed the link.
+        // The parcel may have been waiting when this server closed the link. A busy notice comes with its link's end.
         let link = self.links.get_mut(&socket.number())?;
+        if link.session.is_some() && !around.wire.is_open(socket) {
+            return None;
+        }
+
         link.received += bytes.len() as u64;
         if link.is_trunk && !std::mem::replace(&mut link.gets_heartbeats, true) {
             around.wire.send(socket, Parcel::Relay(relay::BEAT.into()));
         }
 
         let (mut out, mut rest, mut busy) = (Out::default(), bytes.strip_prefix(relay::BEAT).unwrap_or(&bytes), None);
+        let mut has_call = false;
         while let Some((request, len)) = resp::parse_value(rest).expect("a relay sends whole requests") {
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
             match words[..] {
-                [b"REPLCONF", b"relay", ..] => self.introduce(around, socket, &words[1..], &mut out),
+                [b"GET" | b"PUT" | b"POP" | b"BEGIN" | b"COMMIT", ..] => {
+                    let end = self.links[&socket.number()].received - (rest.len() - len) as u64;
+                    self.session(socket).push_request(&rest[..len], end);
+                    has_call = true;
+                }
+                [b"CLIENT", b"RELAY", b"where", ..] => {
+                    self.links.get_mut(&socket.number()).expect("the link is open").is_watch = true;
+                    node::guests::whereabouts(around.member(), around.server().now, String::new()).encode(&mut out);
+                }
+                [b"REPLCONF", b"relay", ..] | [b"CLIENT", b"relay", b"session", ..] => {
+                    self.introduce(around, socket, &words[1..], &mut out)
+                }
                 [b"REPLCONF", b"relay-contact", tie, _, run_id] => {
                     self.open_contact(around, socket, tie, run_id, &mut out)
                 }
@@ -128,13 +146,16 @@ impl Primary {
                     let run_id = busy.insert(String::from_utf8_lossy(run_id).into_owned());
                     self.contacts.hear_busy(around.now_ms, run_id);
                 }
-                [b"REPLCONF", b"relay-trunk", ..] => self.open_trunk(around, socket, &mut out),
+                [b"REPLCONF", b"relay-trunk", ..] | [b"CLIENT", b"RELAY", b"trunk", ..] => {
+                    self.open_trunk(around, socket, &mut out)
+                }
                 [b"BRPOP"] => self.session(socket).is_blocked = true,
                 [b"READ", number] => out.raw(&[number, b"\n"].concat()),
                 [b"WRITE", sent_at] => {
                     // A write that no primary had got may wait for the next link.
                     let sent_at: Time = str::from_utf8(sent_at).unwrap().parse().unwrap();
-                    if !around.checker.writes.insert((self.session(socket).address.clone(), sent_at)) {
+                    let address = self.session(socket).address.clone().unwrap_or_default();
+                    if !around.check.relays.writes.insert((address, sent_at)) {
                         around.find(WRITE_RUNS_TWICE);
                     }
                     let forwarded_at = sent_at.max(self.session(socket).began_at);
@@ -149,8 +170,92 @@ impl Primary {
             }
             rest = &rest[len..];
         }
+        if let Some(Link { session: Some(session), received, .. }) = self.links.get_mut(&socket.number())
+            && !has_call
+        {
+            session.executed = *received;
+        }
         self.send(around, socket, out);
         busy
+    }
+
+    /// Begins the next request of any link that is a call or `BEGIN`.
+    pub fn next_request(&mut self, around: &mut Surroundings) -> Option<(Socket, Request)> {
+        for link in self.links.values_mut() {
+            if around.wire.is_open(link.socket)
+                && let Some(request) = link.session.as_mut().and_then(|session| session.next_request(around))
+            {
+                return Some((link.socket, request));
+            }
+        }
+        None
+    }
+
+    /// See [`Session::answer`].
+    pub fn answer(&mut self, around: &Surroundings, socket: Socket, run: u32, answer: Option<store::Value>) {
+        self.session(socket).answer(around, run, answer);
+    }
+
+    /// See [`Session::answer_write`].
+    pub fn answer_write(
+        &mut self,
+        around: &mut Surroundings,
+        socket: Socket,
+        answer: (u32, store::Value),
+        effect_bytes: usize,
+    ) -> Vec<u8> {
+        self.session(socket).answer_write(around, answer, effect_bytes)
+    }
+
+    /// The commit gate has released so many replies of a link.
+    pub fn release(&mut self, around: &mut Surroundings, socket: Socket, count: usize) {
+        if let Some(Link { session: Some(session), .. }) = self.links.get_mut(&socket.number()) {
+            around.wire.send(socket, Parcel::Relay(session.release(count)));
+        }
+    }
+
+    fn take_links(&mut self, is_taken: impl Fn(&Link) -> bool) -> Vec<Link> {
+        let numbers: Vec<u64> =
+            self.links.iter().filter(|(_, link)| is_taken(link)).map(|(number, _)| *number).collect();
+        numbers.iter().filter_map(|number| self.links.remove(number)).collect()
+    }
+
+    /// Closes the link with this tag, if it is here.
+    fn fence(&mut self, around: &mut Surroundings, tag: Tag) {
+        let has_tag = |link: &Link| link.session.as_ref().is_some_and(|session| session.tag == Some(tag));
+        if !breaks(Mutant::ResolvesWithoutFence) {
+            for link in self.take_links(has_tag) {
+                around.wire.close(link.socket);
+            }
+        }
+    }
+
+    pub fn resolve(&mut self, around: &mut Surroundings, doubt: &Doubt) -> Result<Resolution, Unproven> {
+        self.fence(around, doubt.tag);
+        let server = around.server();
+        if server.has_script {
+            return Err(Unproven::NotYet);
+        }
+
+        let mut reads = 0;
+        let mut read_again = |args: &resp::Args| {
+            let call = number_in(&args[1])?;
+            let Command::Get(key) = around.command_of(call) else { return None };
+            let mut out = Out::default();
+            Reply { call, run: None, answer: Some(server.store.values[key]) }.encode(&mut out);
+            reads += 1;
+            Some(out)
+        };
+        let found = self.receipts.resolve(around.now_ms, server.member, (doubt, doubt.tag.owner(b"")), &mut read_again);
+        around
+            .wire
+            .tell(|| format!("server {}: {doubt:?}: {:?}", around.s, found.as_ref().map(|found| found.executed)));
+
+        let resolution = found?;
+        around.check.counts.resolutions += 1;
+        around.check.counts.reads_again += reads;
+        around.judge_restored(&resolution.replies);
+        Ok(resolution)
     }
 
     fn session(&mut self, socket: Socket) -> &mut Session {
@@ -172,7 +277,8 @@ impl Primary {
         if tie.address.0.is_empty() {
             tie.address.0 = around.wire.ip_at(socket.peer()).to_string();
         }
-        (around.relaying().has_ties && around.member.group().is_some() && !around.member.is_replica()).then_some(tie)
+        (around.relaying().has_ties && around.member().group().is_some() && !around.member().is_replica())
+            .then_some(tie)
     }
 
     fn admits(&mut self, around: &mut Surroundings, tie: &Tie) -> bool {
@@ -182,9 +288,9 @@ impl Primary {
     }
 
     fn introduce(&mut self, around: &mut Surroundings, socket: Socket, words: &[&[u8]], out: &mut Out) {
-        let Introduction { address, token, lost, group, tie, .. } =
+        let Introduction { address, token, lost, group, tie, doubt, earlier, .. } =
             Introduction::parse(words).expect("it is well-formed");
-        let member = around.member;
+        let member = around.member();
         if group.is_some() && group != member.group().map(|name| format!("{name:016x}")) {
             return Answer::Later(relay::STRANGER.into()).encode(out);
         }
@@ -195,21 +301,39 @@ impl Primary {
         if tie.as_ref().is_some_and(|tie| !self.admits(around, tie)) {
             return Answer::Lapsed.encode(out);
         }
-        let was_dropped = self.dropped.remove(&address);
-        if lost.as_ref() == Some(&self.run_id) {
+        let was_dropped = address.as_ref().is_some_and(|address| self.dropped.remove(address));
+        let history = member.history().id.to_string();
+        if lost.as_ref() == Some(&self.run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
             if was_dropped && tie.is_some() {
                 around.find(IDLE_CLIENT_IS_LOST);
             }
             return Answer::Gone("closed".into()).encode(out);
         }
-        around.counts.returned_sessions += u64::from(was_dropped);
-        let (support, is_covered) = (if tie.is_some() { Support::Tied } else { Support::Carried }, group.is_some());
-        Answer::Relaying { run_id: self.run_id.clone(), history: member.history().id.to_string(), group, support }
-            .encode(out);
+        around.check.counts.returned_sessions += u64::from(was_dropped);
+
+        if let Some(tag) = earlier {
+            self.fence(around, tag);
+        }
+        let resolution = match doubt.map(|doubt| self.resolve(around, &doubt)).transpose() {
+            Ok(resolution) => resolution.map(Box::new),
+            Err(why @ Unproven::NotYet) => return Answer::Later(why.to_string()).encode(out),
+            Err(why @ (Unproven::Backlog | Unproven::Reply | Unproven::State)) => {
+                return Answer::Gone(why.to_string()).encode(out);
+            }
+        };
+
+        let support = if tie.is_some() { Support::Tied } else { Support::Carried };
+        let is_covered = group.is_some() && address.is_some();
+        let settled = around.relaying().has_receipts.then(|| member.offset());
+        let tag = Tag::new(u128::from(socket.number()).to_le_bytes());
+        let grant = member.commit_offset().map(|_| Grant { tag, settled });
+        Answer::Relaying { run_id: self.run_id.clone(), history, group, support, grant, resolution }.encode(out);
+
         let link = self.links.get_mut(&socket.number()).expect("the link is open");
         let framer = Framer::new(link.received, out.buf.len());
-        link.session =
-            Some(Session { framer, address, token, began_at: around.wire.now, is_blocked: false, is_covered });
+        let session = link.session.insert(Session::new(framer, token, grant, around.wire.now, link.received));
+        session.address = address;
+        session.is_covered = is_covered;
         if let Some(tie) = &tie {
             self.contacts.add_session(tie, socket, link.received);
         }
@@ -250,20 +374,22 @@ impl Primary {
         }
     }
 
-    pub fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
+    pub(super) fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
+        self.links.retain(|_, link| around.wire.is_open(link.socket));
         self.send_heartbeats(around);
-        if around.member.is_replica() {
+        self.settle(around);
+        if around.member().is_replica() {
             self.contacts.clear();
             self.dropped.clear();
             return self.hand_sessions_back(around);
         }
-        self.contacts.check(around.now_ms, &Received { links: &self.links, hearing, member: around.member });
+        self.contacts.check(around.now_ms, &Received { links: &self.links, hearing, member: around.member() });
         self.do_duties(around);
         let sockets: Vec<Socket> =
             self.links.values().filter(|link| link.session.is_some()).map(|link| link.socket).collect();
         for socket in sockets {
             let session = self.session(socket);
-            if session.is_covered && hearing.has_lost(around.checker.peer_of(socket, around.wire), around.now_ms) {
+            if session.is_covered && hearing.has_lost(around.check.relays.peer_of(socket, around.wire), around.now_ms) {
                 around.find(DEAD_RELAY_IS_SERVED);
             }
             if session.is_covered && around.is_long_dead(socket) {
@@ -278,18 +404,28 @@ impl Primary {
         }
     }
 
-    fn hand_sessions_back(&mut self, around: &mut Surroundings) {
-        // A trunk outlasts the server's role.
-        let (trunks, others) = std::mem::take(&mut self.links).into_iter().partition(|(_, link)| link.is_trunk);
-        self.links = trunks;
+    fn settle(&mut self, around: &mut Surroundings) {
+        self.receipts.observe(around.now_ms, around.member(), KEEP_MS);
+        let backlog_bytes = around.plan.backlog_bytes.max(BACKLOG_BYTES_MIN);
+        let Some(offset) = self.receipts.take_settling(around.member(), backlog_bytes) else { return };
 
-        for (_, Link { socket, received, session, .. }) in others {
-            if let Some(Session { mut framer, token, is_blocked, .. }) = session {
-                let (mut out, replay) =
-                    (Out::default(), if is_blocked { super::request(&["BRPOP"]) } else { Vec::new() });
-                framer.note_executed(received);
-                framer.finish(&mut out, &token, false, &replay);
-                around.wire.send(socket, Parcel::Relay(out.buf));
+        for link in self.links.values_mut() {
+            let frame = link.session.as_mut().map(|session| session.settle(offset)).unwrap_or_default();
+            if !frame.is_empty() {
+                around.wire.send(link.socket, Parcel::Relay(frame));
+            }
+        }
+    }
+
+    fn hand_sessions_back(&mut self, around: &mut Surroundings) {
+        // Trunks and watches outlast the server's role. The commit gate decides first about the replies that it holds.
+        let leaves = |link: &Link| {
+            !link.is_trunk && !link.is_watch && !link.session.as_ref().is_some_and(Session::has_unsent_replies)
+        };
+
+        for Link { socket, session, .. } in self.take_links(leaves) {
+            if let Some(report) = session.and_then(Session::finish) {
+                around.wire.send(socket, Parcel::Relay(report));
             }
             around.wire.close(socket);
         }
@@ -303,7 +439,7 @@ impl Primary {
                     let mut had_sessions = false;
                     for socket in sessions.into_iter().chain(contacts) {
                         if let Some(Link { session: Some(session), .. }) = self.links.remove(&socket.number()) {
-                            self.dropped.insert(session.address);
+                            self.dropped.extend(session.address);
                             had_sessions = true;
                         }
                         around.wire.close(socket);

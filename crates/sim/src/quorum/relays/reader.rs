@@ -33,7 +33,7 @@ impl Reader {
         // An error is the last reply before the relay closes the session.
         for reply in String::from_utf8_lossy(replies).lines().filter(|reply| !reply.starts_with('-')) {
             self.answered += 1;
-            around.counts.repeated_reads += u64::from(std::mem::take(&mut self.tries) > 1);
+            around.check.counts.repeated_reads += u64::from(std::mem::take(&mut self.tries) > 1);
             if reply != self.answered.to_string() {
                 around.find(READER_IS_OUT_OF_STEP);
             }

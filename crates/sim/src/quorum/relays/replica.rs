@@ -1,12 +1,14 @@
-//! A server's relay, and its four clients. A client that is closed connects again.
+//! A server's relay or the proxy's, and its clients. A client that is closed connects again.
 
+use super::callers::{Caller, Habit};
 use super::reader::Reader;
 use super::sockets::Sockets;
 use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
-use relay::{LinkEvent, LinkId, Links, Woken};
+use relay::{Doubt, LinkEvent, LinkId, Links, Resolution, Unproven, Woken};
+use std::collections::VecDeque;
 
 /// It waits in `BRPOP`, and asks again after each job.
 const WORKER: SessionId = 0;
@@ -16,6 +18,9 @@ const WRITER: SessionId = 1;
 const IDLER: SessionId = 2;
 /// It sends two reads at a time.
 const READER: SessionId = 3;
+/// The sessions from this one on are [`Caller`]s, with these habits.
+const FIRST_CALLER: SessionId = 4;
+const HABITS: [Habit; 3] = [Habit::Pipelines, Habit::Pops, Habit::Transactions];
 /// A relay that wakes from a stall and finds a new primary waits a second for the last replies of the old one.
 const LEAVE_MS: i64 = 1300;
 /// The pause between two writes, and between two rounds of new connections.
@@ -30,18 +35,28 @@ pub struct Replica {
     connections: u16,
     is_writing: bool,
     reader: Reader,
+    callers: [Caller; HABITS.len()],
+    /// The doubts that the relay's own server is to resolve.
+    questions: VecDeque<(SessionId, Doubt)>,
+    /// The server is a replica in a commit quorum, or the proxy has found a primary.
+    has_clients: bool,
+    /// The relay's closures, as far as the world has counted them.
+    closed: [u64; relay::Closure::ALL.len()],
     next_ms: i64,
     next_second_ms: i64,
 }
 
 impl Replica {
-    pub fn new(run_id: String, host: String) -> Self {
+    /// `host` is the name that the server announces, which may be empty. The proxy has none.
+    pub fn new(run_id: String, host: Option<String>) -> Self {
         let mut core = Relay::default();
         core.configure(Settings {
             timeout_ms: 10_000,
             run_id,
-            address: (host, PORT),
-            is_repeatable: Some(|args| &args[0] == b"READ"),
+            is_guest: host.is_none(),
+            address: (host.unwrap_or_default(), PORT),
+            is_repeatable: Some(|args| matches!(&args[0], b"READ" | b"GET")),
+            kind_of: Some(super::calls::kind_of),
             // The worlds have no timeouts, but a replaced request must not upset the count of bytes.
             shorten_timeout: Some(|args, _| Some(args.raw().to_vec())),
             ..Settings::default()
@@ -53,6 +68,10 @@ impl Replica {
             connections: 0,
             is_writing: false,
             reader: Reader::default(),
+            callers: HABITS.map(Caller::new),
+            questions: VecDeque::new(),
+            has_clients: false,
+            closed: Default::default(),
             next_ms: 0,
             next_second_ms: 0,
         }
@@ -66,7 +85,7 @@ impl Replica {
         match parcel {
             Parcel::SynAck => self.connected(around, socket),
             Parcel::Relay(bytes) => self.received(around, socket, &bytes),
-            Parcel::End => self.lost(around, socket),
+            Parcel::End => self.lost(around, socket, Event::LinkLost("it has ended")),
             Parcel::Syn
             | Parcel::Bytes(_)
             | Parcel::Ack { .. }
@@ -114,27 +133,32 @@ impl Replica {
         if let Some((_, answer)) = String::from_utf8_lossy(bytes).split_once("+RELAYING ") {
             let words: Vec<&str> = answer.split(' ').collect();
             conn.is_accepted = true;
-            conn.covered_by = (words[2] != "-").then(|| process_named(words[0]));
+            conn.covered_by = (words[2] != "-" && around.server.is_some()).then(|| process_named(words[0]));
         }
 
         self.sockets.count_received(socket, bytes.len());
         self.core.handle_link(around.now_ms, link, Event::FromPrimary(bytes));
         self.run_actions(around);
 
-        if link == LinkId::Contact
-            && let Some(primary) = self.core.contacted_primary().cloned()
-        {
+        if let Some(primary) = self.core.primary_heard_over(link).cloned() {
             self.tell_links(around, LinkEvent::ContactHeard(&primary));
         }
     }
 
-    fn lost(&mut self, around: &mut Surroundings, socket: Socket) {
+    /// A router resets one of the trunks.
+    pub fn lose_trunk(&mut self, around: &mut Surroundings) {
+        if let Some(trunk) = self.sockets.abandon_trunk(around) {
+            self.read(around, trunk, Parcel::End);
+        }
+    }
+
+    fn lost(&mut self, around: &mut Surroundings, socket: Socket, event: Event) {
         let Some(link) = self.sockets.get_mut(socket).link else {
             return self.tell_links(around, LinkEvent::TrunkLost(socket, "it has ended".into()));
         };
 
         self.tell_links(around, LinkEvent::Disconnect(link));
-        self.core.handle_link(around.now_ms, link, Event::LinkLost("it has ended"));
+        self.core.handle_link(around.now_ms, link, event);
         if link == LinkId::Session(READER)
             && self.reader.has_another_try()
             && self.core.has(READER)
@@ -144,43 +168,103 @@ impl Replica {
         }
     }
 
-    pub fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
-        let (member, now_ms) = (around.member, around.now_ms);
+    /// Takes the view of the relay's server.
+    pub fn follow_server(&mut self, around: &mut Surroundings) {
+        let member = around.member();
         self.tell_links(around, LinkEvent::Replication(member.is_linked().then_some(member.attempt())));
+
+        let place = if member.status(around.now_ms).takes_sessions() {
+            Place::Here
+        } else {
+            member.primary().cloned().map_or(Place::Unknown, Place::Via)
+        };
+        self.has_clients = matches!(place, Place::Via(_)) && member.group().is_some();
+        let (history, group) = (member.history().id.to_string(), member.group().map(|name| format!("{name:016x}")));
+        self.core.set_view(around.now_ms, View { place, history, is_linked: member.is_linked(), group });
+    }
+
+    pub fn end_round(&mut self, around: &mut Surroundings) {
+        let now_ms = around.now_ms;
+        if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            self.core.tick(now_ms);
+        }
+        self.run_actions(around);
         if now_ms >= self.next_second_ms {
             self.next_second_ms = now_ms + 1000;
             self.tell_links(around, LinkEvent::Second);
         }
 
-        let place = if member.status(now_ms).takes_sessions() {
-            Place::Here
-        } else {
-            member.primary().cloned().map_or(Place::Unknown, Place::Via)
-        };
-        let has_clients = matches!(place, Place::Via(_)) && member.group().is_some();
-        let (history, group) = (member.history().id.to_string(), member.group().map(|name| format!("{name:016x}")));
-        self.core.set_view(now_ms, View { place, history, is_linked: member.is_linked(), group });
-        if self.core.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
-            self.core.tick(now_ms);
-        }
-        self.run_actions(around);
-        if has_clients && now_ms >= self.next_ms {
+        if self.has_clients && now_ms >= self.next_ms {
             self.next_ms = now_ms + PAUSE_MS;
             self.let_clients_act(around);
         }
+        self.let_callers_act(around);
 
         while let Some((link, target)) = self.links.next_turn() {
             self.tell_links(around, LinkEvent::Connect(link, target));
             self.run_actions(around);
         }
-        for id in [WORKER, WRITER, IDLER, READER] {
+        for id in 0..FIRST_CALLER + HABITS.len() {
             self.poll(around, id);
         }
-        self.send(around, LinkId::Contact);
+        for link in self.sockets.conns.values().filter_map(|conn| conn.link).collect::<Vec<_>>() {
+            if !matches!(link, LinkId::Session(_)) {
+                self.send(around, link);
+            }
+        }
 
+        let closed = self.core.counts().closed;
+        for (at, before) in std::mem::replace(&mut self.closed, closed).into_iter().enumerate() {
+            around.check.counts.closures[at] += closed[at] - before;
+        }
+    }
+
+    pub fn judge_contact(&self, around: &mut Surroundings, hearing: &Hearing) {
+        let now_ms = around.now_ms;
         let mut primaries = self.sockets.conns.values().filter_map(|conn| conn.covered_by);
         if now_ms - hearing.woke.0 > LEAVE_MS && primaries.any(|primary| hearing.has_lost(primary, now_ms)) {
             around.find(RELAY_HANGS);
+        }
+    }
+
+    /// The next doubt that the relay's own server is to resolve.
+    pub fn next_question(&mut self) -> Option<(SessionId, Doubt)> {
+        self.questions.pop_front()
+    }
+
+    pub fn resolve_here(&mut self, around: &mut Surroundings, id: SessionId, answer: Result<Resolution, Unproven>) {
+        match answer {
+            Ok(resolution) => self.core.resolve_here(around.now_ms, id, Ok(resolution)),
+            Err(why) => self.core.resolve_here(around.now_ms, id, Err(&why.to_string())),
+        }
+        self.run_actions(around);
+    }
+
+    fn connect(&mut self, around: &mut Surroundings, id: SessionId, requests: Vec<u8>) {
+        self.connections += 1;
+        let arrival = Arrival {
+            address: format!("192.0.2.{}:{}", around.s, self.connections),
+            is_local: true,
+            connected_ms: around.now_ms,
+            origin: Origin::New,
+            token: SessionToken { state: State::default().encode(), ..SessionToken::default() },
+            requests,
+            replies: Vec::new(),
+        };
+        self.core.add(around.now_ms, id, arrival);
+        self.run_actions(around);
+    }
+
+    fn let_callers_act(&mut self, around: &mut Surroundings) {
+        for index in 0..HABITS.len() {
+            let id = FIRST_CALLER + index;
+            if self.has_clients && self.core.has(id) && !self.core.is_closing(id) {
+                let requests = self.callers[index].act(around);
+                if !requests.is_empty() {
+                    self.core.handle(around.now_ms, id, Event::FromClient(&requests));
+                    self.run_actions(around);
+                }
+            }
         }
     }
 
@@ -189,31 +273,20 @@ impl Replica {
             if self.core.has(id) {
                 continue;
             }
-            self.connections += 1;
-            let address = format!("192.0.2.{}:{}", around.s, self.connections);
-            let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
-            let origin = Origin::New;
             let requests = if id == READER {
                 self.reader = Reader::default();
                 self.reader.next_request()
             } else {
                 request(&[first])
             };
-            self.core.add(
-                around.now_ms,
-                id,
-                Arrival {
-                    address,
-                    is_local: true,
-                    connected_ms: around.now_ms,
-                    origin,
-                    token,
-                    requests,
-                    replies: Vec::new(),
-                },
-            );
             self.is_writing |= id == WRITER;
-            self.run_actions(around);
+            self.connect(around, id, requests);
+        }
+        for index in 0..HABITS.len() {
+            if !self.core.has(FIRST_CALLER + index) {
+                let requests = self.callers[index].connect(around);
+                self.connect(around, FIRST_CALLER + index, requests);
+            }
         }
 
         if !self.reader.is_waiting() {
@@ -238,10 +311,12 @@ impl Replica {
         let replies = self.core.take_replies(id, Vec::new());
         if id == READER {
             self.reader.receive(around, &replies);
+        } else if id >= FIRST_CALLER {
+            self.callers[id - FIRST_CALLER].receive(around, &replies);
         }
         if !replies.is_empty() {
             self.is_writing &= id != WRITER;
-            around.counts.relayed_replies += 1;
+            around.check.counts.relayed_replies += 1;
             if id == WORKER {
                 self.core.handle(around.now_ms, id, Event::FromClient(&request(&["BRPOP"])));
             }
@@ -280,7 +355,7 @@ impl Replica {
                 self.core.handle_link(around.now_ms, link, Event::Connected);
             } else if let Some(channel) = self.sockets.broken.pop_front() {
                 if self.owns(channel) {
-                    self.lost(around, channel);
+                    self.lost(around, channel, Event::TrunkLost("it has ended"));
                 }
             } else {
                 return;
@@ -295,8 +370,18 @@ impl Replica {
             Action::Abort(id) => self.tell_links(around, LinkEvent::Abort(id)),
             Action::Disconnect(link) => self.tell_links(around, LinkEvent::Disconnect(link)),
             Action::Lapse(..) => around.note_lapse(),
+            Action::AskHere(id, question) => self.questions.push_back((id, question.1)),
+            Action::Found(_, epoch) => {
+                self.has_clients = true;
+                self.tell_links(around, LinkEvent::Replication(Some(epoch)));
+            }
+            Action::RunHere { id: id @ FIRST_CALLER.., requests, replies, .. } => {
+                self.callers[id - FIRST_CALLER].receive(around, &replies);
+                self.callers[id - FIRST_CALLER].leave_world(around, &requests);
+            }
+            Action::Note(text) => around.wire.tell(|| format!("relay {}: closes {text}", around.s)),
             // A client of the primary itself is outside this world.
-            Action::RunHere { .. } | Action::Poll(_) | Action::Warn(_) | Action::Note(_) => {}
+            Action::RunHere { .. } | Action::Poll(_) | Action::Warn(_) | Action::Learned(_) => {}
         }
     }
 }

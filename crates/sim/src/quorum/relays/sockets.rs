@@ -75,10 +75,19 @@ impl Sockets {
         around.wire.join_trunk(trunk, trunk);
     }
 
+    /// A router resets this end of a trunk, and the server's end hears nothing. Returns the trunk, if there is one.
+    pub fn abandon_trunk(&mut self, around: &mut Surroundings) -> Option<Socket> {
+        let trunk = self.conns.values().find_map(|conn| conn.trunk)?;
+        for conn in self.conns.values().filter(|conn| conn.socket == trunk || conn.trunk == Some(trunk)) {
+            around.wire.abandon(conn.socket);
+        }
+        Some(trunk)
+    }
+
     /// Carries out all actions of the links.
     pub fn run(&mut self, around: &mut Surroundings, links: &mut Links<Socket>, relay: &mut Relay) {
         let now_ms = around.now_ms;
-        self.is_member = around.member.group().is_some();
+        self.is_member = around.server.is_none_or(|server| server.member.group().is_some());
 
         while let Some(action) = links.poll() {
             match action {
@@ -133,7 +142,7 @@ impl Sockets {
     fn open_channel(&mut self, around: &mut Surroundings, link: LinkId, trunk: Socket) -> Socket {
         // This stands for the frame that opens the channel, which gets a reset if the trunk's server has restarted.
         around.wire.send(trunk, Parcel::Relay(Vec::new()));
-        around.counts.relay_channels += 1;
+        around.check.counts.relay_channels += 1;
 
         let host = around.wire.ip_at(trunk.peer()).to_string();
         let channel = self.dial(around, &host, Some(link));

@@ -1,0 +1,89 @@
+//! Rule 18 of the relay: a primary believes nothing that `rekindle proxy` says of a session. Whoever may run `CLIENT RELAY`
+//! can write any introduction, so a guest gets only what the session's user could set up over a connection of its own.
+
+use super::Engine;
+use crate::clients::sessions::{Unfit, is_name_of_sentinel, request_for_switch};
+use crate::error::{Error, Result};
+use relay::{Login, SessionToken, State, Tag};
+use resp::Args;
+
+impl Engine {
+    /// Makes the running client the user of a guest's session. A wrong password is logged and delayed as in `AUTH`, and
+    /// then gets `refusal`. Returns false if that reply is not due yet.
+    ///
+    /// # Errors
+    /// `refusal`, if the login fails.
+    pub fn log_in_guest(&mut self, args: &Args, state: &State, refusal: Error) -> Result<bool> {
+        self.become_default_user(self.clients.current);
+        let Login::Password { user, password } = &state.login else { return Ok(true) };
+        if self.log_in(args, user, password).is_ok() {
+            return Ok(true);
+        }
+
+        let delay_ms = self.config.auth_failure_delay.get();
+        if delay_ms == 0 {
+            return Err(refusal);
+        }
+        self.blocking.fail_at(&mut self.clients, args, refusal, self.clock.steady_ms.saturating_add(delay_ms));
+        Ok(false)
+    }
+
+    /// Checks a guest's session, as whose user the running client is logged in, and removes what it cannot claim.
+    /// `earlier` is the tag of its last link, which is closed if it is still here.
+    ///
+    /// # Errors
+    /// If the user could not have made this state.
+    pub fn vet_guest(
+        &mut self,
+        state: &mut State,
+        token: &mut SessionToken,
+        earlier: Option<Tag>,
+    ) -> std::result::Result<(), Unfit> {
+        if matches!(state.login, Login::Certificate(_)) {
+            return Err(Unfit::Unvouched);
+        }
+        if !self.may_set_up(state) {
+            return Err(Unfit::Rights);
+        }
+        if !self.may_subscribe_to_all(&token.subscriptions) {
+            return Err(Unfit::Subscription);
+        }
+
+        if let Some(link) = earlier.and_then(|tag| self.clients.sessions.link_with(tag)) {
+            self.close(link);
+            self.clients.number_session(link);
+        }
+
+        // Invalidations that are redirected to an ID would go to whoever takes it.
+        let is_target = |(_, client): (_, &crate::clients::Client)| {
+            client.tracking.as_ref().is_some_and(|interest| interest.redirect == Some(state.id))
+        };
+        let is_tracked = self.clients.sessions.has_redirected && self.clients.iter().any(is_target);
+        if is_tracked || self.clients.key_of(state.id).is_some() {
+            state.id = 0;
+        }
+
+        state.cursor_mark = 0;
+        token.scripts.clear();
+        Ok(())
+    }
+
+    fn may_set_up(&self, state: &State) -> bool {
+        let db = state.db.to_string();
+        let select = ["select", &db];
+        let parts: [(bool, &[&str]); 3] = [
+            (state.db > 0, &select),
+            (!state.lib_name.is_empty() || !state.lib_version.is_empty(), &["client", "setinfo", "lib-name", "name"]),
+            (state.transaction.queued.is_some(), &["multi"]),
+        ];
+        let of_parts = parts.into_iter().filter(|(is_set, _)| *is_set).map(|(_, request)| request);
+        let mut requests = of_parts.chain(state.switches.iter().filter_map(|letter| request_for_switch(*letter)));
+
+        // `HELLO` sets the name and the protocol for any user, but only together with a login.
+        let is_logged_in = self.clients.client().authenticated;
+        let needs_login = state.is_resp3 || !state.name.is_empty();
+        !is_name_of_sentinel(&state.name)
+            && (is_logged_in || !needs_login)
+            && requests.all(|request| is_logged_in && self.may_run(request))
+    }
+}

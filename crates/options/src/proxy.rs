@@ -1,0 +1,109 @@
+//! The options of `rekindle proxy`: a few of the server's, with other defaults.
+
+use super::Config;
+use base::HostPort;
+use base::machine::{PROXY_PORT, files};
+use base::rights::Role;
+
+/// The options that a proxy takes.
+pub const OPTIONS: [&str; 28] = [
+    "admin-bind",
+    "admin-port",
+    "admin-token",
+    "bind",
+    "client-output-buffer-limit",
+    "dir",
+    "group",
+    "group-tls",
+    "io-backend",
+    "log-format",
+    "logfile",
+    "loglevel",
+    "masterauth",
+    "masterauth-file",
+    "masteruser",
+    "maxclients",
+    "maxmemory-clients",
+    "pidfile",
+    "port",
+    "primary-port-timeout",
+    "supervised",
+    "tcp-keepalive",
+    "tls-ca-cert-file",
+    "tls-cert-file",
+    "tls-key-file",
+    "unixsocket",
+    "unixsocketgroup",
+    "unixsocketperm",
+];
+
+impl Config {
+    /// Whether this process is `rekindle proxy`.
+    #[inline]
+    pub fn is_proxy(&self) -> bool {
+        self.proxied.is_some()
+    }
+
+    /// Whether this process neither loads nor saves data.
+    #[inline]
+    pub fn has_no_data(&self) -> bool {
+        self.sentinel || self.is_proxy()
+    }
+
+    /// The machines that a proxy is told of.
+    pub fn proxy_seeds(&self) -> Vec<HostPort> {
+        let seeds = self.proxied.iter().flat_map(|group| group.seeds());
+        seeds.map(|machine| (machine.host().to_owned(), machine.port())).collect()
+    }
+
+    /// Makes these the options of a proxy whose files are in `folder`, once all sources are read.
+    ///
+    /// # Errors
+    /// The option to change, and why.
+    pub fn become_proxy(&mut self, folder: &str) -> Result<(), (&'static str, String)> {
+        let is_taken = |name: &&str| {
+            OPTIONS.iter().any(|known| super::find(known.as_bytes()).is_some_and(|spec| spec.name == *name))
+        };
+        if let Some(option) = self.given.keys().copied().find(|name| !is_taken(name)) {
+            return Err((option, format!("A proxy has no option {option}. `rekindle proxy --help` lists its options")));
+        }
+        if !self.renamed.is_empty() || !self.user_lines.is_empty() {
+            return Err((
+                "user",
+                "A proxy has no users and no commands of its own: the group checks each client".into(),
+            ));
+        }
+        if !self.group.is_set() {
+            return Err(("group", "A proxy needs the option `group NAME HOST...`".into()));
+        }
+
+        self.imply("port", &PROXY_PORT.to_string());
+        if self.port.get() == 0 && self.unixsocket.get().is_empty() {
+            return Err(("port", "With port 0, a proxy needs a `unixsocket`".into()));
+        }
+
+        let group = std::mem::take(&mut self.group);
+        self.imply("group-name", group.name().get());
+        self.imply("dir", folder);
+        self.imply("masteruser", Role::App.user());
+        if self.primaryauth.get().is_empty() {
+            self.imply("masterauth-file", &format!("{folder}/{}", files::APP_PASSWORD));
+        }
+        if self.group_tls {
+            self.imply("tls-replication", "yes");
+            self.imply("tls-ca-cert-file", &format!("{folder}/{}", files::AUTHORITY));
+            self.imply("tls-auto-reload-interval", "60");
+        }
+
+        // Each client logs in on the primary, so only `bind` decides who may connect.
+        if !self.given.contains_key("bind") {
+            self.bind.0 = vec!["127.0.0.1".into(), "-::1".into()];
+        }
+        self.imply("protected-mode", "no");
+        self.imply("admin-port", &(self.port.get() - 1).max(0).to_string());
+        self.primary_port.0 = std::mem::take(&mut self.port.0);
+        self.save.0.clear();
+        self.proxied = Some(group);
+        Ok(())
+    }
+}

@@ -1,0 +1,26 @@
+//! `rekindle proxy`: a relay beside the application, which enters the group as a *guest*.
+//!
+//! ```text
+//!   CLIENT RELAY where 1       a server's part in its group: `whereabouts.rs`
+//!   CLIENT RELAY trunk 1 …     as REPLCONF relay-trunk
+//!   CLIENT RELAY session …     as REPLCONF relay, without an address, a tie or scripts
+//! ```
+//! A guest has no replication link that could show it the primary, so `finder.rs` asks the machines, each over a link of
+//! `watch.rs`. Everything else is the ordinary [`Relay`](crate::Relay).
+
+mod finder;
+#[cfg(test)]
+mod tests;
+mod watch;
+mod whereabouts;
+
+pub use finder::Search;
+pub(crate) use finder::{Finder, Finding};
+pub use whereabouts::{MACHINES_MAX, NO_PROXY, Part, Whereabouts};
+
+/// The word after `CLIENT RELAY` that introduces a session.
+pub const SESSION: &str = "session";
+/// The word that asks for a trunk.
+pub const TRUNK: &str = "trunk";
+/// The word that asks for a server's [`Whereabouts`].
+pub const WHERE: &str = "where";

@@ -1,0 +1,203 @@
+//! The link over which a guest asks one machine for its [`Whereabouts`].
+
+use super::WHERE;
+use super::whereabouts::{NO_PROXY, Whereabouts};
+use crate::api::{Action, Event, HostPort, LinkId, Settings};
+use crate::greeting::{ANSWER_BYTES_MAX, line_of, log_in, shown};
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use resp::Value;
+
+/// A link that owes an answer for this long is replaced, since TCP would wait ever longer between its attempts.
+const DEAD_MS: i64 = 3000;
+/// The pause after a refusal, which each server writes to its `ACL LOG`.
+const REFUSED_MS: i64 = 1000;
+
+/// What a machine has last said.
+#[derive(Debug)]
+pub enum Word {
+    /// It has not been asked for a while.
+    Nothing,
+    Answer(Whereabouts),
+    /// It could not be asked.
+    Failure(String),
+    /// It will refuse the guest until an operator acts.
+    Refusal(String),
+}
+
+#[derive(Debug)]
+struct Link {
+    is_connected: bool,
+    /// The reply to `AUTH` is still to come.
+    logs_in: bool,
+    is_asking: bool,
+    input: Vec<u8>,
+    output: Vec<u8>,
+}
+
+#[derive(Debug)]
+pub struct Watch {
+    id: LinkId,
+    address: HostPort,
+    link: Option<Link>,
+    asked_ms: Option<i64>,
+    heard_ms: i64,
+    word: Word,
+}
+
+impl Watch {
+    pub fn new(now_ms: i64, index: usize, address: HostPort) -> Self {
+        Self { id: LinkId::Watch(index), address, link: None, asked_ms: None, heard_ms: now_ms, word: Word::Nothing }
+    }
+
+    pub fn address(&self) -> &HostPort {
+        &self.address
+    }
+
+    pub fn word(&self) -> &Word {
+        &self.word
+    }
+
+    /// When the machine last answered.
+    pub fn heard_ms(&self) -> i64 {
+        self.heard_ms
+    }
+
+    /// When the question left that is still unanswered.
+    pub fn asking_since_ms(&self) -> Option<i64> {
+        if self.link.as_ref()?.is_asking { self.asked_ms } else { None }
+    }
+
+    /// The guest has stalled, so the machine's answer may be waiting unread.
+    pub fn excuse(&mut self, now_ms: i64) {
+        self.heard_ms = now_ms;
+        if self.asking_since_ms().is_some() {
+            self.asked_ms = Some(now_ms);
+        }
+    }
+
+    /// Asks if the last question is `period_ms` old. Returns when the next call is due.
+    pub fn ask(&mut self, now_ms: i64, period_ms: i64, settings: &Settings, actions: &mut VecDeque<Action>) -> i64 {
+        let pause_ms = match self.word {
+            _ if self.asking_since_ms().is_some() => DEAD_MS,
+            Word::Refusal(_) => REFUSED_MS,
+            Word::Nothing | Word::Answer(_) | Word::Failure(_) => period_ms,
+        };
+        if let Some(due_ms) = self.asked_ms.map(|asked_ms| asked_ms + pause_ms).filter(|due_ms| now_ms < *due_ms) {
+            return due_ms;
+        }
+
+        if self.asking_since_ms().is_some() {
+            self.end(Word::Failure("it does not answer".into()), actions);
+        }
+        if self.link.is_none() {
+            // The link does not begin with `PING`, which would wait for a long script.
+            let mut output = Vec::new();
+            let logs_in = log_in(settings, &mut output);
+            self.link = Some(Link { is_connected: false, logs_in, is_asking: false, input: Vec::new(), output });
+            actions.push_back(Action::Connect(self.id, self.address.clone()));
+        }
+
+        let link = self.link.as_mut().expect("it was just opened");
+        resp::encode_command(&mut link.output, ["CLIENT", "RELAY", WHERE, "1"].into_iter().map(str::as_bytes));
+        link.is_asking = true;
+        self.asked_ms = Some(now_ms);
+        actions.push_back(Action::Poll(self.id));
+        now_ms + period_ms
+    }
+
+    /// Closes the link, if there is one.
+    pub fn end(&mut self, word: Word, actions: &mut VecDeque<Action>) {
+        self.word = word;
+        if self.link.take().is_some() {
+            actions.push_back(Action::Disconnect(self.id));
+        }
+    }
+
+    pub fn has_output(&self) -> bool {
+        self.link.as_ref().is_some_and(|link| link.is_connected && !link.output.is_empty())
+    }
+
+    pub fn take_output(&mut self, out: &mut Vec<u8>) {
+        if let Some(link) = &mut self.link {
+            out.append(&mut link.output);
+        }
+    }
+
+    /// Handles an event of the link. Returns whether a new answer has come.
+    pub fn handle(&mut self, now_ms: i64, event: Event, settings: &Settings, actions: &mut VecDeque<Action>) -> bool {
+        let Some(link) = &mut self.link else { return false };
+        let word = match event {
+            Event::Connected => {
+                link.is_connected = true;
+                None
+            }
+            Event::FromPrimary(bytes) => link.receive(bytes, settings),
+            Event::NoRoom => Some(Word::Failure("the proxy has reached maxclients".into())),
+            Event::LinkLost(why) | Event::TrunkLost(why) => Some(Word::Failure(base::text::as_line(why).into())),
+            Event::FromClient(_) | Event::ClientEnded | Event::ClientGone => unreachable!("this link has no client"),
+        };
+
+        match word {
+            Some(word @ Word::Answer(_)) => {
+                self.word = word;
+                self.heard_ms = now_ms;
+                return true;
+            }
+            Some(word @ (Word::Nothing | Word::Failure(_) | Word::Refusal(_))) => self.end(word, actions),
+            None => {}
+        }
+        false
+    }
+}
+
+impl Link {
+    fn receive(&mut self, bytes: &[u8], settings: &Settings) -> Option<Word> {
+        self.input.extend_from_slice(bytes);
+        loop {
+            let (reply, len) = match resp::parse_value(&self.input) {
+                Ok(Some(whole)) => whole,
+                Ok(None) if self.input.len() <= ANSWER_BYTES_MAX => return None,
+                Ok(None) | Err(_) => return Some(Word::Failure("its answer is not RESP".into())),
+            };
+            self.input.drain(..len);
+
+            let is_login = core::mem::take(&mut self.logs_in);
+            if let Value::Error(error) = &reply {
+                return Some(refusal(error, settings));
+            }
+            if !is_login {
+                self.is_asking = false;
+                self.input.clear();
+                return Some(answer(&reply, settings));
+            }
+        }
+    }
+}
+
+fn answer(reply: &Value, settings: &Settings) -> Word {
+    match Whereabouts::parse(reply) {
+        Some(found) if settings.group_name.as_ref().is_some_and(|name| *name != found.group_name) => {
+            Word::Refusal(format!("it belongs to another group, whose name is '{}'", found.group_name))
+        }
+        Some(found) => Word::Answer(found),
+        None => Word::Failure(format!("CLIENT RELAY gets {}", shown(line_of(reply)))),
+    }
+}
+
+fn refusal(error: &[u8], settings: &Settings) -> Word {
+    let user = base::text::as_word(&settings.user);
+    if error.starts_with(b"WRONGPASS") || error.starts_with(b"NOAUTH") {
+        Word::Refusal(format!("it refuses the password of the user {user}"))
+    } else if error.starts_with(b"NOPERM") {
+        Word::Refusal(format!("the user {user} may not run CLIENT RELAY"))
+    } else if error.starts_with(b"ERR unknown subcommand") {
+        Word::Refusal("it runs a release without support for proxies, so upgrade the group first".into())
+    } else if error.starts_with(NO_PROXY.as_bytes()) {
+        Word::Refusal("its group has shards, which a proxy cannot serve: use a cluster client".into())
+    } else {
+        Word::Failure(format!("it answers {}", shown(error)))
+    }
+}

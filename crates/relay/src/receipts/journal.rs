@@ -1,0 +1,186 @@
+//! Rules 2 to 5: what a primary notes of one link's requests, and the receipts that it makes of that.
+
+use super::format::{Piece, Receipt};
+use super::tag::Owner;
+use alloc::vec::Vec;
+use resp::Out;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+
+/// The longest reply that is copied, and the most that a receipt carries of earlier replies.
+const COPY_BYTES_MAX: u64 = 64 << 10;
+/// Beyond this many bytes of a receipt, a read leaves only the hash of its reply.
+const READ_COPY_BYTES_MAX: u64 = 1 << 10;
+/// Such a reply is copied in any case, since its hash would save little.
+const SHORT_BYTES: u64 = 32;
+/// A longer send may still be on its way when a later write has reached the replicas.
+const SLOW_SEND_BYTES: u64 = 4 << 10;
+/// An empty journal keeps at most this capacity.
+const SPARE_BYTES: usize = 4 << 10;
+
+/// What becomes of a request whose link is lost before its reply (rule 7).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RequestKind {
+    /// Its reply follows from the data, so another server can make it again.
+    Read,
+    /// It may wait for a key or for replicas, and may write.
+    Blocking,
+    /// Whatever it changes is in the stream.
+    Data,
+    /// It may change the session or the server, or show more than data. It closes the session.
+    Other,
+}
+
+/// What a request has written.
+#[derive(Clone, Copy, Debug)]
+pub struct Written {
+    /// The length of its effects in the stream.
+    pub effect_bytes: u64,
+    /// The session could move now.
+    pub is_at_rest: bool,
+}
+
+/// A request that has begun, and whose reply is not noted.
+#[derive(Clone, Copy, Debug)]
+struct Open {
+    end: u64,
+    kind: RequestKind,
+}
+
+/// Positions count the link's bytes of requests, or of replies.
+#[derive(Debug)]
+pub struct Journal {
+    owner: Owner,
+    /// The ends of the last request that has a reply, and of that reply.
+    answered: u64,
+    replied: u64,
+    open: Option<Open>,
+    /// The replies from `first` to `replied`, as pieces of the next receipt.
+    pieces: Vec<u8>,
+    first: u64,
+}
+
+impl Journal {
+    pub fn new(owner: Owner) -> Self {
+        Self { owner, answered: 0, replied: 0, open: None, pieces: Vec::new(), first: 0 }
+    }
+
+    pub fn set_owner(&mut self, owner: Owner) {
+        self.owner = owner;
+    }
+
+    /// The request that ends at `end` begins, or is tried again. `out` ends at the position `replied`.
+    #[inline]
+    pub fn begin(&mut self, out: &Out, replied: u64, end: u64, kind: RequestKind) {
+        // The request before it has waited, and has got its reply without running again.
+        if self.open.is_some_and(|open| open.end != end) {
+            self.end(out, replied);
+        }
+        self.open = Some(Open { end, kind });
+    }
+
+    /// The position of the open request, if nothing has been written to the link since that began.
+    pub fn start_of_unanswered(&self, replied: u64) -> Option<u64> {
+        (self.open.is_some() && replied == self.replied).then_some(self.answered)
+    }
+
+    /// Keeps the open request's output out of all receipts.
+    pub fn hide(&mut self) {
+        if let Some(open) = &mut self.open {
+            open.kind = RequestKind::Other;
+        }
+    }
+
+    /// The open request, if any, has its reply and needs no receipt.
+    #[inline]
+    pub fn end(&mut self, out: &Out, replied: u64) {
+        let Some(open) = self.open.take() else { return };
+        self.note_reply(open, out, replied);
+
+        if self.pieces.len() as u64 > COPY_BYTES_MAX {
+            self.forget_all();
+        }
+    }
+
+    /// The open request has its reply, and has changed data. Appends its receipt to `stream`.
+    #[inline]
+    pub fn end_write(&mut self, out: &Out, replied: u64, written: Written, stream: &mut Vec<u8>) {
+        let Some(open) = self.open.take() else { return };
+        self.note_reply(open, out, replied);
+
+        let receipt = Receipt {
+            name: self.owner.name,
+            is_at_rest: written.is_at_rest && open.kind != RequestKind::Other,
+            effect_bytes: written.effect_bytes,
+            executed: open.end,
+            replied,
+            pieces: &self.pieces,
+        };
+        receipt.encode(stream);
+        self.forget_all();
+    }
+
+    #[inline]
+    fn note_reply(&mut self, open: Open, out: &Out, replied: u64) {
+        let request = core::mem::replace(&mut self.answered, open.end);
+        let start = core::mem::replace(&mut self.replied, replied);
+        let len = replied.wrapping_sub(start);
+        if len > out.len() as u64 {
+            // Some of the reply has left already.
+            return self.forget_all();
+        }
+
+        let is_cheap = len <= SHORT_BYTES || self.pieces.len() as u64 + len <= READ_COPY_BYTES_MAX;
+        match open.kind {
+            RequestKind::Read if !is_cheap => {
+                let hash = hash_of_last(out, len as usize, self.owner);
+                Piece::push_hash(&mut self.pieces, len, request, hash);
+            }
+            RequestKind::Read | RequestKind::Blocking | RequestKind::Data if len <= COPY_BYTES_MAX => {
+                Piece::begin_copy(&mut self.pieces, len);
+                out.read_last(len as usize, |bytes| self.pieces.extend_from_slice(bytes));
+            }
+            RequestKind::Read | RequestKind::Blocking | RequestKind::Data | RequestKind::Other => self.forget_all(),
+        }
+    }
+
+    /// The replies from `start` to `end` leave, so a later receipt need not have them.
+    #[inline]
+    pub fn note_sent(&mut self, start: u64, end: u64) {
+        let delivered = if end - start > SLOW_SEND_BYTES { start } else { end };
+        if delivered >= self.replied {
+            return self.forget_all();
+        }
+
+        let mut kept = &self.pieces[..];
+        loop {
+            let mut rest = kept;
+            match Piece::take(&mut rest) {
+                Some(piece) if self.first + piece.reply_len() <= delivered => self.first += piece.reply_len(),
+                Some(_) | None => break,
+            }
+            kept = rest;
+        }
+        let forgotten = self.pieces.len() - kept.len();
+        self.pieces.drain(..forgotten);
+    }
+
+    #[inline]
+    fn forget_all(&mut self) {
+        self.first = self.replied;
+        self.pieces.clear();
+        if self.pieces.capacity() > SPARE_BYTES {
+            self.pieces = Vec::new();
+        }
+    }
+}
+
+/// The hash of the last `len` bytes of an output.
+pub fn hash_of_last(out: &Out, len: usize, owner: Owner) -> u64 {
+    if out.shared_len() == 0 {
+        return xxh3_64_with_seed(&out.buf[out.buf.len() - len..], owner.seed);
+    }
+
+    let mut hasher = Xxh3::with_seed(owner.seed);
+    out.read_last(len, |bytes| hasher.update(bytes));
+    hasher.digest()
+}

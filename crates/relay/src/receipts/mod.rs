@@ -1,0 +1,25 @@
+//! Each write once: a session continues although its primary is lost with unanswered writes.
+//!
+//! ```text
+//!   old primary   a request changes data ─► Journal ─► a receipt with the reply, in the stream before the effects
+//!   relay         the link is lost ─► Doubt: what it has received, and what it has forwarded
+//!   next primary  Index finds the receipts in its backlog ─► Resolution: the missing replies, and where to continue
+//! ```
+//! No server keeps a table of sessions. A request without a receipt has changed nothing, and runs again. Whatever cannot
+//! be proven closes the session. `docs/developers/relay-protocol.md` has the rules, which comments cite by number.
+
+mod doubt;
+mod format;
+mod index;
+mod journal;
+mod tag;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use doubt::Survey;
+pub use doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
+pub use format::is_receipt;
+pub use index::{Backlog, Index, Inquiry};
+pub(crate) use journal::Journal;
+pub use journal::{RequestKind, Written};
+pub use tag::{Grant, Owner, Tag};

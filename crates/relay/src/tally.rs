@@ -1,0 +1,51 @@
+//! What a relay counts, and what it tells the operator of its failures.
+
+use crate::api::{Counts, HostPort};
+use crate::closure::Closure;
+use alloc::format;
+use alloc::string::String;
+
+/// The least time between two warnings.
+const WARN_MS: i64 = 10_000;
+
+#[derive(Debug, Default)]
+pub struct Tally {
+    pub counts: Counts,
+    /// Why the last link has failed, unless one has worked since.
+    failure: Option<String>,
+    warned_ms: Option<i64>,
+}
+
+impl Tally {
+    pub fn count_closure(&mut self, closure: Closure) {
+        self.counts.closed[closure as usize] += 1;
+    }
+
+    pub fn note_failure(&mut self, target: &HostPort, why: &str) {
+        self.failure = Some(format!("{}: {}", named(target), base::text::as_line(why)));
+    }
+
+    pub fn note_success(&mut self) {
+        self.failure = None;
+    }
+
+    /// Why a session that has tried to reach a primary has no link. `opening` is the server that it is waiting for.
+    pub fn failure(&self, opening: Option<&HostPort>) -> String {
+        let silence = || opening.map(|target| format!("{}: it does not answer", named(target)));
+        self.failure.clone().or_else(silence).unwrap_or_default()
+    }
+
+    /// Whether it is time for another warning. If so, that counts as given.
+    pub fn take_warning(&mut self, now_ms: i64) -> bool {
+        let is_due = self.warned_ms.is_none_or(|then_ms| now_ms - then_ms >= WARN_MS);
+        if is_due {
+            self.warned_ms = Some(now_ms);
+        }
+        is_due
+    }
+}
+
+/// A server as the log names it.
+pub fn named((host, port): &HostPort) -> String {
+    format!("{}:{port}", base::text::as_word(host))
+}

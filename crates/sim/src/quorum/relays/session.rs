@@ -1,0 +1,174 @@
+//! The session of one link on a primary: its requests that wait, and its replies that the commit gate holds.
+
+use super::calls::{Reply, Request, kind_of, number_in};
+use super::{Surroundings, TRANSACTION_IS_LOST};
+use crate::Time;
+use crate::quorum::store::{Parser, Value};
+use relay::{Framer, Grant, Progress, SessionToken, Tag, Written};
+use resp::Out;
+use std::collections::VecDeque;
+
+/// A blocked `POP` is served in one of this many rounds.
+const SERVED_ONE_IN: u64 = 8;
+
+#[derive(Debug)]
+pub struct Session {
+    pub framer: Framer,
+    /// The client's address. A guest names none.
+    pub address: Option<String>,
+    pub token: SessionToken,
+    pub tag: Option<Tag>,
+    pub began_at: Time,
+    /// It waits in `BRPOP`, which is no call.
+    pub is_blocked: bool,
+    /// Both servers were in a commit quorum when the link began, so the promise of the contact covers it.
+    pub is_covered: bool,
+    /// The bytes of the connection that have run.
+    pub executed: u64,
+    /// The calls that have not begun, each with its end among those bytes.
+    waiting: VecDeque<(Vec<u8>, u64)>,
+    /// The `POP` in which it is blocked, and the time of the last round that has not served it.
+    pop: Option<(Vec<u8>, Time)>,
+    is_in_transaction: bool,
+    /// The call that runs.
+    call: u32,
+    /// The unsent replies, and the length of each.
+    out: Out,
+    lengths: VecDeque<usize>,
+}
+
+impl Session {
+    pub fn new(mut framer: Framer, token: SessionToken, grant: Option<Grant>, began_at: Time, executed: u64) -> Self {
+        if let Some(Grant { tag, settled: Some(_) }) = grant {
+            framer.keep_receipts(tag.owner(b""));
+        }
+
+        Self {
+            framer,
+            address: None,
+            token,
+            tag: grant.map(|grant| grant.tag),
+            began_at,
+            is_blocked: false,
+            is_covered: false,
+            executed,
+            waiting: VecDeque::new(),
+            pop: None,
+            is_in_transaction: false,
+            call: 0,
+            out: Out::default(),
+            lengths: VecDeque::new(),
+        }
+    }
+
+    pub fn push_request(&mut self, request: &[u8], end: u64) {
+        self.waiting.push_back((request.into(), end));
+    }
+
+    pub fn has_unsent_replies(&self) -> bool {
+        !self.lengths.is_empty()
+    }
+
+    /// Begins the next request that can run now.
+    pub fn next_request(&mut self, around: &mut Surroundings) -> Option<Request> {
+        let now = around.wire.now;
+        let mut parser = Parser::default();
+        let request = match &mut self.pop {
+            Some((_, tried_at)) => {
+                if std::mem::replace(tried_at, now) == now || around.wire.rng.below(SERVED_ONE_IN) > 0 {
+                    return None;
+                }
+                self.pop.take()?.0
+            }
+            None => {
+                let (request, end) = self.waiting.pop_front()?;
+                let args = parser.first(&request).expect("the request is whole");
+                self.executed = end;
+                self.framer.begin_request(&self.out, end, kind_of(&args));
+                if &args[0] == b"POP" {
+                    self.pop = Some((request, now));
+                    return None;
+                }
+                request
+            }
+        };
+
+        let args = parser.first(&request).expect("the request is whole");
+        let was_in_transaction = std::mem::replace(&mut self.is_in_transaction, &args[0] == b"BEGIN");
+        if self.is_in_transaction {
+            self.reply(Out::ok);
+            self.framer.end_request(&self.out);
+            return Some(Request::Begin);
+        }
+        if &args[0] == b"COMMIT" && !was_in_transaction {
+            around.find(TRANSACTION_IS_LOST);
+        }
+
+        self.call = number_in(&args[1]).expect("it is a number");
+        Some(Request::Call {
+            number: around.try_call(self.call),
+            padding: number_in(&args[2]).expect("it is a number"),
+        })
+    }
+
+    /// This try of the running call has its answer, and has changed nothing.
+    pub fn answer(&mut self, around: &Surroundings, run: u32, answer: Option<Value>) {
+        let reply = Reply { call: self.call, run: around.command_of(run).is_write().then_some(run), answer };
+        self.reply(|out| reply.encode(out));
+        self.framer.end_request(&self.out);
+    }
+
+    /// The same for a try that has changed the data. Returns its receipt.
+    pub fn answer_write(
+        &mut self,
+        around: &mut Surroundings,
+        (run, answer): (u32, Value),
+        effect_bytes: usize,
+    ) -> Vec<u8> {
+        around.note_write(self.call, run);
+        let reply = Reply { call: self.call, run: Some(run), answer: Some(answer) };
+        self.reply(|out| reply.encode(out));
+
+        let mut receipt = Vec::new();
+        self.framer.end_write(&self.out, Written { effect_bytes: effect_bytes as u64, is_at_rest: true }, &mut receipt);
+        receipt
+    }
+
+    fn reply(&mut self, write: impl FnOnce(&mut Out)) {
+        let start = self.out.len();
+        write(&mut self.out);
+        self.lengths.push_back(self.out.len() - start);
+
+        let progress = Progress { executed: self.executed, written: 0, is_at_rest: !self.is_in_transaction };
+        self.framer.note_waiting(self.out.len(), progress);
+    }
+
+    /// Frames the first `count` replies.
+    pub fn release(&mut self, count: usize) -> Vec<u8> {
+        let len = self.lengths.drain(..count).sum();
+        let (mut frames, mut inserts) = self.out.take_front(Some(len), Vec::new());
+        let progress = self.framer.release(len).expect("each reply has a checkpoint");
+
+        self.framer.frame((&mut frames, &mut inserts), &[], 0, progress.is_at_rest);
+        frames
+    }
+
+    /// Settles an offset, and returns the frame that says so if that can leave now.
+    pub fn settle(&mut self, offset: u64) -> Vec<u8> {
+        let mut frame = Vec::new();
+        self.framer.settle(&self.out, offset);
+        self.framer.take_settled(&mut frame);
+        frame
+    }
+
+    /// The report for its relay. `None` if the session cannot move, since this world's states have no transaction.
+    pub fn finish(mut self) -> Option<Vec<u8>> {
+        let blocked = self.is_blocked.then(|| super::request(&["BRPOP"]));
+        let replay = blocked.or(self.pop.map(|(request, _)| request)).unwrap_or_default();
+
+        let mut out = Out::default();
+        self.framer.note_executed(self.executed);
+        self.framer.finish(&mut out, &self.token, false, &replay);
+        (!self.is_in_transaction).then_some(out.buf)
+    }
+}
