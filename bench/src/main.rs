@@ -202,6 +202,8 @@ enum Run {
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::failover::Kind>,
     },
+    /// The doubled writes, errors and lost writes of clients that resend, when the primary is killed
+    Crash(Common),
     /// What a commit quorum costs beside asynchronous replication and WAIT, and how long its failovers take
     Quorum {
         #[command(flatten)]
@@ -276,7 +278,7 @@ const DOWN_AFTER_MS: u32 = 30_000;
 const ROUND_LIMIT: Duration = Duration::from_secs(600);
 /// The measurements of `all`.
 const ALL: &str = "throughput floor threads cache latency messaging replicas memory families snapshot fullsync stalls \
-                   durability scrapes connections failover quorum cluster relay watching tls big-reads big-writes production shards";
+                   durability scrapes connections failover crash quorum cluster relay watching tls big-reads big-writes production shards";
 
 #[derive(Debug, Args)]
 struct Common {
@@ -376,6 +378,7 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Users(common) => runs::users::run(&plan(common)?).map(no_figures),
         Run::Connections(common) => runs::connections::run(&plan(common)?).map(no_figures),
         Run::Failover { common, only } => runs::failover::run(&plan(common)?, &only),
+        Run::Crash(common) => runs::crash::run(&plan(common)?),
         Run::Quorum { common, only } => runs::quorum::run(&plan(common)?, &only),
         Run::Cluster { common, only } => runs::cluster::run(&plan(common)?, &only),
         Run::Reads { common, only } => runs::reads::run(&plan(common)?, &only).map(no_figures),

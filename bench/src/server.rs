@@ -249,6 +249,18 @@ pub fn first_thread_cpu(id: u32) -> Result<f64> {
     Ok(text.split_whitespace().next().context("/proc/PID/schedstat")?.parse::<f64>()? / 1e9)
 }
 
+/// CPU time of a process's present threads in seconds. It is more exact than [`cpu`].
+pub fn all_threads_cpu(id: u32) -> Result<f64> {
+    let mut nanoseconds = 0.0;
+    for thread in fs::read_dir(format!("/proc/{id}/task"))? {
+        // A thread may end at any moment.
+        if let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) {
+            nanoseconds += text.split_whitespace().next().context("/proc/PID/schedstat")?.parse::<f64>()?;
+        }
+    }
+    Ok(nanoseconds / 1e9)
+}
+
 /// Resident memory of a process in bytes.
 pub fn rss(id: u32) -> Result<u64> {
     let text = fs::read_to_string(format!("/proc/{id}/statm"))?;

@@ -86,6 +86,13 @@ impl Folders {
         self.log_in(resp::connect(port)?, "app", &self.password)
     }
 
+    /// The same without TLS, as to a proxy.
+    pub fn plain_client(&self, port: u16) -> Result<Control> {
+        let mut client = Control::connect(port)?;
+        client.ask_args(&["AUTH", "app", &self.password])?;
+        Ok(client)
+    }
+
     /// Connects as any user of the admin folder. No answer may take longer than `patience`.
     pub fn client_as(&self, user: &str, port: u16, patience: Duration) -> Result<Client> {
         let password = std::fs::read_to_string(self.file(&format!("admin/{user}.password")))?;
@@ -161,6 +168,16 @@ pub fn start_ours(product: &Product, folders: &Folders, options: &[&str]) -> Res
     })
 }
 
+/// Starts `rekindle proxy`, and returns it with its port.
+pub fn start_proxy(product: &Product, folders: &Folders) -> Result<(Helper, u16)> {
+    let port = free_ports(1)?;
+    let words = ["proxy", &folders.file("app"), "--port", &port.to_string(), "--admin-port", "0"];
+    let proxy = Helper::start(&product.path, &words)?;
+
+    await_port(port)?;
+    Ok((proxy, port))
+}
+
 /// What one process of the load reports.
 #[derive(Debug, PartialEq)]
 pub struct Report {
@@ -178,20 +195,38 @@ fn parse_report(output: &str) -> Option<Report> {
 
 /// Runs one process of the load for each port, all at once. Each sends so many requests.
 pub fn load(plan: &Plan, folders: &Folders, ports: &[u16], case: Case, requests: u64) -> Result<Vec<Report>> {
-    let (authority, mut processes) = (folders.file("admin/ca.crt"), Vec::new());
-    let Case { command, clients, pipeline } = case;
+    let tls = ["--tls", "--cacert", &folders.file("admin/ca.crt")];
+    let mut processes = Vec::new();
     for port in ports {
-        let numbers = format!("-p {port} -t {command} -c {clients} -P {pipeline} -n {requests} -d 64 -r 100000");
-        let mut words =
-            vec!["benchmark", "--csv", "--tls", "--cacert", &authority, "--user", "app", "-a", &folders.password];
-        words.extend(numbers.split(' '));
-        processes.push(Helper::start(&plan.products[0].path, &words)?);
+        processes.push(start_load(plan, folders, (*port, &tls), case, requests)?);
     }
-    let report = |process: Helper| {
-        let output = process.output(LIMIT)?;
-        parse_report(&output).with_context(|| format!("the load has failed: {output}"))
-    };
-    processes.into_iter().map(report).collect()
+    processes.into_iter().map(report_of).collect()
+}
+
+/// Runs one process of the load without TLS.
+pub fn plain_load(plan: &Plan, folders: &Folders, port: u16, case: Case, requests: u64) -> Result<Report> {
+    report_of(start_load(plan, folders, (port, &[]), case, requests)?)
+}
+
+fn start_load(
+    plan: &Plan,
+    folders: &Folders,
+    (port, tls): (u16, &[&str]),
+    case: Case,
+    requests: u64,
+) -> Result<Helper> {
+    let Case { command, clients, pipeline } = case;
+    let numbers = format!("-p {port} -t {command} -c {clients} -P {pipeline} -n {requests} -d 64 -r 100000");
+
+    let mut words = vec!["benchmark", "--csv", "--user", "app", "-a", &folders.password];
+    words.extend(tls);
+    words.extend(numbers.split(' '));
+    Helper::start(&plan.products[0].path, &words)
+}
+
+fn report_of(process: Helper) -> Result<Report> {
+    let output = process.output(LIMIT)?;
+    parse_report(&output).with_context(|| format!("the load has failed: {output}"))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ pub mod cache;
 pub mod cluster;
 pub mod compression;
 pub mod connections;
+pub mod crash;
 pub mod durability;
 pub mod everyday;
 pub mod failover;

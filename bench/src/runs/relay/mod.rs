@@ -3,6 +3,8 @@
 mod cost;
 mod crowd;
 mod outage;
+mod proxy;
+mod receipts;
 
 use super::Plan;
 use crate::server::{Product, Server};
@@ -22,6 +24,10 @@ pub enum Row {
     Crowd,
     /// CPU of 48 writers and latency of one relayed client, in the group of `rekindle init`
     Writers,
+    /// `rekindle proxy` beside HAProxy in front of that group: latency, CPU, and the cost of idle clients
+    Proxy,
+    /// The bytes that receipts add to the stream and to the archive
+    Receipts,
 }
 
 /// Measures these rows, or all, and prints them.
@@ -34,6 +40,8 @@ pub fn run(plan: &Plan, only: &[Row]) -> Result<()> {
             Row::Kill => outage::kill(plan),
             Row::Crowd => crowd::hold(plan),
             Row::Writers => crowd::write(plan),
+            Row::Proxy => proxy::measure(plan),
+            Row::Receipts => receipts::measure(plan),
         };
         measured.with_context(|| format!("{row:?}"))?;
     }
