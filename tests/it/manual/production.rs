@@ -45,7 +45,7 @@ fn a_group_is_set_up_and_operated_as_documented() {
         page = page.replace(&format!("shop/db{n}"), &format!("shop/127.0.0.{n}-{port}"));
         page = page.replace(&format!("db{n}"), &format!("127.0.0.{n}:{port}"));
     }
-    let page = page.replace("db.example.com", "localhost").replace("/var/lib/rekindle-archive/shop", "backups");
+    let page = page.replace("/var/lib/rekindle-archive/shop", "backups");
     let page = page.replace("old-redis:6379", "127.0.0.1:OLD_PORT").replace("OLD_PORT", &old_port.to_string());
     replay(&Shell::start(), &format!("{MACHINES}{page}"));
 }
