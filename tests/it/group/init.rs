@@ -82,9 +82,10 @@ fn each_folder_has_only_the_secrets_that_its_machine_needs() {
         }
         names
     };
-    for secret in ["ca.key", "admin.password", "app.password", "monitor.password"].map(|name| format!("admin/{name}")) {
+    for secret in ["ca.key", "admin.password", "monitor.password"].map(|name| format!("admin/{name}")) {
         assert_eq!(holders(&secret), [&secret]);
     }
+    assert_eq!(holders("admin/app.password"), ["admin/app.password", "app/app.password", "app/url"]);
     assert_eq!(holders("admin/archiver.password"), ["admin/archiver.password", "archiver/archiver.password"]);
     assert_eq!(holders("db1.group.test/server.key"), ["db1.group.test/server.key"]);
     assert_eq!((holders("admin/server.password").len(), holders("admin/admin.token").len()), (4, 4));
@@ -150,6 +151,7 @@ fn bad_input_is_named_and_nothing_is_written() {
         ("shop localhost 127.0.0.1 127.0.0.2", "localhost and 127.0.0.1 are on one host"),
         ("shop db1 db2 127.0.0.1", "db1 could not reach 127.0.0.1"),
         ("shop db1 db2 admin", "the machine admin would share its directory"),
+        ("shop db1 db2 app", "the machine app would share its directory"),
         ("shop db1 db2:7000 db2-7000", "would share the directory db2-7000"),
         ("../shop db1 db2 db3", "'../shop' cannot be the group's name"),
         (".. db1 db2 db3", "'..' cannot be the group's name"),

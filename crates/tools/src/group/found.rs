@@ -20,7 +20,7 @@ use super::shard_error::ShardError;
 use super::words::{self, describe, name, names};
 use super::{bus, convert, spread, voters};
 use crate::init::folders::{self, APP_URL};
-use crate::init::updates;
+use crate::init::{app_folder, updates};
 use crate::set_up::{self, Passwords, SHARED_ROLES};
 use crate::wording::{count, list, progress, say, warn};
 use base::machine::Machine;
@@ -125,6 +125,15 @@ fn record(admin: &AdminFolder, id: &str, parts: &str) -> Result<(), Error> {
     updates::record_founding(admin, id)?;
     let url = admin.path().join(APP_URL);
     say(format_args!("Founded {} with {parts}. The application's URL is in {}.", admin.name(), url.display()));
+
+    if let Some(folder) = app_folder::find(admin) {
+        say(format_args!(
+            "To hide failovers from an application, run this beside it:\n     rekindle proxy {}",
+            folder.display()
+        ));
+        let own_url = folder.join(app_folder::URL);
+        say(format_args!("It then takes the URL from {}, instead of {}.", own_url.display(), url.display()));
+    }
     Ok(())
 }
 

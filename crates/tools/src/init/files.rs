@@ -40,6 +40,11 @@ impl Entry {
         folder.join(&self.name).symlink_metadata().is_ok()
     }
 
+    /// Whether the folder has this file, with these contents.
+    pub fn is_in(&self, folder: &Path) -> Result<bool, Error> {
+        Ok(read(&folder.join(&self.name))?.is_some_and(|bytes| bytes == self.bytes))
+    }
+
     /// Writes the file into a folder. A file that it replaces keeps its owner and permissions, since a server may be reading it.
     pub fn write_into(&self, folder: &Path) -> Result<(), Error> {
         let (path, temporary) = (folder.join(&self.name), unfinished(folder));

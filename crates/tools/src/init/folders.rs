@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   shop/HOST/       rekindle.conf  ca.crt server.crt server.key  server.password admin.sha256 admin.token
+//!   shop/app/        proxy.conf     ca.crt                        app.password url
 //!   shop/archiver/   group.conf     ca.crt                        archiver.password
 //!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url haproxy.cfg
 //!                                                                 prometheus.yml rekindle-rules.yml key-type
@@ -9,6 +10,7 @@
 //!
 //! No tool writes a machine's `local.conf`.
 
+use super::app_folder::{self, APP};
 use super::certificates;
 use super::files::{self, Entry, Folder};
 use super::issuer::Issuer;
@@ -137,6 +139,10 @@ pub(super) fn of_new_group(
         let (name, password) = (password_file(role), new_secret()?);
         admin.push(secret_file(&name, &password));
         archiver.extend((role == Role::Archiver).then(|| secret_file(&name, &password)));
+        if role == Role::App && !group.has_shards() {
+            let roots = kit.issuer.as_ref().map(Issuer::roots_file).transpose()?;
+            folders.push((APP.to_owned(), app_folder::files_of(group, &password, roots)));
+        }
     }
     if let Some(issuer) = &kit.issuer {
         admin.extend(issuer.signing_files()?);
@@ -205,13 +211,17 @@ pub(super) fn app_address(group: &GroupFile) -> Address {
     Address { host: balancer.host().to_owned(), port: if has_port { balancer.port() } else { first.app_port() } }
 }
 
-pub(super) fn write_app_url(admin: &AdminFolder, group: &GroupFile) -> Result<(), Error> {
-    let password = admin.login(Role::App)?.password;
+/// The URL with which the application logs in at this address.
+pub(super) fn app_url(has_tls: bool, password: &str, address: &Address) -> String {
     let escape =
         |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!("%{byte:02X}") };
-    let (password, scheme): (String, _) =
-        (password.bytes().map(escape).collect(), if group.has_tls { "rediss" } else { "redis" });
-    let url = format!("{scheme}://{}:{password}@{}", Role::App.user(), app_address(group).bracketed());
+    let password: String = password.bytes().map(escape).collect();
+    let scheme = if has_tls { "rediss" } else { "redis" };
+    format!("{scheme}://{}:{password}@{}", Role::App.user(), address.bracketed())
+}
+
+pub(super) fn write_app_url(admin: &AdminFolder, group: &GroupFile) -> Result<(), Error> {
+    let url = app_url(group.has_tls, &admin.login(Role::App)?.password, &app_address(group));
     secret_file(APP_URL, &url).write_into(admin.path())
 }
 

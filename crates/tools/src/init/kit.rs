@@ -6,7 +6,7 @@ use super::folders::{ServerFile, name_of, root_of, secret_file};
 use super::issuer::Issuer;
 use super::key_type::{KeyType, Keys};
 use super::shards::PREFERRED_PRIORITY;
-use super::{Error, machines};
+use super::{Error, app_folder, machines};
 use crate::set_up::hash;
 use base::machine::Machine;
 use base::machine::files::{ADMIN_HASH, ADMIN_TOKEN, AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
@@ -220,8 +220,13 @@ impl Kit {
     ) -> Result<Changes, Error> {
         let mut changes = Changes { root: self.root.clone(), ..Changes::default() };
         for (machine, place) in machines {
-            let entries = self.files_of(machine, place.as_ref(), days, refresh)?;
             let folder = self.root.join(name_of(machine));
+            // Applications would get the servers' secrets with their next copy.
+            if app_folder::is_at(&folder) {
+                return Err(Error::ReservedFolder(machine.clone()));
+            }
+
+            let entries = self.files_of(machine, place.as_ref(), days, refresh)?;
             let replaces_key = entries.iter().any(|entry| entry.name() == NEXT_KEY);
             if replaces_key {
                 changes.retyped.push(machine.clone());

@@ -11,6 +11,7 @@
 //! | `key_type.rs` | `--key-type` |
 //! | `kit.rs` | the files of one machine |
 //! | `folders.rs` | what each folder contains |
+//! | `app_folder.rs` | the folder of `rekindle proxy` |
 //! | `updates.rs` | how `rekindle group` updates the folders |
 //! | `balancer.rs` | the configuration of HAProxy |
 //! | `scrape_interval.rs` | the interval in the configuration of Prometheus |
@@ -18,6 +19,7 @@
 //! | `renew.rs` | `--renew` |
 //! | `error.rs` | the refusals |
 
+pub(crate) mod app_folder;
 mod balancer;
 mod certificates;
 mod chains;
@@ -36,6 +38,7 @@ pub(crate) mod zones;
 
 use crate::inquiry::{self, PATIENCE};
 use crate::wording::{count, list, say, warn};
+use app_folder::APP;
 use base::group_name::GroupName;
 use base::machine::Machine;
 use base::machine::files::AUTHORITY;
@@ -63,10 +66,11 @@ const SCRIPT_TIME_LIMIT_MS: u32 = 30_000;
 #[derive(clap::Parser, Debug)]
 #[command(name = "rekindle init", version)]
 #[command(after_help = "Example:
-  rekindle init shop db1 db2 db3                  writes shop/db1, shop/db2, shop/db3 and shop/admin
+  rekindle init shop db1 db2 db3                  writes shop/db1, shop/db2, shop/db3, shop/app and shop/admin
   rekindle server /etc/rekindle/rekindle.conf     on each machine, from its copied directory
   export REKINDLE_GROUP=$PWD/shop/admin
   rekindle group found
+  rekindle proxy shop/app                         beside each application, which connects to the URL in shop/app/url
 
 A machine uses three ports: its own (6379) for servers and operators, the next for applications, and the third for monitoring.
 To try it on one machine: rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3")]
@@ -114,7 +118,7 @@ pub struct Options {
     #[arg(long, value_name = "DIR", conflicts_with = "renew")]
     data_dir: Option<String>,
     /// Write new certificates for all machines of an existing group. Keys and passwords stay. It also adds the settings
-    /// that the haproxy.cfg and prometheus.yml of an earlier release lack.
+    /// that the haproxy.cfg and prometheus.yml of an earlier release lack, and brings the directory `app` up to date.
     #[arg(long)]
     renew: bool,
     /// With --renew, wait this many seconds for a silent server whose answer is needed. The default is 60. If a file then
@@ -188,6 +192,10 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         ..GroupFile::new(name, machines)
     };
     shards::check_together(&group)?;
+    // An existing group may have such a machine, so only a new one is refused.
+    if let Some(machine) = group.machines.iter().find(|machine| folders::name_of(machine) == APP) {
+        return Err(Error::ReservedFolder(machine.clone()));
+    }
     Ok((group, zones))
 }
 
@@ -275,6 +283,7 @@ fn checked_path(option: &'static str, path: &str, is_local: bool) -> Result<Stri
 
 fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     let mut names: Vec<String> = group.machines.iter().map(folders::name_of).collect();
+    names.extend((!group.has_shards()).then(|| APP.to_owned()));
     names.extend(group.archive.as_ref().map(|_| ARCHIVER.to_owned()));
     names.push(ADMIN.to_owned());
     let admin = root.join(ADMIN);
@@ -300,6 +309,11 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
             folder.display()
         );
     }
+    if !group.has_shards() {
+        let folder = root.join(APP);
+        let step = if group.archive.is_some() { 4 } else { 3 };
+        text += &format!("{step}. Connect through {}. {}\n", folder.display(), app_folder::how_to_connect(&folder));
+    }
     if group.address.is_some() {
         text += &format!("\n{}\n", how_to_balance(&admin, group));
     }
@@ -313,7 +327,8 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
     if group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
         text += &format!(
-            "\nWithout --address, the application's URL names only {}, and fails while that machine is down.",
+            "\nWithout --address, the URL in {} names only {}, and fails while that machine is down.",
+            admin.join(folders::APP_URL).display(),
             group.machines[0]
         );
     }
@@ -398,6 +413,7 @@ mod tests {
             ("shop a b c d", "EvenCount"),
             ("shop a b localhost", "Loopback"),
             ("shop a b archiver", "ReservedFolder"),
+            ("shop a b app", "ReservedFolder"),
             ("shop a b a:6381", "SamePort"),
             ("shop a b:7000 b-7000", "SameFolder"),
             ("shop a b c --zones x,y", "ZoneCount"),

@@ -6,7 +6,7 @@ use super::issuer::Issuer;
 use super::key_type::{KeyType, Keys};
 use super::kit::{Kit, Place, Refresh, Site};
 use super::shards::{self, USUAL_PRIORITY};
-use super::{Error, balancer, scrape_interval, updates};
+use super::{Error, app_folder, balancer, scrape_interval, updates};
 use crate::inquiry::{ANSWER_TIME, Inquiry};
 use crate::set_up::{self, Passwords};
 use crate::wording::{Notes, count, list, say, warn};
@@ -224,9 +224,10 @@ fn keep_former_address(admin: &AdminFolder, kit: &mut Kit) -> Option<Entry> {
     Some(Entry::public(FORMER_ADDRESSES, lines))
 }
 
-/// Gives the operator and the archiver a new `ca.crt`.
+/// Gives the operator, the archiver and the proxies a new `ca.crt`.
 fn pass_roots_on(admin: &AdminFolder, roots: &Entry) -> Result<(), Error> {
-    let holders = [folders::root_of(admin).join(ARCHIVER), admin.path().to_owned()];
+    let mut holders = Vec::from_iter(app_folder::find(admin));
+    holders.extend([folders::root_of(admin).join(ARCHIVER), admin.path().to_owned()]);
     holders.iter().filter(|folder| folder.exists()).try_for_each(|folder| roots.write_into(folder))
 }
 
@@ -284,7 +285,7 @@ fn certify(
         pass_roots_on(admin, &issuer.roots_file()?)?;
         say(format_args!(
             "The CA's certificate ends on {expiry}, so it was renewed too. \
-             By then, give the new {AUTHORITY} to the machines, the applications, the archiver and Prometheus."
+             By then, give the new {AUTHORITY} to the machines, the proxies, the applications, the archiver and Prometheus."
         ));
     }
     mention_former_addresses(admin, kit);
@@ -298,7 +299,7 @@ fn adopt(admin: &AdminFolder, issuer: &Issuer) -> Result<(), Error> {
 
     say(format_args!(
         "The root CA is new. Before you copy any {CERTIFICATE}, give {}, which has both roots, to the machines, \
-         the applications, the archiver, the load balancer and Prometheus. docs/reference/groups.md has the steps.",
+         the proxies, the applications, the archiver, the load balancer and Prometheus. docs/reference/groups.md has the steps.",
         admin.path().join(AUTHORITY).display()
     ));
     Ok(())
@@ -315,7 +316,8 @@ fn mention_former_addresses(admin: &AdminFolder, kit: &Kit) {
     }
 }
 
-/// Adds the settings that an earlier release has not written for HAProxy and Prometheus. Returns whether any was missing.
+/// Adds what an earlier release has not written for HAProxy, Prometheus and the proxy, and passes a new password on to the
+/// proxy. Returns whether a file has changed.
 fn supplement(admin: &AdminFolder) -> Result<bool, Error> {
     let mention = |file: &str, program: &str| {
         let path = admin.path().join(file);
@@ -331,7 +333,12 @@ fn supplement(admin: &AdminFolder) -> Result<bool, Error> {
     if has_changed_job {
         mention(folders::PROMETHEUS, "Prometheus");
     }
-    Ok(has_changed_balancer || has_changed_job)
+
+    let app_note = app_folder::supply(admin, admin.file())?;
+    if let Some(note) = &app_note {
+        say(note);
+    }
+    Ok(has_changed_balancer || has_changed_job || app_note.is_some())
 }
 
 /// Renews the certificates. An `issuer` replaces the group's CA, and a `key_type` the keys of other types.

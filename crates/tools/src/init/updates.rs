@@ -9,7 +9,7 @@ use super::folders::{
 };
 use super::kit::{Kit, Place, Refresh};
 use super::shards::PREFERRED_PRIORITY;
-use super::{DAYS, Error, balancer};
+use super::{DAYS, Error, app_folder, balancer};
 use crate::wording::list;
 use base::config_file::{Line, Text};
 use base::machine::Machine;
@@ -51,6 +51,7 @@ fn set_line(folder: &Path, name: &str, keyword: &str, value: &str) -> Result<(),
 pub fn record_founding(admin: &AdminFolder, id: &str) -> Result<(), Error> {
     let _lock = files::lock(admin.path());
     write_app_url(admin, admin.file())?;
+    app_folder::refresh(admin, admin.file())?;
     set_line(admin.path(), GROUP_FILE, "founded", id)
 }
 
@@ -169,6 +170,11 @@ fn update(
     let mut notes = Vec::new();
     if group.has_shards() != old.has_shards() {
         notes.extend(replace_balancer(admin, &group)?);
+        notes.extend(if group.has_shards() {
+            app_folder::withdraw(admin)?
+        } else {
+            app_folder::supply(admin, &group)?
+        });
         for machine in &group.removed {
             retire(admin, machine, ShardNumber::FIRST)?;
         }
@@ -222,6 +228,7 @@ fn record_servers(admin: &AdminFolder, group: &GroupFile, standbys: &[Machine]) 
     if group.shards.len() == old.shards.len() {
         copies.push(format!("each machine's {}", if group.has_shards() { ".conf files" } else { SERVER_FILE }));
     }
+    copies.extend(app_folder::record_machines(admin, group)?.map(|path| path.display().to_string()));
     copies.push(admin.path().join(PROMETHEUS).display().to_string());
     copies.extend(group.archive.as_ref().map(|_| root.join(ARCHIVER).join(GROUP_FILE).display().to_string()));
     let mut notes = vec![format!(
