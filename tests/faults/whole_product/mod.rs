@@ -10,6 +10,7 @@ mod balancer_names;
 mod faults;
 mod lost_relays;
 mod narrow_links;
+mod once;
 mod probes;
 mod site;
 

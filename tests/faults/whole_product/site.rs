@@ -195,9 +195,14 @@ impl Site {
         self.running.lock().unwrap().remove(&host);
     }
 
+    /// Cuts a machine off from all other hosts, until the network is healed.
+    pub fn isolate(&self, host: usize) {
+        self.net.cut(&[host], &(0..=OPERATOR).filter(|other| *other != host).collect::<Vec<_>>());
+    }
+
     /// A loss of power: the machine ends without a word to its peers, until the network is healed.
     pub fn lose(&self, host: usize) {
-        self.net.cut(&[host], &(0..=OPERATOR).filter(|other| *other != host).collect::<Vec<_>>());
+        self.isolate(host);
         self.switch_off(host);
     }
 
