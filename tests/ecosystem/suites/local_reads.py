@@ -31,6 +31,15 @@ def wait_for(port, section, part):
         time.sleep(0.1)
 
 
+def run_tests(names):
+    marks = "not onlycluster and not redismod and not multidb_integration and not ssl and not replica"
+    options = ["-q", "-rA", "--tb=short", "--timeout=60", "-p", "no:cacheprovider", "-m", marks]
+    options.append(f"--redis-url=redis://127.0.0.1:{ONE_ADDRESS}/0")
+    environment = {**os.environ, "PYTHONPATH": os.path.abspath("packages")}
+    (tests,) = [path for path in Path().glob("redis-*") if path.is_dir()]
+    subprocess.run([sys.executable, "-m", "pytest", *options, *(names or FILES)], cwd=tests, env=environment, check=False)
+
+
 def run_inside(program, reads, *names):
     """All processes that this starts end with the namespace."""
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
@@ -44,21 +53,16 @@ def run_inside(program, reads, *names):
             command = [program, "server", "--port", port, *common, *own]
             subprocess.Popen(command, cwd=Path(scratch, port), stdout=subprocess.DEVNULL)
         wait_for(REPLICA, "replication", "master_link_status:up")
-        marks = "not onlycluster and not redismod and not multidb_integration and not ssl and not replica"
-        options = ["-q", "-rA", "--tb=short", "--timeout=60", "-p", "no:cacheprovider", "-m", marks]
-        options.append(f"--redis-url=redis://127.0.0.1:{ONE_ADDRESS}/0")
-        environment = {**os.environ, "PYTHONPATH": os.path.abspath("packages")}
-        (tests,) = [path for path in Path().glob("redis-*") if path.is_dir()]
-        subprocess.run([sys.executable, "-m", "pytest", *options, *(names or FILES)], cwd=tests, env=environment, check=False)
+        run_tests(names)
         print(ask(REPLICA, "INFO", "clients"))
 
 
-def start(program, reads, names=()):
-    """Starts a run, and returns the function that waits for its log."""
+def start(program, way, names=(), script="local_reads.py"):
+    """Starts a run of a script's `--inside`, and returns the function that waits for its log."""
     namespaces = ["unshare", "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    log = Path(f"reads-{reads}{'-again' if names else ''}.log")
+    log = Path(f"{way}{'-again' if names else ''}.log")
     with log.open("w") as file:
-        process = subprocess.Popen([*namespaces, sys.executable, HERE / "local_reads.py", "--inside", program, reads, *names], stdout=file)
+        process = subprocess.Popen([*namespaces, sys.executable, HERE / script, "--inside", program, way, *names], stdout=file)
 
     def ended():
         assert process.wait() == 0, f"see {log.resolve()}"
@@ -90,7 +94,8 @@ def compare(folder, program):
         sys.exit(f"Not all of those differences are documented; see the logs in {folder}")
 
 
-if sys.argv[1] == "--inside":
-    run_inside(*sys.argv[2:])
-else:
-    compare(*sys.argv[1:])
+if __name__ == "__main__":
+    if sys.argv[1] == "--inside":
+        run_inside(*sys.argv[2:])
+    else:
+        compare(*sys.argv[1:])

@@ -1,6 +1,7 @@
 //! The cluster tests that redis-py and redis-rs publish with their packages. What passes with Redis has to pass with Rekindle.
 //!
-//! `compare.py` fetches and runs them, and `local_reads.py` runs others of redis-py's through `primary-port`. Each suite takes minutes.
+//! `compare.py` fetches and runs them. `local_reads.py` runs others of redis-py's through `primary-port`, and `through_proxy.py`
+//! through `rekindle proxy`. Each suite takes minutes.
 
 use super::JOBS;
 use crate::support::{have, program};
@@ -17,7 +18,11 @@ fn run(script: &str, arguments: &[&str], suite: &str) {
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("suite-{suite}"));
     let mut command = Command::new("timeout");
-    command.args(["3600", "python3", &format!("{JOBS}/suites/{script}")]).args(arguments).arg(folder).arg(program());
+    command
+        .args(["3600", "python3", "-B", &format!("{JOBS}/suites/{script}")])
+        .args(arguments)
+        .arg(folder)
+        .arg(program());
     assert!(command.status().unwrap().success());
 }
 
@@ -37,4 +42,10 @@ fn the_cluster_tests_of_redis_rs_pass() {
 #[ignore = "runs in .ci/nightly"]
 fn the_tests_of_redis_py_end_the_same_with_local_reads() {
     run("local_reads.py", &[], "local-reads");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_tests_of_redis_py_end_the_same_through_the_proxy() {
+    run("through_proxy.py", &[], "proxy");
 }
