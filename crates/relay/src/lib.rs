@@ -61,7 +61,9 @@ pub use links::{Destination, Failure, LinkAction, LinkEvent, Links, Network, Roo
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};
-pub use receipts::{Backlog, Doubt, Grant, Index, Inquiry, Owner, RequestKind, Resolution, Tag, Unproven, Written};
+pub use receipts::{
+    Backlog, Doubt, Grant, Index, Inquiry, Items, Owner, RequestKind, Resolution, Tag, Unproven, Written,
+};
 pub use receipts::{RESOLUTION_BYTES_MAX, is_receipt};
 pub use refusals::{OTHER_NAME, STRANGER};
 pub use relay::Relay;

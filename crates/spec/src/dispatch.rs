@@ -82,6 +82,11 @@ impl Flags {
     pub const SHOWS_CLUSTER: Self = Self(1 << 60);
     /// The command accepts Valkey's `REPLACE` beyond the arity that Redis declares.
     pub const TAKES_REPLACE: Self = Self(1 << 61);
+    /// The command only reads, and its reply is strings in no particular order. `HKEYS` and `HVALS` lack this flag, since
+    /// clients pair their replies.
+    pub const LISTS_MEMBERS: Self = Self(1 << 62);
+    /// The same for fields with their values.
+    pub const LISTS_FIELDS: Self = Self(1 << 63);
 
     /// These flags with `others` cleared.
     #[inline]

@@ -3,7 +3,7 @@
 use crate::clients::{Client, ClientFlags};
 use crate::table::Command;
 use acl::{UserId, Users};
-use relay::{Framer, RequestKind, Tag};
+use relay::{Framer, Items, RequestKind, Tag};
 use resp::Args;
 use spec::Flags;
 
@@ -15,6 +15,10 @@ pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
 
     if names_stream_end || flags.has(Flags::MIGRATES_KEYS) {
         RequestKind::Other
+    } else if flags.has(Flags::LISTS_MEMBERS) {
+        RequestKind::UnorderedRead(Items::Words)
+    } else if flags.has(Flags::LISTS_FIELDS) {
+        RequestKind::UnorderedRead(Items::Pairs)
     } else if flags.has(Flags::READONLY) && command.program.is_none() {
         RequestKind::Read
     } else if command.spec.timeout.is_some() {

@@ -104,7 +104,7 @@ impl Engine {
 
     /// Runs a read with the running client's rights, as a session with this state would. `None` for any other request.
     pub fn read_again(&mut self, state: &State, args: &Args) -> Option<Out> {
-        let command = self.resolve(args).ok().filter(|command| kind_of(command, args) == RequestKind::Read)?;
+        let command = self.resolve(args).ok().filter(|command| kind_of(command, args).is_read())?;
         let request = Request::new(command, args);
         let is_allowed = self.check_rights(self.clients.current, &request).is_ok();
         let handler = self.handlers[usize::from(command.index)];

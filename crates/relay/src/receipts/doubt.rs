@@ -97,10 +97,11 @@ impl Survey {
                     let kind = kind_of(&args);
                     end += len;
                     survey.only_blocks &= kind == RequestKind::Blocking;
-                    match kind {
-                        RequestKind::Read if end <= ITEM_BYTES_MAX => survey.reads_end = end,
-                        RequestKind::Read | RequestKind::Blocking | RequestKind::Data => {}
-                        RequestKind::Other => return None,
+                    if kind == RequestKind::Other {
+                        return None;
+                    }
+                    if kind.is_read() && end <= ITEM_BYTES_MAX {
+                        survey.reads_end = end;
                     }
                 }
                 Front::Empty(len) => end += len,

@@ -2,7 +2,7 @@
 
 use super::doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
 use super::format::{MAGIC, Piece, Receipt};
-use super::journal::hash_of_last;
+use super::hash::{self, Items};
 use super::tag::Owner;
 use crate::mutants::{Mutant, breaks};
 use alloc::collections::BTreeMap;
@@ -177,7 +177,7 @@ fn restore(
             // Later writes have run since, so only the very same reply keeps the order of the pipeline.
             Piece::Hash { len, request, hash } => {
                 let out = inquiry.doubt.with_request(request, |args| read_again(args))?;
-                if out.len() as u64 != len || hash_of_last(&out, out.len(), inquiry.owner) != hash {
+                if out.len() as u64 != len || !may_complete(&out, missing, inquiry.owner, hash) {
                     return None;
                 }
                 out.read_last(missing, |bytes| replies.extend_from_slice(bytes));
@@ -185,6 +185,17 @@ fn restore(
         }
     }
     Some(())
+}
+
+/// Whether the last `missing` bytes of this reply may stand for those of the reply with this hash.
+fn may_complete(reply: &Out, missing: usize, owner: Owner, hash: u64) -> bool {
+    if hash::of_bytes(reply, reply.len(), owner) == hash {
+        return true;
+    }
+
+    // Another order is as good, unless the client has the beginning of the first.
+    let has_items = |items| hash::of_items(reply, reply.len(), owner, items) == hash;
+    missing == reply.len() && (has_items(Items::Words) || has_items(Items::Pairs))
 }
 
 /// Reads commands across the blocks of a backlog. Each method returns `None` if the bytes are not what it expects.

@@ -1,10 +1,10 @@
 //! Rules 2 to 5: what a primary notes of one link's requests, and the receipts that it makes of that.
 
 use super::format::{Piece, Receipt};
+use super::hash::{self, Items};
 use super::tag::Owner;
 use alloc::vec::Vec;
 use resp::Out;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 /// The longest reply that is copied, and the most that a receipt carries of earlier replies.
 const COPY_BYTES_MAX: u64 = 64 << 10;
@@ -22,12 +22,22 @@ const SPARE_BYTES: usize = 4 << 10;
 pub enum RequestKind {
     /// Its reply follows from the data, so another server can make it again.
     Read,
+    /// The same, but each server lists these items in its own order.
+    UnorderedRead(Items),
     /// It may wait for a key or for replicas, and may write.
     Blocking,
     /// Whatever it changes is in the stream.
     Data,
     /// It may change the session or the server, or show more than data. It closes the session.
     Other,
+}
+
+impl RequestKind {
+    /// Whether another server can make its reply again.
+    #[inline]
+    pub fn is_read(self) -> bool {
+        matches!(self, Self::Read | Self::UnorderedRead(_))
+    }
 }
 
 /// What a request has written.
@@ -131,15 +141,20 @@ impl Journal {
 
         let is_cheap = len <= SHORT_BYTES || self.pieces.len() as u64 + len <= READ_COPY_BYTES_MAX;
         match open.kind {
+            RequestKind::Other => self.forget_all(),
             RequestKind::Read if !is_cheap => {
-                let hash = hash_of_last(out, len as usize, self.owner);
+                let hash = hash::of_bytes(out, len as usize, self.owner);
                 Piece::push_hash(&mut self.pieces, len, request, hash);
             }
-            RequestKind::Read | RequestKind::Blocking | RequestKind::Data if len <= COPY_BYTES_MAX => {
+            RequestKind::UnorderedRead(items) if !is_cheap => {
+                let hash = hash::of_items(out, len as usize, self.owner, items);
+                Piece::push_hash(&mut self.pieces, len, request, hash);
+            }
+            RequestKind::Blocking | RequestKind::Data if len > COPY_BYTES_MAX => self.forget_all(),
+            RequestKind::Read | RequestKind::UnorderedRead(_) | RequestKind::Blocking | RequestKind::Data => {
                 Piece::begin_copy(&mut self.pieces, len);
                 out.read_last(len as usize, |bytes| self.pieces.extend_from_slice(bytes));
             }
-            RequestKind::Read | RequestKind::Blocking | RequestKind::Data | RequestKind::Other => self.forget_all(),
         }
     }
 
@@ -172,15 +187,4 @@ impl Journal {
             self.pieces = Vec::new();
         }
     }
-}
-
-/// The hash of the last `len` bytes of an output.
-pub fn hash_of_last(out: &Out, len: usize, owner: Owner) -> u64 {
-    if out.shared_len() == 0 {
-        return xxh3_64_with_seed(&out.buf[out.buf.len() - len..], owner.seed);
-    }
-
-    let mut hasher = Xxh3::with_seed(owner.seed);
-    out.read_last(len, |bytes| hasher.update(bytes));
-    hasher.digest()
 }

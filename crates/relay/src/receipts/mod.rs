@@ -10,6 +10,7 @@
 
 mod doubt;
 mod format;
+mod hash;
 mod index;
 mod journal;
 mod tag;
@@ -19,6 +20,7 @@ mod tests;
 pub(crate) use doubt::Survey;
 pub use doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
 pub use format::is_receipt;
+pub use hash::Items;
 pub use index::{Backlog, Index, Inquiry};
 pub(crate) use journal::Journal;
 pub use journal::{RequestKind, Written};
