@@ -1,6 +1,6 @@
 //! What a server tells `rekindle proxy` of its group.
 
-use member::quorum::Reach;
+use member::quorum::{Reach, SEEN_HOST};
 use member::{Member, Now};
 use relay::guest::{Part, Whereabouts};
 
@@ -24,7 +24,8 @@ pub fn whereabouts(member: &Member, now: Now, group_name: String) -> Whereabouts
     let standbys = report.sites.into_iter().flat_map(|sites| sites.members).map(|(_, address)| address);
     let mut machines = Vec::new();
     for address in voters.chain(standbys).chain(spares) {
-        if !machines.contains(&address) {
+        // After `FORCE`, a server that does not know its own host lists itself without one.
+        if address.0 != SEEN_HOST && !machines.contains(&address) {
             machines.push(address);
         }
     }

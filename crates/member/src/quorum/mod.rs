@@ -44,7 +44,7 @@ pub use api::{
 };
 pub use election::force::{Finding, Force, Sighting};
 pub use formats::voter_file::StoredVoter;
-pub use formats::wire::{Holding, PeerError};
+pub use formats::wire::{Holding, PeerError, SEEN_HOST};
 pub(crate) use group::{Process, Quorum};
 pub(crate) use inputs::shard;
 pub use inputs::shard::ShardRole;
