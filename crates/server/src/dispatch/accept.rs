@@ -75,6 +75,9 @@ pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Lis
     }
 }
 
+/// Channels show ports below those that Linux gives to outgoing connections.
+const CHANNEL_PORTS: u32 = 32_767;
+
 /// A relay has opened a channel. It becomes a client as a socket from that relay would, but never enters the reserve.
 pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
     let Context { engine, connections, membership, .. } = cx;
@@ -86,7 +89,13 @@ pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
         return connections.refuse(id, if is_full { FULL } else { PROTECTED_MODE });
     }
     let key = add_client(engine, connections, id, (addr, laddr));
-    engine.clients_mut()[key].flags.set(ClientFlags::TLS, connections.net_mut().is_encrypted(trunk));
+    let client = &mut engine.clients_mut()[key];
+    client.flags.set(ClientFlags::TLS, connections.net_mut().is_encrypted(trunk));
+
+    // A guest's session keeps this address. With the trunk's port, `CLIENT KILL ADDR` would close all sessions of a proxy.
+    if let Some((host, _)) = client.addr.rsplit_once(':') {
+        client.addr = format!("{host}:{}", 1 + key.0 % CHANNEL_PORTS);
+    }
 }
 
 fn add_client(engine: &mut Engine, connections: &mut Connections, id: ConnId, ends: (String, String)) -> ClientKey {
