@@ -153,12 +153,16 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         losses(counts, out);
         if !e.config().is_proxy() {
             rows!(out,
-                "connected_proxies" => source.services.relay.proxies(e),
-                    Gauge "rekindle_connected_proxies": "Processes of rekindle proxy that watch this server. Each watches the primary.";
                 "data_deviation" => engine::store::deviation::text(e.store().deviation.number());
             );
             local_reads(source.services.relay.core().read_counts(), out);
         }
+    }
+    if source.services.membership.group().is_some() {
+        rows!(out,
+            "connected_proxies" => source.services.relay.proxies(e),
+                Gauge "rekindle_connected_proxies": "Processes of rekindle proxy that watch this server. Each watches the primary.";
+        );
     }
 }
 
