@@ -84,7 +84,7 @@ fn each_answer_is_understood_in_any_pieces() {
         ("-NOAUTH\r\n+OK\r\n-ERR max number of clients reached\r\n", TrunkAnswer::Full),
         ("-DENIED\r\n", refused("the connection gets \"DENIED\"")),
         ("-NOAUTH\r\n-WRONGPASS\r\n", refused("AUTH with masteruser and masterauth gets \"WRONGPASS\"")),
-        ("-NOAUTH\r\n+OK\r\n-NOPERM\r\n", refused("REPLCONF gets \"NOPERM\"")),
+        ("-NOAUTH\r\n+OK\r\n-NOPERM\r\n", refused("the request for a trunk gets \"NOPERM\"")),
         ("HTTP/1.1 400\r\n", refused("its answer is not RESP")),
     ];
     for (replies, answer) in cases {
