@@ -1,1 +1,332 @@
+//! A guest's search, among machines that say what the test tells them to.
 
+use super::*;
+use crate::api::{Action, Event, HostPort, LinkId, Settings};
+use crate::contact::LAPSE_MS;
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::string::String;
+use alloc::vec::Vec;
+use alloc::{format, vec};
+use resp::{Out, Value};
+
+fn address(machine: usize) -> HostPort {
+    (format!("db{machine}"), 6379)
+}
+
+fn addresses(machines: &[usize]) -> Vec<HostPort> {
+    machines.iter().copied().map(address).collect()
+}
+
+fn whereabouts(part: Part, epoch: u64) -> Whereabouts {
+    Whereabouts {
+        group: "ours".into(),
+        group_name: "shop".into(),
+        epoch,
+        part,
+        history: format!("history-{epoch}"),
+        machines: addresses(&[0, 1, 2]),
+    }
+}
+
+fn encoded(whereabouts: &Whereabouts) -> Vec<u8> {
+    let mut out = Out::default();
+    whereabouts.encode(&mut out);
+    out.buf
+}
+
+#[derive(Clone)]
+enum Machine {
+    /// It refuses connections.
+    Down,
+    /// It takes connections, and answers nothing.
+    Silent,
+    /// It answers each question with these bytes.
+    Says(Vec<u8>),
+}
+
+fn says(part: Part, epoch: u64) -> Machine {
+    Machine::Says(encoded(&whereabouts(part, epoch)))
+}
+
+struct World {
+    finder: Finder,
+    settings: Settings,
+    now_ms: i64,
+    machines: Vec<Machine>,
+    /// The machine at the end of each watch's link.
+    links: BTreeMap<usize, usize>,
+    questions: Vec<usize>,
+    found: Vec<(HostPort, u64)>,
+    learned: Vec<Vec<HostPort>>,
+    warnings: Vec<String>,
+    lapses: usize,
+}
+
+impl World {
+    fn new(seeds: &[usize], learned: &[usize], machines: Vec<Machine>) -> Self {
+        let settings = Settings {
+            group_name: Some("shop".into()),
+            user: "app".into(),
+            password: "secret".into(),
+            is_guest: true,
+            ..Settings::default()
+        };
+        Self {
+            finder: Finder::new(0, addresses(seeds), addresses(learned)),
+            settings,
+            now_ms: 0,
+            questions: vec![0; machines.len()],
+            machines,
+            links: BTreeMap::new(),
+            found: Vec::new(),
+            learned: Vec::new(),
+            warnings: Vec::new(),
+            lapses: 0,
+        }
+    }
+
+    /// A guest that has followed the first of three machines, in epoch 5, for ten seconds.
+    fn calm() -> Self {
+        let machines = vec![says(Part::Primary, 5), says(Part::Follower, 5), says(Part::Follower, 5)];
+        let mut world = Self::new(&[0, 1, 2], &[], machines);
+        world.pass(10_000);
+        assert_eq!(world.found, [(address(0), 5)]);
+        world
+    }
+
+    fn pass(&mut self, ms: i64) {
+        for _ in 0..ms {
+            self.now_ms += 1;
+            let mut actions = VecDeque::new();
+            if self.finder.wake_ms().is_some_and(|at_ms| self.now_ms >= at_ms) {
+                let finding = self.finder.check(self.now_ms, &self.settings, &mut actions);
+                self.lapses += usize::from(matches!(finding, Some(Finding::Lapse)));
+            }
+            self.act(actions);
+
+            for (index, machine) in self.links.clone() {
+                self.serve(index, machine);
+            }
+        }
+    }
+
+    fn serve(&mut self, index: usize, machine: usize) {
+        let answer = match self.machines[machine].clone() {
+            Machine::Down => return self.handle(index, Event::LinkLost("Connection refused")),
+            Machine::Silent => return,
+            Machine::Says(answer) => answer,
+        };
+
+        let mut requests = Vec::new();
+        self.finder.watch_mut(index).unwrap().take_output(&mut requests);
+        while let Some((request, len)) = resp::parse_value(&requests).unwrap() {
+            requests.drain(..len);
+            if request.elements()[0].as_bytes() == Some(b"AUTH") {
+                self.handle(index, Event::FromPrimary(b"+OK\r\n"));
+                continue;
+            }
+
+            self.questions[machine] += 1;
+            for bytes in answer.chunks(50) {
+                self.handle(index, Event::FromPrimary(bytes));
+            }
+        }
+    }
+
+    fn handle(&mut self, index: usize, event: Event) {
+        let mut actions = VecDeque::new();
+        self.finder.handle(self.now_ms, (index, event), &self.settings, &mut actions);
+        self.act(actions);
+    }
+
+    fn act(&mut self, actions: VecDeque<Action>) {
+        for action in actions {
+            match action {
+                Action::Connect(LinkId::Watch(index), (host, _)) => {
+                    assert_eq!(self.links.insert(index, host[2..].parse().unwrap()), None);
+                }
+                Action::Disconnect(LinkId::Watch(index)) => assert!(self.links.remove(&index).is_some()),
+                Action::Poll(LinkId::Watch(_)) => {}
+                Action::Found(address, epoch) => self.found.push((address, epoch)),
+                Action::Learned(machines) => self.learned.push(machines),
+                Action::Warn(text) => self.warnings.push(text),
+                other => panic!("{other:?}"),
+            }
+        }
+    }
+
+    fn search(&self) -> Search {
+        self.finder.search(self.now_ms)
+    }
+}
+
+#[test]
+fn whereabouts_read_back_unless_a_word_could_spoil_a_log_or_a_file() {
+    let parse =
+        |whereabouts: &Whereabouts| Whereabouts::parse(&resp::parse_value(&encoded(whereabouts)).unwrap().unwrap().0);
+    for part in [Part::Primary, Part::Follower, Part::Lost] {
+        assert_eq!(parse(&whereabouts(part, u64::MAX)), Some(whereabouts(part, u64::MAX)));
+    }
+
+    let with = |machines| parse(&Whereabouts { machines, ..whereabouts(Part::Primary, 1) });
+    for host in ["db\n1".into(), "db 1".into(), "d".repeat(256)] {
+        assert_eq!(with(vec![(host, 1)]), None);
+    }
+    assert_eq!(with(addresses(&[1, 0, 1])).unwrap().machines, addresses(&[0, 1]));
+    assert_eq!(with((0..100).map(address).collect()).unwrap().machines.len(), MACHINES_MAX);
+    assert_eq!(Whereabouts::parse(&Value::Simple(b"OK".into())), None);
+}
+
+#[test]
+fn a_calm_guest_asks_only_its_primary_twice_a_second() {
+    let mut world = World::calm();
+    world.questions.fill(0);
+    world.pass(10_000);
+
+    assert_eq!(world.questions, [20, 0, 0]);
+    assert_eq!(world.links.len(), 1);
+    assert_eq!(world.search(), Search { primary: Some((address(0), 5)), obstacle: None, is_ready: true, machines: 3 });
+    assert_eq!((world.found.len(), world.learned.len(), world.warnings.len(), world.lapses), (1, 1, 0, 0));
+}
+
+#[test]
+fn the_latest_epoch_wins_whichever_machine_answers_first() {
+    for epochs in [[4, 5, 6], [6, 5, 4], [5, 6, 4]] {
+        let mut world = World::new(&[0, 1, 2], &[], epochs.map(|epoch| says(Part::Primary, epoch)).into());
+        world.pass(5000);
+
+        let latest = epochs.iter().position(|epoch| *epoch == 6).unwrap();
+        assert_eq!(world.search().primary, Some((address(latest), 6)));
+        assert!(world.found.is_sorted_by_key(|(_, epoch)| *epoch), "{:?}", world.found);
+    }
+}
+
+#[test]
+fn a_successor_is_found_within_a_second_however_the_primary_goes() {
+    for former in [Machine::Down, Machine::Silent, says(Part::Follower, 6), says(Part::Lost, 5)] {
+        let mut world = World::calm();
+        world.machines = vec![former, says(Part::Follower, 6), says(Part::Primary, 6)];
+        world.pass(1000);
+        assert_eq!(world.found[1..], [(address(2), 6)]);
+
+        world.pass(10_000);
+        assert_eq!((world.found.len(), world.warnings.len(), world.lapses), (2, 0, 0));
+    }
+}
+
+#[test]
+fn an_earlier_epoch_or_another_quorum_is_followed_only_when_the_primary_stays_away() {
+    let restored = Whereabouts { group: "restored".into(), ..whereabouts(Part::Primary, 9) };
+    for (other, epoch) in [(says(Part::Primary, 4), 4), (Machine::Says(encoded(&restored)), 9)] {
+        let mut world = World::calm();
+        world.machines = vec![Machine::Down, other, Machine::Down];
+        world.pass(LAPSE_MS - 600);
+        assert_eq!(world.found.len(), 1);
+
+        world.pass(700);
+        assert_eq!(world.found[1..], [(address(1), epoch)]);
+    }
+}
+
+#[test]
+fn a_primary_that_restarts_at_its_address_is_found_again() {
+    let mut world = World::calm();
+    world.machines[0] = says(Part::Primary, 6);
+    world.pass(600);
+    assert_eq!(world.found[1..], [(address(0), 6)]);
+}
+
+#[test]
+fn a_silent_primary_lapses_once_and_later_if_the_others_hear_it() {
+    for (others, limit_ms) in [(Part::Lost, LAPSE_MS), (Part::Follower, 30_000)] {
+        let mut world = World::calm();
+        world.machines = vec![Machine::Silent, says(others, 5), says(others, 5)];
+        world.pass(limit_ms - 600);
+        assert_eq!(world.lapses, 0);
+        assert!(world.finder.is_silent(world.now_ms, &address(0)));
+
+        world.pass(1200);
+        assert_eq!(world.lapses, 1);
+        world.pass(10_000);
+        assert_eq!((world.lapses, world.warnings.len(), world.search().is_ready), (1, 1, false));
+        assert!(world.warnings[0].contains("db0:6379: it does not answer"), "{:?}", world.warnings);
+
+        world.machines[0] = says(Part::Primary, 5);
+        world.pass(600);
+        assert!(world.search().is_ready && world.search().obstacle.is_none());
+    }
+}
+
+#[test]
+fn a_guest_that_has_stalled_does_not_blame_its_primary() {
+    let mut world = World::calm();
+    world.now_ms += 60_000;
+    world.pass(1000);
+    assert_eq!((world.lapses, world.warnings.len(), world.search().is_ready), (0, 0, true));
+}
+
+#[test]
+fn learned_machines_lead_to_the_primary_and_removed_ones_are_asked_no_more() {
+    let listing = |epoch, machines: &[usize]| {
+        Machine::Says(encoded(&Whereabouts { machines: addresses(machines), ..whereabouts(Part::Primary, epoch) }))
+    };
+    // Only the file of an earlier run knows a machine that is still there.
+    let machines = vec![Machine::Down, listing(5, &[1, 3]), says(Part::Lost, 1), says(Part::Follower, 5)];
+    let mut world = World::new(&[0], &[1, 2], machines);
+    world.pass(1000);
+    assert_eq!(world.learned, [addresses(&[1, 3])]);
+
+    world.questions.fill(0);
+    world.machines[1] = Machine::Down;
+    world.machines[3] = listing(6, &[3]);
+    world.pass(1000);
+    assert_eq!(world.found, [(address(1), 5), (address(3), 6)]);
+    assert_eq!((world.questions[2], world.search().machines), (0, 1));
+
+    // The machines of the options are never forgotten.
+    world.machines[3] = Machine::Down;
+    world.machines[0] = listing(7, &[0]);
+    world.pass(1000);
+    assert_eq!(world.search().primary, Some((address(0), 7)));
+}
+
+#[test]
+fn a_stranger_or_an_earlier_release_is_never_followed_and_the_guest_says_why() {
+    let primary = whereabouts(Part::Primary, 5);
+    let cases: [(Vec<u8>, bool, &str); 9] = [
+        (encoded(&Whereabouts { group_name: "cart".into(), ..primary.clone() }), true, "whose name is 'cart'"),
+        (b"-ERR unknown subcommand 'RELAY'. Try CLIENT HELP.\r\n".into(), true, "upgrade the group first"),
+        (b"-NOPROXY shards\r\n".into(), true, "use a cluster client"),
+        (b"-WRONGPASS invalid username-password pair\r\n".into(), true, "refuses the password of the user app"),
+        (b"-NOPERM no\r\n".into(), true, "the user app may not run CLIENT RELAY"),
+        (encoded(&Whereabouts { group: String::new(), ..primary }), false, "in no commit quorum yet"),
+        (b"-LOADING wait\r\n".into(), false, "LOADING"),
+        (b"HTTP/1.1 400 Bad Request\r\n".into(), false, "its answer is not RESP"),
+        ([&b"$99999\r\n"[..], &[b'x'; 20_000]].concat(), false, "its answer is not RESP"),
+    ];
+
+    for (answer, is_for_good, why) in cases {
+        let mut world = World::new(&[0], &[], vec![Machine::Says(answer)]);
+        world.pass(10);
+        assert_eq!((world.finder.is_refused(), world.warnings.len()), (is_for_good, is_for_good.into()), "{why}");
+
+        world.pass(LAPSE_MS + 100);
+        assert!(world.found.is_empty() && world.learned.is_empty() && !world.search().is_ready, "{why}");
+        assert!(world.warnings.len() == 1 && world.warnings[0].contains(why), "{why}: {:?}", world.warnings);
+        assert!(!is_for_good || world.questions[0] <= 4, "each refusal is a line of the server's ACL LOG");
+
+        world.machines[0] = says(Part::Primary, 5);
+        world.pass(1100);
+        assert_eq!(world.found, [(address(0), 5)], "{why}");
+    }
+}
+
+#[test]
+fn one_machine_of_an_earlier_release_refuses_no_client() {
+    let old = Machine::Says(b"-ERR unknown subcommand 'RELAY'\r\n".into());
+    let mut world = World::new(&[0, 1], &[], vec![says(Part::Follower, 5), old]);
+    world.pass(100);
+
+    assert!(!world.finder.is_refused());
+    assert!(world.search().obstacle.unwrap().starts_with("db1:6379: it runs a release without support"));
+}
