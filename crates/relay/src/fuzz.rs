@@ -1,8 +1,10 @@
 //! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with local reads,
-//! and as the answers on the contact link and on a new trunk.
+//! as the answers on the contact link and on a new trunk, as a doubt with its backlog, and as what machines tell a guest.
 
+use crate::guest::{MACHINES_MAX, Whereabouts};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
+use crate::{Backlog, Counts, Doubt, Index, Inquiry, Owner, RequestKind, Resolution};
 use alloc::vec::Vec;
 
 /// Runs one input. The first byte sets the size of the chunks in which the rest arrives. If that byte is even, the relay has a
@@ -79,6 +81,9 @@ pub fn fuzz_relay(data: &[u8]) {
     }
     assert!(replies_len <= 3 * data.len() + 200);
     fuzz_local_reads(usize::from(*piece) + 1, data);
+    fuzz_index(usize::from(*piece) + 1, data);
+    fuzz_lost_links(usize::from(*piece) + 1, data);
+    fuzz_watches(usize::from(*piece) + 1, data);
 
     let mut trunks = crate::trunks::Trunks::default();
     trunks.add(
@@ -160,6 +165,138 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
     assert!(!forwarded.is_empty() || !relay.is_closing(0));
 }
 
+/// A stream in blocks of so many bytes.
+struct Blocks<'a>(&'a [u8], usize);
+
+impl Backlog for Blocks<'_> {
+    fn end(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    fn boundary_before(&self, _: u64) -> Option<u64> {
+        Some(0)
+    }
+
+    fn read(&self, offset: u64) -> &[u8] {
+        let rest = self.0.get(offset as usize..).unwrap_or_default();
+        &rest[..rest.len().min(self.1 - offset as usize % self.1)]
+    }
+}
+
+/// The bytes before the first `|` are a doubt, and the rest is the backlog. The answer must depend neither on the size of
+/// the blocks nor on earlier questions.
+fn fuzz_index(piece: usize, data: &[u8]) -> Option<Resolution> {
+    let (doubt, stream) = data.split_at(data.iter().position(|byte| *byte == b'|')?);
+    let stream = &stream[1..];
+    let doubt = Doubt::parse(doubt)?;
+    assert_eq!(Doubt::parse(&doubt.encode()).as_ref(), Some(&doubt));
+
+    // No fuzzer would find the name that belongs to a tag.
+    let owner = Owner { name: u64::from_le_bytes(*b"our-name"), seed: 0 };
+    let end = stream.len() as u64;
+    let inquiry = Inquiry { doubt: &doubt, owner, holds: &|offset| offset <= end, committed: end };
+    let mut echo = |args: &resp::Args| {
+        let mut out = resp::Out::default();
+        out.raw(args.get(1)?);
+        Some(out)
+    };
+
+    let mut index = Index::default();
+    let answer = index.resolve(&Blocks(stream, piece), &inquiry, &mut echo);
+    assert_eq!(index.resolve(&Blocks(stream, piece), &inquiry, &mut echo), answer);
+    assert_eq!(Index::default().resolve(&Blocks(stream, usize::MAX), &inquiry, &mut echo), answer);
+
+    let resolution = answer.ok()?;
+    assert!(resolution.written <= end && resolution.replies.is_empty() == (resolution.written == 0));
+    Some(resolution)
+}
+
+/// A session with unanswered writes loses its link at each `|`, and the bytes between arrive over one link. With an even
+/// size of the pieces, the relay is a guest.
+fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
+    let kind_of = |args: &resp::Args| match args[0].first() {
+        Some(b'G') => RequestKind::Read,
+        Some(b'B') => RequestKind::Blocking,
+        Some(b'S') => RequestKind::Data,
+        Some(_) | None => RequestKind::Other,
+    };
+    let mut relay = Relay::default();
+    let is_guest = piece.is_multiple_of(2);
+    relay.configure(Settings { timeout_ms: 60_000, kind_of: Some(kind_of), is_guest, ..Settings::default() });
+    relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
+
+    let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
+    let requests = b"SET\r\nGET\r\nSET\r\nBPOP\r\n".to_vec();
+    let address = "192.0.2.1:1".into();
+    let origin = Origin::Moved;
+    relay.add(
+        0,
+        0,
+        Arrival { address, is_local: false, connected_ms: 0, origin, token, requests, replies: Vec::new() },
+    );
+
+    let mut has_link = false;
+    let mut replies_len = 0;
+    for (seconds, bytes) in (0..).zip(data.split(|byte| *byte == b'|')) {
+        let now_ms = 1000 * seconds;
+        relay.tick(now_ms);
+
+        for event in bytes.chunks(piece).map(Event::FromPrimary).chain([Event::LinkLost("reset")]) {
+            while let Some(action) = relay.poll() {
+                if matches!(action, Action::Connect(LinkId::Session(_), _) | Action::Disconnect(LinkId::Session(_))) {
+                    has_link = matches!(action, Action::Connect(..));
+                }
+            }
+            if has_link {
+                relay.take_requests(0, &mut Vec::new());
+                relay.handle(now_ms, 0, event);
+            }
+            relay.check_invariants();
+            replies_len += relay.take_replies(0, Vec::new()).len();
+        }
+    }
+
+    assert!(replies_len <= 3 * data.len() + 400);
+    relay.counts()
+}
+
+/// The parts between `|` are the answers of a guest's machines, in turn. Returns how often it has found a primary.
+fn fuzz_watches(piece: usize, data: &[u8]) -> usize {
+    let mut relay = Relay::default();
+    relay.configure(Settings { is_guest: true, group_name: Some("shop".into()), ..Settings::default() });
+    relay.find_primary(0, alloc::vec![("db0".into(), 1), ("db1".into(), 1)], Vec::new());
+
+    let mut found = 0;
+    for (turn, answer) in data.split(|byte| *byte == b'|').enumerate() {
+        if let Ok(Some((reply, _))) = resp::parse_value(answer)
+            && let Some(whereabouts) = Whereabouts::parse(&reply)
+        {
+            let mut out = resp::Out::default();
+            whereabouts.encode(&mut out);
+            let (reply, _) = resp::parse_value(&out.buf).expect("it is RESP").expect("it is whole");
+            assert_eq!(Whereabouts::parse(&reply), Some(whereabouts));
+        }
+
+        let now_ms = 300 * turn as i64;
+        relay.tick(now_ms);
+        for bytes in answer.chunks(piece) {
+            relay.handle_link(now_ms, LinkId::Watch(turn % 3), Event::FromPrimary(bytes));
+        }
+
+        // The obstacle becomes part of an error reply, and each host a line of a file.
+        let obstacle = relay.search(now_ms).obstacle.unwrap_or_default();
+        assert!(!obstacle.contains(['\r', '\n']), "{obstacle:?}");
+        while let Some(action) = relay.poll() {
+            found += usize::from(matches!(action, Action::Found(..)));
+            if let Action::Learned(machines) = action {
+                assert!((1..=MACHINES_MAX).contains(&machines.len()));
+                assert!(machines.iter().all(|(host, _)| !host.is_empty() && !host.contains(char::is_whitespace)));
+            }
+        }
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     extern crate std;
@@ -175,5 +312,29 @@ mod tests {
             files += 1;
         }
         assert!(files > 0, "{folder} is empty");
+    }
+
+    /// A seed that is refused at its first byte would give the fuzzer nothing to begin with.
+    #[test]
+    fn the_seeds_of_receipts_and_guests_get_to_their_ends() {
+        let seed = |name: &str| {
+            let bytes =
+                std::fs::read(format!("{}/../../fuzz/corpus/relay/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+            (usize::from(bytes[0]) + 1, bytes[1..].to_vec())
+        };
+
+        let (piece, data) = seed("receipts");
+        assert_eq!(super::fuzz_index(piece, &data).unwrap().replies, b":1\r\n:2\r\n");
+        let (piece, data) = seed("whereabouts");
+        assert_eq!(super::fuzz_watches(piece, &data), 2);
+        for name in ["resolution", "resolution-of-guest"] {
+            let (piece, data) = seed(name);
+            assert_eq!(super::fuzz_lost_links(piece, &data).continued, 1, "{name}");
+        }
+
+        let (_, data) = seed("introduction-of-guest");
+        let words: std::vec::Vec<&[u8]> = data.split(|byte| *byte == b'|').collect();
+        let introduction = crate::Introduction::parse(&words).unwrap();
+        assert!(introduction.address.is_none() && introduction.doubt.is_some() && introduction.earlier.is_some());
     }
 }
