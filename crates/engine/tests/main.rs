@@ -20,6 +20,7 @@ mod models;
 mod moves;
 mod quorum;
 mod random_programs;
+mod receipts;
 mod replicated_programs;
 mod restored_bytes;
 mod script_limits;
