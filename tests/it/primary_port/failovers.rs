@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Runs two writers through each port while `change` is called `rounds` times. Each increments a counter, one of them in pipelines, and
 /// each reply must be the next number.
-fn count_through(ports: &[u16], rounds: usize, mut change: impl FnMut(usize)) {
+pub(super) fn count_through(ports: &[u16], rounds: usize, mut change: impl FnMut(usize)) {
     let start = |port: u16, depth: usize| {
         let key = format!("{port}:{depth}");
         let mut session = Client::tcp(port).unwrap();

@@ -1,11 +1,15 @@
 //! What a commit quorum does only once all its members are upgraded.
 
-use super::failovers::{voters, voters_with};
+use super::failovers::{count_through, voters, voters_with};
+use super::proxy::{APP, Proxy};
+use super::receipts::{RECEIPTS, receipts_in_files, write_with_receipts};
 use super::{assert_cut, runs_on};
 use crate::it::quorum::{Voters, state};
 use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::client::{text, texts};
-use crate::support::{Client, Server};
+use crate::support::data::assert_same;
+use crate::support::groups::replicas::start_following;
+use crate::support::{Client, Product, Server, free_port};
 use resp::Value;
 use std::collections::BTreeSet;
 
@@ -21,7 +25,7 @@ fn has_small_cursors(port: u16) -> bool {
     scan(&mut Client::tcp(port).unwrap(), 0, &mut BTreeSet::new()) < 1 << 31
 }
 
-fn hand_over(group: &Voters, successor: &Server) {
+pub(super) fn hand_over(group: &Voters, successor: &Server) {
     let primary = &group.0[group.settle(3)];
     group.wait(|| primary.number("quorum_voters_up") == 3);
     _ = primary.client().try_call(&["FAILOVER", "TO", "127.0.0.1", &successor.port.to_string()]);
@@ -94,4 +98,75 @@ fn sessions_move_between_releases_whole_or_not_at_all() {
     group.wait(|| has_small_cursors(ports[2]));
     hand_over(&group, &group.0[2]);
     assert_eq!(group.0[2].call(&["EVALSHA", &sha, "0"]), Value::Int(7));
+}
+
+/// A server of `RELEASED_PROGRAM`.
+fn start_released(options: &[&str]) -> Server {
+    let mut server = Server::prepare(Product::Ours, options);
+    start_earlier_release(&mut server);
+    server
+}
+
+#[test]
+#[ignore = "needs the build of c9429e4c, which .ci/nightly makes"]
+fn a_release_without_receipts_is_upgraded_under_writers_and_reads_the_new_stream_and_files() {
+    let ports = [(); 3].map(|()| free_port());
+    let mut group = Voters(start_following(3, |number, role| {
+        let own = ["--primary-port", &ports[number].to_string(), "--appendonly", "yes"];
+        start_released(&Voters::options(&[&own, role].concat()))
+    }));
+    assert_eq!(group.settle(3), 0);
+
+    // After each step, both releases lead the others once, while there are both.
+    for (number, successors) in [(2, [2, 0]), (1, [1, 0]), (0, [0, 1])] {
+        if number == 0 {
+            hand_over(&group, &group.0[1]);
+        }
+        group.0[group.settle(3)].ok(&["FLUSHALL"]);
+
+        let others: Vec<u16> = ports.into_iter().filter(|port| *port != ports[number]).collect();
+        count_through(&others, 3, |round| {
+            if round > 0 {
+                return hand_over(&group, &group.0[successors[round - 1]]);
+            }
+            let server = &mut group.0[number];
+            server.shutdown(&[]);
+            server.program = None;
+            server.options.extend(RECEIPTS.map(String::from));
+            server.restart();
+        });
+
+        let primary = group.settle(3);
+        for replica in &group.0 {
+            assert_same(&group.0[primary], replica);
+        }
+    }
+
+    // The way back.
+    write_with_receipts(ports[0]);
+    group.0[2].wait_for_offset_of(&group.0[1]);
+    group.0[2].shutdown(&[]);
+    assert!(receipts_in_files(&group.0[2]) > 0);
+
+    let full_syncs = group.0[1].number("sync_full");
+    let server = &mut group.0[2];
+    server.options.truncate(server.options.len() - RECEIPTS.len());
+    std::fs::remove_file(server.folder.file("redis-server")).unwrap();
+    start_earlier_release(server);
+    server.wait_for_link();
+
+    write_with_receipts(ports[0]);
+    assert_same(&group.0[1], &group.0[2]);
+    assert_eq!(group.0[1].number("sync_full"), full_syncs);
+}
+
+#[test]
+#[ignore = "needs the build of c9429e4c, which .ci/nightly makes"]
+fn a_release_without_receipts_refuses_a_proxy_which_says_what_to_do() {
+    let options = Voters::options(&APP.split(' ').collect::<Vec<_>>());
+    let group = Voters(start_following(3, |_, role| start_released(&[&options, role].concat())));
+    group.settle(3);
+
+    let ports: Vec<u16> = group.0.iter().map(|server| server.port).collect();
+    Proxy::start(&ports, &[]).assert_refused("upgrade the group first");
 }

@@ -1,0 +1,327 @@
+//! `rekindle proxy` before a commit quorum. What it does in a crash is in `receipts.rs`.
+
+use super::receipts::RECEIPTS;
+use super::upgrades::hand_over;
+use super::{assert_cut, runs_on};
+use crate::it::quorum::Voters;
+use crate::support::client::{encoded, text, texts};
+use crate::support::groups::nodes;
+use crate::support::groups::replicas::start_following;
+use crate::support::logs::expect_log;
+use crate::support::monitoring::get;
+use crate::support::waiting::Ending;
+use crate::support::{Client, Folder, Killed, PATIENCE, Product, Server, free_port, program, signals, wait_until};
+use resp::Value;
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+/// The options of a server that takes a [`Proxy`].
+pub(super) const APP: &str = "--group-name shop --user app on >app-secret ~* &* +@all";
+/// With these, the default user needs a password too.
+const LOGIN: [&str; 4] = ["--requirepass", "secret", "--masterauth", "secret"];
+
+/// A running `rekindle proxy` with a folder that is made by hand.
+pub(super) struct Proxy {
+    pub port: u16,
+    pub admin_port: u16,
+    folder: Folder,
+    options: Vec<String>,
+    process: Option<Killed>,
+}
+
+impl Proxy {
+    /// Starts one that is told of the servers with these ports.
+    #[track_caller]
+    pub fn start(machines: &[u16], options: &[&str]) -> Self {
+        let folder = Folder::new();
+        let hosts: Vec<String> = machines.iter().map(|port| format!("127.0.0.1:{port}")).collect();
+        fs::write(folder.file("proxy.conf"), format!("group shop {}\ngroup-tls no\n", hosts.join(" "))).unwrap();
+        fs::write(folder.file("app.password"), "app-secret\n").unwrap();
+
+        let port = free_port();
+        let admin_port = free_port();
+        fs::write(folder.file("local.conf"), format!("port {port}\nadmin-port {admin_port}\n")).unwrap();
+
+        let options = options.iter().map(|word| (*word).to_owned()).collect();
+        let mut proxy = Self { port, admin_port, folder, options, process: None };
+        proxy.restart();
+        proxy
+    }
+
+    fn before(group: &Voters, options: &[&str]) -> Self {
+        let proxy = Self::start(&group.0.iter().map(|server| server.port).collect::<Vec<_>>(), options);
+        wait_until(PATIENCE, || proxy.is_ready());
+        proxy
+    }
+
+    /// Kills it if it runs, and starts it again.
+    #[track_caller]
+    fn restart(&mut self) {
+        self.process = None;
+        let log = fs::File::create(self.folder.file("log")).unwrap();
+        let mut command = Command::new(program());
+        command.arg("proxy").arg(self.folder.path()).args(&self.options);
+        command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+
+        self.process = Some(Killed(command.spawn().unwrap()));
+        wait_until(PATIENCE, || get(self.admin_port, "/healthz").0 == 200);
+    }
+
+    fn pid(&self) -> u32 {
+        self.process.as_ref().unwrap().0.id()
+    }
+
+    fn log(&self) -> String {
+        fs::read_to_string(self.folder.file("log")).unwrap()
+    }
+
+    fn is_ready(&self) -> bool {
+        get(self.admin_port, "/readyz").0 == 200
+    }
+
+    fn session(&self) -> Client {
+        Client::tcp(self.port).unwrap()
+    }
+
+    /// The most memory that its process has used, bytes.
+    fn peak_bytes(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
+    }
+
+    /// Asserts that both the operator and a client are told this reason.
+    #[track_caller]
+    pub fn assert_refused(&self, why: &str) {
+        expect_log(|| self.log(), why);
+        let mut session = self.session();
+        let error = session.text(&["PING"]);
+        assert!(error.starts_with("MASTERDOWN The group refuses the proxy") && error.contains(why), "{error}");
+        assert_cut(&mut session);
+        assert!(!self.is_ready());
+    }
+}
+
+impl Drop for Proxy {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("--- log of the proxy on port {} ---\n{}", self.port, self.log());
+        }
+    }
+}
+
+fn group_at(ports: [u16; 3], more: &[&str]) -> Voters {
+    let group = Voters(start_following(3, |number, role| {
+        let options = [&APP.split(' ').collect::<Vec<_>>(), &RECEIPTS[..], more, role].concat();
+        let mut server = Server::prepare(Product::Ours, &Voters::options(&options));
+        server.port = ports[number];
+        server.restart();
+        server
+    }));
+    group.settle(3);
+    group
+}
+
+fn group(more: &[&str]) -> Voters {
+    group_at([(); 3].map(|()| free_port()), more)
+}
+
+#[test]
+fn it_starts_while_the_group_is_away_and_serves_when_that_comes() {
+    let ports = [(); 3].map(|()| free_port());
+    let hasty = Proxy::start(&ports, &["--primary-port-timeout", "300"]);
+    let patient = Proxy::start(&ports, &["--primary-port-timeout", "600000"]);
+    assert_eq!(get(patient.admin_port, "/readyz").0, 503);
+
+    let mut waiting = patient.session();
+    waiting.send(&["INCR", "n"]);
+    let mut refused = hasty.session();
+    let error = refused.text(&["INCR", "n"]);
+    assert!(error.starts_with("MASTERDOWN") && error.contains("did not run"), "{error}");
+    assert!(error.contains(&format!("127.0.0.1:{}", ports[0])) && error.contains("refused"), "{error}");
+    assert_cut(&mut refused);
+
+    let group = group_at(ports, &[]);
+    assert_eq!(waiting.reply(), Value::Int(1));
+    wait_until(PATIENCE, || hasty.is_ready() && patient.is_ready());
+    assert_eq!(runs_on(&mut waiting), group.0[0].port);
+}
+
+#[test]
+fn a_cluster_another_group_and_a_wrong_password_get_clear_errors() {
+    let app: Vec<&str> = APP.split(' ').collect();
+    let node = nodes::start(Product::Ours, &app);
+    Proxy::start(&[node.port], &[]).assert_refused("use a cluster client");
+
+    let server = Server::start(Product::Ours, &[&["--group-name", "cart"], &app[2..]].concat());
+    Proxy::start(&[server.port], &[]).assert_refused("another group, whose name is 'cart'");
+
+    let proxy = Proxy::start(&[server.port], &["--masterauth", "mistyped"]);
+    proxy.assert_refused("it refuses the password of the user app");
+    assert!(!proxy.log().contains("mistyped"));
+}
+
+#[test]
+fn each_client_logs_in_itself_over_tcp_and_over_a_unix_socket() {
+    let group = group(&[&LOGIN[..], &["--user", "reader", "on", ">reader-secret", "~*", "+get"]].concat());
+    let folder = Folder::new();
+    let socket = folder.file("proxy.sock");
+    let proxy = Proxy::before(&group, &["--unixsocket", &socket]);
+
+    for mut session in [proxy.session(), Client::unix(&socket).unwrap()] {
+        assert!(session.text(&["GET", "k"]).starts_with("NOAUTH"));
+        assert!(session.text(&["AUTH", "app", "wrong"]).starts_with("WRONGPASS"));
+        session.ok(&["AUTH", "app", "app-secret"]);
+        session.ok(&["SET", "k", "v"]);
+
+        session.ok(&["AUTH", "reader", "reader-secret"]);
+        assert_eq!(session.text(&["GET", "k"]), "v");
+        assert!(session.text(&["SET", "k", "other"]).starts_with("NOPERM"));
+        assert_eq!(session.text(&["RESET"]), "RESET");
+        assert!(session.text(&["GET", "k"]).starts_with("NOAUTH"));
+    }
+
+    // A session that moves is still nobody.
+    let mut anonymous = proxy.session();
+    assert!(anonymous.text(&["GET", "k"]).starts_with("NOAUTH"));
+    hand_over(&group, &group.0[1]);
+    assert!(anonymous.text(&["GET", "k"]).starts_with("NOAUTH"));
+}
+
+/// The addresses at which a port listens, as the kernel spells them.
+fn listeners(port: u16) -> Vec<String> {
+    let mut addresses = Vec::new();
+    for table in ["/proc/net/tcp", "/proc/net/tcp6"] {
+        for line in fs::read_to_string(table).unwrap_or_default().lines() {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            if fields[3] == "0A" {
+                addresses.extend(fields[1].strip_suffix(&format!(":{port:04X}")).map(String::from));
+            }
+        }
+    }
+    addresses
+}
+
+#[test]
+fn it_listens_only_on_the_loopback_unless_it_is_told_an_address() {
+    let proxy = Proxy::start(&[free_port()], &[]);
+    for port in [proxy.port, proxy.admin_port] {
+        let mut addresses = listeners(port);
+        addresses.retain(|address| address != "00000000000000000000000001000000");
+        assert_eq!(addresses, ["0100007F"]);
+    }
+
+    let proxy = Proxy::start(&[free_port()], &["--bind", "127.0.0.2"]);
+    assert_eq!(listeners(proxy.port), ["0200007F"]);
+}
+
+#[test]
+fn sigterm_lets_a_request_finish() {
+    let group = group(&[]);
+    let mut proxy = Proxy::before(&group, &[]);
+    let [mut idle, mut writer] = [(); 2].map(|()| proxy.session());
+    assert!(idle.answers() && writer.answers());
+
+    for replica in &group.0[1..] {
+        replica.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+    }
+    writer.send(&["INCR", "n"]);
+    group.wait(|| group.0[0].text(&["INFO", "commandstats"]).contains("cmdstat_incr:calls=1,"));
+
+    signals::send(proxy.pid(), "TERM");
+    wait_until(PATIENCE, || !proxy.is_ready() && Client::tcp(proxy.port).is_err());
+    assert_cut(&mut idle);
+
+    for replica in &group.0[1..] {
+        replica.ok(&["CLIENT", "UNPAUSE"]);
+    }
+    assert_eq!(writer.reply(), Value::Int(1));
+    assert_cut(&mut writer);
+    assert!(proxy.process.as_mut().unwrap().0.wait_for_end().success());
+}
+
+#[test]
+fn the_machines_that_it_has_learned_outlast_its_restart() {
+    let mut group = group(&[]);
+    let mut proxy = Proxy::start(&[group.0[0].port], &[]);
+    let stored = || fs::read_to_string(proxy.folder.file("machines")).unwrap_or_default();
+    wait_until(PATIENCE, || group.0.iter().all(|server| stored().contains(&format!(":{}\n", server.port))));
+
+    // The only machine of its options goes while it is away.
+    proxy.process = None;
+    hand_over(&group, &group.0[1]);
+    group.0[0].kill();
+    proxy.restart();
+    assert_eq!(runs_on(&mut proxy.session()), group.0[1].port);
+}
+
+#[test]
+fn a_client_that_never_reads_or_never_logs_in_costs_bounded_memory() {
+    const FLOOD_BYTES: usize = 160 << 20;
+    let group = group(&LOGIN);
+    let proxy = Proxy::before(&group, &[]);
+    let [mut deaf, mut other] = [(); 2].map(|()| proxy.session().logged_in("app", "app-secret").unwrap());
+    other.ok(&["SET", "long", &"x".repeat(1 << 20)]);
+    let before = proxy.peak_bytes();
+
+    // The other client shares the trunk, so each of its replies gives the first one's a turn.
+    deaf.raw(&encoded(&[b"GET", b"long"]).repeat(FLOOD_BYTES >> 20)).unwrap();
+    for _ in 0..500 {
+        assert!(other.answers());
+    }
+    for _ in 0..FLOOD_BYTES >> 20 {
+        assert_eq!(deaf.reply().as_bytes().unwrap().len(), 1 << 20);
+    }
+
+    let flood = |head: &[u8], body: &[u8]| {
+        let mut socket = proxy.session().writer();
+        socket.set_write_timeout(Some(Duration::from_millis(300))).unwrap();
+        socket.write_all(head).unwrap();
+        // It ends early if the proxy closes the client or stops reading it.
+        _ = (0..FLOOD_BYTES / body.len()).try_for_each(|_| socket.write_all(body));
+    };
+    flood(b"*2\r\n$4\r\nAUTH\r\n$500000000\r\n", &[b'x'; 8192]);
+    flood(b"", &encoded(&[b"SET", b"k", &[b'x'; 8192]]));
+    assert!(other.answers());
+
+    group.0[0].freeze();
+    flood(b"", &b"PING\r\n".repeat(1000));
+    group.0[0].thaw();
+
+    // Most of this is for io_uring, which reads some megabytes of a fast sender in one round.
+    let growth = proxy.peak_bytes() - before;
+    assert!(growth < 64 << 20, "{growth} bytes");
+}
+
+#[test]
+fn a_subscriber_stays_through_a_planned_failover_and_a_restart_of_each_server() {
+    let mut group = group(&["--appendonly", "yes", "--enable-debug-command", "yes"]);
+    let proxy = Proxy::before(&group, &[]);
+    let [mut subscriber, mut publisher] = [(); 2].map(|()| proxy.session());
+    subscriber.call(&["SUBSCRIBE", "news"]);
+
+    let mut count = 0;
+    let mut deliver = || {
+        count += 1;
+        assert_eq!(publisher.call(&["INCR", "n"]), Value::Int(count));
+        assert_eq!(publisher.call(&["PUBLISH", "news", &count.to_string()]), Value::Int(1));
+        assert_eq!(texts(&subscriber.reply()), ["message", "news", &count.to_string()]);
+    };
+    deliver();
+
+    for number in 0..3 {
+        let successor = &group.0[(number + 1) % 3];
+        // The new primary would wait only two seconds for the subscriber.
+        successor.ok(&["DEBUG", "SESSION-GRACE", "60000"]);
+        hand_over(&group, successor);
+        deliver();
+
+        group.0[number].shutdown(&[]);
+        deliver();
+        group.0[number].restart();
+    }
+    subscriber.send(&["PING"]);
+    assert_eq!(text(&subscriber.reply().elements()[0]), "pong");
+}
