@@ -1,5 +1,6 @@
-//! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with local reads,
-//! as the answers on the contact link and on a new trunk, as a doubt with its backlog, and as what machines tell a guest.
+//! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with
+//! local reads, as the answers on the contact link and on a new trunk, as a doubt with its backlog, and as what
+//! machines tell a guest.
 
 use crate::guest::{MACHINES_MAX, Whereabouts};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
@@ -183,8 +184,8 @@ impl Backlog for Blocks<'_> {
     }
 }
 
-/// The bytes before the first `|` are a doubt, and the rest is the backlog. The answer must depend neither on the size of
-/// the blocks nor on earlier questions.
+/// The bytes before the first `|` are a doubt, and the rest is the backlog. The answer must depend neither on the size
+/// of the blocks nor on earlier questions.
 fn fuzz_index(piece: usize, data: &[u8]) -> Option<Resolution> {
     let (doubt, stream) = data.split_at(data.iter().position(|byte| *byte == b'|')?);
     let stream = &stream[1..];
@@ -211,8 +212,8 @@ fn fuzz_index(piece: usize, data: &[u8]) -> Option<Resolution> {
     Some(resolution)
 }
 
-/// A session with unanswered writes loses its link at each `|`, and the bytes between arrive over one link. With an even
-/// size of the pieces, the relay is a guest.
+/// A session with unanswered writes loses its link at each `|`, and the bytes between arrive over one link. With an
+/// even size of the pieces, the relay is a guest.
 fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
     let kind_of = |args: &resp::Args| match args[0].first() {
         Some(b'G') => RequestKind::Read,

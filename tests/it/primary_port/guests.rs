@@ -56,8 +56,8 @@ struct Guest {
 }
 
 impl Guest {
-    /// Introduces a session with these names and values in its state. `pairs` override the usual ones. The link itself logs
-    /// in with all rights, of which the session must inherit none.
+    /// Introduces a session with these names and values in its state. `pairs` override the usual ones. The link itself
+    /// logs in with all rights, of which the session must inherit none.
     fn enter(primary: &Server, state: &str, pairs: &[Pair]) -> Result<Self, String> {
         let quorum = texts(&primary.call(&words("CLIENT RELAY where 1"))).remove(0);
         let usual = [

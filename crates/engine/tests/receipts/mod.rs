@@ -1,7 +1,7 @@
 //! Each write once: a real relay loses an engine in the middle of a random pipeline, and continues on a second one.
 //!
-//! The stream is cut after each unit, and the link's bytes anywhere that this allows. The client's replies and the data must
-//! then be those of one uninterrupted run, or the session must be closed.
+//! The stream is cut after each unit, and the link's bytes anywhere that this allows. The client's replies and the data
+//! must then be those of one uninterrupted run, or the session must be closed.
 //!
 //! More of it: `PROGRAMS=1000 cargo test --workspace --test commands receipts::`; `SEED=n` begins elsewhere.
 
@@ -109,8 +109,8 @@ fn dump(server: &mut Server) -> Vec<String> {
     shown
 }
 
-/// Runs the program on one engine without a relay, and returns the data. It must give these replies, whose random choices it
-/// takes over.
+/// Runs the program on one engine without a relay, and returns the data. It must give these replies, whose random
+/// choices it takes over.
 fn run_uninterrupted(program: &Program, replies: &[u8], case: &str) -> Vec<String> {
     let mut server = Server::new();
     let client = server.client();

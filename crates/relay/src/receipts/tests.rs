@@ -1,4 +1,5 @@
-//! The format, the journal and the index, without an engine. `crates/engine/tests/receipts` joins them to real commands.
+//! The format, the journal and the index, without an engine. `crates/engine/tests/receipts` joins them to real
+//! commands.
 
 use super::format::{Piece, Receipt};
 use super::*;
