@@ -5,11 +5,12 @@ use crate::support::client::{bulk, text, texts};
 use crate::support::session::{Terminal, expect};
 use crate::support::shell::Shell;
 use crate::support::waiting::Ending;
-use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, wait_until};
+use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, signals, wait_until};
 use resp::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 /// Starts `rekindle up` with its six processes on the ports from `first` on.
 pub fn up(first: u16, options: &[&str]) -> Command {
@@ -385,6 +386,88 @@ fn closing_the_terminal_stops_all_processes() {
     wait_until(PATIENCE, || (port..port + 6).all(|port| Client::tcp(port).is_err()));
 }
 
+/// The end of the line of a failover that no writer has noticed.
+const UNHARMED: &str = "; 0 acknowledged writes lost, 0 doubled, 0 errors";
+
+/// Kills the primary of `up --quorum` while writes that it has passed on are unanswered. Returns the failover's line.
+fn crash_with_unanswered_writes(has_receipts: bool) -> String {
+    admit(4);
+    let folder = Folder::new();
+    let port = free_range(6);
+    let up = |options: &[&str]| {
+        let mut command = Command::new(program());
+        // The primary must keep its role while both replicas are frozen.
+        command.args(["up", "--quorum", "--plain", "--down-after", "2000", "--port", &port.to_string(), "--dir"]);
+        command.arg(folder.path()).args(options).stdin(Stdio::null());
+        command
+    };
+
+    if !has_receipts {
+        assert!(up(&["--seconds", "0"]).output().unwrap().status.success());
+        for port in port..port + 3 {
+            let file = folder.file(&format!("{port}/conf"));
+            let text = std::fs::read_to_string(&file).unwrap();
+            std::fs::write(file, text.replace("primary-port-receipts yes", "primary-port-receipts no")).unwrap();
+        }
+    }
+
+    let mut running = Running(up(&["--load", "100", "--seconds", "60"]).stdout(Stdio::piped()).spawn().unwrap());
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let line = lines.find(|line| line.contains("role=primary_of_2") && line.contains("quorum_voters_up=3")).unwrap();
+    let primary = (port..port + 3).find(|port| line.starts_with(&format!("port={port} "))).unwrap();
+    let pid = |port: u16| process_id(port).parse::<u32>().unwrap();
+    let primary_pid = pid(primary);
+    let replicas: Vec<u32> = (port..port + 3).filter(|port| *port != primary).map(pid).collect();
+
+    // A frozen server answers nothing, so the test reads the append-only files.
+    let pushes = |port: u16| {
+        let files = std::fs::read_dir(folder.file(&format!("{port}/appendonlydir"))).unwrap();
+        let texts = files.filter_map(|file| std::fs::read(file.unwrap().path()).ok());
+        texts.map(|bytes| String::from_utf8_lossy(&bytes).matches("\r\nRPUSH\r\n").count()).sum::<usize>()
+    };
+    wait_until(PATIENCE, || pushes(primary) > 20);
+
+    // A write that no replica has stored is unanswered, and waits in their sockets. If the freeze catches the writer
+    // emptying its list, no such write follows.
+    wait_until(PATIENCE, || {
+        replicas.iter().for_each(|pid| signals::freeze(*pid));
+        let stored = (port..port + 3).filter(|port| *port != primary).map(pushes).max().unwrap();
+        let is_unanswered = holds_within(Duration::from_millis(300), || pushes(primary) > stored);
+        if is_unanswered {
+            signals::send(primary_pid, "KILL");
+        }
+        replicas.iter().for_each(|pid| signals::thaw(*pid));
+        is_unanswered
+    });
+
+    lines.find(|line| line.contains(" doubled, ")).expect("the failover is reported")
+}
+
+#[test]
+fn with_a_quorum_a_crash_doubles_no_write_and_causes_no_error() {
+    let report = crash_with_unanswered_writes(true);
+    assert!(report.ends_with(UNHARMED), "{report}");
+}
+
+#[test]
+fn with_tls_the_proxy_reaches_the_voters_too() {
+    admit(4);
+    let mut command = Command::new(program());
+    command.args(["up", "--quorum", "--tls", "--plain", "--cut-after", "1", "--seconds", "60"]);
+    command.args(["--port", &free_range(6).to_string()]);
+    let mut running = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
+
+    let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains(" writes lost, 0 doubled, ")));
+}
+
+#[test]
+fn without_receipts_the_same_crash_doubles_writes_and_closes_the_connection() {
+    let report = crash_with_unanswered_writes(false);
+    assert!(report.contains("; 0 acknowledged writes lost, "), "{report}");
+    assert!(seconds(&report, " lost, ") >= 1.0 && seconds(&report, " doubled, ") >= 1.0, "{report}");
+}
+
 #[test]
 fn with_a_quorum_a_primary_that_is_cut_off_under_load_loses_no_acknowledged_write() {
     admit(3);
@@ -400,8 +483,8 @@ fn with_a_quorum_a_primary_that_is_cut_off_under_load_loses_no_acknowledged_writ
     };
     let cut = find("off from the other voters");
     let old = (port..port + 3).find(|port| cut.contains(&format!("127.0.0.1:{port} "))).unwrap();
-    let report = find("acknowledged write");
-    assert!(report.contains(&format!(" {old} → ")) && report.ends_with("; 0 acknowledged writes lost"), "{report}");
+    let report = find(" doubled, ");
+    assert!(report.contains(&format!(" {old} → ")) && report.ends_with(UNHARMED), "{report}");
     find("quorum_voters_up=2");
     // Clients still reach the old primary, which refuses their writes or closes their connections.
     wait_until(PATIENCE, || Client::tcp(old).is_ok_and(|mut client| client.answers()));

@@ -41,12 +41,13 @@ use crate::wording::{count, list, say, warn};
 use app_folder::APP;
 use base::group_name::GroupName;
 use base::machine::Machine;
-use base::machine::files::AUTHORITY;
+use base::machine::files::{AUTHORITY, CERTIFICATE, KEY};
 use base::shard::ShardNumber;
 use base::text::as_line;
 use client::admin_folder::{GroupFile, VARIABLE};
 use client::tool;
 pub(crate) use error::Error;
+use files::Entry;
 use folders::{ADMIN, ARCHIVER, SERVER_FILE};
 use issuer::Issuer;
 use key_type::{KeyType, Keys};
@@ -144,6 +145,18 @@ pub fn main(args: &[String]) -> ExitCode {
         }
         Ok::<_, Error>(0)
     })
+}
+
+/// Writes a key and a certificate for these hosts into a folder, with a new CA whose key is not kept. `ca.crt` comes last,
+/// so it shows that all files exist.
+pub(crate) fn certify_alone(name: &str, hosts: &[&str], days: u32, folder: &Path) -> Result<(), Error> {
+    let issuer = Issuer::generate(name, days, KeyType::default())?;
+    let key = certificates::Key::generate(KeyType::default())?;
+    let certificate = issuer.issue(&key, hosts, days)?.expect("a new CA has its key");
+
+    Entry::public(CERTIFICATE, certificate).write_into(folder)?;
+    Entry::secret(KEY, key.to_pem()?).write_into(folder)?;
+    issuer.roots_file()?.write_into(folder)
 }
 
 /// The CA of `--ca`, if that option is given.
@@ -312,7 +325,7 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     if !group.has_shards() {
         let folder = root.join(APP);
         let step = if group.archive.is_some() { 4 } else { 3 };
-        text += &format!("{step}. Connect through {}. {}\n", folder.display(), app_folder::how_to_connect(&folder));
+        text += &format!("{step}. {}\n", app_folder::how_to_connect(&folder));
     }
     if group.address.is_some() {
         text += &format!("\n{}\n", how_to_balance(&admin, group));

@@ -36,7 +36,8 @@ pub struct Place {
     access: Vec<String>,
 }
 
-fn tool(name: &str) -> Result<Command, Error> {
+/// This program with a subcommand. Its process ends with the calling thread.
+pub fn tool(name: &str) -> Result<Command, Error> {
     let mut command = Command::new(std::env::current_exe().map_err(Error::Spawn)?);
     command.args(name.split(' ')).stdin(Stdio::null());
     std::os::unix::process::CommandExt::process_group(&mut command, 0);

@@ -2,10 +2,7 @@
 
 use super::error::Error;
 use std::fs;
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use tls::trial::Trial;
 
 /// How long the certificate is valid, in days.
 const DAYS: u32 = 365;
@@ -23,20 +20,10 @@ impl Certificates {
         if found.path("ca.crt").exists() {
             return Ok(found);
         }
-        let internal = Error::Certificates;
-        let mut trial = Trial::new().map_err(internal)?;
-        let issued = trial.issue("rekindle up", DAYS, "").map_err(internal)?;
-        let write = |name: &str, bytes: &[u8]| fs::write(found.path(name), bytes);
-        let mut private = fs::OpenOptions::new();
-        private.write(true).create(true).truncate(true).mode(0o600);
-        fs::create_dir_all(&found.folder)
-            .and_then(|()| write("server.crt", &issued.certificate))
-            .and_then(|()| private.open(found.path("server.key")))
-            .and_then(|mut file| file.write_all(&issued.key))
-            .map_err(|error| Error::Folder { path: found.folder.clone(), error })?;
-        // The file that is written last shows that all files exist.
-        let authority = trial.authority().map_err(internal)?;
-        write("ca.crt", &authority).map_err(|error| Error::Folder { path: found.folder.clone(), error })?;
+        fs::create_dir_all(&found.folder).map_err(|error| Error::Folder { path: found.folder.clone(), error })?;
+        // The proxy and many client libraries check the name.
+        crate::init::certify_alone("up", &["127.0.0.1", "localhost"], DAYS, &found.folder)
+            .map_err(|error| Error::Certificates(error.to_string()))?;
         Ok(found)
     }
 

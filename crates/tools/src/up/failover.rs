@@ -9,6 +9,7 @@
 //! primary, or saw it exit. Otherwise it is the primary's last answer. A requested handover starts at the request and
 //! has no phases, nor has an election among the voters of a commit quorum.
 
+use crate::wording::count;
 use std::fmt;
 use std::time::Duration;
 
@@ -35,6 +36,8 @@ pub enum Step<'a> {
     Won { from: u16, to: u16, epoch: i64 },
     /// The number of acknowledged writes that are missing on the new primary, on this port.
     Counted(u16, u64),
+    /// What the failover to the primary on this port has done to a client that resends.
+    Harmed(u16, Harm),
     /// An event that does not matter here.
     Other(&'a str),
 }
@@ -55,6 +58,15 @@ impl<'a> Step<'a> {
     }
 }
 
+/// What a failover has done to a client that resends its unanswered writes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Harm {
+    /// The writes that have run more than once.
+    pub doubled: u64,
+    /// Closed connections and error replies.
+    pub errors: u64,
+}
+
 /// A completed failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
@@ -70,6 +82,8 @@ pub struct Report {
     pub epoch: Option<i64>,
     /// Acknowledged writes that were lost, if there were writes and they have been counted.
     pub lost: Option<u64>,
+    /// Only a commit quorum has a writer that counts this.
+    pub harm: Option<Harm>,
 }
 
 /// The phases of a failover, which add up to the total.
@@ -102,8 +116,12 @@ impl fmt::Display for Report {
             },
         }
         match self.lost {
-            Some(1) => write!(f, "; 1 acknowledged write lost"),
-            Some(lost) => write!(f, "; {lost} acknowledged writes lost"),
+            Some(1) => write!(f, "; 1 acknowledged write lost")?,
+            Some(lost) => write!(f, "; {lost} acknowledged writes lost")?,
+            None => return Ok(()),
+        }
+        match self.harm {
+            Some(Harm { doubled, errors }) => write!(f, ", {doubled} doubled, {}", count(errors as usize, "error")),
             None => Ok(()),
         }
     }
@@ -153,13 +171,20 @@ impl Tracker {
             Step::Won { from, to, epoch } => {
                 let lost = self.losses.iter().copied().chain(self.answered).find(|(port, _)| *port == from);
                 let total = now.saturating_sub(self.asked.take().or(lost.map(|(_, at)| at)).unwrap_or(now));
-                self.last = Some(Report { from, to, total, parts: None, epoch: Some(epoch), lost: None });
+                self.last = Some(Report { from, to, total, parts: None, epoch: Some(epoch), lost: None, harm: None });
                 return true;
             }
             Step::Counted(to, lost) => {
                 if let Some(last) = self.last.as_mut().filter(|last| last.to == to && last.lost.is_none()) {
                     last.lost = Some(lost);
                     return true;
+                }
+            }
+            Step::Harmed(to, harm) => {
+                if let Some(last) = self.last.as_mut().filter(|last| last.to == to && last.harm.is_none()) {
+                    last.harm = Some(harm);
+                    // The line grows only at its end, so this waits for the lost writes.
+                    return last.lost.is_some();
                 }
             }
             Step::Other(_) => {}
@@ -187,7 +212,8 @@ impl Tracker {
         };
         let start = asked.or(parts.map(|(start, _)| start)).unwrap_or(now);
         let parts = parts.map(|(_, parts)| parts);
-        self.last = Some(Report { from, to, total: now.saturating_sub(start), parts, epoch: None, lost: None });
+        self.last =
+            Some(Report { from, to, total: now.saturating_sub(start), parts, epoch: None, lost: None, harm: None });
         true
     }
 }
@@ -250,6 +276,19 @@ mod tests {
                 "6379 → 6380 in 1.50 s: found dead 1.00, elected 0.20, promoted 0.30",
             ]
         );
+    }
+
+    #[test]
+    fn doubled_writes_and_errors_follow_the_lost_ones_whichever_is_counted_first() {
+        let won = (1000, Step::Won { from: 1, to: 2, epoch: 2 });
+        let lost = (1100, Step::Counted(2, 0));
+        let harmed = (1100, Step::Harmed(2, Harm { doubled: 3, errors: 1 }));
+
+        for (steps, lines) in [([won, lost, harmed], 3), ([won, harmed, lost], 2)] {
+            let shown = run(&mut Tracker::default(), &steps);
+            assert_eq!(shown.len(), lines);
+            assert!(shown[lines - 1].ends_with("; 0 acknowledged writes lost, 3 doubled, 1 error"), "{shown:?}");
+        }
     }
 
     #[test]

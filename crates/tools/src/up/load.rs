@@ -49,6 +49,8 @@ pub struct Shared {
     pub tls: Option<tls::ClientSettings>,
     /// The relays between the voters of a commit quorum.
     pub relays: Option<Relays>,
+    /// The proxy of a commit quorum.
+    pub proxy: Option<Endpoint>,
     /// Takes the orders for the archive, if there is one.
     pub orders: Option<mpsc::Sender<Order>>,
 }

@@ -1,6 +1,6 @@
 //! `rekindle up`: one primary, its replicas and three sentinels on this machine, shown live, stopped together.
-//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`. `cluster/` has `--cluster`,
-//! `archive.rs` has `--archive`, and `sites.rs` has `--sites`.
+//! With `--quorum` there are three voters instead, which talk to each other through `relay.rs`, and `jobs.rs` writes to them
+//! through `proxy.rs`. `cluster/` has `--cluster`, `archive.rs` has `--archive`, and `sites.rs` has `--sites`.
 //!
 //! Servers and sentinels are ordinary processes of this program. Threads poll and subscribe to them, and send
 //! timestamped events to one state. The state decides the actions, and the screen is drawn from it:
@@ -20,9 +20,11 @@ mod cluster;
 mod error;
 mod failover;
 mod feed;
+mod jobs;
 mod load;
 mod nodes;
 mod plain;
+mod proxy;
 mod relay;
 mod sites;
 mod state;
@@ -36,6 +38,7 @@ use clap::Parser;
 use error::Error;
 use load::Shared;
 use nodes::{Node, Service};
+use proxy::Proxy;
 use relay::{Relays, VOTERS};
 use state::{Action, Condition, Event, State};
 use std::fs;
@@ -81,6 +84,7 @@ pub struct Options {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_port: Option<u16>,
     /// Start three voters with a commit quorum and no sentinels. They use six ports, from the first primary's on.
+    /// The load then also appends to a list through `rekindle proxy`, and counts doubled writes and errors.
     #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port"])]
     quorum: bool,
     /// Start a cluster of three primaries with a replica each. It uses twelve ports from --port on, and the twelve that are 10000 higher.
@@ -277,7 +281,14 @@ fn run_all(
             (sender, Operator { place: archiver.place.clone(), orders, flush_at })
         })
         .unzip();
-    let shared = Shared { tls: certificates.as_ref().map(Certificates::client), relays, orders, ..Shared::default() };
+    let proxy = options.quorum.then(|| Proxy::start(options.port, base, scratch, certificates.as_ref())).transpose()?;
+    let shared = Shared {
+        tls: certificates.as_ref().map(Certificates::client),
+        relays,
+        proxy: proxy.as_ref().map(|proxy| proxy.endpoint.clone()),
+        orders,
+        ..Shared::default()
+    };
     watch(options, nodes, state, base, shared, operator, stop)
 }
 

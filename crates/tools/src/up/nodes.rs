@@ -67,6 +67,11 @@ impl Endpoint {
         Self(Target { port, is_secure: tls.is_some(), tls: tls.unwrap_or_default(), ..Target::default() })
     }
 
+    /// A Unix socket.
+    pub fn socket(path: &Path) -> Self {
+        Self(Target { socket: Some(path.to_string_lossy().into()), ..Target::default() })
+    }
+
     /// Connects; replies may take `timeout`.
     pub fn connect(&self, timeout: Option<Duration>) -> std::io::Result<Connection> {
         let connection = Connection::target(&self.0, CONNECT_TIMEOUT).map_err(io::Error::other)?;
@@ -123,7 +128,7 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
             };
             match service {
                 Service::Server => {
-                    let text = with_local_reads(text, options, *port);
+                    let text = with_receipts(with_local_reads(text, options, *port), options);
                     fs::write(&file, with_setting(&text, "admin-port ", options.page_port(*port).unwrap_or(0)))
                 }
                 Service::Sentinel => fs::write(&file, text),
@@ -178,6 +183,15 @@ fn with_local_reads(file: String, options: &Options, port: u16) -> String {
     let file = with_setting(&file, "primary-port ", own.filter(|_| !options.tls).unwrap_or(0));
     let file = with_setting(&file, "tls-primary-port ", own.filter(|_| options.tls).unwrap_or(0));
     with_setting(&file, "primary-port-reads ", if own.is_some() { "local" } else { "primary" })
+}
+
+/// A voter's file with receipts, which that of an earlier release lacks. A line of the user stays.
+fn with_receipts(file: String, options: &Options) -> String {
+    const RECEIPTS: &str = "primary-port-receipts ";
+    if !options.quorum || file.lines().any(|line| line.starts_with(RECEIPTS)) {
+        return file;
+    }
+    with_setting(&file, RECEIPTS, "yes")
 }
 
 /// A file in which the line that begins with `setting` has this value.
@@ -289,9 +303,7 @@ impl Node {
     /// Where the process takes commands.
     pub fn endpoint(&self) -> Endpoint {
         match self.service {
-            Service::Server => {
-                Endpoint(Target { socket: Some(self.socket.to_string_lossy().into()), ..Target::default() })
-            }
+            Service::Server => Endpoint::socket(&self.socket),
             Service::Sentinel => Endpoint::port(self.port, self.certificates.as_ref().map(Certificates::client)),
         }
     }

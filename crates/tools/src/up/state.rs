@@ -2,7 +2,7 @@
 
 use super::archive::Order;
 use super::error::Error;
-use super::failover::{Step, Tracker};
+use super::failover::{Harm, Step, Tracker};
 use super::feed::Feed;
 use super::nodes::Service;
 use super::words::{self, Importance};
@@ -39,6 +39,8 @@ pub enum Event {
     Wrote { count: u64 },
     /// On the new primary, on this port, `lost` acknowledged writes of the load are missing.
     Counted { port: u16, lost: u64 },
+    /// The failover to the primary on this port has done this harm to the writer behind the proxy.
+    Harmed { port: u16, harm: Harm },
     /// Something has been done with the archive.
     Archive { text: String },
     /// A key was pressed.
@@ -265,6 +267,7 @@ impl State {
                 }
             }
             Event::Counted { port, lost } => self.track(now, Step::Counted(port, lost)),
+            Event::Harmed { port, harm } => self.track(now, Step::Harmed(port, harm)),
             Event::Archive { text } => self.feed.add(text),
             Event::Key(key) => return self.press(now, key),
             Event::Redraw => {}

@@ -7,12 +7,14 @@
 //!                       publishes on the primary: they come through the
 //!                       replication stream, so their age is the lag           ─► Beat
 //!   one                 reads the keys, one writes the load                   ─► Key, Wrote, Counted
+//!   one, with a quorum  writes through the proxy                              ─► Harmed
 //! ```
 //! A frozen process blocks only its own threads. All threads end with the program. A panic in one of them becomes an
 //! event (`ThreadFailed`).
 
 use super::archive::Operator;
 use super::error::Error;
+use super::jobs;
 use super::load::{self, Shared};
 use super::nodes::{Endpoint, Node, Service};
 use super::state::{BEAT_PERIOD, Event};
@@ -139,6 +141,10 @@ pub fn start(
     if let Some(operator) = operator {
         let shared = shared.clone();
         sender.spawn("works with the archive".into(), move |events| operator.run(&shared, events))?;
+    }
+    if let Some(proxy) = shared.proxy.clone() {
+        let shared = shared.clone();
+        sender.spawn("writes through the proxy".into(), move |events| jobs::run(&proxy, &shared, events))?;
     }
     let primary = shared.clone();
     sender.spawn("publishes heartbeats".into(), move |events| publish(&servers, start, &primary, events))?;

@@ -48,6 +48,7 @@ const HELP: &[&str] = &[
     "lag: how long the primary's stream takes to come; it grows while nothing comes",
 ];
 
+const QUORUM_HELP: &str = "doubled, errors: of a further writer, which appends to a list through rekindle proxy and resends as a library does";
 const ARCHIVE_HELP: &str = "x deletes all keys with FLUSHALL, and u brings them back from the archive";
 
 /// Draws the whole screen.
@@ -95,6 +96,7 @@ pub fn draw(frame: &mut Frame, state: &State, folder: &str, now: Duration) {
     if state.shows_help {
         let lines = HELP
             .iter()
+            .chain(state.has_quorum.then_some(&QUORUM_HELP))
             .chain(state.has_archive.then_some(&ARCHIVE_HELP))
             .map(|line| (*line).to_owned())
             .chain([format!("logs and data are in {folder}")]);
