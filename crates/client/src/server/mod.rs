@@ -96,6 +96,8 @@ pub struct Server {
     pub archive: Option<ArchiveLag>,
     /// An archiver is connected to it.
     pub has_archiver: bool,
+    /// How many proxies watch it. `None` for a release without `rekindle proxy`.
+    pub proxies: Option<u64>,
     /// The option `archive-expected`.
     pub expects_archive: bool,
     /// The option `migration-lock`. `None` if the server does not have it.
@@ -204,6 +206,7 @@ impl Server {
             memory,
             archive: ArchiveLag::of(info),
             has_archiver: info.count("connected_archivers") > 0,
+            proxies: info.get("connected_proxies").parse().ok(),
             expects_archive: info.is_on("archive_expected"),
             has_migration_lock: info.flag("group_migration_lock"),
             unshardable: Unshardable::of(info),

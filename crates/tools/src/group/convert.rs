@@ -440,6 +440,7 @@ fn explanation(file: &GroupFile, group: &Picture) -> String {
          It then fails at such a key, and its earlier writes stay.\n  \
          {}\n  \
          The restarts reset these counts, so add-shard will not warn of them again.\n\
+         - rekindle proxy stops working.\n\
          - Port {} of the machines closes. ",
         file.name,
         unshardable::report(group.topology()),

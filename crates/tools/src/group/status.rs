@@ -90,6 +90,7 @@ pub fn run(options: &Options) -> Result<u8, Error> {
     let found = found.into_sorted();
     findings::print(&if options.json {
         let mut own = vec![("machines", Value::Array(machines.iter().map(Machine::json).collect()))];
+        own.push(("connected_proxies", number(proxies(&machines))));
         if let Some(map) = &shards {
             let all = map.shards().into_iter().map(|shard| shard_json(&topology, map, shard, &machines));
             own.push(("shards", Value::Array(all.collect())));
@@ -288,6 +289,13 @@ impl Machine<'_> {
     }
 }
 
+/// How many proxies watch the primary. `None` unless a commit quorum without shards has a primary that counts them.
+fn proxies(machines: &[Machine]) -> Option<u64> {
+    let servers = machines.iter().filter_map(|machine| machine.node.server());
+    let leaders = servers.filter(|server| !server.is_clustered && server.led_epoch().is_some());
+    leaders.max_by_key(|server| server.led_epoch())?.proxies
+}
+
 /// A shard with its slots, and with the keys and the memory of its primary.
 fn shard_json(topology: &Topology, map: &ShardMap, shard: ShardNumber, machines: &[Machine]) -> Value {
     let own = machines.iter().filter(|machine| machine.shard() == Some(shard));
@@ -362,6 +370,10 @@ fn report(
             row.iter().zip(widths.iter().copied()).map(|(cell, width)| format!("{cell:width$}")).collect();
         out += cells.concat().trim_end();
         out.push('\n');
+    }
+    // A group without proxies keeps its output, which scripts may read.
+    if let Some(proxies @ 1..) = proxies(machines) {
+        out += &format!("Proxies connected: {proxies}\n");
     }
 
     let name = |node: &Node| match topology.find(&node.address).and_then(|at| shards?.place(at)) {

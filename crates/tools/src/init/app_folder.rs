@@ -140,8 +140,8 @@ pub(super) fn withdraw(admin: &AdminFolder) -> Result<Option<String>, Error> {
 /// Tells the operator what the folder is for.
 pub(super) fn how_to_connect(folder: &Path) -> String {
     format!(
-        "Beside each application, run a proxy from a copy of that directory, and connect to the URL in its file {URL}:\n     \
-         rekindle proxy {}",
+        "Run a proxy beside each application, from a copy of its directory, and connect to the URL in {0}/{URL}:\n     \
+         rekindle proxy {0}",
         folder.display()
     )
 }
