@@ -9,6 +9,7 @@ use crate::support::shell::Shell;
 use crate::support::{Folder, PATIENCE, free_range, have, program, wait_until};
 use client::admin_folder::GroupFile;
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
 #[test]
@@ -153,6 +154,35 @@ fn the_folders_of_init_with_shards_found_a_cluster() {
              $ for file in shop/127*/*.conf; do rekindle server $file {PATIENT_TIMERS} >$file.log & done\n\
              $ rekindle group found\n...Founded shop with 2 shards...\n```",
             fixture.display()
+        );
+        replay(&shell, &session);
+    }
+}
+
+#[test]
+fn a_proxy_finds_its_group_by_the_application_s_folder_and_by_its_stored_machines() {
+    for (app, machines) in fixtures("app").into_iter().zip(fixtures("machines")) {
+        let Some(shell) = Shell::isolated() else { return };
+        let password = |folder: &Path| fs::read(folder.join("app.password")).unwrap();
+        let init = fixtures("init").into_iter().find(|init| password(&init.join("admin")) == password(&app)).unwrap();
+
+        // The second proxy is told only of a machine that does not exist.
+        let session = format!(
+            r#"
+```console
+$ cp -R {init} shop; cp -R {app} app; mkdir state; cp {machines} state; export REKINDLE_GROUP=shop/admin
+$ for host in shop/127*; do rekindle server $host/rekindle.conf --dir $PWD/$host {PATIENT_TIMERS} >$host.log & done
+$ rekindle group found; unset REKINDLE_GROUP
+$ rekindle proxy app >first.log &
+$ rekindle proxy app --dir state --group shop 127.0.0.9 --port 7378 >second.log &
+$ rekindle cli --no-auth-warning -u "$(cat app/url)" set k v
+OK
+$ rekindle cli --no-auth-warning -u "$(sed s/:6378/:7378/ app/url)" get k
+"v"
+```"#,
+            init = init.display(),
+            app = app.display(),
+            machines = machines.display()
         );
         replay(&shell, &session);
     }

@@ -1,5 +1,6 @@
 //! Groups from `rekindle init`, and `rekindle group`.
 
+mod app_folder;
 mod company_ca;
 mod folders;
 mod health;

@@ -1,0 +1,148 @@
+//! The folder from which `rekindle proxy` runs.
+
+use crate::support::groups::shards::Shards;
+use crate::support::groups::shop::{Running, Shop};
+use crate::support::session::replay;
+use crate::support::shell::Shell;
+use crate::support::{Client, PATIENCE, free_range, wait_until};
+use std::fs;
+
+fn read(shop: &Shop, name: &str) -> String {
+    fs::read_to_string(shop.folder.file(&format!("shop/app/{name}"))).unwrap()
+}
+
+fn names(shop: &Shop) -> Vec<String> {
+    let entries = fs::read_dir(shop.folder.file("shop/app")).unwrap();
+    let mut names: Vec<String> = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    names.sort();
+    names
+}
+
+/// Starts a proxy from the folder, and writes through it.
+fn start_proxy(shop: &Shop) -> Running {
+    let port = free_range(2) + 1;
+    let proxy = shop.spawn(&["proxy", "shop/app", "--port", &port.to_string()]);
+    proxy.wait_for("Ready to accept");
+
+    let mut client = Client::tcp(port).unwrap().logged_in("app", read(shop, "app.password").trim()).unwrap();
+    client.ok(&["SET", "k", "v"]);
+    proxy
+}
+
+#[test]
+fn the_commands_that_init_names_connect_an_application() {
+    let Some(shell) = Shell::isolated() else { return };
+    replay(
+        &shell,
+        r#"
+```console
+$ rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3 >init.log; export REKINDLE_GROUP=shop/admin; cat init.log
+...rekindle proxy shop/app...
+$ ls shop/app | xargs
+app.password ca.crt proxy.conf url
+$ for machine in shop/127*; do rekindle server $machine/rekindle.conf >$machine.log & done
+$ rekindle group found >found.log
+$ cat found.log
+...rekindle proxy shop/app...shop/app/url...
+$ rekindle proxy shop/app >proxy.log &
+$ REKINDLE_GROUP= rekindle cli --no-auth-warning -u "$(cat shop/app/url)" acl whoami
+"app"
+```"#,
+    );
+}
+
+#[test]
+fn a_renewal_adds_the_folder_and_passes_a_new_password_on() {
+    for flags in [&[][..], &["--no-tls"]] {
+        let shop = Shop::init(3, flags);
+        let contents = || names(&shop).iter().map(|name| (name.clone(), read(&shop, name))).collect::<Vec<_>>();
+        let first = contents();
+
+        fs::remove_dir_all(shop.folder.file("shop/app")).unwrap();
+        shop.run(&["init", "--renew"]).expect(0, &["rekindle proxy shop/app"]);
+        assert_eq!(contents(), first);
+
+        fs::write(shop.folder.file("shop/app/local.conf"), "port 7000\n").unwrap();
+        fs::write(shop.admin_file("app.password"), "n@w\n").unwrap();
+        shop.run(&["init", "--renew"]).expect(0, &["shop/app has changed"]);
+        assert_eq!(
+            ["app.password", "url", "local.conf"].map(|name| read(&shop, name)),
+            ["n@w\n", "redis://app:n%40w@127.0.0.1:6378\n", "port 7000\n"]
+        );
+    }
+}
+
+#[test]
+fn a_new_ca_reaches_the_folder() {
+    let shop = Shop::init(3, &[]);
+    let other = Shop::init(3, &[]);
+    let old = shop.read("ca.crt");
+
+    shop.run(&["init", "--renew", "--ca", &other.admin_file("ca.crt"), "--ca-key", &other.admin_file("ca.key")])
+        .expect(0, &["The root CA is new"]);
+    let roots = read(&shop, "ca.crt");
+    assert!(roots.contains(&old) && roots.contains(&other.read("ca.crt")), "{roots}");
+}
+
+#[test]
+fn the_folder_follows_the_machines_and_the_status_counts_the_proxies() {
+    let mut shop = Shop::founded(3, &["--no-tls"]);
+    let (machine, host) = shop.reserve();
+    let adding = shop.spawn(&["group", "add", &host]);
+    adding.wait_for("Prepared");
+    shop.start(&[machine]);
+    adding.finish().expect(0, &["shop/app/proxy.conf"]);
+    assert!(read(&shop, "proxy.conf").contains(&host));
+
+    shop.run(&["group", "remove", &host]).expect(0, &["shop/app/proxy.conf"]);
+    assert!(!read(&shop, "proxy.conf").contains(&host));
+    shop.kill(machine);
+
+    assert!(!shop.run(&["group"]).printed.contains("Proxies"));
+    let proxies = [start_proxy(&shop), start_proxy(&shop)];
+    shop.run_until(&["group"], 0, &["\nProxies connected: 2\n"]);
+
+    drop(proxies);
+    wait_until(PATIENCE, || {
+        let report: serde_json::Value = serde_json::from_str(&shop.run(&["group", "--json"]).printed).unwrap();
+        report["connected_proxies"] == 0
+    });
+}
+
+#[test]
+fn a_machine_named_app_never_shares_its_folder_with_the_applications() {
+    let Some(shell) = Shell::isolated() else { return };
+    // An earlier release has allowed that name. The names resolve nowhere in this network.
+    replay(
+        &shell,
+        r#"
+```console
+$ rekindle init shop db1 db2 db3; export REKINDLE_GROUP=shop/admin
+$ rekindle init shop app --renew; ls shop/app | xargs
+...the machine app would share its directory...app.password ca.crt proxy.conf url
+$ rm -r shop/app; mv shop/db3 shop/app; sed -i s/db3/app/ shop/*/*.conf
+$ rekindle init --renew
+$ ls shop/app | xargs; ls shop/app+proxy | xargs
+admin.sha256 admin.token ca.crt rekindle.conf server.crt server.key server.password
+app.password ca.crt proxy.conf url
+```"#,
+    );
+}
+
+#[test]
+fn a_group_with_shards_has_no_such_folder() {
+    let mut shop = Shards::founded(3, "--no-tls");
+    let folder = shop.folder.path().join("shop/app");
+    let url = fs::read(folder.join("url")).unwrap();
+
+    shop.run("group convert --yes").expect(0, &["rekindle proxy stops working", "Stop the proxies"]);
+    assert!(!folder.exists());
+    assert!(shop.run("group --json").printed.replace(' ', "").contains(r#""connected_proxies":null"#));
+
+    shop.run("group convert --undo --yes").expect(0, &["rekindle proxy"]);
+    assert_eq!(fs::read(folder.join("url")).unwrap(), url);
+
+    let sharded = Shards::new();
+    assert!(!sharded.init(3, "--shards 2").printed.contains("proxy shop"));
+    assert!(sharded.folder.path().join("shop/admin").exists() && !sharded.folder.path().join("shop/app").exists());
+}
