@@ -27,6 +27,25 @@ services:
     hostname: db3
     volumes: ["./shop/db3:/machine:ro", "db3:/data"]
 
+  # Makes the group look like one server that never fails. It listens only on the loopback, which it shares with the application.
+  proxy:
+    image: rekindle
+    container_name: proxy
+    command: sh -c 'cp -R /app/. /etc/rekindle && chown -R redis /etc/rekindle /data && exec gosu redis rekindle proxy /etc/rekindle --dir /data'
+    restart: always
+    healthcheck: {test: [CMD, wget, "-Y", "off", -qO, /dev/null, "http://127.0.0.1:6377/readyz"], interval: 5s}
+    volumes: ["./shop/app:/app:ro", "proxy:/data"]
+
+  # Stands in for your application, which needs nothing but its URL.
+  app:
+    image: rekindle
+    container_name: app
+    command: tail -f /dev/null
+    stop_signal: SIGKILL
+    healthcheck: {disable: true}
+    network_mode: service:proxy
+    volumes: ["./shop/app/url:/url:ro"]
+
   # The operator's machine. Only this container has the admin directory.
   admin:
     image: rekindle
@@ -41,3 +60,4 @@ volumes:
   db1:
   db2:
   db3:
+  proxy:

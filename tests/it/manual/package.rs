@@ -1,7 +1,8 @@
 //! What the Debian package needs of the program and of its own files. `tests/containers` installs the package itself.
 
 use crate::support::groups::shop::{Running, Shop};
-use crate::support::session::document;
+use crate::support::session::{document, replay};
+use crate::support::shell::Shell;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{Folder, have};
 use std::fs;
@@ -9,7 +10,7 @@ use std::process::Command;
 
 /// needrestart evaluates each file of its `conf.d` as Perl, and skips a service whose pattern has the value 0.
 #[test]
-fn needrestart_is_kept_from_the_server_of_a_group_alone() {
+fn needrestart_is_kept_from_the_server_and_the_proxy_of_a_group_alone() {
     if !have("perl") {
         return;
     }
@@ -27,9 +28,13 @@ fn needrestart_is_kept_from_the_server_of_a_group_alone() {
         "rekindle@2.service",
         "rekindle-group-archive.service",
         "redis-server.service",
+        "rekindle-proxy.service",
     ];
     let output = Command::new("perl").args(["-e", script, &document("deploy/debian/needrestart")]).args(units).output();
-    assert_eq!(String::from_utf8(output.unwrap().stdout).unwrap(), "dbus.service rekindle.service rekindle@2.service ");
+    assert_eq!(
+        String::from_utf8(output.unwrap().stdout).unwrap(),
+        "dbus.service rekindle.service rekindle@2.service rekindle-proxy.service "
+    );
 }
 
 #[test]
@@ -37,6 +42,33 @@ fn the_unit_may_write_the_archive_of_the_manual() {
     let unit = document("deploy/systemd/rekindle-group-archive.service");
     let folder = unit.lines().find_map(|line| line.strip_prefix("StateDirectory=")).unwrap();
     assert!(document("docs/production.md").contains(&format!("--archive /var/lib/{folder}/")));
+}
+
+/// As under systemd, only the unit's state directory can be written.
+#[test]
+fn the_command_of_the_proxy_s_unit_serves_from_a_read_only_folder() {
+    let Some(shell) = Shell::isolated() else { return };
+    let unit = document("deploy/systemd/rekindle-proxy.service");
+    let value = |name: &str| unit.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+    let command = value("ExecStart=/usr/bin/").replace("/etc/", "/mnt/");
+    let state = value("StateDirectory=");
+
+    let session = format!(
+        r#"
+```console
+$ rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3; export REKINDLE_GROUP=shop/admin
+$ for machine in shop/127*; do rekindle server $machine/rekindle.conf >$machine.log & done
+$ rekindle group found
+$ mount -t tmpfs none /mnt && cp -R shop/app /mnt/rekindle-proxy && mount --bind -o ro /mnt /mnt
+$ mount -t tmpfs none /var/lib && mkdir /var/lib/{state}
+$ {command} >proxy.log &
+$ REKINDLE_GROUP= rekindle cli --no-auth-warning -u "$(cat shop/app/url)" set k v
+OK
+$ sort /var/lib/{state}/machines | xargs
+127.0.0.1 127.0.0.2 127.0.0.3 shop
+```"#
+    );
+    replay(&shell, &session);
 }
 
 /// `ProtectSystem=strict` mounts all other folders read-only.
