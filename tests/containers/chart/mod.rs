@@ -8,6 +8,7 @@ mod drill;
 mod kubelet;
 mod layouts;
 mod pods;
+mod sidecar;
 mod writer;
 
 use crate::containers::engine::ROOT;

@@ -16,7 +16,7 @@
   {{- fail "The release's name must begin with a letter and have no dot, as the name of a Service must" -}}
 {{- end -}}
 {{- /* All charts of a release share this dictionary, and see nothing else of each other. */ -}}
-{{- range list $name (print $name "-read") (print $name "-pods") (and (.Values.archive).enabled (include "rekindle.archiverName" .)) | compact -}}
+{{- range list $name (print $name "-read") (print $name "-pods") (and (eq .Values.layout "quorum") (print $name "-proxy")) (and (.Values.archive).enabled (include "rekindle.archiverName" .)) | compact -}}
   {{- $object := . -}}
   {{- with get $.Release (print "rekindle/" .) -}}
     {{- fail (printf "The dependencies %s and %s would share the name %s. Give the new one a fullnameOverride" . $.Chart.Name $object) -}}
