@@ -463,6 +463,45 @@ fn an_index_grows_in_both_directions_and_has_each_receipt_once() {
 }
 
 #[test]
+fn a_late_question_makes_an_index_forget_only_what_the_backlog_has_dropped() {
+    let mut link = Link::new();
+    link.write(b":1\r\n");
+    let mut index = Index::default();
+    ask(&mut index, &link.stream, &link.doubt(0), b"").unwrap();
+    let of_one_receipt = index.memory_bytes();
+
+    for (drops, receipts) in [(false, 3), (true, 1)] {
+        link.write(b":2\r\n");
+        let doubt = Doubt { settled: link.stream.end(), ..link.doubt(link.replied()) };
+        link.write(b":3\r\n");
+        if drops {
+            link.stream.first = doubt.settled;
+        }
+
+        assert_eq!(ask(&mut index, &link.stream, &doubt, b"").unwrap().replies, b":3\r\n");
+        assert_eq!(index.memory_bytes(), receipts * of_one_receipt);
+    }
+}
+
+#[test]
+fn an_unordered_reply_may_come_in_another_order_unless_the_client_has_its_beginning() {
+    let set =
+        |members: [&str; 2]| command(&members.map(|member| member.repeat(1000)).each_ref().map(|word| word.as_bytes()));
+    let mut link = Link::new();
+    link.run(RequestKind::UnorderedRead(Items::Words), &set(["a", "b"]));
+    link.write(b":1\r\n");
+
+    assert_eq!(link.resolve(0, &set(["b", "a"])).unwrap().replies, [&set(["b", "a"])[..], b":1\r\n"].concat());
+    assert_eq!(link.resolve(0, &set(["b", "c"])), Err(Unproven::Reply));
+    assert_eq!(link.resolve(20, &set(["b", "a"])), Err(Unproven::Reply));
+
+    let mut link = Link::new();
+    link.run(RequestKind::Read, &set(["a", "b"]));
+    link.write(b":1\r\n");
+    assert_eq!(link.resolve(0, &set(["b", "a"])), Err(Unproven::Reply));
+}
+
+#[test]
 fn a_resolution_has_at_most_its_limit_of_replies() {
     let long = vec![b'l'; RESOLUTION_BYTES_MAX - 3];
     let mut link = Link::new();
