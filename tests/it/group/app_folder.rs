@@ -112,11 +112,14 @@ fn the_folder_follows_the_machines_and_the_status_counts_the_proxies() {
 #[test]
 fn a_machine_named_app_never_shares_its_folder_with_the_applications() {
     let Some(shell) = Shell::isolated() else { return };
-    // An earlier release has allowed that name. The names resolve nowhere in this network.
+    // The names resolve nowhere in this network.
     replay(
         &shell,
         r#"
 ```console
+$ rekindle init cart db1 db2 app >init.log; grep -c 'rekindle proxy cart/app+proxy' init.log; ls cart/app+proxy | xargs
+...1
+app.password ca.crt proxy.conf url
 $ rekindle init shop db1 db2 db3; export REKINDLE_GROUP=shop/admin
 $ rekindle init shop app --renew; ls shop/app | xargs
 ...the machine app would share its directory...app.password ca.crt proxy.conf url

@@ -15,8 +15,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folder's name.
-pub const APP: &str = "app";
-/// Its name where [`APP`] is taken, since earlier releases allowed a machine of that name. No host has a `+`.
+const APP: &str = "app";
+/// Its name where [`APP`] is taken, as by a machine of that name. No host has a `+`.
 const OTHER_NAME: &str = "app+proxy";
 /// The file with the proxy's URL.
 pub const URL: &str = "url";
@@ -66,8 +66,12 @@ fn free_name(root: &Path, group: &GroupFile) -> &'static str {
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
     };
 
-    let is_machine = group.machines.iter().any(|machine| name_of(machine) == APP);
-    if is_free && !is_machine { APP } else { OTHER_NAME }
+    if is_free { name_in(group) } else { OTHER_NAME }
+}
+
+/// The folder's name in a new group.
+pub(super) fn name_in(group: &GroupFile) -> &'static str {
+    if group.machines.iter().any(|machine| name_of(machine) == APP) { OTHER_NAME } else { APP }
 }
 
 fn roots(admin: &AdminFolder) -> Result<Option<Entry>, Error> {

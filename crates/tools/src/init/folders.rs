@@ -10,7 +10,7 @@
 //!
 //! No tool writes a machine's `local.conf`.
 
-use super::app_folder::{self, APP};
+use super::app_folder;
 use super::certificates;
 use super::files::{self, Entry, Folder};
 use super::issuer::Issuer;
@@ -141,7 +141,7 @@ pub(super) fn of_new_group(
         archiver.extend((role == Role::Archiver).then(|| secret_file(&name, &password)));
         if role == Role::App && !group.has_shards() {
             let roots = kit.issuer.as_ref().map(Issuer::roots_file).transpose()?;
-            folders.push((APP.to_owned(), app_folder::files_of(group, &password, roots)));
+            folders.push((app_folder::name_in(group).to_owned(), app_folder::files_of(group, &password, roots)));
         }
     }
     if let Some(issuer) = &kit.issuer {

@@ -38,7 +38,6 @@ pub(crate) mod zones;
 
 use crate::inquiry::{self, PATIENCE};
 use crate::wording::{count, list, say, warn};
-use app_folder::APP;
 use base::group_name::GroupName;
 use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY};
@@ -205,10 +204,6 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         ..GroupFile::new(name, machines)
     };
     shards::check_together(&group)?;
-    // An existing group may have such a machine, so only a new one is refused.
-    if let Some(machine) = group.machines.iter().find(|machine| folders::name_of(machine) == APP) {
-        return Err(Error::ReservedFolder(machine.clone()));
-    }
     Ok((group, zones))
 }
 
@@ -296,7 +291,7 @@ fn checked_path(option: &'static str, path: &str, is_local: bool) -> Result<Stri
 
 fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     let mut names: Vec<String> = group.machines.iter().map(folders::name_of).collect();
-    names.extend((!group.has_shards()).then(|| APP.to_owned()));
+    names.extend((!group.has_shards()).then(|| app_folder::name_in(group).to_owned()));
     names.extend(group.archive.as_ref().map(|_| ARCHIVER.to_owned()));
     names.push(ADMIN.to_owned());
     let admin = root.join(ADMIN);
@@ -323,7 +318,7 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
         );
     }
     if !group.has_shards() {
-        let folder = root.join(APP);
+        let folder = root.join(app_folder::name_in(group));
         let step = if group.archive.is_some() { 4 } else { 3 };
         text += &format!("{step}. {}\n", app_folder::how_to_connect(&folder));
     }
@@ -426,7 +421,6 @@ mod tests {
             ("shop a b c d", "EvenCount"),
             ("shop a b localhost", "Loopback"),
             ("shop a b archiver", "ReservedFolder"),
-            ("shop a b app", "ReservedFolder"),
             ("shop a b a:6381", "SamePort"),
             ("shop a b:7000 b-7000", "SameFolder"),
             ("shop a b c --zones x,y", "ZoneCount"),
