@@ -41,7 +41,7 @@ fn proof_of(form: &str) -> (&'static str, &'static str) {
             "HTTP/1.1 200 OK",
         ),
         "rekindle up --quorum" => ("cat up.log", "...quorum_voters_up=3..."),
-        "rekindle up --quorum --cut-after 2" => ("cat up.log", "...; 0 acknowledged writes lost..."),
+        "rekindle up --quorum --cut-after 2" => ("cat up.log", "...; 0 acknowledged writes lost, 0 doubled..."),
         "rekindle up --archive" => {
             ("for port in 6379 6380 6381; do rekindle cli -p $port info; done", "...archive_lag_bytes...")
         }
@@ -106,14 +106,14 @@ fn getting_started_works_as_typed_and_its_application_loses_no_write() {
     expect(&shell, "rekindle cli -p 6379 ping", "...Connection refused...");
     expect(&shell, "for port in 6380 6381; do rekindle cli -p $port info replication; done", "...role:master...");
     enter(&shell, "before=$(grep -c acknowledged, app.log)");
-    expect(&shell, "grep acknowledged, app.log | tail -n +$((before + 3))", "... acknowledged, 0 lost");
+    expect(&shell, "grep acknowledged, app.log | tail -n +$((before + 3))", "... acknowledged, 0 lost, 0 doubled");
 
     press("r");
     expect(&shell, "rekindle cli -p 6379 info replication", "...role:slave...master_link_status:up...");
 
     // A background job ignores the signal of Ctrl-C, so the application gets another one.
     enter(&shell, r"kill $application && printf '\003' >&3 && wait $terminal");
-    expect(&shell, "grep acknowledged, app.log | grep -v ', 0 lost$'", "");
+    expect(&shell, "grep -v ', 0 lost, 0 doubled$' app.log", "");
     expect(&shell, "ls tmp", "");
 }
 

@@ -87,6 +87,10 @@ pub struct Options {
     /// The load then also appends to a list through `rekindle proxy`, and counts doubled writes and errors.
     #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port"])]
     quorum: bool,
+    /// Let that proxy also serve your applications, on this port.
+    #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "6378", requires = "quorum")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    proxy: Option<u16>,
     /// Start a cluster of three primaries with a replica each. It uses twelve ports from --port on, and the twelve that are 10000 higher.
     #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port", "quorum", "cut_after", "verbose"])]
     cluster: bool,
@@ -227,6 +231,10 @@ fn run(options: &Options) -> Result<(), Error> {
             })?);
         }
     }
+    if let Some(port) = options.proxy {
+        let listener = TcpListener::bind(("127.0.0.1", port));
+        listeners.push(listener.map_err(|error| Error::Port { port, option: "--proxy", error })?);
+    }
     drop(listeners);
     // Socket paths must be short, so the sockets are not in the requested folder.
     let scratch = std::env::temp_dir().join(format!("rekindle-up-{}", std::process::id()));
@@ -281,7 +289,7 @@ fn run_all(
             (sender, Operator { place: archiver.place.clone(), orders, flush_at })
         })
         .unzip();
-    let proxy = options.quorum.then(|| Proxy::start(options.port, base, scratch, certificates.as_ref())).transpose()?;
+    let proxy = options.quorum.then(|| Proxy::start(options, base, scratch, certificates.as_ref())).transpose()?;
     let shared = Shared {
         tls: certificates.as_ref().map(Certificates::client),
         relays,
@@ -372,6 +380,9 @@ impl Display {
             plain::print(&format!(
                 "each port from 127.0.0.1:{port} on leads to the primary, and its server answers the reads"
             ))?;
+        }
+        if let Some(port) = options.proxy {
+            plain::print(&format!("the proxy for applications is at 127.0.0.1:{port}"))?;
         }
         Ok(Self::Plain { next: PERIOD })
     }

@@ -1,5 +1,6 @@
-//! The process `rekindle proxy` of `--quorum`. It listens only on a Unix socket, so it needs no port.
+//! The process `rekindle proxy` of `--quorum`. The load reaches it by a Unix socket, so only `--proxy` needs a port.
 
+use super::Options;
 use super::certificates::Certificates;
 use super::error::Error;
 use super::nodes::Endpoint;
@@ -17,15 +18,21 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// Starts a proxy for the voters on the ports from `first` on. Its files and its log are in the folder `proxy` of `base`.
-    pub fn start(first: u16, base: &Path, scratch: &Path, certificates: Option<&Certificates>) -> Result<Self, Error> {
+    /// Starts a proxy for the voters. Its files and its log are in the folder `proxy` of `base`.
+    pub fn start(
+        up: &Options,
+        base: &Path,
+        scratch: &Path,
+        certificates: Option<&Certificates>,
+    ) -> Result<Self, Error> {
+        let first = up.port;
         let folder = base.join("proxy");
         let mut options = format!("group up-{first}");
         for port in first..first + VOTERS {
             options += &format!(" 127.0.0.1:{}", relay::port_for(port));
         }
         // The user `default` has no password here, so it accepts any.
-        options += "\nmasteruser default\nmasterauth none\nport 0\n";
+        options += &format!("\nmasteruser default\nmasterauth none\nadmin-port 0\nport {}\n", up.proxy.unwrap_or(0));
         fs::create_dir_all(&folder)
             .and_then(|()| fs::write(folder.join(PROXY_OPTIONS), options))
             .map_err(|error| Error::Folder { path: folder.clone(), error })?;
