@@ -3,7 +3,7 @@
 use super::{JOBS, LIMIT, Language, printed};
 use crate::support::groups::shop::Shop;
 use crate::support::session::document;
-use crate::support::{Product, have, missing, ours};
+use crate::support::{Product, free_range, have, missing, ours};
 use base::rights::Role;
 use std::process::Command;
 
@@ -21,17 +21,34 @@ ssl.create_default_context = strict
 fn redis_py_and_ioredis_connect_as_the_page_on_production_shows() {
     let (Some(python), Some(node)) = (Language::Python.packages(), Language::Js.packages()) else { return };
     let page = document("docs/production.md");
-    let example = |language: &str| page.split(&format!("```{language}\n")).nth(1).unwrap().split("```").next().unwrap();
-    // The URL has an IP address in the first group, and a name in the second.
-    for flags in [&[][..], &["--address", "localhost"]] {
+    // The page connects through the proxy first. For a load balancer it then shows only the lines that differ.
+    let example = |language: &str, is_direct: bool| {
+        let fence = format!("```{language}\n");
+        let blocks: Vec<&str> = page.split(&fence).skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
+        let connecting: Vec<&str> = blocks[0].lines().skip_while(|line| !line.contains("url = ")).take(2).collect();
+        if is_direct { blocks[0].replace(&connecting.join("\n"), blocks[1]) } else { blocks[0].to_owned() }
+    };
+
+    // The direct URL has an IP address in the first group, and a name in the second.
+    for (flags, ways) in [(&[][..], &[false, true][..]), (&["--address", "localhost"], &[true])] {
         let shop = Shop::founded(3, flags);
+        let port = (free_range(2) + 1).to_string();
+        let proxy = shop.spawn(&["proxy", "shop/app", "--port", &port]);
+        proxy.wait_for("Ready to accept");
+        let url = shop.folder.file("shop/app/url");
+        std::fs::write(&url, std::fs::read_to_string(&url).unwrap().replace(":6378", &format!(":{port}"))).unwrap();
+
         let run = |words: &[&str]| {
             let mut command = Command::new("timeout");
             command.arg(LIMIT).args(words).env("PYTHONPATH", python).env("NODE_PATH", node.join("node_modules"));
             printed(Product::Ours, command.current_dir(shop.folder.path()))
         };
-        assert_eq!(run(&["python3", "-B", "-c", &format!("{STRICT_PYTHON}{}", example("python"))]), "Python\n");
-        assert_eq!(run(&["node", "-e", example("js")]), "JavaScript\n");
+        for &is_direct in ways {
+            let program = format!("{STRICT_PYTHON}{}", example("python", is_direct));
+            assert_eq!(program.contains("ca.crt"), is_direct);
+            assert_eq!(run(&["python3", "-B", "-c", &program]), "Python\n");
+            assert_eq!(run(&["node", "-e", &example("js", is_direct)]), "JavaScript\n");
+        }
     }
 }
 
