@@ -100,6 +100,13 @@ impl History {
         self.calls.len() as u32 - 1
     }
 
+    /// The call cannot have taken effect before now. That can only make a history fail. It spares the checker all orders of
+    /// the many pipelined calls that wait for one failover, which would take exponential time.
+    pub fn postpone(&mut self, number: u32) {
+        self.instant += 1;
+        self.calls[number as usize].began = self.instant;
+    }
+
     /// A server runs it.
     pub fn run(&mut self, number: u32) {
         self.instant += 1;

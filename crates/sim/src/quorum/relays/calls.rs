@@ -101,6 +101,11 @@ impl Surroundings<'_> {
         let number = if is_first { call } else { self.check.history.repeat(call) };
         self.judge_turn(call);
 
+        // The reply to a read does not tell which try has made it.
+        if is_first || !matches!(self.command_of(call), Command::Get(_)) {
+            self.check.history.postpone(number);
+        }
+
         self.check.relays.calls.all.get_mut(&call).expect("the call has begun").tries.push(number);
         self.wire.tell(|| format!("server {}: runs the relayed call {call} as {number}", self.s));
         number
