@@ -164,6 +164,24 @@ fn a_cluster_another_group_and_a_wrong_password_get_clear_errors() {
 }
 
 #[test]
+fn a_withdrawn_password_fails_the_probe_and_spares_the_sessions() {
+    let group = group(&[]);
+    let proxy = Proxy::before(&group, &[]);
+    let mut session = proxy.session();
+    assert!(session.answers());
+
+    for server in &group.0 {
+        server.ok(&["ACL", "SETUSER", "app", "resetpass", ">later"]);
+    }
+    wait_until(PATIENCE, || !proxy.is_ready() && proxy.log().contains("correct app.password"));
+    assert!(session.answers());
+
+    fs::write(proxy.folder.file("app.password"), "later\n").unwrap();
+    wait_until(PATIENCE, || proxy.is_ready());
+    assert!(session.answers() && proxy.session().answers());
+}
+
+#[test]
 fn each_client_logs_in_itself_over_tcp_and_over_a_unix_socket() {
     let group = group(&[&LOGIN[..], &["--user", "reader", "on", ">reader-secret", "~*", "+get"]].concat());
     let folder = Folder::new();

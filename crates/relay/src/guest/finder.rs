@@ -62,6 +62,14 @@ struct Primary {
     has_lapsed: bool,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Trouble {
+    #[default]
+    None,
+    NoPrimary,
+    Refused,
+}
+
 /// The machines of a guest's group, and the primary among them.
 #[derive(Debug, Default)]
 pub struct Finder {
@@ -77,7 +85,8 @@ pub struct Finder {
     searched_ms: i64,
     checked_ms: i64,
     wake_ms: Option<i64>,
-    is_stuck: bool,
+    /// What the operator was last warned of.
+    trouble: Trouble,
 }
 
 impl Finder {
@@ -271,8 +280,14 @@ impl Finder {
 
     fn judge(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) -> Option<Finding> {
         // The operator hears of a refusal at once, and of anything else when a failover cannot explain it any more.
-        let is_stuck = self.is_refused() || self.search_began_ms.is_some_and(|began_ms| now_ms - began_ms >= LAPSE_MS);
-        if !core::mem::replace(&mut self.is_stuck, is_stuck) && is_stuck {
+        let trouble = if self.is_refused() {
+            Trouble::Refused
+        } else if self.search_began_ms.is_some_and(|began_ms| now_ms - began_ms >= LAPSE_MS) {
+            Trouble::NoPrimary
+        } else {
+            Trouble::None
+        };
+        if core::mem::replace(&mut self.trouble, trouble) != trouble && trouble != Trouble::None {
             actions.extend(self.obstacle(now_ms).map(Action::Warn));
         }
 

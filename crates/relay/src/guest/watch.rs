@@ -93,14 +93,16 @@ impl Watch {
             self.end(Word::Failure("it does not answer".into()), actions);
         }
         if self.link.is_none() {
-            // The link does not begin with `PING`, which would wait for a long script.
-            let mut output = Vec::new();
-            let logs_in = log_in(settings, &mut output);
-            self.link = Some(Link { is_connected: false, logs_in, is_asking: false, input: Vec::new(), output });
+            let link =
+                Link { is_connected: false, logs_in: false, is_asking: false, input: Vec::new(), output: Vec::new() };
+            self.link = Some(link);
             actions.push_back(Action::Connect(self.id, self.address.clone()));
         }
 
+        // No `PING` comes first, since that would wait for a long script. Each question logs in anew, as each new session
+        // does, so a password that was withdrawn shows at once.
         let link = self.link.as_mut().expect("it was just opened");
+        link.logs_in = log_in(settings, &mut link.output);
         resp::encode_command(&mut link.output, ["CLIENT", "RELAY", WHERE, "1"].into_iter().map(str::as_bytes));
         link.is_asking = true;
         self.asked_ms = Some(now_ms);
@@ -190,7 +192,9 @@ fn answer(reply: &Value, settings: &Settings) -> Word {
 fn refusal(error: &[u8], settings: &Settings) -> Word {
     let user = base::text::as_word(&settings.user);
     if error.starts_with(b"WRONGPASS") || error.starts_with(b"NOAUTH") {
-        Word::Refusal(format!("it refuses the password of the user {user}"))
+        Word::Refusal(format!(
+            "it refuses the password of the user {user}, so run `rekindle group found` if the group is new, or else correct app.password"
+        ))
     } else if error.starts_with(b"NOPERM") {
         Word::Refusal(format!("the user {user} may not run CLIENT RELAY"))
     } else if error.starts_with(b"ERR unknown subcommand") {
