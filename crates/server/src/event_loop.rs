@@ -140,6 +140,11 @@ impl EventLoop {
             sockets.end_draining(self.engine.config());
             relay.cancel_stop();
         } else {
+            // A proxy's Unix socket is a `primary-port` too, and nothing cancels a proxy's stop.
+            let config = self.engine.config();
+            if config.is_proxy() && !config.unixsocket.get().is_empty() {
+                let _ = persist::Disk::remove(&datafiles::disk::RealDisk, config.unixsocket.get().as_ref());
+            }
             sockets.begin_draining();
         }
         sockets.apply(&mut self.connections, encryption);

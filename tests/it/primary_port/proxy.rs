@@ -238,7 +238,9 @@ fn it_listens_only_on_the_loopback_unless_it_is_told_an_address() {
 #[test]
 fn sigterm_lets_a_request_finish() {
     let group = group(&[]);
-    let mut proxy = Proxy::before(&group, &[]);
+    let folder = Folder::new();
+    let socket = folder.file("proxy.sock");
+    let mut proxy = Proxy::before(&group, &["--unixsocket", &socket]);
     let [mut idle, mut writer] = [(); 2].map(|()| proxy.session());
     assert!(idle.answers() && writer.answers());
 
@@ -250,6 +252,7 @@ fn sigterm_lets_a_request_finish() {
 
     signals::send(proxy.pid(), "TERM");
     wait_until(PATIENCE, || !proxy.is_ready() && Client::tcp(proxy.port).is_err());
+    assert!(Client::unix(&socket).is_err());
     assert_cut(&mut idle);
 
     for replica in &group.0[1..] {
