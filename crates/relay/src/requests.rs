@@ -10,6 +10,8 @@ use alloc::vec::Vec;
 
 /// The maximum number of forwarded bytes that are kept. A session with more unexecuted bytes than this at a handover is closed.
 pub const KEPT_BYTES_MAX: usize = 16 << 20;
+/// The capacity for that many, and for those that are not forwarded yet. Doubling would give up to twice as much.
+const FULL_BYTES: usize = KEPT_BYTES_MAX + (2 << 20);
 /// An empty buffer keeps at most this capacity.
 const SPARE_BYTES: usize = 64 << 10;
 
@@ -31,6 +33,10 @@ impl Requests {
     }
 
     pub fn push(&mut self, bytes: &[u8]) {
+        let len = self.bytes.len() + bytes.len();
+        if len > self.bytes.capacity() && (KEPT_BYTES_MAX / 2..FULL_BYTES).contains(&len) {
+            self.bytes.reserve_exact(FULL_BYTES - self.bytes.len());
+        }
         self.bytes.extend(bytes);
     }
 
@@ -127,5 +133,20 @@ impl Requests {
     pub fn into_bytes(self) -> Vec<u8> {
         assert_eq!(self.forwarded, 0, "bytes that a primary may have run are not run again");
         self.bytes.into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_without_replies_takes_little_more_than_what_is_kept() {
+        let mut requests = Requests::new(Vec::new());
+        for _ in 0..200 {
+            requests.push(&[0; 250_000]);
+            requests.forward(&mut Vec::new(), KEPT_BYTES_MAX);
+        }
+        assert!((KEPT_BYTES_MAX..KEPT_BYTES_MAX / 4 * 5).contains(&requests.capacity()));
     }
 }
