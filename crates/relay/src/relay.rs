@@ -716,6 +716,7 @@ impl Relay {
         let session = self.sessions[id].as_mut().expect("the session is there");
         let Err(closure) = session.leave_unreported(&self.settings, loss) else { return self.wait(now_ms, id) };
         if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
+            self.actions.push_back(Action::Note(format!("{}: its link is lost ({})", session.address, closure.word())));
             self.tally.count_closure(closure);
         }
         self.close(now_ms, id, None);
