@@ -110,6 +110,13 @@ const OVERRIDES: &[Override] = &[
         effect: "A failover or a restart can undo changes of options.",
         applies: |value| value == "no",
     },
+    Override {
+        option: "primary-port-receipts",
+        sound_value: "yes",
+        cost: Cost::Trade,
+        effect: "A crash closes connections with unanswered writes, and a client that resends can double them.",
+        applies: |value| value == "no",
+    },
 ];
 
 /// Whether some value of this option weakens a promise.

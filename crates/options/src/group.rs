@@ -238,9 +238,9 @@ impl Config {
         }
         if self.shard().is_some() {
             self.imply_cluster();
-        } else {
-            self.imply("primary-port-receipts", "yes");
         }
+        // Shards have no relay, so there this changes nothing.
+        self.imply("primary-port-receipts", "yes");
         self.imply_addresses(is_secure);
     }
 
