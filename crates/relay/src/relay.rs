@@ -972,10 +972,7 @@ impl Relay {
     fn give_up(&mut self, now_ms: i64, id: SessionId, error: &str) {
         let session = self.sessions[id].as_ref().expect("the session is there");
         let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
-        let why = self.finder.obstacle(now_ms).unwrap_or_else(|| match self.view.place {
-            Place::Via(_) => self.tally.failure(opening),
-            Place::Here | Place::Unknown => "this server does not serve, and follows no other".into(),
-        });
+        let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
 
         // The users of a proxy may never see its log.
         let error = if self.settings.is_guest { format!("{error}. {why}") } else { error.into() };

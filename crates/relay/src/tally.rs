@@ -1,6 +1,6 @@
 //! What a relay counts, and what it tells the operator of its failures.
 
-use crate::api::{Counts, HostPort};
+use crate::api::{Counts, HostPort, Place};
 use crate::closure::Closure;
 use alloc::format;
 use alloc::string::String;
@@ -29,8 +29,12 @@ impl Tally {
         self.failure = None;
     }
 
-    /// Why a session that has tried to reach a primary has no link. `opening` is the server that it is waiting for.
-    pub fn failure(&self, opening: Option<&HostPort>) -> String {
+    /// Why a session of a server in this place has no link. `opening` is the server that it is waiting for.
+    pub fn obstacle(&self, place: &Place, opening: Option<&HostPort>) -> String {
+        if !matches!(place, Place::Via(_)) {
+            return "this server does not serve, and follows no other".into();
+        }
+
         let silence = || opening.map(|target| format!("{}: it does not answer", named(target)));
         self.failure.clone().or_else(silence).unwrap_or_default()
     }
