@@ -136,8 +136,8 @@ const ABOUT_THE_SERVER: &str = "\
     acl|genpass acl|save asking auth bgrewriteaof bgsave client|list config|get config|help config|resetstat \
     config|rewrite debug failover function|kill function|stats info lastsave latency|graph latency|histogram \
     memory|doctor memory|malloc-stats memory|purge memory|stats module|load module|loadex module|unload psync quorum \
-    client|relay readonly readwrite replconf replicaof role save script|kill shared|list shutdown slaveof sync wait waitaof \
-    cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|cancelslotmigrations \
+    readonly readwrite replconf replicaof role save script|kill shared|list shutdown slaveof sync wait waitaof \
+    client|relay cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|cancelslotmigrations \
     cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover cluster|flushslots \
     cluster|forget cluster|getslotmigrations cluster|help cluster|info cluster|intent cluster|keyslot \
     cluster|links cluster|meet cluster|migrateslots cluster|myid cluster|myshardid cluster|nodes cluster|replicas \
