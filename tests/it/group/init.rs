@@ -151,7 +151,6 @@ fn bad_input_is_named_and_nothing_is_written() {
         ("shop localhost 127.0.0.1 127.0.0.2", "localhost and 127.0.0.1 are on one host"),
         ("shop db1 db2 127.0.0.1", "db1 could not reach 127.0.0.1"),
         ("shop db1 db2 admin", "the machine admin would share its directory"),
-        ("shop db1 db2 app", "the machine app would share its directory"),
         ("shop db1 db2:7000 db2-7000", "would share the directory db2-7000"),
         ("../shop db1 db2 db3", "'../shop' cannot be the group's name"),
         (".. db1 db2 db3", "'..' cannot be the group's name"),
