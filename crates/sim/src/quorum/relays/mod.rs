@@ -271,7 +271,9 @@ impl<'a> Surroundings<'a> {
     fn note_lapse(&mut self) {
         self.wire.tell(|| format!("server {}: a contact has LAPSED", self.s));
         self.check.counts.lapses += 1;
-        if self.wire.now < self.relaying().undisturbed_until {
+
+        // Slow links can make sentinels fail over, and a former primary sends no beats.
+        if self.wire.now < self.relaying().undisturbed_until && self.check.counts.elections == 0 {
             self.find(SLOW_WORK_LAPSES);
         }
     }
