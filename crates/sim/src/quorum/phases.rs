@@ -102,9 +102,11 @@ impl World {
             || self.report(leader).is_some_and(|report| !report.is_voter);
         for s in (0..self.servers.len()).filter(|s| *s != leader) {
             // With seeds, a new server needs no help, unless it has followed the founder and missed the founding.
+            // By rule 27 one with keys and no record needs help too, as when it has lost its voter file and its position.
             let has_followed_founder = s < usize::from(self.plan.voters) && self.servers[s].machine.runs == 1;
             let seeks = |process: &Process| {
-                self.plan.has_seeds && (!has_followed_founder || process.member().group().is_some())
+                let may_join = !has_followed_founder && process.store.is_empty();
+                self.plan.has_seeds && (may_join || process.member().group().is_some())
             };
             let is_new = self.servers[s]
                 .process
