@@ -126,7 +126,7 @@ pub struct Counts {
     pub resolutions: u64,
     /// Resolutions that have restored a write's reply.
     pub restored_writes: u64,
-    /// Large reads that a resolution has run again.
+    /// Large reads that a primary has run again for a doubt. Their few keys have mostly changed by then.
     pub reads_again: u64,
     /// Sessions with calls that a relay has closed after the loss of their primary, for each [`relay::Closure`].
     pub closures: [u64; relay::Closure::ALL.len()],

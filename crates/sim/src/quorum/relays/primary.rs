@@ -251,9 +251,9 @@ impl Primary {
             .wire
             .tell(|| format!("server {}: {doubt:?}: {:?}", around.s, found.as_ref().map(|found| found.executed)));
 
+        around.check.counts.reads_again += reads;
         let resolution = found?;
         around.check.counts.resolutions += 1;
-        around.check.counts.reads_again += reads;
         around.judge_restored(&resolution.replies);
         Ok(resolution)
     }
