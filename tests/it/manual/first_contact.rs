@@ -85,7 +85,8 @@ fn getting_started_works_as_typed_and_its_application_loses_no_write() {
 
     let page = document("docs/getting-started.md");
     let block = |tag: &str| page.split_once(tag).unwrap().1.split_once("\n```").unwrap().0.to_owned();
-    let (up, application) = (block("\n```sh\n"), block("\n```python\n"));
+    let up = block("\n```sh\n");
+    let application = block("\n```python\n");
     let press = |key: &str| {
         assert!(page.to_lowercase().contains(&format!("press `{key}`")), "the page does not name the key {key}");
         enter(&shell, &format!("printf {key} >&3"));

@@ -78,7 +78,7 @@ impl Crash {
     }
 }
 
-/// Replication goes on meanwhile, so the writes are committed.
+/// Replication continues meanwhile, so the writes are committed.
 fn hold_trunks(port: u16, is_holding: Arc<AtomicBool>) -> network::Proxy {
     network::Proxy::start(move |_| {
         let is_trunk = Arc::new(AtomicBool::new(false));

@@ -430,7 +430,9 @@ fn crash_with_unanswered_writes(has_receipts: bool) -> String {
     // A write that no replica has stored is unanswered, and waits in their sockets. If the freeze catches the writer
     // emptying its list, no such write follows.
     wait_until(PATIENCE, || {
-        replicas.iter().for_each(|pid| signals::freeze(*pid));
+        for pid in &replicas {
+            signals::freeze(*pid);
+        }
         let stored = (port..port + 3).filter(|port| *port != primary).map(pushes).max().unwrap();
         let is_unanswered = holds_within(Duration::from_millis(300), || pushes(primary) > stored);
         if is_unanswered {

@@ -243,7 +243,8 @@ fn the_replies_up_to_the_last_write_are_restored_from_any_byte_on() {
     link.run(RequestKind::Data, b"-ERR refused\r\n");
     link.run(RequestKind::Read, &long);
     link.write(b":2\r\n");
-    let (executed, replies) = (link.executed, link.replies.clone());
+    let executed = link.executed;
+    let replies = link.replies.clone();
     link.run(RequestKind::Read, b"runs again");
 
     for received in 0..replies.len() {

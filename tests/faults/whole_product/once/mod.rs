@@ -36,7 +36,9 @@ impl Fault {
         let others: Vec<usize> = site.machines().into_iter().filter(|other| *other != host).collect();
         let leads_two = |other: &&usize| site.has(**other, &[("quorum_state", "leading"), ("quorum_voters_up", "2")]);
         wait_for("a primary that misses the machine", || others.iter().find(leads_two));
-        crews.iter().for_each(|crew| crew.await_work());
+        for crew in crews {
+            crew.await_work();
+        }
 
         match self {
             Self::Kill => site.switch_on(host),
@@ -44,6 +46,8 @@ impl Fault {
             Self::CutOff => site.net.heal(),
         }
         site.settle();
-        crews.iter().for_each(|crew| crew.await_work());
+        for crew in crews {
+            crew.await_work();
+        }
     }
 }

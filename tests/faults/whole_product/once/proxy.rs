@@ -107,8 +107,12 @@ impl Run<'_> {
         });
 
         self.step("Kill of all three", true, |_| {
-            site.machines().into_iter().for_each(|host| site.switch_off(host));
-            site.machines().into_iter().for_each(|host| site.switch_on(host));
+            for host in site.machines() {
+                site.switch_off(host);
+            }
+            for host in site.machines() {
+                site.switch_on(host);
+            }
             site.settle();
         });
     }
