@@ -3,6 +3,9 @@
 
 /// The longest silence. A live server sends the report within milliseconds.
 const REPORT_MS: i64 = 1000;
+/// The same for a primary whose contact is about to lapse. The next primary takes that contact over, so no lapse would
+/// end the wait in time.
+pub const LAST_CHANCE_MS: i64 = 500;
 
 /// The wait of a link that forwards no more requests, because the group has a new primary.
 #[derive(Clone, Copy, Debug)]
@@ -14,8 +17,9 @@ pub struct Leave {
 }
 
 impl Leave {
-    pub fn new(now_ms: i64) -> Self {
-        Self { deadline_ms: now_ms + REPORT_MS, has_progress: false, is_extended: false }
+    pub fn new(now_ms: i64, is_near_lapse: bool) -> Self {
+        let wait_ms = if is_near_lapse { LAST_CHANCE_MS } else { REPORT_MS };
+        Self { deadline_ms: now_ms + wait_ms, has_progress: false, is_extended: false }
     }
 
     pub fn deadline_ms(self) -> i64 {

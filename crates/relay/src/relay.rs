@@ -8,7 +8,6 @@ use crate::drain::Drain;
 use crate::guest::{Finder, Finding, Search};
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
-use crate::leave::Leave;
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::Resolution;
@@ -317,23 +316,22 @@ impl Relay {
         }
     }
 
-    /// A primary has tied a link. The links that are still tied to an earlier primary have no contact any more, so they
-    /// must leave.
+    /// A primary has tied a link. The links that are still tied to an earlier primary lose their contact, so they must
+    /// leave. They do so first, while the contact still knows how long that primary has been silent.
     fn note_tie(&mut self, now_ms: i64, target: &HostPort, run_id: &str) {
-        let is_new_primary = self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
-        if !is_new_primary {
-            return;
-        }
-
-        for id in 0..self.sessions.len() {
-            if let Some(Phase::Framed(link)) = self.sessions[id].as_ref().map(|session| &session.phase)
-                && link.is_tied
-                && link.leave.is_none()
-                && link.run_id != run_id
-            {
-                self.leave_soon(now_ms, id);
+        if !self.contact.is_with(run_id) {
+            for id in 0..self.sessions.len() {
+                if let Some(Phase::Framed(link)) = self.sessions[id].as_ref().map(|session| &session.phase)
+                    && link.is_tied
+                    && link.leave.is_none()
+                    && link.run_id != run_id
+                {
+                    self.leave_soon(now_ms, id);
+                }
             }
         }
+
+        self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
     }
 
     // What the driver asks of a session.
@@ -692,7 +690,7 @@ impl Relay {
         let session = self.sessions[id].as_mut().expect("the session is there");
         let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
         let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
-        let deadline_ms = link.leave.insert(Leave::new(now_ms)).deadline_ms();
+        let deadline_ms = link.leave.insert(self.contact.leave(now_ms, &link.run_id)).deadline_ms();
         if is_silent && session.has_receipts() && session.leave_unreported(&self.settings, Loss::GivenUp).is_ok() {
             return self.wait(now_ms, id);
         }

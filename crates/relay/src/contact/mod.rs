@@ -16,6 +16,7 @@ pub use primary::{Contacts, Duty, Lapsed, Traffic};
 pub(crate) use replica::Contact;
 
 use crate::api::HostPort;
+use crate::leave::LAST_CHANCE_MS;
 use alloc::format;
 use alloc::string::String;
 
@@ -38,6 +39,8 @@ const TIE_BYTES_MAX: usize = 400;
 
 // The primary counts bytes at its next check, may notice the silence a check late, and checks once more after a stall of its own.
 const _: () = assert!(LAPSE_MS + 3 * BEAT_MS < 4000);
+// A relay may hear of a new primary just before the check that would have found the lapse.
+const _: () = assert!(LAPSE_MS + BEAT_MS + LAST_CHANCE_MS < 4000);
 
 /// The contact that a link belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,10 +98,14 @@ impl Silence {
         self.replicated_ms = now_ms.min(self.heard_ms + REPLICATION_MS);
     }
 
+    fn length_ms(&self, now_ms: i64) -> i64 {
+        now_ms - self.heard_ms.max(self.replicated_ms)
+    }
+
     /// Checks whether the contact has lapsed. After a stall of this server, beats may be waiting unread, so the next check decides.
     fn check(&mut self, now_ms: i64) -> bool {
         let has_stalled = now_ms - core::mem::replace(&mut self.checked_ms, now_ms) > 2 * BEAT_MS;
-        let is_over = now_ms - self.heard_ms.max(self.replicated_ms) >= LAPSE_MS;
+        let is_over = self.length_ms(now_ms) >= LAPSE_MS;
         self.is_excused = is_over && has_stalled && !self.is_excused;
         is_over && !self.is_excused
     }

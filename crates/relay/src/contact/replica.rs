@@ -1,8 +1,9 @@
 //! The relay's end of the contact.
 
-use super::{BEAT, BEAT_MS, CONTACT_OPTION, SILENT_MS, Silence, Tie};
+use super::{BEAT, BEAT_MS, CONTACT_OPTION, LAPSE_MS, SILENT_MS, Silence, Tie};
 use crate::api::{Action, Event, HostPort, LinkId, Settings};
 use crate::greeting::{ANSWER_BYTES_MAX, log_in};
+use crate::leave::{LAST_CHANCE_MS, Leave};
 use crate::mutants::{Mutant, breaks};
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -85,25 +86,30 @@ impl Contact {
         self.is_with(run_id) && self.primary.as_ref().is_some_and(has_missed_beats)
     }
 
+    /// Begins the wait for the report of the process with this run ID.
+    pub fn leave(&self, now_ms: i64, run_id: &str) -> Leave {
+        let is_near_lapse = |primary: &Primary| primary.silence.length_ms(now_ms) >= LAPSE_MS - LAST_CHANCE_MS;
+        Leave::new(now_ms, self.is_with(run_id) && self.primary.as_ref().is_some_and(is_near_lapse))
+    }
+
     /// When [`Contact::check`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
         self.primary.as_ref().map(|primary| primary.next_check_ms)
     }
 
-    /// A primary has tied a link to the present term. Returns true if the contact was with no primary or with another one.
+    /// A primary has tied a link to the present term.
     pub fn note_tie(
         &mut self,
         now_ms: i64,
         (target, run_id): (&HostPort, &str),
         settings: &Settings,
         actions: &mut VecDeque<Action>,
-    ) -> bool {
+    ) {
         if let Some(primary) = self.primary.as_mut().filter(|primary| primary.run_id == run_id) {
             (primary.has_ties, primary.used_ms) = (true, now_ms);
             primary.target.clone_from(target);
-            self.hear(now_ms);
-            return false;
+            return self.hear(now_ms);
         }
         self.close_link(actions);
         self.primary = Some(Primary {
@@ -117,7 +123,6 @@ impl Contact {
             used_ms: now_ms,
         });
         self.open_link(settings, actions);
-        true
     }
 
     /// The primary has sent bytes of a session, or a busy notice.

@@ -178,3 +178,23 @@ fn only_a_replication_link_from_before_the_silence_keeps_the_contact() {
         assert_eq!(relay.get(0).is_tied(), was_linked);
     }
 }
+
+#[test]
+fn a_link_to_a_dead_primary_ends_within_four_seconds_whenever_the_next_one_is_known() {
+    for known_ms in (0..4000).step_by(50) {
+        let mut relay = tied(true);
+        relay.handle(0, 0, Event::FromClient(b"INCR a\r\n"));
+        relay.take_requests(0, &mut Vec::new());
+
+        for now_ms in (0..4000).step_by(10) {
+            if now_ms == known_ms {
+                let next = (String::from("next"), 1);
+                relay.note_tie(now_ms, &next, "second-run");
+            }
+            if relay.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+                relay.tick(now_ms);
+            }
+        }
+        assert!(relay.is_closing(0), "{known_ms}");
+    }
+}
