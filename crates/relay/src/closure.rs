@@ -2,6 +2,7 @@
 
 use crate::receipts::Unproven;
 use alloc::string::ToString;
+use core::fmt;
 
 /// The reasons by which such sessions are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,14 +55,39 @@ impl Closure {
             Self::Refused => "refused",
         }
     }
+}
 
-    /// The reason behind the text of `-GONE`.
-    pub(crate) fn of_refusal(why: &str) -> Self {
-        let known =
-            [(Unproven::Backlog, Self::Backlog), (Unproven::Reply, Self::Reply), (Unproven::State, Self::State)];
-        known
-            .into_iter()
-            .find(|(unproven, _)| unproven.to_string() == why)
-            .map_or(Self::Refused, |(_, closure)| closure)
+/// Why a primary does not continue a session that is in doubt.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// Its receipts do not resolve the doubt.
+    Unproven(Unproven),
+    /// It does not accept the session itself, such as its login.
+    Session,
+}
+
+impl Refusal {
+    /// Reads the text of `-GONE`.
+    pub(crate) fn parse(text: &str) -> Self {
+        let known = [Unproven::Backlog, Unproven::Reply, Unproven::State];
+        known.into_iter().find(|unproven| unproven.to_string() == text).map_or(Self::Session, Self::Unproven)
+    }
+
+    pub(crate) fn closure(self) -> Closure {
+        match self {
+            Self::Unproven(Unproven::Backlog) => Closure::Backlog,
+            Self::Unproven(Unproven::Reply) => Closure::Reply,
+            Self::Unproven(Unproven::State) => Closure::State,
+            Self::Unproven(Unproven::NotYet) | Self::Session => Closure::Refused,
+        }
+    }
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unproven(unproven) => unproven.fmt(f),
+            Self::Session => f.write_str("this server does not accept its login or its database"),
+        }
     }
 }

@@ -53,7 +53,7 @@ pub use api::{
     Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, SessionToken, Settings, Usage, View,
 };
 pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
-pub use closure::Closure;
+pub use closure::{Closure, Refusal};
 pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};

@@ -2,7 +2,7 @@
 
 use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, Usage, View};
 use crate::carried::ScriptTexts;
-use crate::closure::Closure;
+use crate::closure::{Closure, Refusal};
 use crate::contact::Contact;
 use crate::drain::Drain;
 use crate::guest::{Finder, Finding, Search};
@@ -449,8 +449,8 @@ impl Relay {
         self.check_after_event();
     }
 
-    /// The answer to [`Action::AskHere`]: a resolution, or the text of a refusal.
-    pub fn resolve_here(&mut self, now_ms: i64, id: SessionId, answer: Result<Resolution, &str>) {
+    /// The answer to [`Action::AskHere`].
+    pub fn resolve_here(&mut self, now_ms: i64, id: SessionId, answer: Result<Resolution, Refusal>) {
         if !self.has(id) || self.get(id).doubt().is_none() || !matches!(self.get(id).phase, Phase::Waiting(_)) {
             return;
         }
@@ -461,7 +461,7 @@ impl Relay {
                     self.try_link(now_ms, id);
                 }
             }
-            Err(why) => self.cut(now_ms, id, Closure::of_refusal(why), why),
+            Err(refusal) => self.cut(now_ms, id, refusal.closure(), &format!("{refusal}")),
         }
         self.check_after_event();
     }
@@ -904,7 +904,7 @@ impl Relay {
                 self.close(now_ms, id, Some(&error));
             }
             Outcome::Answered(Answer::Gone(why)) => {
-                self.cut(now_ms, id, Closure::of_refusal(&why), &base::text::as_line(&why));
+                self.cut(now_ms, id, Refusal::parse(&why).closure(), &base::text::as_line(&why));
             }
         }
 

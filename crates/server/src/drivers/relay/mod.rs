@@ -713,10 +713,7 @@ impl Relay {
                 }
                 Action::AskHere(id, question) => {
                     let answer = receipts::resolve_here(&mut self.receipts, cx, &question.0, &question.1);
-                    match answer {
-                        Ok(resolution) => self.core.resolve_here(cx.engine.steady_ms(), id, Ok(resolution)),
-                        Err(why) => self.core.resolve_here(cx.engine.steady_ms(), id, Err(&why)),
-                    }
+                    self.core.resolve_here(cx.engine.steady_ms(), id, answer);
                 }
                 Action::Found((host, port), epoch) => {
                     log!(Notice, "The primary is {}:{port}, in epoch {epoch}", base::text::as_word(&host));

@@ -2,9 +2,8 @@
 
 use super::QUIETLY;
 use crate::dispatch::{Context, sessions};
-use engine::clients::sessions::Unfit;
 use node::receipts::Receipts;
-use relay::{Doubt, Resolution, SessionToken, State};
+use relay::{Doubt, Refusal, Resolution, SessionToken, State};
 
 /// Follows the server's role, and settles the links when that is due. All replies of the round are in their outputs.
 #[inline]
@@ -33,22 +32,22 @@ fn settle(cx: &mut Context, offset: u64) {
     }
 }
 
-/// Resolves the doubt of one of this server's own sessions. The error is the text that a relay would get.
+/// Resolves the doubt of one of this server's own sessions.
 pub fn resolve_here(
     receipts: &mut Receipts,
     cx: &mut Context,
     token: &SessionToken,
     doubt: &Doubt,
-) -> Result<Resolution, String> {
-    let state = State::decode(&token.state).ok_or(Unfit::Malformed.to_string())?;
+) -> Result<Resolution, Refusal> {
+    let state = State::decode(&token.state).ok_or(Refusal::Session)?;
 
     // The question needs the session's user, and its connection is still the relay's.
     let engine = &mut *cx.engine;
     let key = engine.add_client(String::new(), String::new(), -1);
     engine.begin(key);
     let answer = match engine.log_in_session(&state, true) {
-        Ok(()) => sessions::resolve(engine, cx.membership, receipts, &state, doubt).map_err(|why| why.to_string()),
-        Err(unfit) => Err(unfit.to_string()),
+        Ok(()) => sessions::resolve(engine, cx.membership, receipts, &state, doubt).map_err(Refusal::Unproven),
+        Err(_) => Err(Refusal::Session),
     };
     engine.end();
     engine.remove_client(key);

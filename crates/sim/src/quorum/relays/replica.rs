@@ -7,7 +7,7 @@ use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, r
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
-use relay::{Doubt, LinkEvent, LinkId, Links, Resolution, Unproven, Woken};
+use relay::{Doubt, LinkEvent, LinkId, Links, Refusal, Resolution, Unproven, Woken};
 use std::collections::VecDeque;
 
 /// It waits in `BRPOP`, and asks again after each job.
@@ -233,10 +233,7 @@ impl Replica {
     }
 
     pub fn resolve_here(&mut self, around: &mut Surroundings, id: SessionId, answer: Result<Resolution, Unproven>) {
-        match answer {
-            Ok(resolution) => self.core.resolve_here(around.now_ms, id, Ok(resolution)),
-            Err(why) => self.core.resolve_here(around.now_ms, id, Err(&why.to_string())),
-        }
+        self.core.resolve_here(around.now_ms, id, answer.map_err(Refusal::Unproven));
         self.run_actions(around);
     }
 
