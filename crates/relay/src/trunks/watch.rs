@@ -1,12 +1,14 @@
 //! Finds a trunk that has died alone, as when a firewall has dropped its flow.
 //!
 //! The primary sends a heartbeat over each trunk whenever it sends one over the contact link. So the measure of a trunk's
-//! silence is the number of the contact's heartbeats, and not the time: a slow command on either server adds none.
+//! silence is the time that the contact's heartbeats cover: a slow command on either server adds little to that.
 
 use super::Load;
 
-/// A trunk is dead after it has missed this many heartbeats, which take four seconds.
-const MISSED_MAX: u32 = 16;
+/// A trunk is dead after it has missed the heartbeats of this time.
+const MISSED_MS_MAX: i64 = 4000;
+/// The most time that one heartbeat covers. A guest hears its primary at this period, and a server twice as often.
+const COVERED_MS_MAX: i64 = 500;
 /// Heartbeats that arrive closer together have waited somewhere, and count as one.
 const APART_MS: i64 = 200;
 
@@ -23,7 +25,7 @@ pub enum Remains {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Watch {
     received_bytes: u64,
-    missed: u32,
+    missed_ms: i64,
     counted_ms: i64,
     /// The trunk has brought bytes or carried a link since the watch began.
     was_in_use: bool,
@@ -38,17 +40,18 @@ impl Watch {
     /// The contact link has brought a heartbeat. Returns what remains of the trunk if that is dead.
     pub fn compare(&mut self, now_ms: i64, load: Load) -> Option<Remains> {
         if load.received_bytes > self.received_bytes || !load.has_heartbeats {
-            *self = Self { received_bytes: load.received_bytes, missed: 0, counted_ms: now_ms, was_in_use: true };
+            *self = Self { received_bytes: load.received_bytes, missed_ms: 0, counted_ms: now_ms, was_in_use: true };
             return None;
         }
 
         self.was_in_use |= load.channels > 0;
-        if now_ms - self.counted_ms >= APART_MS {
+        let apart_ms = now_ms - self.counted_ms;
+        if apart_ms >= APART_MS {
             self.counted_ms = now_ms;
-            self.missed += 1;
+            self.missed_ms += apart_ms.min(COVERED_MS_MAX);
         }
 
-        if self.missed < MISSED_MAX {
+        if self.missed_ms < MISSED_MS_MAX {
             None
         } else if self.was_in_use {
             Some(Remains::Links)
@@ -73,6 +76,17 @@ mod tests {
         assert_eq!(after_heartbeats(Watch::default(), 250, LOAD), Some(Remains::Links));
         assert_eq!(after_heartbeats(Watch::default(), 1, LOAD), None);
         assert_eq!(after_heartbeats(Watch::default(), 250, Load { has_heartbeats: false, ..LOAD }), None);
+    }
+
+    #[test]
+    fn a_trunk_dies_after_four_seconds_of_heartbeats_at_any_period_but_not_after_a_few_stalls() {
+        for (apart_ms, dead_ms) in [(25, 4000), (250, 4000), (500, 4000), (3000, 24_000)] {
+            let mut watch = Watch::default();
+            watch.compare(0, LOAD);
+
+            let mut times = (1..).map(|number| number * apart_ms);
+            assert_eq!(times.find(|now_ms| watch.compare(*now_ms, LOAD).is_some()), Some(dead_ms));
+        }
     }
 
     #[test]
