@@ -92,6 +92,15 @@ pub enum Change {
     Message,
 }
 
+impl Change {
+    fn slot(self) -> Option<usize> {
+        match self {
+            Self::Request(slot, _) | Self::Reads(slot, _) => Some(slot),
+            Self::Shared | Self::Removal(_) | Self::Message => None,
+        }
+    }
+}
+
 impl Driver<'_> {
     // Sessions.
 
@@ -114,8 +123,11 @@ impl Driver<'_> {
             seen: 0,
             has_new_message: false,
         };
-        match self.p.sessions.iter_mut().find(|slot| slot.is_none()) {
-            Some(slot) => *slot = Some(session),
+
+        // The gate would take the requests of a session that has ended in this round for those of the new one.
+        let has_requests = |slot: usize| self.p.changes.iter().any(|change| change.slot() == Some(slot));
+        match (0..self.p.sessions.len()).find(|slot| self.p.sessions[*slot].is_none() && !has_requests(*slot)) {
+            Some(slot) => self.p.sessions[slot] = Some(session),
             None => self.p.sessions.push(Some(session)),
         }
     }
