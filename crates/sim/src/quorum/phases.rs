@@ -238,7 +238,7 @@ impl World {
     fn compare_tables(&mut self, bound_ms: u64, is_manual: bool) {
         self.clients.iter_mut().for_each(|client| client.shares = false);
         let mut next_order_at = self.now();
-        self.run_until(bound_ms, LOOK_MS, |world| {
+        self.run_until(bound_ms + self.wire.under_way_ms(), LOOK_MS, |world| {
             if world.server_with_other_table().is_none() || !world.can_recover() {
                 return true;
             }

@@ -426,6 +426,11 @@ impl Wire {
         }
     }
 
+    /// How long the last parcel is still under way. What a slow link has queued stays slow after the link's repair.
+    pub fn under_way_ms(&self) -> u64 {
+        self.ends.iter().map(|end| end.last_at.saturating_sub(self.now)).max().unwrap_or(0)
+    }
+
     /// How long any other parcel from this end waits behind those streams.
     fn queued_ms(&self, from: Socket) -> u64 {
         self.full_until[self.node(from)].saturating_sub(self.now).min(self.queue_ms)

@@ -3,8 +3,8 @@
 use super::calls::{Reply, Request, number_in};
 use super::session::Session;
 use super::{
-    DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, Surroundings,
-    WRITE_RUNS_TWICE,
+    DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, ProcessId,
+    Surroundings, WRITE_RUNS_TWICE,
 };
 use crate::Time;
 use crate::quorum::store::{self, Command};
@@ -45,8 +45,8 @@ pub struct Primary {
     pub contacts: Contacts<Socket>,
     /// By the numbers of their sockets.
     links: BTreeMap<u64, Link>,
-    /// The addresses of the sessions whose last link was closed in a lapse.
-    dropped: BTreeSet<String>,
+    /// The sessions whose last link was closed in a lapse. A relay's next process uses the same addresses again.
+    dropped: BTreeSet<(ProcessId, String)>,
     next_heartbeat_ms: i64,
     receipts: Receipts,
 }
@@ -118,6 +118,9 @@ impl Primary {
         }
 
         link.received += bytes.len() as u64;
+        if let Some(session) = &mut link.session {
+            session.is_in_use = true;
+        }
         if link.is_trunk && !std::mem::replace(&mut link.gets_heartbeats, true) {
             around.wire.send(socket, Parcel::Relay(relay::BEAT.into()));
         }
@@ -301,7 +304,8 @@ impl Primary {
         if tie.as_ref().is_some_and(|tie| !self.admits(around, tie)) {
             return Answer::Lapsed.encode(out);
         }
-        let was_dropped = address.as_ref().is_some_and(|address| self.dropped.remove(address));
+        let relay = around.check.relays.peer_of(socket, around.wire);
+        let was_dropped = address.clone().is_some_and(|address| self.dropped.remove(&(relay, address)));
         let history = member.history().id.to_string();
         if lost.as_ref() == Some(&self.run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
             if was_dropped && tie.is_some() {
@@ -392,7 +396,8 @@ impl Primary {
             if session.is_covered && hearing.has_lost(around.check.relays.peer_of(socket, around.wire), around.now_ms) {
                 around.find(DEAD_RELAY_IS_SERVED);
             }
-            if session.is_covered && around.is_long_dead(socket) {
+            // A relay that never got the handshake's answer may have no contact, but it has forwarded nothing either.
+            if session.is_covered && session.is_in_use && around.is_long_dead(socket) {
                 around.find(DEAD_TRUNK_IS_SERVED);
             }
             if session.is_blocked && around.wire.rng.below(JOB_ONE_IN) == 0 {
@@ -439,7 +444,8 @@ impl Primary {
                     let mut had_sessions = false;
                     for socket in sessions.into_iter().chain(contacts) {
                         if let Some(Link { session: Some(session), .. }) = self.links.remove(&socket.number()) {
-                            self.dropped.extend(session.address);
+                            let relay = around.check.relays.peer_of(socket, around.wire);
+                            self.dropped.extend(session.address.map(|address| (relay, address)));
                             had_sessions = true;
                         }
                         around.wire.close(socket);

@@ -23,6 +23,8 @@ pub struct Session {
     pub is_blocked: bool,
     /// Both servers were in a commit quorum when the link began, so the promise of the contact covers it.
     pub is_covered: bool,
+    /// Its relay has forwarded something.
+    pub is_in_use: bool,
     /// The bytes of the connection that have run.
     pub executed: u64,
     /// The calls that have not begun, each with its end among those bytes.
@@ -51,6 +53,7 @@ impl Session {
             began_at,
             is_blocked: false,
             is_covered: false,
+            is_in_use: false,
             executed,
             waiting: VecDeque::new(),
             pop: None,
