@@ -7,6 +7,7 @@ mod init;
 mod names;
 mod notes;
 mod padding;
+mod receipts;
 mod record;
 
 use crate::support::client::texts;
