@@ -40,12 +40,15 @@ pub struct Options {
     #[arg(long, required_unless_present = "render_only")]
     ours: Option<PathBuf>,
     /// A peer, as NAME=PATH; may be given several times
-    #[arg(long, value_parser = crate::peer, required_unless_present_any = ["render_only", "earlier"])]
+    #[arg(long, value_parser = crate::peer, required_unless_present_any = ["render_only", "recovery", "earlier"])]
     peer: Vec<Product>,
+    /// Measure only the recovery
+    #[arg(long, conflicts_with_all = ["peer", "only", "render_only"])]
+    recovery: bool,
     /// Measure only the recovery, beside this earlier release, as NAME=PATH
     #[arg(long, value_parser = crate::peer, conflicts_with_all = ["peer", "only", "render_only"])]
     earlier: Option<Product>,
-    /// With --earlier, further arguments of `bench recovery`
+    /// With --recovery or --earlier, further arguments of `bench recovery`
     #[arg(last = true, conflicts_with_all = ["peer", "render_only"])]
     recovery_arguments: Vec<String>,
     /// Measure only these parts, and keep the saved results of the others
@@ -71,12 +74,16 @@ impl Options {
         if self.earlier.is_some() { self.earlier.as_slice() } else { &self.peer }
     }
 
+    fn is_of_recovery(&self) -> bool {
+        self.recovery || self.earlier.is_some()
+    }
+
     fn parts(&self) -> &'static [Part] {
-        if self.earlier.is_some() { &[RECOVERY] } else { PARTS }
+        if self.is_of_recovery() { &[RECOVERY] } else { PARTS }
     }
 
     fn part_limit(&self) -> Duration {
-        if self.earlier.is_some() { RECOVERY_LIMIT } else { PART_LIMIT }
+        if self.is_of_recovery() { RECOVERY_LIMIT } else { PART_LIMIT }
     }
 
     fn read_setup(&self, products: &[Product]) -> Result<Setup> {
@@ -109,7 +116,7 @@ pub fn run(
             ensure!(options.read_setup(&products)? == setup, "a program has changed since the report began");
             Ok(figures)
         });
-        let missing = if options.earlier.is_some() { String::new() } else { missing_parts(root, &setup).join(",") };
+        let missing = if options.is_of_recovery() { String::new() } else { missing_parts(root, &setup).join(",") };
         if !missing.is_empty() {
             note(&format!(
                 "the page is not rendered, since some parts are of other builds or another machine. \

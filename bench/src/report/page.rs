@@ -102,12 +102,13 @@ fn command(saved: &Saved, products: &str) -> String {
 fn recovery_section(saved: &Saved) -> [String; 5] {
     let Setup { processor, cores, file_system, .. } = &saved.setup;
     let figures: Vec<&Figure> = saved.figures.iter().collect();
+    let earlier = if saved.setup.products.len() > 1 { " --peer earlier=EARLIER/rekindle" } else { "" };
     [
         format!("## {}", RECOVERY.title),
         RECOVERY.text.to_owned(),
         format!("This section is of a run of its own, on {cores} cores ({processor}) and {file_system}."),
         figures_table(&figures, &product_names(&saved.setup), "Against the earlier release"),
-        command(saved, "--ours target/release/rekindle --peer earlier=EARLIER/rekindle"),
+        command(saved, &format!("--ours target/release/rekindle{earlier}")),
     ]
 }
 
@@ -281,7 +282,8 @@ mod tests {
     #[test]
     fn the_page_has_headlines_hardware_and_commands() {
         let page = page(&results());
-        let head = "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| A write in the recommended set-up";
+        let head =
+            "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| Doubled writes and errors in a crash";
         assert!(page.contains(head));
         assert!(page.contains("a virtual machine with 2 cores (Some CPU)"));
         assert!(page.contains("bench load --only 'SET of 300 kB' $PRODUCTS"));
@@ -312,6 +314,18 @@ mod tests {
         assert!(page.contains("| s | Rekindle 1.0 | Rekindle abc123 | Against the earlier release |"));
         assert!(page.contains("| SAVE | 3 | 1 | **▼ 3.0× worse** |"));
         assert!(page.contains(&format!("in 0 of the {COMPARISONS} comparisons")));
+    }
+
+    #[test]
+    fn a_recovery_without_an_earlier_release_has_one_column_and_no_peer_in_its_command() {
+        let mut setup = Setup::example();
+        setup.products.truncate(1);
+        let figures = vec![Figure::cost("SAVE", "s", [vec![3.0]])];
+        let saved = Saved { arguments: vec!["recovery".to_owned()], setup, seconds: 60, figures };
+
+        let page = render(&results(), Some(&saved)).unwrap().pop().unwrap().1;
+        assert!(page.contains("| s | Rekindle 1.0 |\n|---|---|\n| SAVE | 3 |\n"));
+        assert!(page.contains("bench recovery --ours target/release/rekindle\n"));
     }
 
     #[test]

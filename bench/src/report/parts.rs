@@ -21,6 +21,7 @@ const FAMILIES: &str = "BITCOUNT,PFADD dense,GEOSEARCH,HSETEX";
 /// In the order of measuring: those with a headline figure come first.
 pub const PARTS: &[Part] = &[
     part("production", 5, &["production", "--quick", "--only", "writes,reads,two-disks"]),
+    part("crash", 5, &["crash"]),
     part("everyday", 5, &["everyday", "--quick"]),
     part("shards", 3, &["shards", "--quick"]),
     part("big-reads", 3, &["big-reads"]),
@@ -46,5 +47,5 @@ pub const PARTS: &[Part] = &[
     part("load", 1, &["durability", "--quick", "--only", "load"]),
 ];
 
-/// The part whose peer is an earlier release. It is measured on its own, and the page does without it if it is absent.
+/// The part without peers, unless an earlier release is one. It is measured on its own, and the page does without it if it is absent.
 pub const RECOVERY: Part = part("recovery", 3, &["recovery"]);

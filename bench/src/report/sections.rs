@@ -6,6 +6,12 @@
 /// the peers their best way to do the same, and the label names that way.
 pub const HEADLINES: &[[&str; 4]] = &[
     [
+        "Doubled writes and errors in a crash of the primary, 16 clients that resend (peers: sentinels)",
+        "crash",
+        "kill -9",
+        "doubled writes and errors",
+    ],
+    [
         "A write in the recommended set-up, on two disks, 48 clients, ms (peers: `WAITAOF`)",
         "production",
         "SET on two disks (peers: WAITAOF 1 1 0), 48 clients",
@@ -61,6 +67,14 @@ pub const SECTIONS: &[Section] = &[
          The other load comes from three processes of `rekindle benchmark`, with values of 64 bytes and 100,000 keys. The latency is that of a batch:\n\
          the middle one of the processes' medians, and the worst p99. CPU is per request. All six or seven processes share the cores and one disk,\n\
          so the rates are far below those of three machines.",
+    ),
+    section(
+        "crash",
+        "A crash under clients that resend",
+        "16 clients append rising numbers to a list each, in pipelines of 8, and the primary gets `kill -9`. After a broken connection or an\n\
+         error, a client connects again and resends what has had no reply, as ioredis does. The lists then show doubled and lost writes.\n\n\
+         Rekindle runs as `rekindle init` sets it up, and its clients connect to `rekindle proxy`. A peer has two replicas and three\n\
+         sentinels, and its clients connect to the primary that those name. Failed attempts to connect do not count as errors.",
     ),
     section(
         "everyday",
@@ -262,11 +276,11 @@ pub const SECTIONS: &[Section] = &[
     ),
 ];
 
-/// The section that compares with an earlier release.
+/// The section without peers.
 pub const RECOVERY: Section = section(
     super::parts::RECOVERY.name,
     "Recovery of a group",
-    "Each release runs as its own `rekindle init` sets it up, with the default timers. Unless the command says otherwise, the group has\n\
+    "Rekindle runs as `rekindle init` sets it up, with the default timers. Unless the command says otherwise, the group has\n\
      4 million keys with 200 random bytes each, and gets 300 small writes a second. Its three servers share the cores and one disk.\n\
      The killed primary has a write that no other server has. A recovery lasts from the fault until the server is a voter again and has\n\
      stored its data. After each one, all servers had every acknowledged write.\n\n\
