@@ -47,5 +47,6 @@ pub const PARTS: &[Part] = &[
     part("load", 1, &["durability", "--quick", "--only", "load"]),
 ];
 
-/// The part without peers, unless an earlier release is one. It is measured on its own, and the page does without it if it is absent.
+/// The recovery of a group, alone or beside an earlier release. It is measured on its own, and the page does without it
+/// if it is absent.
 pub const RECOVERY: Part = part("recovery", 3, &["recovery"]);
