@@ -17,7 +17,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 pub mod clustered;
-pub mod guests;
+pub mod proxies;
 pub mod receipts;
 pub mod round;
 

@@ -21,7 +21,7 @@ pub enum LinkId {
     Questions,
     /// The link over which a relay and the primary of its commit quorum tell each other that they are there.
     Contact,
-    /// The link over which a guest asks the machine with this index for the primary.
+    /// The link over which a proxy asks the machine with this index for the primary.
     Watch(usize),
 }
 
@@ -72,7 +72,7 @@ pub struct Settings {
     /// Rule 7. Without this, a session with an unanswered write is closed when its primary is lost.
     pub kind_of: Option<fn(&resp::Args) -> RequestKind>,
     /// The relay is `rekindle proxy`, whose primary believes nothing that it says.
-    pub is_guest: bool,
+    pub is_proxy: bool,
     /// Without this, the time of a move adds to the timeout of a blocking command.
     pub shorten_timeout: Option<ShortenTimeout>,
     /// The server's run ID.
@@ -177,9 +177,9 @@ pub enum Action {
     /// This server is the primary, and is to resolve the doubt of a session with this token. The driver answers with
     /// [`Relay::resolve_here`](crate::Relay::resolve_here).
     AskHere(SessionId, Box<(SessionToken, Doubt)>),
-    /// A guest follows this primary from now on, which has this epoch.
+    /// A proxy follows this primary from now on, which has this epoch.
     Found(HostPort, u64),
-    /// A guest has learned that its group has these machines. Store them for its next start.
+    /// A proxy has learned that its group has these machines. Store them for its next start.
     Learned(Vec<HostPort>),
     /// Tell the operator why sessions do not reach a primary.
     Warn(String),

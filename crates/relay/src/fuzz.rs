@@ -1,8 +1,8 @@
 //! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with
 //! local reads, as the answers on the contact link and on a new trunk, as a doubt with its backlog, and as what
-//! machines tell a guest.
+//! machines tell a proxy.
 
-use crate::guest::{MACHINES_MAX, Whereabouts};
+use crate::proxy::{MACHINES_MAX, Whereabouts};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
 use crate::{Backlog, Counts, Doubt, Index, Inquiry, Owner, RequestKind, Resolution};
@@ -213,7 +213,7 @@ fn fuzz_index(piece: usize, data: &[u8]) -> Option<Resolution> {
 }
 
 /// A session with unanswered writes loses its link at each `|`, and the bytes between arrive over one link. With an
-/// even size of the pieces, the relay is a guest.
+/// even size of the pieces, the relay is a proxy.
 fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
     let kind_of = |args: &resp::Args| match args[0].first() {
         Some(b'G') => RequestKind::Read,
@@ -222,8 +222,8 @@ fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
         Some(_) | None => RequestKind::Other,
     };
     let mut relay = Relay::default();
-    let is_guest = piece.is_multiple_of(2);
-    relay.configure(Settings { timeout_ms: 60_000, kind_of: Some(kind_of), is_guest, ..Settings::default() });
+    let is_proxy = piece.is_multiple_of(2);
+    relay.configure(Settings { timeout_ms: 60_000, kind_of: Some(kind_of), is_proxy, ..Settings::default() });
     relay.set_view(0, View { place: Place::Via(("primary".into(), 1)), ..View::default() });
 
     let token = SessionToken { state: State::default().encode(), ..SessionToken::default() };
@@ -261,10 +261,10 @@ fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
     relay.counts()
 }
 
-/// The parts between `|` are the answers of a guest's machines, in turn. Returns how often it has found a primary.
+/// The parts between `|` are the answers of a proxy's machines, in turn. Returns how often it has found a primary.
 fn fuzz_watches(piece: usize, data: &[u8]) -> usize {
     let mut relay = Relay::default();
-    relay.configure(Settings { is_guest: true, group_name: Some("shop".into()), ..Settings::default() });
+    relay.configure(Settings { is_proxy: true, group_name: Some("shop".into()), ..Settings::default() });
     relay.find_primary(0, alloc::vec![("db0".into(), 1), ("db1".into(), 1)], Vec::new());
 
     let mut found = 0;
@@ -317,7 +317,7 @@ mod tests {
 
     /// A seed that is refused at its first byte would give the fuzzer nothing to begin with.
     #[test]
-    fn the_seeds_of_receipts_and_guests_get_to_their_ends() {
+    fn the_seeds_of_receipts_and_proxies_get_to_their_ends() {
         let seed = |name: &str| {
             let bytes =
                 std::fs::read(format!("{}/../../fuzz/corpus/relay/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
@@ -328,12 +328,12 @@ mod tests {
         assert_eq!(super::fuzz_index(piece, &data).unwrap().replies, b":1\r\n:2\r\n");
         let (piece, data) = seed("whereabouts");
         assert_eq!(super::fuzz_watches(piece, &data), 2);
-        for name in ["resolution", "resolution-of-guest"] {
+        for name in ["resolution", "resolution-of-proxy"] {
             let (piece, data) = seed(name);
             assert_eq!(super::fuzz_lost_links(piece, &data).continued, 1, "{name}");
         }
 
-        let (_, data) = seed("introduction-of-guest");
+        let (_, data) = seed("introduction-of-proxy");
         let words: std::vec::Vec<&[u8]> = data.split(|byte| *byte == b'|').collect();
         let introduction = crate::Introduction::parse(&words).unwrap();
         assert!(introduction.address.is_none() && introduction.doubt.is_some() && introduction.earlier.is_some());

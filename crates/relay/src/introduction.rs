@@ -5,12 +5,12 @@
 //!            [version 2] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
 //!            [once 1] [doubt DOUBT] [earlier TAG]
 //! ```
-//! A [guest](crate::guest) sends `CLIENT RELAY session` and the same pairs.
+//! A [proxy](crate::proxy) sends `CLIENT RELAY session` and the same pairs.
 
 use crate::api::{HostPort, SessionToken};
 use crate::carried::{SCRIPTS_MAX, Script, Subscription};
 use crate::contact::Tie;
-use crate::guest::SESSION;
+use crate::proxy::SESSION;
 use crate::receipts::{Doubt, Grant, Resolution, Tag};
 use alloc::boxed::Box;
 use alloc::format;
@@ -22,7 +22,7 @@ use core::net::SocketAddr;
 /// The request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// The client's `ip:port`. A guest names none.
+    /// The client's `ip:port`. A proxy names none.
     pub address: Option<String>,
     /// The session's state.
     pub token: SessionToken,
@@ -40,7 +40,7 @@ pub struct Introduction {
     pub wants_receipts: bool,
     /// The session's last link was lost with unanswered writes.
     pub doubt: Option<Doubt>,
-    /// The tag of the session's last link, by which a guest proves that the session is its own.
+    /// The tag of the session's last link, by which a proxy proves that the session is its own.
     pub earlier: Option<Tag>,
 }
 
@@ -86,8 +86,8 @@ impl Introduction {
         };
         let value = |name| values(name).next();
         let address = core::str::from_utf8(value("relay")?).ok()?;
-        let is_guest = address.eq_ignore_ascii_case(SESSION);
-        if !is_guest {
+        let is_proxy = address.eq_ignore_ascii_case(SESSION);
+        if !is_proxy {
             address.parse::<SocketAddr>().ok()?;
         }
         if values("script").count() > SCRIPTS_MAX {
@@ -107,7 +107,7 @@ impl Introduction {
         };
         let text = |name| value(name).map(|word| String::from_utf8_lossy(word).into());
         Some(Self {
-            address: (!is_guest).then(|| address.into()),
+            address: (!is_proxy).then(|| address.into()),
             token,
             lost: text("lost"),
             group: text("group"),

@@ -10,7 +10,7 @@
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
 //! `links/` opens and closes the links that [`Relay`] asks for, and `trunks/` lets them share a few connections.
-//! `guest/` lets `rekindle proxy` run a relay beside the application.
+//! `proxy/` lets `rekindle proxy` run a relay beside the application.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.
 #![no_std]
@@ -28,12 +28,12 @@ mod frames;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod greeting;
-pub mod guest;
 mod handshake;
 mod introduction;
 mod leave;
 mod links;
 pub mod mutants;
+pub mod proxy;
 mod reads;
 mod receipts;
 mod refusals;

@@ -1,7 +1,7 @@
 //! Why a session gets no link: the errors for its client, and the reasons for the log.
 
 pub const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
-pub const REFUSED_GUEST: &str = "MASTERDOWN The group refuses the proxy. The request did not run";
+pub const REFUSED_PROXY: &str = "MASTERDOWN The group refuses the proxy. The request did not run";
 /// Why a server with the primary's address gets no session.
 pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
 /// Why a server with another `group-name` refuses a session. That server's `group-name` is appended.

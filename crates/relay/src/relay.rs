@@ -5,13 +5,13 @@ use crate::carried::ScriptTexts;
 use crate::closure::{Closure, Refusal};
 use crate::contact::Contact;
 use crate::drain::Drain;
-use crate::guest::{Finder, Finding, Search};
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::mutants::{Mutant, breaks, is_any_broken};
+use crate::proxy::{Finder, Finding, Search};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::Resolution;
-use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, REFUSED_GUEST, STRANGER};
+use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, REFUSED_PROXY, STRANGER};
 use crate::requests::Requests;
 use crate::route::Route;
 use crate::session::{Accepted, BUFFER_BYTES, Loss, News, Phase, Session};
@@ -82,7 +82,7 @@ impl Relay {
     /// Whether the relay holds no session and no link.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.tally.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle() && !self.settings.is_guest
+        self.tally.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle() && !self.settings.is_proxy
     }
 
     /// Whether the relay holds a session.
@@ -218,9 +218,9 @@ impl Relay {
         }
     }
 
-    // A guest's search for the primary.
+    // A proxy's search for the primary.
 
-    /// Begins to ask these machines. A guest's driver calls this once, and never [`Relay::set_view`].
+    /// Begins to ask these machines. A proxy's driver calls this once, and never [`Relay::set_view`].
     pub fn find_primary(&mut self, now_ms: i64, seeds: Vec<HostPort>, learned: Vec<HostPort>) {
         self.finder = Finder::new(now_ms, seeds, learned);
     }
@@ -284,7 +284,7 @@ impl Relay {
         }
     }
 
-    /// Drops all tied links, or all links of a guest. The sessions that can move wait for a primary, and the others are closed.
+    /// Drops all tied links, or all links of a proxy. The sessions that can move wait for a primary, and the others are closed.
     fn lapse(&mut self, now_ms: i64) {
         self.contact.end_term(now_ms, &mut self.actions);
         let target = self.contacted_primary().cloned().or(self.finder.search(now_ms).primary.map(|(at, _)| at));
@@ -299,8 +299,8 @@ impl Relay {
         for id in 0..self.sessions.len() {
             let Some(session) = &mut self.sessions[id] else { continue };
             session.excuse_lost_link();
-            let is_of_guest = self.settings.is_guest && matches!(session.phase, Phase::Framed(_));
-            if !session.is_tied() && !is_of_guest {
+            let is_of_proxy = self.settings.is_proxy && matches!(session.phase, Phase::Framed(_));
+            if !session.is_tied() && !is_of_proxy {
                 continue;
             }
 
@@ -543,7 +543,7 @@ impl Relay {
         }
 
         let former = self.route.as_ref().map(|route| route.followed().clone());
-        let change = ViewChange::new(&self.view, view.clone(), former, self.settings.is_guest);
+        let change = ViewChange::new(&self.view, view.clone(), former, self.settings.is_proxy);
         self.view = view;
         if change.ends_route() {
             self.route = change.followed().cloned().map(Route::new);
@@ -772,7 +772,7 @@ impl Relay {
                 None => self.run_here(now_ms, id),
             },
             (Phase::Waiting(_), ..) if session.origin == Origin::New && self.finder.is_refused() => {
-                self.give_up(now_ms, id, REFUSED_GUEST);
+                self.give_up(now_ms, id, REFUSED_PROXY);
             }
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
                 Some(target) => {
@@ -973,7 +973,7 @@ impl Relay {
         let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
 
         // The users of a proxy may never see its log.
-        let error = if self.settings.is_guest { format!("{error}. {why}") } else { error.into() };
+        let error = if self.settings.is_proxy { format!("{error}. {why}") } else { error.into() };
         let error = (!session.requests.is_empty()).then_some(error);
         if !session.has_ended {
             self.tally.counts.timed_out += 1;

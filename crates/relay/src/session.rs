@@ -285,16 +285,16 @@ impl Session {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
         let (group, tie) = quorum.unzip();
         let introduction = Introduction {
-            address: (!settings.is_guest).then(|| self.address.clone()),
+            address: (!settings.is_proxy).then(|| self.address.clone()),
             token: self.token.clone(),
             lost: self.lost.clone(),
             group,
             group_name: settings.group_name.clone(),
             carries: true,
-            tie: if settings.is_guest { None } else { tie },
+            tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),
             doubt: self.doubt().cloned(),
-            earlier: if settings.is_guest { self.tag } else { None },
+            earlier: if settings.is_proxy { self.tag } else { None },
         };
         let handshake = Box::new(Handshake::new(settings, introduction));
         self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };

@@ -30,11 +30,11 @@ pub struct ViewChange {
     followed: Option<HostPort>,
     has_new_history: bool,
     has_lost_link: bool,
-    is_guest: bool,
+    is_proxy: bool,
 }
 
 impl ViewChange {
-    pub fn new(old: &View, new: View, former: Option<HostPort>, is_guest: bool) -> Self {
+    pub fn new(old: &View, new: View, former: Option<HostPort>, is_proxy: bool) -> Self {
         let followed = match &new.place {
             Place::Via(followed) => Some(followed.clone()),
             Place::Here => None,
@@ -43,7 +43,7 @@ impl ViewChange {
         let has_new_history = new.history != old.history;
         let has_lost_link = old.is_linked && !new.is_linked;
 
-        Self { new, former, followed, has_new_history, has_lost_link, is_guest }
+        Self { new, former, followed, has_new_history, has_lost_link, is_proxy }
     }
 
     /// Where the next route begins.
@@ -85,8 +85,8 @@ impl ViewChange {
 
     fn is_outdated(&self, link: &Link) -> bool {
         if Some(&link.target) == self.followed.as_ref() {
-            // No contact ends a guest's links to an earlier process at the same address.
-            return self.is_guest && self.has_new_history;
+            // No contact ends a proxy's links to an earlier process at the same address.
+            return self.is_proxy && self.has_new_history;
         }
 
         let is_former = self.has_turned() && Some(&link.target) == self.former.as_ref();

@@ -335,7 +335,7 @@ fn start(
     };
     if engine.config().is_proxy() {
         services.mode = Mode::Proxy;
-        services.relay.become_guest(&engine);
+        services.relay.become_proxy(&engine);
     }
     let (config, mut connections) = (engine.config(), Connections::new(net));
     banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });

@@ -384,7 +384,7 @@ impl Settings {
     ///
     /// # Errors
     /// If a file is missing or unusable.
-    pub fn guest_connector(&self) -> Result<Connector, SettingsError> {
+    pub fn proxy_connector(&self) -> Result<Connector, SettingsError> {
         if !self.identity.certificate.is_empty() {
             return self.connector();
         }

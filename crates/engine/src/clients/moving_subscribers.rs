@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 /// How the argument of the announcing `PING` begins.
 pub(crate) const ANNOUNCEMENT: &str = "rekindle-subscribers ";
 /// How the argument of a second `PING` begins, which names the subscribers of proxies with eight bytes each.
-pub(crate) const GUESTS: &[u8] = b"rekindle-guests ";
+pub(crate) const PROXIED: &[u8] = b"rekindle-guests ";
 /// An announcement counts for a promotion within this time. After that its failover has been called off.
 const ANNOUNCED_MS: i64 = 10_000;
 /// Publishing waits this long for the next subscriber, and at most [`WAIT_MS_MAX`] in all.
@@ -26,14 +26,14 @@ const CHANNELS_MAX: usize = 1024;
 const CHANNEL_BYTES_MAX: usize = 256 << 10;
 
 /// What an announcement calls the link with this tag.
-pub(crate) fn name_of_guest(tag: Tag) -> u64 {
+pub(crate) fn name_of_proxied(tag: Tag) -> u64 {
     tag.owner(b"").name
 }
 
 #[derive(Debug)]
 struct Announcement {
     subscribers: usize,
-    guests: BTreeSet<u64>,
+    proxied: BTreeSet<u64>,
     at_ms: i64,
 }
 
@@ -41,7 +41,7 @@ struct Announcement {
 struct Wait {
     expected: usize,
     /// Any user can claim to be a proxy's subscriber. Only these count, so that nobody can end or prolong the wait.
-    guests: BTreeSet<u64>,
+    proxied: BTreeSet<u64>,
     /// The client IDs of those that have arrived. A subscriber arrives twice if its relay has given the first link up.
     arrived: BTreeSet<u64>,
     /// The promotion, or the last arrival.
@@ -71,13 +71,13 @@ impl MovingSubscribers {
     /// if the failover fails.
     pub fn announce(&mut self, now_ms: i64, subscribers: usize) {
         self.announcement =
-            (subscribers > 0).then_some(Announcement { subscribers, guests: BTreeSet::new(), at_ms: now_ms });
+            (subscribers > 0).then_some(Announcement { subscribers, proxied: BTreeSet::new(), at_ms: now_ms });
     }
 
     /// These of the announced subscribers are those of proxies.
-    pub fn announce_guests(&mut self, names: &[u8]) {
+    pub fn announce_proxied(&mut self, names: &[u8]) {
         if let Some(announcement) = &mut self.announcement {
-            announcement.guests = names.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
+            announcement.proxied = names.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         }
     }
 
@@ -89,9 +89,9 @@ impl MovingSubscribers {
     /// This server has become the primary.
     pub fn promote(&mut self, now_ms: i64) {
         let announcement = self.announcement.take().filter(|announcement| now_ms - announcement.at_ms <= ANNOUNCED_MS);
-        self.promotion = announcement.map(|Announcement { subscribers, guests, .. }| Promotion {
+        self.promotion = announcement.map(|Announcement { subscribers, proxied, .. }| Promotion {
             at_ms: now_ms,
-            wait: Some(Wait { expected: subscribers, guests, arrived: BTreeSet::new(), progress_ms: now_ms }),
+            wait: Some(Wait { expected: subscribers, proxied, arrived: BTreeSet::new(), progress_ms: now_ms }),
             channels: BTreeSet::new(),
             shard_channels: BTreeSet::new(),
             bytes: 0,
@@ -133,9 +133,9 @@ impl MovingSubscribers {
     }
 
     /// The same for the subscriber of a proxy, which has proven this name.
-    pub fn admit_guest(&mut self, now_ms: i64, name: Option<u64>, subscriptions: &[Subscription]) -> bool {
+    pub fn admit_proxied(&mut self, now_ms: i64, name: Option<u64>, subscriptions: &[Subscription]) -> bool {
         let wait = self.promotion.as_mut().and_then(|promotion| promotion.wait.as_mut());
-        match name.zip(wait).and_then(|(name, wait)| wait.guests.take(&name)) {
+        match name.zip(wait).and_then(|(name, wait)| wait.proxied.take(&name)) {
             Some(name) => self.admit(now_ms, name, subscriptions),
             None => self.has_missed_nothing(subscriptions),
         }

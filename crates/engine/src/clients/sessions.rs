@@ -139,7 +139,7 @@ pub struct Session {
     answered_requests: usize,
     tagged: Option<Tagged>,
     /// Its relay is `rekindle proxy`.
-    is_guest: bool,
+    is_proxy: bool,
     /// Its state is too long to move, so its relay has an earlier one.
     is_oversized: bool,
     /// Replies that were waiting have been dropped, so no frame may count their requests.
@@ -152,7 +152,7 @@ pub struct LinkTerms {
     /// The relay carries scripts and subscriptions.
     pub carries: bool,
     /// The relay is `rekindle proxy`. The texts of scripts are none of its business, and the group keeps them anyway.
-    pub is_guest: bool,
+    pub is_proxy: bool,
     /// The link's tag, and whether its writes get receipts.
     pub grant: Option<Grant>,
 }
@@ -195,7 +195,7 @@ pub enum Unfit {
     Subscription,
     /// It may have missed a message for one of its subscriptions.
     MissedMessage,
-    /// A guest has brought state that the session's user could not have set up.
+    /// A proxy has brought state that the session's user could not have set up.
     Rights,
 }
 
@@ -235,7 +235,7 @@ impl Session {
             is_pinned: false,
             answered_requests: 0,
             tagged: None,
-            is_guest: false,
+            is_proxy: false,
             is_oversized: false,
             has_dropped_replies: false,
         })
@@ -366,8 +366,8 @@ impl Client {
     }
 
     /// Whether the connection is a link of `rekindle proxy`.
-    pub(crate) fn is_guest(&self) -> bool {
-        self.session.as_ref().is_some_and(|session| session.is_guest)
+    pub(crate) fn is_proxy(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.is_proxy)
     }
 
     #[inline]
@@ -559,7 +559,7 @@ impl Clients {
     #[inline]
     pub(crate) fn note_script(&mut self, sha: &Sha, scripts: &Scripts) {
         let Some(session) = self.caller_mut().and_then(|client| client.session.as_mut()) else { return };
-        if session.is_guest {
+        if session.is_proxy {
             return;
         }
 
@@ -647,7 +647,7 @@ impl Clients {
             self.sessions.tagged.insert(tag, self.current);
         }
 
-        session.is_guest = terms.is_guest;
+        session.is_proxy = terms.is_proxy;
         session.is_carried = terms.carries;
         if terms.carries {
             session.scripts.begin_reports();

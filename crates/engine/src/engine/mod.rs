@@ -27,7 +27,6 @@ mod footprints;
 mod frame;
 #[cfg(any(test, debug_assertions, feature = "fuzz"))]
 pub mod fuzz;
-mod guests;
 mod handlers;
 pub mod host;
 mod interface;
@@ -39,6 +38,7 @@ mod monitor;
 mod notes;
 mod pause;
 pub mod permissions;
+mod proxies;
 mod receipts;
 pub mod replay;
 mod scripts;

@@ -4,7 +4,7 @@
 use super::commands::connection::check_name;
 use super::handlers::Handlers;
 use super::{Action, Conditions, Engine};
-use crate::clients::moving_subscribers::{ANNOUNCEMENT, GUESTS, name_of_guest};
+use crate::clients::moving_subscribers::{ANNOUNCEMENT, PROXIED, name_of_proxied};
 use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
 use crate::clients::sessions::{Leaving, LinkTerms, Unfit, is_bound, is_movable_subscriber, is_session_id};
@@ -51,8 +51,8 @@ impl Engine {
             return Err(Unfit::Malformed);
         }
         // A client with the session's ID and address is another link of the same session. The relay has given one of the two up.
-        // A guest may have claimed any free ID, so it gives way.
-        let mut earlier_link = self.clients.key_of(state.id).filter(|other| !self.clients[*other].is_guest());
+        // A proxy may have claimed any free ID, so it gives way.
+        let mut earlier_link = self.clients.key_of(state.id).filter(|other| !self.clients[*other].is_proxy());
         if let Some(other) = earlier_link {
             if self.clients[other].addr != self.clients[key].addr {
                 return Err(Unfit::Id);
@@ -139,7 +139,7 @@ impl Engine {
         let keys: Vec<_> = self.clients.iter().filter(|(_, client)| runs(client)).map(|(key, _)| key).collect();
         let is_planned = self.status.hands_over || self.pause.is_held_by(Holder::Sentinel, self.clock.steady_ms);
         let moves_subscribers = is_planned && self.clients.sessions.subscribers.is_announced();
-        let guests = self.names_of_moving_guests();
+        let proxied = self.names_of_proxied_subscribers();
         let mut subscribers = 0;
         for key in keys {
             let mut subscriptions = Vec::new();
@@ -164,7 +164,7 @@ impl Engine {
         }
         // The subscribers come back if this server takes its role back.
         self.clients.sessions.subscribers.announce(self.clock.steady_ms, subscribers);
-        self.clients.sessions.subscribers.announce_guests(&guests);
+        self.clients.sessions.subscribers.announce_proxied(&proxied);
     }
 
     /// The request in which a session is blocked, as the next primary is to run it.
@@ -197,9 +197,9 @@ impl Engine {
     }
 
     /// The names of the subscribers that proxies will bring, one after another.
-    fn names_of_moving_guests(&self) -> Vec<u8> {
-        let guests = self.clients.iter().filter(|(_, client)| client.is_guest() && self.moves_as_subscriber(client));
-        guests.filter_map(|(_, client)| client.tag()).flat_map(|tag| name_of_guest(tag).to_le_bytes()).collect()
+    fn names_of_proxied_subscribers(&self) -> Vec<u8> {
+        let proxied = self.clients.iter().filter(|(_, client)| client.is_proxy() && self.moves_as_subscriber(client));
+        proxied.filter_map(|(_, client)| client.tag()).flat_map(|tag| name_of_proxied(tag).to_le_bytes()).collect()
     }
 
     /// A planned failover begins: tells the replicas how many subscribers the next primary is to wait for.
@@ -213,10 +213,10 @@ impl Engine {
             self.clients.sessions.subscribers.announce(self.clock.steady_ms, count);
             self.propagate_announcement(format!("{ANNOUNCEMENT}{count}").as_bytes());
 
-            let guests = self.names_of_moving_guests();
-            if !guests.is_empty() {
-                self.clients.sessions.subscribers.announce_guests(&guests);
-                self.propagate_announcement(&[GUESTS, &guests].concat());
+            let proxied = self.names_of_proxied_subscribers();
+            if !proxied.is_empty() {
+                self.clients.sessions.subscribers.announce_proxied(&proxied);
+                self.propagate_announcement(&[PROXIED, &proxied].concat());
             }
 
             // The successor must acknowledge this too, and would otherwise do so only within a second.
@@ -250,11 +250,11 @@ impl Engine {
         has_missed_nothing
     }
 
-    /// The same for a guest's session, whose last link had this tag.
-    pub fn admit_guest_subscriber(&mut self, earlier: Option<relay::Tag>, subscriptions: &[Subscription]) -> bool {
+    /// The same for a proxy's session, whose last link had this tag.
+    pub fn admit_proxy_subscriber(&mut self, earlier: Option<relay::Tag>, subscriptions: &[Subscription]) -> bool {
         let subscribers = &mut self.clients.sessions.subscribers;
         let has_missed_nothing =
-            subscribers.admit_guest(self.clock.steady_ms, earlier.map(name_of_guest), subscriptions);
+            subscribers.admit_proxied(self.clock.steady_ms, earlier.map(name_of_proxied), subscriptions);
         self.review_subscribers();
         has_missed_nothing
     }

@@ -97,7 +97,7 @@ impl Primary {
                     resolution: resolution.map(Box::new),
                 };
                 answer.encode(engine.out());
-                engine.begin_frames(LinkTerms { carries: true, is_guest: true, grant });
+                engine.begin_frames(LinkTerms { carries: true, is_proxy: true, grant });
             }
             Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.out()),
         }

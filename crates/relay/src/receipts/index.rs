@@ -115,7 +115,7 @@ impl Index {
 
     /// Parses what is new between the boundary `start` and the end of the backlog.
     fn extend(&mut self, backlog: &impl Backlog, start: u64) -> Option<()> {
-        // A guest chooses `start`, so no choice may make the index forget what it would then parse again.
+        // A proxy chooses `start`, so no choice may make the index forget what it would then parse again.
         let has_hole = start > self.parsed.end && backlog.read(self.parsed.end).is_empty();
         if self.parsed.is_empty() || has_hole {
             *self = Self { parsed: start..start, ..Self::default() };

@@ -7,7 +7,7 @@
 
 use crate::api::Settings;
 use crate::greeting::{Greeting, Rejection, greet, line_of, shown};
-use crate::guest::TRUNK;
+use crate::proxy::TRUNK;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -45,7 +45,7 @@ impl Opening {
         let mut output = Vec::new();
         let logs_in = greet(settings, &mut output);
         let command: &[&str] =
-            if settings.is_guest { &["CLIENT", "RELAY", TRUNK] } else { &["REPLCONF", TRUNK_OPTION] };
+            if settings.is_proxy { &["CLIENT", "RELAY", TRUNK] } else { &["REPLCONF", TRUNK_OPTION] };
         let words = [command, &[TRUNK_VERSION, "login", if logs_in { "password" } else { "none" }]].concat();
         resp::encode_command(&mut output, words.into_iter().map(str::as_bytes));
         Self { greeting: Greeting::Ping { logs_in }, input: Vec::new(), output }

@@ -26,7 +26,7 @@ impl Host for Services {
             HostCommand::AclSave => acl::save(engine),
             HostCommand::BgRewriteAof => persistence::bgrewriteaof(self, engine),
             HostCommand::BgSave => persistence::bgsave(self, engine, args),
-            HostCommand::ClientRelay => relay::serve_guest(self, engine, args),
+            HostCommand::ClientRelay => relay::serve_proxy(self, engine, args),
             HostCommand::Cluster => cluster::cluster(self, engine, args),
             HostCommand::ConfigGet => config::get(engine, args),
             HostCommand::ConfigHelp => config::help(engine),

@@ -13,7 +13,7 @@ use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use options::values::TlsAuthClientsUser;
-use relay::guest;
+use relay::proxy;
 use relay::{Answer, Grant, Introduction, Lapsed, Script, State, Support, Tag, Tie, Unproven};
 use relay::{History, Position, ReadOffset, Reason, Terms};
 use resp::Args;
@@ -26,9 +26,9 @@ pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 }
 
 /// `CLIENT RELAY where|trunk|session …`: what `rekindle proxy` asks, with the rights of an application.
-pub fn serve_guest(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if e.config().is_cluster() {
-        return Err(Error::new(format!("{} A proxy cannot serve a group with shards or a cluster", guest::NO_PROXY)));
+        return Err(Error::new(format!("{} A proxy cannot serve a group with shards or a cluster", proxy::NO_PROXY)));
     }
     let roles =
         ClientFlags::SESSION | ClientFlags::REPLICA | ClientFlags::PRIMARY | ClientFlags::VOTER | ClientFlags::SENTINEL;
@@ -38,12 +38,12 @@ pub fn serve_guest(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
         return Err(Error::fixed("ERR CLIENT RELAY needs a new connection to the ordinary port"));
     }
 
-    if is(&a[2], guest::WHERE) {
+    if is(&a[2], proxy::WHERE) {
         services.relay.note_proxy(e);
         let group_name = e.config().group_name.to_string();
-        node::guests::whereabouts(&services.membership, membership::now(e), group_name).encode(e.out());
+        node::proxies::whereabouts(&services.membership, membership::now(e), group_name).encode(e.out());
         Ok(())
-    } else if is(&a[2], guest::TRUNK) {
+    } else if is(&a[2], proxy::TRUNK) {
         promise_trunk(services, e, &a[3], a.get(5))
     } else {
         let introduction = parse_introduction(a).filter(|introduction| introduction.address.is_none());
@@ -59,7 +59,7 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction:
     refuse_reserve(services, e)?;
     services.membership.catch_up(e);
 
-    let is_guest = introduction.address.is_none();
+    let is_proxy = introduction.address.is_none();
     let Some(mut state) = State::decode(&introduction.token.state) else {
         Answer::Gone(Unfit::Malformed.to_string()).encode(e.out());
         return Ok(());
@@ -68,14 +68,14 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction:
         refusal.encode(e.out());
         return Ok(());
     }
-    if is_guest && !e.log_in_guest(a, &state, Error::new(format!("GONE {}", Unfit::Login)))? {
+    if is_proxy && !e.log_in_proxy(a, &state, Error::new(format!("GONE {}", Unfit::Login)))? {
         return Ok(());
     }
 
     let answer = admit(services, e, introduction, &mut state).unwrap_or_else(|refusal| refusal);
     answer.encode(e.out());
     if let Answer::Relaying { support, grant, .. } = answer {
-        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_guest, grant });
+        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, grant });
     }
     Ok(())
 }
@@ -223,7 +223,7 @@ fn admit(
     let run_id = services.facts.run_id.clone();
     let history = services.membership.history().id.to_string();
 
-    // A lapse explains a lost link, so look at the tie first. A primary logs in at a tie's address, so a guest has none.
+    // A lapse explains a lost link, so look at the tie first. A primary logs in at a tie's address, so a proxy has none.
     let tie = if carries && address.is_some() { tie.and_then(|tie| usable_tie(services, e, tie)) } else { None };
     if tie.as_ref().is_some_and(|tie| services.relay.contacts.admit(e, tie) == Err(Lapsed)) {
         return Err(Answer::Lapsed);
@@ -240,8 +240,8 @@ fn admit(
             Bringer::Server { may_vouch: e.may_run(&["acl", "setuser", "default"]) }
         }
         None => {
-            e.vet_guest(state, &mut token, earlier).map_err(refusal_of)?;
-            Bringer::Guest(earlier)
+            e.vet_proxy(state, &mut token, earlier).map_err(refusal_of)?;
+            Bringer::Proxy(earlier)
         }
     };
 

@@ -130,7 +130,7 @@ fn parse(bytes: &[u8], group_name: &str) -> Result<Vec<HostPort>, String> {
     }
 
     let mut machines = Vec::new();
-    for line in lines.take(relay::guest::MACHINES_MAX) {
+    for line in lines.take(relay::proxy::MACHINES_MAX) {
         let machine: Machine = line.parse().map_err(|why| format!("'{}' is no machine: {why}", line.escape_debug()))?;
         machines.push((machine.host().to_owned(), machine.port()));
     }

@@ -92,7 +92,7 @@ pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
     let client = &mut engine.clients_mut()[key];
     client.flags.set(ClientFlags::TLS, connections.net_mut().is_encrypted(trunk));
 
-    // A guest's session keeps this address. With the trunk's port, `CLIENT KILL ADDR` would close all sessions of a proxy.
+    // A proxy's session keeps this address. With the trunk's port, `CLIENT KILL ADDR` would close all sessions of a proxy.
     if let Some((host, _)) = client.addr.rsplit_once(':') {
         client.addr = format!("{host}:{}", 1 + key.0 % CHANNEL_PORTS);
     }

@@ -15,8 +15,8 @@ pub enum Bringer {
         /// It is believed that a certificate names the user.
         may_vouch: bool,
     },
-    /// `rekindle proxy`, with the tag of the session's last link. [`Engine::vet_guest`] has checked the session.
-    Guest(Option<Tag>),
+    /// `rekindle proxy`, with the tag of the session's last link. [`Engine::vet_proxy`] has checked the session.
+    Proxy(Option<Tag>),
 }
 
 impl Bringer {
@@ -59,7 +59,7 @@ pub fn resume(
         let has_missed_nothing = is_from_predecessor
             && match bringer {
                 Bringer::Server { .. } => engine.admit_subscriber(state.id, &token.subscriptions),
-                Bringer::Guest(earlier) => engine.admit_guest_subscriber(earlier, &token.subscriptions),
+                Bringer::Proxy(earlier) => engine.admit_proxy_subscriber(earlier, &token.subscriptions),
             };
         if !has_missed_nothing {
             return Err(Unfit::MissedMessage);

@@ -1,7 +1,7 @@
 //! The connection itself: greeting, authentication, the selected database, leaving.
 
 use crate::clients::action::Action;
-use crate::clients::moving_subscribers::{ANNOUNCEMENT, GUESTS};
+use crate::clients::moving_subscribers::{ANNOUNCEMENT, PROXIED};
 use crate::clients::{Class, ClientFlags};
 use crate::commands::options::{int32, is};
 use crate::engine::Engine;
@@ -41,8 +41,8 @@ fn read_primarys_ping(e: &mut Engine, argument: &[u8]) {
     } else if let Some(count) = argument.strip_prefix(ANNOUNCEMENT.as_bytes()) {
         let count = base::num::parse_i64(count).and_then(|count| usize::try_from(count).ok());
         e.clients.sessions.subscribers.announce(e.clock.steady_ms, count.unwrap_or(0));
-    } else if let Some(names) = argument.strip_prefix(GUESTS) {
-        e.clients.sessions.subscribers.announce_guests(names);
+    } else if let Some(names) = argument.strip_prefix(PROXIED) {
+        e.clients.sessions.subscribers.announce_proxied(names);
     } else {
         e.read_imports(argument);
     }

@@ -167,7 +167,7 @@ impl Relay {
     }
 
     /// The process is `rekindle proxy`, and begins to look for its group's primary.
-    pub fn become_guest(&mut self, engine: &Engine) {
+    pub fn become_proxy(&mut self, engine: &Engine) {
         let (file, learned) = MachinesFile::open(engine.config());
         self.machines_file = Some(file);
         self.core.configure(self.settings(engine));
@@ -292,7 +292,7 @@ impl Relay {
         }
         let view_inputs = ViewInputs { serves, attempt: member.attempt(), is_linked, history, group, reads };
         let old_inputs = self.view_inputs.replace(view_inputs);
-        if old_inputs != Some(view_inputs) && !self.core.settings().is_guest {
+        if old_inputs != Some(view_inputs) && !self.core.settings().is_proxy {
             self.tell_links(cx, LinkEvent::Replication(is_linked.then_some(view_inputs.attempt)));
 
             let member = &*cx.membership;
@@ -363,7 +363,7 @@ impl Relay {
             reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
             is_repeatable: knows_commands.then_some(engine::engine::is_repeatable),
             kind_of: knows_commands.then_some(engine::engine::kind_of_unanswered),
-            is_guest: config.is_proxy(),
+            is_proxy: config.is_proxy(),
             shorten_timeout: knows_commands.then_some(engine::engine::shorten_timeout),
             run_id: self.run_id.clone(),
             address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),
@@ -720,7 +720,7 @@ impl Relay {
                     self.tell_links(cx, LinkEvent::Replication(Some(epoch)));
                 }
                 Action::Learned(machines) => self.machines_file.as_ref().expect("only a proxy learns").store(&machines),
-                Action::Warn(why) if self.core.settings().is_guest => {
+                Action::Warn(why) if self.core.settings().is_proxy => {
                     log!(Warning, "The proxy finds no primary: {why}")
                 }
                 Action::Warn(why) => log!(Warning, "primary-port closes clients, since it finds no primary: {why}"),

@@ -6,7 +6,7 @@
 //! | `reader.rs` | that reader, which checks its replies |
 //! | `callers.rs` | three more clients, whose calls change data and are judged with all others |
 //! | `calls.rs` | the requests and replies of those calls, and the checks that each runs once and in order |
-//! | `proxy.rs` | the same relay and clients as a guest, on a machine of its own |
+//! | `proxy.rs` | the same relay and clients in `rekindle proxy`, on a machine of its own |
 //! | `sockets.rs` | the sockets, trunks and channels that its real [`relay::Links`] ask for |
 //! | `primary.rs` | the links that a primary serves, and its answers to doubts |
 //! | `session.rs` | the session of one such link, with its real [`relay::Framer`] |

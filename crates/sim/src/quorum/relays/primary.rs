@@ -33,7 +33,7 @@ struct Link {
     received: u64,
     session: Option<Session>,
     is_trunk: bool,
-    /// A guest asks for the primary over it.
+    /// A proxy asks for the primary over it.
     is_watch: bool,
     /// It is a trunk on which the relay has opened a channel.
     gets_heartbeats: bool,
@@ -137,7 +137,7 @@ impl Primary {
                 }
                 [b"CLIENT", b"RELAY", b"where", ..] => {
                     self.links.get_mut(&socket.number()).expect("the link is open").is_watch = true;
-                    node::guests::whereabouts(around.member(), around.server().now, String::new()).encode(&mut out);
+                    node::proxies::whereabouts(around.member(), around.server().now, String::new()).encode(&mut out);
                 }
                 [b"REPLCONF", b"relay", ..] | [b"CLIENT", b"relay", b"session", ..] => {
                     self.introduce(around, socket, &words[1..], &mut out)

@@ -53,7 +53,7 @@ impl Replica {
         core.configure(Settings {
             timeout_ms: 10_000,
             run_id,
-            is_guest: host.is_none(),
+            is_proxy: host.is_none(),
             address: (host.unwrap_or_default(), PORT),
             is_repeatable: Some(|args| matches!(&args[0], b"READ" | b"GET")),
             kind_of: Some(super::calls::kind_of),

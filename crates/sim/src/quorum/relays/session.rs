@@ -14,7 +14,7 @@ const SERVED_ONE_IN: u64 = 8;
 #[derive(Debug)]
 pub struct Session {
     pub framer: Framer,
-    /// The client's address. A guest names none.
+    /// The client's address. A proxy names none.
     pub address: Option<String>,
     pub token: SessionToken,
     pub tag: Option<Tag>,

@@ -1,4 +1,4 @@
-//! The link over which a guest asks one machine for its [`Whereabouts`].
+//! The link over which a proxy asks one machine for its [`Whereabouts`].
 
 use super::WHERE;
 use super::whereabouts::{NO_PROXY, Whereabouts};
@@ -23,7 +23,7 @@ pub enum Word {
     Answer(Whereabouts),
     /// It could not be asked.
     Failure(String),
-    /// It will refuse the guest until an operator acts.
+    /// It will refuse the proxy until an operator acts.
     Refusal(String),
 }
 
@@ -70,7 +70,7 @@ impl Watch {
         if self.link.as_ref()?.is_asking { self.asked_ms } else { None }
     }
 
-    /// The guest has stalled, so the machine's answer may be waiting unread.
+    /// The proxy has stalled, so the machine's answer may be waiting unread.
     pub fn excuse(&mut self, now_ms: i64) {
         self.heard_ms = now_ms;
         if self.asking_since_ms().is_some() {

@@ -1,11 +1,11 @@
-//! `rekindle proxy`: a relay beside the application, which enters the group as a *guest*.
+//! `rekindle proxy`: a relay beside the application, which enters the group with the application's rights.
 //!
 //! ```text
 //!   CLIENT RELAY where 1       a server's part in its group: `whereabouts.rs`
 //!   CLIENT RELAY trunk 1 …     as REPLCONF relay-trunk
 //!   CLIENT RELAY session …     as REPLCONF relay, without an address, a tie or scripts
 //! ```
-//! A guest has no replication link that could show it the primary, so `finder.rs` asks the machines, each over a link of
+//! A proxy has no replication link that could show it the primary, so `finder.rs` asks the machines, each over a link of
 //! `watch.rs`. Everything else is the ordinary [`Relay`](crate::Relay).
 
 mod finder;

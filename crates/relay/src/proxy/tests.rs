@@ -1,4 +1,4 @@
-//! A guest's search, among machines that say what the test tells them to.
+//! A proxy's search, among machines that say what the test tells them to.
 
 use super::*;
 use crate::api::{Action, Event, HostPort, LinkId, Settings};
@@ -68,7 +68,7 @@ impl World {
             group_name: Some("shop".into()),
             user: "app".into(),
             password: "secret".into(),
-            is_guest: true,
+            is_proxy: true,
             ..Settings::default()
         };
         Self {
@@ -85,7 +85,7 @@ impl World {
         }
     }
 
-    /// A guest that has followed the first of three machines, in epoch 5, for ten seconds.
+    /// A proxy that has followed the first of three machines, in epoch 5, for ten seconds.
     fn calm() -> Self {
         let machines = vec![says(Part::Primary, 5), says(Part::Follower, 5), says(Part::Follower, 5)];
         let mut world = Self::new(&[0, 1, 2], &[], machines);
@@ -178,7 +178,7 @@ fn whereabouts_read_back_unless_a_word_could_spoil_a_log_or_a_file() {
 }
 
 #[test]
-fn a_calm_guest_asks_only_its_primary_twice_a_second() {
+fn a_calm_proxy_asks_only_its_primary_twice_a_second() {
     let mut world = World::calm();
     world.questions.fill(0);
     world.pass(10_000);
@@ -258,7 +258,7 @@ fn a_silent_primary_lapses_once_and_later_if_the_others_hear_it() {
 }
 
 #[test]
-fn a_guest_that_has_stalled_does_not_blame_its_primary() {
+fn a_proxy_that_has_stalled_does_not_blame_its_primary() {
     let mut world = World::calm();
     world.now_ms += 60_000;
     world.pass(1000);
@@ -291,7 +291,7 @@ fn learned_machines_lead_to_the_primary_and_removed_ones_are_asked_no_more() {
 }
 
 #[test]
-fn a_stranger_or_an_earlier_release_is_never_followed_and_the_guest_says_why() {
+fn a_stranger_or_an_earlier_release_is_never_followed_and_the_proxy_says_why() {
     let primary = whereabouts(Part::Primary, 5);
     let cases: [(Vec<u8>, bool, &str); 9] = [
         (encoded(&Whereabouts { group_name: "cart".into(), ..primary.clone() }), true, "whose name is 'cart'"),

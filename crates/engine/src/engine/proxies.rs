@@ -1,5 +1,5 @@
 //! Rule 18 of the relay: a primary believes nothing that `rekindle proxy` says of a session. Whoever may run `CLIENT RELAY`
-//! can write any introduction, so a guest gets only what the session's user could set up over a connection of its own.
+//! can write any introduction, so a proxy gets only what the session's user could set up over a connection of its own.
 
 use super::Engine;
 use crate::clients::sessions::{Unfit, is_name_of_sentinel, request_for_switch};
@@ -8,12 +8,12 @@ use relay::{Login, SessionToken, State, Tag};
 use resp::Args;
 
 impl Engine {
-    /// Makes the running client the user of a guest's session. A wrong password is logged and delayed as in `AUTH`, and
+    /// Makes the running client the user of a proxy's session. A wrong password is logged and delayed as in `AUTH`, and
     /// then gets `refusal`. Returns false if that reply is not due yet.
     ///
     /// # Errors
     /// `refusal`, if the login fails.
-    pub fn log_in_guest(&mut self, args: &Args, state: &State, refusal: Error) -> Result<bool> {
+    pub fn log_in_proxy(&mut self, args: &Args, state: &State, refusal: Error) -> Result<bool> {
         self.become_default_user(self.clients.current);
         let Login::Password { user, password } = &state.login else { return Ok(true) };
         if self.log_in(args, user, password).is_ok() {
@@ -28,12 +28,12 @@ impl Engine {
         Ok(false)
     }
 
-    /// Checks a guest's session, as whose user the running client is logged in, and removes what it cannot claim.
+    /// Checks a proxy's session, as whose user the running client is logged in, and removes what it cannot claim.
     /// `earlier` is the tag of its last link, which is closed if it is still here.
     ///
     /// # Errors
     /// If the user could not have made this state.
-    pub fn vet_guest(
+    pub fn vet_proxy(
         &mut self,
         state: &mut State,
         token: &mut SessionToken,

@@ -2,7 +2,7 @@
 
 use member::quorum::{Reach, SEEN_HOST};
 use member::{Member, Now};
-use relay::guest::{Part, Whereabouts};
+use relay::proxy::{Part, Whereabouts};
 
 /// The answer to `CLIENT RELAY where`.
 pub fn whereabouts(member: &Member, now: Now, group_name: String) -> Whereabouts {
@@ -15,7 +15,7 @@ pub fn whereabouts(member: &Member, now: Now, group_name: String) -> Whereabouts
         Part::Lost
     };
 
-    // A spare can get a vote and win an election before the guest has asked again.
+    // A spare can get a vote and win an election before the proxy has asked again.
     let replicas = member.replicas();
     let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
     let spares = contacts.filter(|contact| contact.is_member).map(|contact| (contact.ip().to_owned(), contact.port));

@@ -1,4 +1,4 @@
-//! What a server tells a guest of its group.
+//! What a server tells a proxy of its group.
 //!
 //! ```text
 //!   GROUP-ID  GROUP-NAME  EPOCH  primary|follower|lost  REPLICATION-ID  [HOST PORT …]          an array of strings
@@ -9,9 +9,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use resp::{Out, Value};
 
-/// The most machines that a guest asks.
+/// The most machines that a proxy asks.
 pub const MACHINES_MAX: usize = 48;
-/// The code of the error with which a server says that its group will never serve a guest.
+/// The code of the error with which a server says that its group will never serve a proxy.
 pub const NO_PROXY: &str = "NOPROXY";
 /// The longest word. A host name has at most this many bytes.
 const WORD_BYTES_MAX: usize = 255;

@@ -1,4 +1,4 @@
-//! A primary believes nothing that a guest says. These tests write `CLIENT RELAY` by hand, as a user with few rights.
+//! A primary believes nothing that a proxy says. These tests write `CLIENT RELAY` by hand, as a user with few rights.
 
 use super::failovers::voters_with;
 use super::receipts::RECEIPTS;
@@ -49,13 +49,13 @@ fn pair(name: &'static str, value: impl Into<Vec<u8>>) -> Pair {
 }
 
 /// A session that a primary has taken.
-struct Guest {
+struct Proxy {
     socket: BufReader<TcpStream>,
     /// The words of `RELAYING run-id history group support once tag settled`.
     answer: Vec<String>,
 }
 
-impl Guest {
+impl Proxy {
     /// Introduces a session with these names and values in its state. `pairs` override the usual ones. The link itself
     /// logs in with all rights, of which the session must inherit none.
     fn enter(primary: &Server, state: &str, pairs: &[Pair]) -> Result<Self, String> {
@@ -122,11 +122,11 @@ impl Guest {
     }
 }
 
-/// One client of each kind, which no guest may disturb.
+/// One client of each kind, which no proxy may disturb.
 struct Bystanders {
     /// Of the ordinary port, of the primary's `primary-port`, and of a replica's.
     clients: [Client; 3],
-    guest: Guest,
+    proxy: Proxy,
     ids: Vec<String>,
     cursor: String,
 }
@@ -136,10 +136,10 @@ impl Bystanders {
         let primary = &group.0[0];
         primary.call(&["EVAL", "for i = 1, 1000 do redis.call('SADD', 'set', 'm' .. i) end", "0"]);
         let clients = [primary.port, ports[0], ports[1]].map(|port| logged_in(port, "app"));
-        let mut guest = Guest::enter(primary, APP, &[]).unwrap();
-        assert_eq!(guest.call("INCRBY private 4711"), Value::Int(4711));
+        let mut proxy = Proxy::enter(primary, APP, &[]).unwrap();
+        assert_eq!(proxy.call("INCRBY private 4711"), Value::Int(4711));
 
-        let mut bystanders = Self { clients, guest, ids: Vec::new(), cursor: String::new() };
+        let mut bystanders = Self { clients, proxy, ids: Vec::new(), cursor: String::new() };
         // Cursors are wide until the primary has seen all members.
         group.wait(|| bystanders.next_cursor().parse::<i32>().is_ok());
         bystanders.cursor = bystanders.next_cursor();
@@ -153,7 +153,7 @@ impl Bystanders {
 
     fn present_ids(&mut self) -> Vec<String> {
         let mut infos: Vec<Value> = self.clients.iter_mut().map(|client| client.call(&["CLIENT", "INFO"])).collect();
-        infos.push(self.guest.call("CLIENT INFO"));
+        infos.push(self.proxy.call("CLIENT INFO"));
         infos.iter().map(|info| field(info, "id")).collect()
     }
 
@@ -169,16 +169,16 @@ impl Bystanders {
 
 /// A session of the user `few` is nothing more than a connection of that user.
 #[track_caller]
-fn assert_no_gain(guest: &mut Guest, bystanders: &Bystanders, case: &str) {
-    assert_eq!(guest.answer[4], "carried", "{case}");
-    assert_eq!(guest.call("ACL WHOAMI"), bulk("few"), "{case}");
+fn assert_no_gain(proxy: &mut Proxy, bystanders: &Bystanders, case: &str) {
+    assert_eq!(proxy.answer[4], "carried", "{case}");
+    assert_eq!(proxy.call("ACL WHOAMI"), bulk("few"), "{case}");
     for line in ["GET private", "CONFIG GET dir", "REPLCONF relay-trunk 1"] {
-        assert!(text(&guest.call(line)).starts_with("NOPERM"), "{line}: {case}");
+        assert!(text(&proxy.call(line)).starts_with("NOPERM"), "{line}: {case}");
     }
 
-    let info = guest.call("CLIENT INFO");
+    let info = proxy.call("CLIENT INFO");
     assert!(!bystanders.ids.contains(&field(&info, "id")), "{case}");
-    assert_eq!(field(&info, "addr"), guest.socket.get_ref().local_addr().unwrap().to_string(), "{case}");
+    assert_eq!(field(&info, "addr"), proxy.socket.get_ref().local_addr().unwrap().to_string(), "{case}");
     assert_eq!(["db", "sub", "psub", "lib-name"].map(|name| field(&info, name)), ["0", "0", "0", ""], "{case}");
     assert!(!field(&info, "flags").contains(['e', 'T', 'r', 'x']), "{case}");
 }
@@ -268,8 +268,8 @@ fn no_field_of_an_introduction_gains_anything_or_disturbs_another_client() {
         (pair("subscription", "p*"), SUBSCRIPTION),
         (pair("once", "0"), ENTERS),
         (pair("earlier", guessed_tag.clone()), ENTERS),
-        (bystanders.guest.doubt(&guessed_tag), ENTERS),
-        (bystanders.guest.doubt(bystanders.guest.tag()), "-GONE The session has a transaction or other state"),
+        (bystanders.proxy.doubt(&guessed_tag), ENTERS),
+        (bystanders.proxy.doubt(bystanders.proxy.tag()), "-GONE The session has a transaction or other state"),
         (pair("doubt", format!("{guessed_tag} {history} {0} {0} {0} 1 GET private\r\n", i64::MAX)), ENTERS),
         (pair("doubt", format!("{guessed_tag} unknown 0 0 0 1 ")), "-GONE The primary's backlog"),
         (pair("doubt", "no doubt"), "-ERR syntax"),
@@ -278,23 +278,23 @@ fn no_field_of_an_introduction_gains_anything_or_disturbs_another_client() {
         cases.push((format!("{FEW} history {history}"), vec![pair], expected));
     }
 
-    // The guests stay, so that whatever they have gained lasts.
-    let mut guests = Vec::new();
+    // The proxies stay, so that whatever they have gained lasts.
+    let mut proxies = Vec::new();
     for (state, pairs, expected) in cases {
         let shown: Vec<String> = pairs.iter().map(|(name, value)| format!("{name} {}", value.escape_ascii())).collect();
         let case = format!("{state} {shown:?}");
-        match Guest::enter(primary, &state, &pairs) {
-            Ok(mut guest) => {
+        match Proxy::enter(primary, &state, &pairs) {
+            Ok(mut proxy) => {
                 assert_eq!(expected, ENTERS, "{case}");
-                assert_no_gain(&mut guest, &bystanders, &case);
-                guests.push(guest);
+                assert_no_gain(&mut proxy, &bystanders, &case);
+                proxies.push(proxy);
             }
             Err(error) => assert!(expected != ENTERS && error.starts_with(expected), "{case}: {error}"),
         }
         bystanders.assert_undisturbed(&case);
     }
 
-    let mut anonymous = Guest::enter(primary, "", &[]).unwrap();
+    let mut anonymous = Proxy::enter(primary, "", &[]).unwrap();
     assert!(text(&anonymous.call("GET private")).starts_with("NOAUTH"));
     assert_eq!(texts(&primary.call(&["SCRIPT", "EXISTS", SHA])), ["0"]);
 
@@ -368,7 +368,7 @@ fn only_the_tag_and_its_user_get_a_reply_and_neither_the_stream_nor_a_log_has_th
     let offset = primary.number("master_repl_offset") + 1;
     assert!(reader.text(&["PSYNC", &primary.info("master_replid"), &offset.to_string()]).starts_with("CONTINUE"));
 
-    let mut owner = Guest::enter(primary, APP, &[]).unwrap();
+    let mut owner = Proxy::enter(primary, APP, &[]).unwrap();
     assert_eq!(owner.call("INCRBY private 4711"), Value::Int(4711));
     let argument = |command: Value| Some(command.elements().get(1)?.as_bytes()?.to_vec());
     let mut arguments = std::iter::repeat_with(|| reader.reply()).filter_map(argument);
@@ -379,7 +379,7 @@ fn only_the_tag_and_its_user_get_a_reply_and_neither_the_stream_nor_a_log_has_th
     let padded = [[name, name].concat(), [name, &[0; 8]].concat(), [&[0; 8], name].concat()];
     for guess in receipt.windows(16).chain(padded.iter().map(Vec::as_slice)) {
         let tag: String = guess.iter().map(|byte| format!("{byte:02x}")).collect();
-        let mut thief = Guest::enter(primary, APP, &[owner.doubt(&tag), pair("earlier", tag)]).unwrap();
+        let mut thief = Proxy::enter(primary, APP, &[owner.doubt(&tag), pair("earlier", tag)]).unwrap();
         assert_eq!(thief.call("GET private"), bulk("4711"));
     }
     assert_eq!(owner.call("GET private"), bulk("4711"));
@@ -387,10 +387,10 @@ fn only_the_tag_and_its_user_get_a_reply_and_neither_the_stream_nor_a_log_has_th
 
     // The right tag ends the link. It gives the reply to its own user, and to no other.
     let question = [owner.doubt(owner.tag()), pair("earlier", owner.tag())];
-    let mut successor = Guest::enter(primary, APP, &question).unwrap();
+    let mut successor = Proxy::enter(primary, APP, &question).unwrap();
     assert_eq!(successor.frame(), Some((b'A', b":4711\r\n".to_vec())));
     while owner.frame().is_some() {}
-    assert_eq!(Guest::enter(primary, FEW, &question).unwrap().frame(), Some((b'A', Vec::new())));
+    assert_eq!(Proxy::enter(primary, FEW, &question).unwrap().frame(), Some((b'A', Vec::new())));
 
     // A server's introduction has a tag too.
     let doubt = String::from_utf8(owner.doubt(owner.tag()).1).unwrap();

@@ -1,4 +1,4 @@
-//! Rule 19: how a guest finds the primary. It asks the primary that it follows twice a second. While that one does not
+//! Rule 19: how a proxy finds the primary. It asks the primary that it follows twice a second. While that one does not
 //! answer as the primary, it asks all machines, and follows the latest epoch.
 
 use super::watch::{Watch, Word};
@@ -36,16 +36,16 @@ pub enum Finding {
     Lapse,
 }
 
-/// How a guest's search stands, for its probes and metrics.
+/// How a proxy's search stands, for its probes and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Search {
-    /// The primary that the guest has last found, and its epoch.
+    /// The primary that the proxy has last found, and its epoch.
     pub primary: Option<(HostPort, u64)>,
     /// Why clients would not be served now.
     pub obstacle: Option<String>,
     /// A primary has answered within the time that a failover takes.
     pub is_ready: bool,
-    /// The machines that the guest knows.
+    /// The machines that the proxy knows.
     pub machines: usize,
 }
 
@@ -70,7 +70,7 @@ enum Trouble {
     Refused,
 }
 
-/// The machines of a guest's group, and the primary among them.
+/// The machines of a proxy's group, and the primary among them.
 #[derive(Debug, Default)]
 pub struct Finder {
     /// The machines of the configuration. They are asked in each search, since the learned ones may all be gone.
@@ -96,7 +96,7 @@ impl Finder {
         finder
     }
 
-    /// When [`Finder::check`] is due. It never is in a relay that is no guest.
+    /// When [`Finder::check`] is due. It never is in a relay that is no proxy.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
         self.wake_ms
@@ -135,13 +135,13 @@ impl Finder {
         })
     }
 
-    /// Whether some machine refuses the guest for good, and none that has been asked does better.
+    /// Whether some machine refuses the proxy for good, and none that has been asked does better.
     pub fn is_refused(&self) -> bool {
         let may_serve = |watch: &Watch| matches!(watch.word(), Word::Nothing | Word::Answer(_));
         !self.all().any(may_serve) && self.all().any(|watch| matches!(watch.word(), Word::Refusal(_)))
     }
 
-    /// What the machines say, unless a primary answers or the relay is no guest.
+    /// What the machines say, unless a primary answers or the relay is no proxy.
     pub fn obstacle(&self, now_ms: i64) -> Option<String> {
         if self.watches.is_empty() || self.is_served(now_ms) {
             return None;
@@ -291,7 +291,7 @@ impl Finder {
             actions.extend(self.obstacle(now_ms).map(Action::Warn));
         }
 
-        // Sessions have logins of their own, so a primary that refuses only the guest's may still serve them.
+        // Sessions have logins of their own, so a primary that refuses only the proxy's may still serve them.
         let watch = self.watch_of_primary().filter(|watch| !matches!(watch.word(), Word::Refusal(_)))?;
         let silent_ms = now_ms - watch.heard_ms();
         let primary = self.primary.as_mut()?;
