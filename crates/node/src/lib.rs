@@ -18,8 +18,8 @@
 
 pub mod clustered;
 pub mod proxies;
-pub mod receipts;
 pub mod round;
+pub mod sessions;
 
 use cluster::Cluster;
 use clustered::ClusterState;

@@ -4,7 +4,7 @@
 use super::Membership;
 use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
-use node::receipts::Receipts;
+use node::sessions::Receipts;
 use relay::{Doubt, Resolution, SessionToken, State, Tag, Unproven};
 
 /// Who brings a session.

@@ -35,7 +35,7 @@ use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use links::Links;
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
-use node::receipts::Receipts;
+use node::sessions::Receipts;
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
 use proxies::Proxies;

@@ -1,8 +1,8 @@
-//! The steps of receipts that need the engine or a socket. `node::receipts` has the rest.
+//! The steps of receipts that need the engine or a socket. `node::sessions` has the rest.
 
 use super::QUIETLY;
 use crate::dispatch::{Context, sessions};
-use node::receipts::Receipts;
+use node::sessions::Receipts;
 use relay::{Doubt, Refusal, Resolution, SessionToken, State};
 
 /// Follows the server's role, and settles the links when that is due. All replies of the round are in their outputs.

@@ -10,7 +10,7 @@ use crate::Time;
 use crate::quorum::store::{self, Command};
 use crate::quorum::wire::{Parcel, Socket};
 use member::Member;
-use node::receipts::Receipts;
+use node::sessions::Receipts;
 use relay::mutants::{Mutant, breaks};
 use relay::{Answer, Contacts, Duty, Framer, HostPort, Introduction, Support, Tie, Traffic};
 use relay::{Doubt, Grant, Resolution, Tag, Unproven};
