@@ -1,7 +1,7 @@
 //! Why a session that has lost its primary is closed.
 
+use crate::codes::Code;
 use crate::receipts::Unproven;
-use alloc::string::ToString;
 use core::fmt;
 
 /// The reasons by which such sessions are counted.
@@ -69,8 +69,12 @@ pub enum Refusal {
 impl Refusal {
     /// Reads the text of `-GONE`.
     pub(crate) fn parse(text: &str) -> Self {
-        let known = [Unproven::Backlog, Unproven::Reply, Unproven::State];
-        known.into_iter().find(|unproven| unproven.to_string() == text).map_or(Self::Session, Self::Unproven)
+        match Code::of(text) {
+            Some(Code::Backlog) => Self::Unproven(Unproven::Backlog),
+            Some(Code::Reply) => Self::Unproven(Unproven::Reply),
+            Some(Code::State) => Self::Unproven(Unproven::State),
+            Some(Code::Stranger | Code::OtherName) | None => Self::Session,
+        }
     }
 
     pub(crate) fn closure(self) -> Closure {

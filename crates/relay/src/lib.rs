@@ -22,6 +22,7 @@ extern crate alloc;
 mod api;
 mod carried;
 mod closure;
+mod codes;
 mod contact;
 mod drain;
 mod frames;
@@ -54,6 +55,7 @@ pub use api::{
 };
 pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
 pub use closure::{Closure, Refusal};
+pub use codes::Code;
 pub use contact::{BEAT, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
@@ -65,7 +67,6 @@ pub use receipts::{
     Backlog, Doubt, Grant, Index, Inquiry, Items, Owner, RequestKind, Resolution, Tag, Unproven, Written,
 };
 pub use receipts::{RESOLUTION_BYTES_MAX, is_receipt};
-pub use refusals::{OTHER_NAME, STRANGER};
 pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;

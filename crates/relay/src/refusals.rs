@@ -2,10 +2,6 @@
 
 pub const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
 pub const REFUSED_PROXY: &str = "MASTERDOWN The group refuses the proxy. The request did not run";
-/// Why a server with the primary's address gets no session.
-pub const STRANGER: &str = "it is not a member of the relay's commit quorum";
-/// Why a server with another `group-name` refuses a session. That server's `group-name` is appended.
-pub const OTHER_NAME: &str = "it belongs to another group, whose group-name is";
 pub const FULL: &str = "ERR max number of clients reached";
 pub const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
 pub const PROTECTED: &str =

@@ -3,6 +3,7 @@
 use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, Usage, View};
 use crate::carried::ScriptTexts;
 use crate::closure::{Closure, Refusal};
+use crate::codes::Code;
 use crate::contact::Contact;
 use crate::drain::Drain;
 use crate::handshake::Outcome;
@@ -11,7 +12,7 @@ use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::proxy::{Finder, Finding, Search};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::Resolution;
-use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, OTHER_NAME, PROTECTED, REFUSED_PROXY, STRANGER};
+use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, PROTECTED, REFUSED_PROXY};
 use crate::requests::Requests;
 use crate::route::Route;
 use crate::session::{Accepted, BUFFER_BYTES, Loss, News, Phase, Session};
@@ -829,7 +830,7 @@ impl Relay {
     /// Acts on the end of a handshake.
     fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
         if outcome.is_stranger(&self.view) {
-            outcome = Outcome::Answered(Answer::Later(STRANGER.into()));
+            outcome = Outcome::Answered(Answer::Later(Code::Stranger.text().into()));
         }
 
         let session = self.sessions[id].as_mut().expect("the session is there");
@@ -890,7 +891,7 @@ impl Relay {
             }
             Outcome::Full => self.close(now_ms, id, Some(FULL)),
             Outcome::Answered(Answer::Later(why)) => {
-                if why == STRANGER || why.starts_with(OTHER_NAME) {
+                if matches!(Code::of(&why), Some(Code::Stranger | Code::OtherName)) {
                     self.actions.push_back(Action::Avoid(id));
                 }
                 self.tally.note_failure(&target, &why);

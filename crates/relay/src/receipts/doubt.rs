@@ -3,6 +3,7 @@
 use super::journal::RequestKind;
 use super::tag::Tag;
 use crate::carried::ITEM_BYTES_MAX;
+use crate::codes::Code;
 use crate::reads::{Front, Parser};
 use alloc::format;
 use alloc::string::String;
@@ -140,9 +141,9 @@ impl fmt::Display for Unproven {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotYet => "the outcome of the session's last write is still open",
-            Self::Backlog => "The primary's backlog does not show whether the session's last writes have run",
-            Self::Reply => "The session's last writes have run, and one of its replies is lost",
-            Self::State => "The session has a transaction or other state that was lost with its primary",
+            Self::Backlog => Code::Backlog.text(),
+            Self::Reply => Code::Reply.text(),
+            Self::State => Code::State.text(),
         })
     }
 }

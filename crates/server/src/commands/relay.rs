@@ -200,9 +200,9 @@ fn refuse_elsewhere(services: &Services, e: &Engine, introduction: &Introduction
     let membership = &services.membership;
 
     if e.config().group_name.excludes(group_name.as_deref().unwrap_or_default().as_bytes()) {
-        Some(Answer::Later(format!("{} '{}'", relay::OTHER_NAME, e.config().group_name)))
+        Some(Answer::Later(format!("{} '{}'", relay::Code::OtherName.text(), e.config().group_name)))
     } else if (group.is_some() || address.is_none()) && (group.is_none() || *group != membership.group_text()) {
-        Some(Answer::Later(relay::STRANGER.into()))
+        Some(Answer::Later(relay::Code::Stranger.text().into()))
     } else if membership.serving_history().is_none() {
         let later = || Answer::Later("it does not serve as a primary now".into());
         Some(membership.primary().cloned().map_or_else(later, Answer::Follows))

@@ -295,7 +295,7 @@ impl Primary {
             Introduction::parse(words).expect("it is well-formed");
         let member = around.member();
         if group.is_some() && group != member.group().map(|name| format!("{name:016x}")) {
-            return Answer::Later(relay::STRANGER.into()).encode(out);
+            return Answer::Later(relay::Code::Stranger.text().into()).encode(out);
         }
         if !member.status(around.now_ms).takes_sessions() {
             return member.primary().cloned().map_or(Answer::Later("no primary".into()), Answer::Follows).encode(out);
