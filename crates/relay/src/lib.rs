@@ -47,6 +47,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod trunks;
+mod unfit;
 mod unreported;
 mod view_change;
 
@@ -72,3 +73,4 @@ pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
 pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State, Transaction};
 pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION};
+pub use unfit::Unfit;

@@ -2,9 +2,9 @@
 //! can write any introduction, so a proxy gets only what the session's user could set up over a connection of its own.
 
 use super::Engine;
-use crate::clients::sessions::{Unfit, is_name_of_sentinel, request_for_switch};
+use crate::clients::sessions::{is_name_of_sentinel, request_for_switch};
 use crate::error::{Error, Result};
-use relay::{Login, SessionToken, State, Tag};
+use relay::{Login, SessionToken, State, Tag, Unfit};
 use resp::Args;
 
 impl Engine {

@@ -8,13 +8,13 @@ use crate::dispatch::{accept, membership};
 use crate::os::fill_random;
 use crate::services::Services;
 use engine::clients::ClientFlags;
-use engine::clients::sessions::{LinkTerms, Unfit};
+use engine::clients::sessions::LinkTerms;
 use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
 use options::values::TlsAuthClientsUser;
 use relay::proxy;
-use relay::{Answer, Grant, Introduction, Lapsed, Script, State, Support, Tag, Tie, Unproven};
+use relay::{Answer, Grant, Introduction, Lapsed, Script, State, Support, Tag, Tie, Unfit, Unproven};
 use relay::{History, Position, ReadOffset, Reason, Terms};
 use resp::Args;
 

@@ -2,10 +2,9 @@
 //! The form of its cursors decides whether its scans could continue on the next server.
 
 use super::Membership;
-use engine::clients::sessions::Unfit;
 use engine::engine::Engine;
 use node::sessions::Receipts;
-use relay::{Doubt, Resolution, SessionToken, State, Tag, Unproven};
+use relay::{Doubt, Resolution, SessionToken, State, Tag, Unfit, Unproven};
 
 /// Who brings a session.
 #[derive(Clone, Copy, Debug)]

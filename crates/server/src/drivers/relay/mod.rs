@@ -29,7 +29,7 @@ use crate::os::worker::LoopHandle;
 use contacts::Contacts;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
-use engine::clients::sessions::{Leaving, Unfit};
+use engine::clients::sessions::Leaving;
 use engine::clients::{Client, ClientFlags, ClientKey};
 use engine::engine::Engine;
 use limits::{Breach, Stalled};
@@ -40,7 +40,8 @@ use options::values::PrimaryPortReads;
 use outflow::Outflow;
 use proxies::Proxies;
 use relay::{
-    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, State, View, Woken,
+    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, State, Unfit, View,
+    Woken,
 };
 use repl::ReplicationId;
 use reports::Reports;
