@@ -178,7 +178,7 @@ impl Handshake {
                     Step::Introduction
                 }
                 Some(answer) => return Some(Outcome::Answered(answer)),
-                None if self.introduction.address.is_none() => return unexpected("CLIENT RELAY"),
+                None if self.introduction.is_of_proxy() => return unexpected("CLIENT RELAY"),
                 None => return unexpected("REPLCONF"),
             },
             Step::Reset if *reply == Value::Simple(b"RESET".to_vec()) => Step::Ping,

@@ -45,6 +45,11 @@ pub struct Introduction {
 }
 
 impl Introduction {
+    /// Whether `rekindle proxy` brings the session.
+    pub fn is_of_proxy(&self) -> bool {
+        self.address.is_none()
+    }
+
     /// Writes the request. `has_text` says for the index of each script whether its text is sent.
     pub(crate) fn encode(&self, has_text: impl Fn(usize) -> bool, out: &mut Vec<u8>) {
         let mut pairs: Vec<(&str, Vec<u8>)> = alloc::vec![

@@ -113,7 +113,7 @@ impl EventLoop {
             self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
             let now_ms = self.engine.steady_ms();
             round::begin(&mut self, now_ms);
-            self.services.relay.begin_round(&mut self.engine);
+            self.services.relay.primary.begin_round(context!(self));
 
             // A timer that has become due meanwhile gets the next round, whose timeout is zero.
             let only_relays = !timeout.is_zero() && self.services.relay.owns_all(&events, &self.connections);

@@ -217,7 +217,7 @@ impl Services {
             + engine.held_bytes()
             + self.mode.cluster_mut().map_or(0, cluster::Driver::exempt_bytes)
             + self.relay.memory_bytes()
-            + self.relay.receipts.memory_bytes(&self.membership)
+            + self.relay.primary.sessions.memory_bytes(&self.membership)
             + batch_bytes;
         let backlog_bytes = self.membership.log().memory_bytes().min(engine.config().repl_backlog_size.get() as usize);
         engine.set_server_memory(uncounted_bytes, self.facts.startup_memory, backlog_bytes);

@@ -94,7 +94,8 @@ impl Sessions {
         self.tagged.values().copied()
     }
 
-    pub(crate) fn link_with(&self, tag: Tag) -> Option<ClientKey> {
+    /// The link with this tag.
+    pub fn link_with(&self, tag: Tag) -> Option<ClientKey> {
         self.tagged.get(&tag).copied()
     }
 
@@ -498,7 +499,7 @@ impl Clients {
     }
 
     /// Gives a client the next free ID of this server's sessions, and returns it.
-    pub(crate) fn number_session(&mut self, key: ClientKey) -> u64 {
+    pub fn number_session(&mut self, key: ClientKey) -> u64 {
         self.sessions.last_id += 1;
         while self.key_of(self.sessions.last_id).is_some() {
             self.sessions.last_id += 1;

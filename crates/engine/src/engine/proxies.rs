@@ -4,7 +4,7 @@
 use super::Engine;
 use crate::clients::sessions::{is_name_of_sentinel, request_for_switch};
 use crate::error::{Error, Result};
-use relay::{Login, SessionToken, State, Tag, Unfit};
+use relay::{Login, SessionToken, State, Unfit};
 use resp::Args;
 
 impl Engine {
@@ -13,7 +13,7 @@ impl Engine {
     ///
     /// # Errors
     /// `refusal`, if the login fails.
-    pub fn log_in_proxy(&mut self, args: &Args, state: &State, refusal: Error) -> Result<bool> {
+    pub fn log_in_proxied(&mut self, args: &Args, state: &State, refusal: Error) -> Result<bool> {
         self.become_default_user(self.clients.current);
         let Login::Password { user, password } = &state.login else { return Ok(true) };
         if self.log_in(args, user, password).is_ok() {
@@ -28,17 +28,11 @@ impl Engine {
         Ok(false)
     }
 
-    /// Checks a proxy's session, as whose user the running client is logged in, and removes what it cannot claim.
-    /// `earlier` is the tag of its last link, which is closed if it is still here.
+    /// Checks a proxy's session, as whose user the running client is logged in.
     ///
     /// # Errors
     /// If the user could not have made this state.
-    pub fn vet_proxy(
-        &mut self,
-        state: &mut State,
-        token: &mut SessionToken,
-        earlier: Option<Tag>,
-    ) -> std::result::Result<(), Unfit> {
+    pub fn check_rights_of_proxied(&self, state: &State, token: &SessionToken) -> std::result::Result<(), Unfit> {
         if matches!(state.login, Login::Certificate(_)) {
             return Err(Unfit::Unvouched);
         }
@@ -48,12 +42,11 @@ impl Engine {
         if !self.may_subscribe_to_all(&token.subscriptions) {
             return Err(Unfit::Subscription);
         }
+        Ok(())
+    }
 
-        if let Some(link) = earlier.and_then(|tag| self.clients.sessions.link_with(tag)) {
-            self.close(link);
-            self.clients.number_session(link);
-        }
-
+    /// Removes from a proxy's session what it cannot claim.
+    pub fn strip_claims_of_proxied(&self, state: &mut State, token: &mut SessionToken) {
         // Invalidations that are redirected to an ID would go to whoever takes it.
         let is_target = |(_, client): (_, &crate::clients::Client)| {
             client.tracking.as_ref().is_some_and(|interest| interest.redirect == Some(state.id))
@@ -65,7 +58,6 @@ impl Engine {
 
         state.cursor_mark = 0;
         token.scripts.clear();
-        Ok(())
     }
 
     fn may_set_up(&self, state: &State) -> bool {

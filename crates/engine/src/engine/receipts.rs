@@ -10,8 +10,7 @@ use crate::commands::Handler;
 use crate::store::effects::Mark;
 use crate::table::Command;
 use crate::table::request::Request;
-use relay::mutants::{Mutant, breaks};
-use relay::{Owner, RESOLUTION_BYTES_MAX, RequestKind, State, Tag, Unproven};
+use relay::{Owner, RESOLUTION_BYTES_MAX, RequestKind, State, Tag};
 use resp::{Args, Out, Protocol};
 
 /// What becomes of a request if its link is lost before its reply.
@@ -84,22 +83,9 @@ impl Engine {
         }
     }
 
-    /// Rule 9: closes the link with this tag, if it is here. Returns whose receipts the running client may ask for.
-    ///
-    /// # Errors
-    /// If that link is another user's, or a script is suspended, which may be the link's.
-    pub fn fence(&mut self, tag: Tag) -> Result<Owner, Unproven> {
-        let user = self.clients.client().user;
-        if let Some(link) = self.clients.sessions.link_with(tag) {
-            if self.clients[link].user != user {
-                return Err(Unproven::State);
-            }
-            if !breaks(Mutant::ResolvesWithoutFence) {
-                self.close(link);
-            }
-        }
-
-        if self.script_suspended() { Err(Unproven::NotYet) } else { Ok(tag.owner(self.acl.users.name(user))) }
+    /// Rule 1: whose receipts a link with this tag gets while it is the running client's user.
+    pub fn owner_of_receipts(&self, tag: Tag) -> Owner {
+        tag.owner(self.acl.users.name(self.clients.client().user))
     }
 
     /// Runs a read with the running client's rights, as a session with this state would. `None` for any other request.

@@ -155,6 +155,7 @@ impl Primary {
 
 fn resolve(engine: &mut Engine, stream: &[u8], state: &State, doubt: &Doubt) -> Result<Resolution, Unproven> {
     let end = stream.len() as u64;
-    let inquiry = Inquiry { doubt, owner: engine.fence(doubt.tag)?, holds: &|offset| offset <= end, committed: end };
+    let owner = engine.owner_of_receipts(doubt.tag);
+    let inquiry = Inquiry { doubt, owner, holds: &|offset| offset <= end, committed: end };
     Index::default().resolve(&Stream(stream), &inquiry, &mut |args| engine.read_again(state, args))
 }

@@ -1,10 +1,29 @@
-//! A primary's side of the receipts in its stream: what it keeps of its backlog, when it settles, and how it resolves
-//! the doubts of relays. `relay/src/receipts/` has the format and the verdict.
+//! Rules 9 to 15: fences a lost link, and resolves its relay's doubt from the receipts in the backlog.
+//! `relay/src/receipts/` has the format and the verdict.
 
+use super::server::{Engine, Reader};
 use member::Member;
-use relay::{Backlog, Doubt, Index, Inquiry, Owner, Resolution, Unproven};
+use relay::mutants::{Mutant, breaks};
+use relay::{Backlog, Doubt, Index, Inquiry, Owner, Resolution, State, Tag, Unproven};
 use repl::{Log, ReplicationId};
-use resp::{Args, Out};
+
+/// Rule 9: closes the link with this tag, if it is here, and returns it.
+fn close_link<E: Engine>(tag: Tag, engine: &mut E) -> Option<E::Link> {
+    if breaks(Mutant::ResolvesWithoutFence) {
+        return None;
+    }
+
+    let link = engine.link_with(tag)?;
+    engine.close(link);
+    Some(link)
+}
+
+/// Rule 18: a proxy has given this link up. Only the link's proxy knows the tag, so that is proof enough.
+pub fn fence(tag: Tag, engine: &mut impl Engine) {
+    if let Some(link) = close_link(tag, engine) {
+        engine.free_id(link);
+    }
+}
 
 struct InMemory<'a>(&'a Log);
 
@@ -37,14 +56,12 @@ struct Term {
     inherited: Option<Inherited>,
     /// The index of the log itself, and until when it is kept.
     own: Option<(Index, i64)>,
-    settled: u64,
 }
 
 /// The receipts of a server that may be the primary of a commit quorum.
 #[derive(Debug, Default)]
 pub struct Receipts {
     term: Option<Term>,
-    keep_ms: i64,
 }
 
 impl Receipts {
@@ -56,7 +73,6 @@ impl Receipts {
             return;
         }
 
-        self.keep_ms = keep_ms;
         let id = member.history().id;
         match &mut self.term {
             Some(term) if term.id == id => {
@@ -64,25 +80,13 @@ impl Receipts {
                 term.own.take_if(|(_, until_ms)| now_ms >= *until_ms);
             }
             // A primary that gets another ID keeps its links, whose later receipts a copy would lack.
-            Some(term) => *term = Term { id, inherited: None, own: None, settled: term.settled },
+            Some(term) => *term = Term { id, inherited: None, own: None },
             None => {
                 let inherited =
                     Inherited { log: member.log().copy(), index: Index::default(), until_ms: now_ms + keep_ms };
-                self.term = Some(Term { id, inherited: Some(inherited), own: None, settled: member.offset() });
+                self.term = Some(Term { id, inherited: Some(inherited), own: None });
             }
         }
-    }
-
-    /// Rule 6: the offset that all links are to settle, whenever the stream has grown by a quarter of the backlog.
-    #[inline]
-    pub fn take_settling(&mut self, member: &Member, backlog_bytes: u64) -> Option<u64> {
-        let term = self.term.as_mut()?;
-        if member.offset().saturating_sub(term.settled) < backlog_bytes / 4 {
-            return None;
-        }
-
-        term.settled = member.offset();
-        Some(term.settled)
     }
 
     /// The memory that it holds beyond the member's log, bytes.
@@ -96,18 +100,45 @@ impl Receipts {
         term.inherited.as_ref().map_or(0, of_inherited) + term.own.as_ref().map_or(0, |(index, _)| index.memory_bytes())
     }
 
-    /// Resolves a doubt. The server takes sessions, and the lost link runs no further request on it.
+    /// Resolves the doubt of a session with this state, as whose user the caller is logged in.
     ///
     /// # Errors
     /// If the session cannot continue, or not yet.
     pub fn resolve(
         &mut self,
         now_ms: i64,
+        state: &State,
+        doubt: &Doubt,
+        engine: &mut impl Engine,
+    ) -> Result<Resolution, Unproven> {
+        if engine.link_with(doubt.tag).is_some_and(|link| !engine.has_callers_user(link)) {
+            return Err(Unproven::State);
+        }
+        close_link(doubt.tag, engine);
+
+        // The suspended script may be the lost link's.
+        if engine.is_script_suspended() {
+            return Err(Unproven::NotYet);
+        }
+
+        // The lost link may have written in this very batch.
+        engine.catch_up();
+        let keep_ms = engine.options().timeout_ms;
+        self.observe(now_ms, engine.member(), keep_ms);
+
+        let owner = engine.owner(doubt.tag);
+        engine
+            .with_reader(state, |member, read_again| self.search(now_ms + keep_ms, member, (doubt, owner), read_again))
+    }
+
+    /// Looks for a doubt's receipts. A new index is kept until `until_ms`.
+    fn search(
+        &mut self,
+        until_ms: i64,
         member: &Member,
         (doubt, owner): (&Doubt, Owner),
-        read_again: &mut dyn FnMut(&Args) -> Option<Out>,
+        read_again: &mut Reader,
     ) -> Result<Resolution, Unproven> {
-        self.observe(now_ms, member, self.keep_ms);
         let (Some(term), Some(committed)) = (&mut self.term, member.commit_offset()) else {
             return Err(Unproven::Backlog);
         };
@@ -119,7 +150,7 @@ impl Receipts {
                 index.resolve(&InMemory(log), &inquiry, read_again)
             }
             Some(_) | None => {
-                let (index, _) = term.own.get_or_insert_with(|| (Index::default(), now_ms + self.keep_ms));
+                let (index, _) = term.own.get_or_insert_with(|| (Index::default(), until_ms));
                 index.resolve(&InMemory(member.log()), &inquiry, read_again)
             }
         }

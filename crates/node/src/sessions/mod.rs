@@ -1,5 +1,202 @@
-//! A primary's side of relayed sessions.
+//! A primary's side of relayed sessions, as one state machine. The server and the simulator both drive it.
+//!
+//! | file | job |
+//! |---|---|
+//! | `server.rs` | what the other files ask of the engine |
+//! | `liveness.rs` | which relays are heard, and whose links close |
+//! | `settling.rs` | when each link gets a later `SETTLED` |
+//! | `doubts.rs` | fencing a lost link, and answering from the receipts |
+//! | `admission.rs` | an introduction comes in, and an answer goes out |
+//!
+//! What must hold before the next request runs, such as the end of a link, goes through [`Engine`] at once. What is
+//! sent or logged comes back as an [`Action`]. Comments cite the rules of `docs/developers/relay-protocol.md`.
 
+mod admission;
 mod doubts;
+mod liveness;
+mod server;
+mod settling;
 
-pub use doubts::Receipts;
+pub use admission::{CLOSED_ON_PURPOSE, resume};
+pub use server::{Bringer, Engine, LoginFailure, Options, Reader};
+
+use admission::Admission;
+use doubts::Receipts;
+use liveness::{Liveness, Purpose};
+use member::Member;
+use relay::{Answer, Doubt, HostPort, Introduction, Refusal, Resolution, SessionToken, State, Tie};
+use settling::Settling;
+
+/// What happens to a primary's sessions, besides a request that needs an answer.
+#[derive(Clone, Copy, Debug)]
+pub enum Event<'a> {
+    /// A round begins, and no input has been read.
+    RoundBegins {
+        /// When this server last sent its relays a busy notice.
+        busy_ms: i64,
+    },
+    /// A round ends. All its replies are in their outputs, and the log is not trimmed yet.
+    RoundEnds,
+    /// The server with this run ID has sent a busy notice.
+    Busy(&'a str),
+}
+
+/// What the driver does. `L` names a link.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Action<L> {
+    /// Send [`relay::BEAT`] over this contact link.
+    Beat(L),
+    /// Send a heartbeat over each trunk that this server has accepted.
+    BeatTrunks,
+    /// Rule 6: have all links settle this offset.
+    Settle(u64),
+    /// Tell the operator that the contact with a relay has lapsed.
+    Lapsed {
+        /// The relay's ordinary port.
+        relay: HostPort,
+        /// The links of its sessions, which are closed.
+        links: Vec<L>,
+    },
+}
+
+/// Why a connection does not become a relay's contact link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoContact {
+    /// The tie's term is over.
+    Lapsed,
+    /// This server ties no links of this caller.
+    Untied,
+}
+
+/// The relayed sessions of a server that may be the primary. `L` names a link.
+#[derive(Debug)]
+pub struct Sessions<L> {
+    run_id: String,
+    liveness: Liveness<L>,
+    receipts: Receipts,
+    settling: Settling,
+    /// The offset that the driver has yet to settle.
+    unsettled: Option<u64>,
+}
+
+impl<L: Copy> Sessions<L> {
+    /// The sessions of the process with this run ID.
+    pub fn new(run_id: String) -> Self {
+        Self {
+            run_id,
+            liveness: Liveness::default(),
+            receipts: Receipts::default(),
+            settling: Settling::default(),
+            unsettled: None,
+        }
+    }
+
+    /// Whether the server is in contact with a relay.
+    #[inline]
+    pub fn has_relays(&self) -> bool {
+        !self.liveness.is_empty()
+    }
+
+    /// The addresses of those relays, which get the notices of a busy primary.
+    pub fn relays(&self) -> impl Iterator<Item = &HostPort> {
+        self.liveness.addresses()
+    }
+
+    /// When the next round is due.
+    #[inline]
+    pub fn wake_ms(&self) -> Option<i64> {
+        self.liveness.wake_ms()
+    }
+
+    /// The memory that the receipts hold beyond the member's log, in bytes.
+    #[inline]
+    pub fn memory_bytes(&self, member: &Member) -> usize {
+        self.receipts.memory_bytes(member)
+    }
+
+    /// The next action. The driver takes all of them after [`Event::RoundEnds`].
+    #[inline]
+    pub fn poll(&mut self) -> Option<Action<L>> {
+        self.unsettled.take().map(Action::Settle).or_else(|| self.liveness.poll())
+    }
+
+    /// Handles an event.
+    #[inline]
+    pub fn handle(&mut self, now_ms: i64, event: Event, engine: &mut impl Engine<Link = L>) {
+        match event {
+            Event::RoundBegins { busy_ms } => self.liveness.begin_round(now_ms, busy_ms, engine),
+            Event::RoundEnds => self.end_round(now_ms, engine),
+            Event::Busy(run_id) => self.liveness.hear_busy(now_ms, run_id),
+        }
+    }
+
+    #[inline]
+    fn end_round(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L>) {
+        let member = engine.member();
+        let options = engine.options();
+        self.receipts.observe(now_ms, member, options.timeout_ms);
+
+        // A suspended script has taken its client's output away, so nothing is settled meanwhile.
+        if member.is_replica() || member.group().is_none() {
+            self.settling.clear();
+        } else if !engine.is_script_suspended() {
+            self.unsettled = self.settling.take_due(member, options.backlog_bytes);
+        }
+
+        if !self.liveness.is_empty() {
+            self.liveness.check(now_ms, engine);
+        }
+    }
+
+    /// Answers the caller's introduction. After [`Answer::Relaying`] the caller is the session's link.
+    ///
+    /// # Errors
+    /// If a proxy's session has a wrong password.
+    pub fn introduce(
+        &mut self,
+        now_ms: i64,
+        introduction: Introduction,
+        engine: &mut impl Engine<Link = L>,
+    ) -> Result<Answer, LoginFailure> {
+        let Self { run_id, liveness, receipts, .. } = self;
+        Admission { now_ms, run_id, liveness, receipts, engine }.answer(introduction)
+    }
+
+    /// Makes the caller the contact link of a relay, whose links the process with the run ID `primary` has tied.
+    ///
+    /// # Errors
+    /// If the caller gets no contact.
+    pub fn open_contact(
+        &mut self,
+        now_ms: i64,
+        (tie, primary): (Tie, &[u8]),
+        engine: &mut impl Engine<Link = L>,
+    ) -> Result<(), NoContact> {
+        // The process that had tied the links is gone, whatever the role of this one is.
+        if primary != self.run_id.as_bytes() {
+            return Err(NoContact::Lapsed);
+        }
+
+        let tie = Liveness::<L>::usable_tie(tie, engine).ok_or(NoContact::Untied)?;
+        self.liveness.admit(now_ms, &tie, engine).map_err(|_| NoContact::Lapsed)?;
+        self.liveness.tie_caller(&tie, Purpose::Contact, engine);
+        Ok(())
+    }
+
+    /// Resolves the doubt of a session that this server itself has relayed. The caller becomes the session's user.
+    ///
+    /// # Errors
+    /// If the session cannot continue.
+    pub fn resolve_own(
+        &mut self,
+        now_ms: i64,
+        (token, doubt): (&SessionToken, &Doubt),
+        engine: &mut impl Engine<Link = L>,
+    ) -> Result<Resolution, Refusal> {
+        let state = State::decode(&token.state).ok_or(Refusal::Session)?;
+
+        // This server has checked the client's certificate itself.
+        engine.log_in(&state, Bringer::Server { may_vouch: true }).map_err(|_| Refusal::Session)?;
+        self.receipts.resolve(now_ms, &state, doubt, engine).map_err(Refusal::Unproven)
+    }
+}

@@ -1,6 +1,7 @@
 //! QUORUM, REPLCONF quorum, FAILOVER SITE and REPLICAOF NO ONE FORCE: passes what other members and operators ask of the commit quorum to the member.
 
-use super::replication::{current, ip_of, seen_ip};
+use super::replication::current;
+use crate::dispatch::accept::{ip_of, seen_ip};
 use crate::os::log::log;
 use crate::services::Services;
 use engine::clients::ClientFlags;

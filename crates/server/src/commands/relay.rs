@@ -2,26 +2,25 @@
 //! offset before it answers that client's reads, and `relay-contact` and `relay-busy` keep up the contact between the two servers.
 //! `relay-trunk` lets the links of many clients share one connection. `rekindle proxy` uses `CLIENT RELAY` instead.
 
-use super::replication::seen_ip;
-use crate::dispatch::sessions::{self, Bringer};
-use crate::dispatch::{accept, membership};
-use crate::os::fill_random;
+use crate::dispatch::membership;
+use crate::dispatch::sessions::{SessionHost, wrong_login};
 use crate::services::Services;
 use engine::clients::ClientFlags;
 use engine::clients::sessions::LinkTerms;
 use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
+use node::sessions::{Event, LoginFailure, NoContact};
 use options::values::TlsAuthClientsUser;
 use relay::proxy;
-use relay::{Answer, Grant, Introduction, Lapsed, Script, State, Support, Tag, Tie, Unfit, Unproven};
+use relay::{Answer, Introduction, Support, Tie};
 use relay::{History, Position, ReadOffset, Reason, Terms};
 use resp::Args;
 
 /// `REPLCONF relay`: the connection becomes the introduced client's, unless this server is not the primary or refuses the client.
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, "relay")?;
-    let introduction = parse_introduction(a).filter(|introduction| introduction.address.is_some());
+    let introduction = parse_introduction(a).filter(|introduction| !introduction.is_of_proxy());
     take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
 }
 
@@ -46,7 +45,7 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     } else if is(&a[2], proxy::TRUNK) {
         promise_trunk(services, e, &a[3], a.get(5))
     } else {
-        let introduction = parse_introduction(a).filter(|introduction| introduction.address.is_none());
+        let introduction = parse_introduction(a).filter(Introduction::is_of_proxy);
         take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
     }
 }
@@ -57,22 +56,16 @@ fn parse_introduction(a: &Args) -> Option<Introduction> {
 
 fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction: Introduction) -> Result {
     refuse_reserve(services, e)?;
-    services.membership.catch_up(e);
 
-    let is_proxy = introduction.address.is_none();
-    let Some(mut state) = State::decode(&introduction.token.state) else {
-        Answer::Gone(Unfit::Malformed.to_string()).encode(e.out());
-        return Ok(());
+    let now_ms = e.steady_ms();
+    let is_proxy = introduction.is_of_proxy();
+    let host = &mut SessionHost::introducing(e, &mut services.membership, a);
+    let answer = match services.relay.primary.sessions.introduce(now_ms, introduction, host) {
+        Ok(answer) => answer,
+        Err(LoginFailure::Refused) => return Err(wrong_login()),
+        Err(LoginFailure::Delayed) => return Ok(()),
     };
-    if let Some(refusal) = refuse_elsewhere(services, e, &introduction) {
-        refusal.encode(e.out());
-        return Ok(());
-    }
-    if is_proxy && !e.log_in_proxy(a, &state, Error::new(format!("GONE {}", Unfit::Login)))? {
-        return Ok(());
-    }
 
-    let answer = admit(services, e, introduction, &mut state).unwrap_or_else(|refusal| refusal);
     answer.encode(e.out());
     if let Answer::Relaying { support, grant, .. } = answer {
         e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, grant });
@@ -117,21 +110,20 @@ fn refuse_reserve(services: &Services, e: &mut Engine) -> Result {
 pub fn open_contact(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, relay::CONTACT_OPTION)?;
     let tie = Tie::parse(&a[2]).filter(|_| a.len() >= 5).ok_or(error::SYNTAX)?;
-    // The process that had tied the links is gone, whatever the role of this one is.
-    if a[4] != *services.facts.run_id.as_bytes() {
-        Answer::Lapsed.encode(e.out());
-        return Ok(());
-    }
-    let Some(tie) = usable_tie(services, e, tie) else {
-        return Err(Error::fixed(
-            "ERR This server is no primary of a commit quorum, or the user may not run REPLICAOF",
-        ));
-    };
-    if services.relay.contacts.admit(e, &tie).is_ok() {
-        services.relay.contacts.add_contact(e, &tie);
-        e.out().ok();
-    } else {
-        Answer::Lapsed.encode(e.out());
+
+    let now_ms = e.steady_ms();
+    let host = &mut SessionHost::new(e, &mut services.membership);
+    match services.relay.primary.sessions.open_contact(now_ms, (tie, &a[4]), host) {
+        Ok(()) => {
+            e.client().flags.set(ClientFlags::NO_EVICT, true);
+            e.out().ok();
+        }
+        Err(NoContact::Lapsed) => Answer::Lapsed.encode(e.out()),
+        Err(NoContact::Untied) => {
+            return Err(Error::fixed(
+                "ERR This server is no primary of a commit quorum, or the user may not run REPLICAOF",
+            ));
+        }
     }
     Ok(())
 }
@@ -139,19 +131,16 @@ pub fn open_contact(services: &mut Services, e: &mut Engine, a: &Args) -> Result
 /// `REPLCONF relay-busy RUN-ID`.
 pub fn hear_busy(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, relay::BUSY_OPTION)?;
-    services.relay.hear_busy(e.steady_ms(), &String::from_utf8_lossy(&a[2]));
+
+    // The busy server may be this server's primary, or one of its relays.
+    let now_ms = e.steady_ms();
+    let run_id = String::from_utf8_lossy(&a[2]);
+    services.relay.hear_busy(now_ms, &run_id);
+    let host = &mut SessionHost::new(e, &mut services.membership);
+    services.relay.primary.sessions.handle(now_ms, Event::Busy(&run_id), host);
+
     e.out().ok();
     Ok(())
-}
-
-/// Completes the tie that the running client has named, if this server ties that client's links. A busy primary logs in at the tie's
-/// address, so the client must be one that could point this server at any address anyway.
-fn usable_tie(services: &Services, e: &Engine, mut tie: Tie) -> Option<Tie> {
-    if tie.address.0.is_empty() {
-        tie.address.0 = seen_ip(e);
-    }
-    let is_primary = services.membership.group().is_some() && !services.membership.is_replica();
-    (is_primary && e.may_replace_primary()).then_some(tie)
 }
 
 fn admit_relay(e: &Engine, option: &str) -> Result {
@@ -192,122 +181,4 @@ pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     });
     relay::encode_reply(&reply, e.out());
     Ok(())
-}
-
-/// The answer, if this server is not the primary that the relay is looking for.
-fn refuse_elsewhere(services: &Services, e: &Engine, introduction: &Introduction) -> Option<Answer> {
-    let Introduction { address, group, group_name, .. } = introduction;
-    let membership = &services.membership;
-
-    if e.config().group_name.excludes(group_name.as_deref().unwrap_or_default().as_bytes()) {
-        Some(Answer::Later(format!("{} '{}'", relay::Code::OtherName.text(), e.config().group_name)))
-    } else if (group.is_some() || address.is_none()) && (group.is_none() || *group != membership.group_text()) {
-        Some(Answer::Later(relay::Code::Stranger.text().into()))
-    } else if membership.serving_history().is_none() {
-        let later = || Answer::Later("it does not serve as a primary now".into());
-        Some(membership.primary().cloned().map_or_else(later, Answer::Follows))
-    } else {
-        None
-    }
-}
-
-/// Makes the running client the introduced session. The error is the refusal.
-fn admit(
-    services: &mut Services,
-    e: &mut Engine,
-    introduction: Introduction,
-    state: &mut State,
-) -> std::result::Result<Answer, Answer> {
-    let Introduction { address, mut token, lost, group, carries, tie, wants_receipts, doubt, earlier, .. } =
-        introduction;
-    let run_id = services.facts.run_id.clone();
-    let history = services.membership.history().id.to_string();
-
-    // A lapse explains a lost link, so look at the tie first. A primary logs in at a tie's address, so a proxy has none.
-    let tie = if carries && address.is_some() { tie.and_then(|tie| usable_tie(services, e, tie)) } else { None };
-    if tie.as_ref().is_some_and(|tie| services.relay.contacts.admit(e, tie) == Err(Lapsed)) {
-        return Err(Answer::Lapsed);
-    }
-    // A primary that steps down closes links too, and may win the next election.
-    if lost.as_ref() == Some(&run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
-        return Err(Answer::Gone("The primary has closed the session".into()));
-    }
-
-    let bringer = match &address {
-        Some(address) => {
-            check_for_server(e, address, &token.scripts)?;
-            // A user who may change users could become any of them anyway, so such a relay may vouch for its client's user.
-            Bringer::Server { may_vouch: e.may_run(&["acl", "setuser", "default"]) }
-        }
-        None => {
-            e.vet_proxy(state, &mut token, earlier).map_err(refusal_of)?;
-            Bringer::Proxy(earlier)
-        }
-    };
-
-    let mut resolution = None;
-    if let Some(doubt) = &doubt {
-        e.log_in_session(state, bringer.may_vouch()).map_err(refusal_of)?;
-        let receipts = &mut services.relay.receipts;
-        let found =
-            sessions::resolve(e, &mut services.membership, receipts, state, doubt).map_err(
-                |unproven| match unproven {
-                    Unproven::NotYet => Answer::Later(unproven.to_string()),
-                    Unproven::Backlog | Unproven::Reply | Unproven::State => Answer::Gone(unproven.to_string()),
-                },
-            )?;
-        // Rule 12: the receipt has proven that this server has all of the session's answered writes.
-        if found.written > 0 {
-            token.written = found.written;
-            state.history = history.clone().into();
-        }
-        resolution = Some(Box::new(found));
-    }
-
-    let own_address = e.client().addr.clone();
-    e.client().addr = address.unwrap_or_else(|| own_address.clone());
-    if let Err(unfit) = sessions::resume(e, &services.membership, (state.clone(), &token), bringer) {
-        e.client().addr = own_address;
-        return Err(refusal_of(unfit));
-    }
-
-    let support = match &tie {
-        Some(tie) => {
-            services.relay.contacts.add_session(e, tie);
-            Support::Tied
-        }
-        None if carries => Support::Carried,
-        None => Support::Basic,
-    };
-    let grant = if wants_receipts && carries { grant(services, e) } else { None };
-    Ok(Answer::Relaying { run_id, history, group, support, resolution: grant.and(resolution), grant })
-}
-
-/// Whether a client at this address may connect, and whether its scripts are at hand.
-fn check_for_server(e: &Engine, address: &str, scripts: &[Script]) -> std::result::Result<(), Answer> {
-    let is_missing = |script: &Script| e.scripts().get(&script.sha).is_none();
-
-    if accept::is_protected_from(e, address) {
-        Err(Answer::Denied("The primary runs in protected mode, and has no password for the default user".into()))
-    } else if scripts.iter().any(|script| is_missing(script) && script.text.is_none()) {
-        Err(Answer::NeedsScripts(scripts.iter().map(is_missing).collect()))
-    } else if e.script_suspended() && scripts.iter().any(is_missing) {
-        Err(Answer::Later("it is running a long script, and cannot load another".into()))
-    } else {
-        Ok(())
-    }
-}
-
-fn refusal_of(unfit: Unfit) -> Answer {
-    if unfit == Unfit::Unvouched { Answer::Denied(unfit.to_string()) } else { Answer::Gone(unfit.to_string()) }
-}
-
-/// Rule 1: the tag of a new link. Outside a commit quorum no receipt would prove anything.
-fn grant(services: &Services, e: &Engine) -> Option<Grant> {
-    services.membership.commit_offset()?;
-
-    let mut random = [0; 16];
-    fill_random(&mut random);
-    let settled = e.config().primary_port_receipts.then(|| services.membership.offset());
-    Some(Grant { tag: Tag::new(random), settled })
 }

@@ -1,6 +1,7 @@
 //! REPLICAOF, FAILOVER, PSYNC, SYNC, REPLCONF, WAIT, WAITAOF, ROLE: passes clients' requests to the member, and words
 //! its answers as Redis does.
 
+use crate::dispatch::accept::seen_ip;
 use crate::dispatch::membership::replica_id;
 use crate::os::log::log;
 use crate::services::Services;
@@ -195,16 +196,6 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
 fn attached(e: &mut Engine) {
     e.client().flags.set(ClientFlags::REPLICA, true);
     e.defer(Action::FeedReplica(e.current()));
-}
-
-/// The current client's IP address.
-pub(super) fn seen_ip(e: &Engine) -> String {
-    ip_of(&e.clients()[e.current()].addr)
-}
-
-/// The IP address of `ip:port`.
-pub(super) fn ip_of(addr: &str) -> String {
-    addr.rsplit_once(':').map_or(addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
 }
 
 /// What the current client has announced about itself as a replica.

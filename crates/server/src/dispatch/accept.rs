@@ -115,6 +115,16 @@ fn make_room(engine: &mut Engine, connections: &Connections, reserve: &mut Reser
     true
 }
 
+/// The current client's IP address.
+pub fn seen_ip(e: &Engine) -> String {
+    ip_of(&e.clients()[e.current()].addr)
+}
+
+/// The IP address of `ip:port`.
+pub fn ip_of(addr: &str) -> String {
+    addr.rsplit_once(':').map_or(addr, |(ip, _)| ip).trim_start_matches('[').trim_end_matches(']').to_owned()
+}
+
 /// Whether protected mode refuses a client at this address.
 pub fn is_protected_from(engine: &Engine, addr: &str) -> bool {
     engine.config().protected_mode && engine.acl().users.default_user().is_open() && !is_local(addr)

@@ -1,75 +1,201 @@
-//! Decides whether a session of `primary-port` may continue on this server. The check is the same for relayed and local sessions.
-//! The form of its cursors decides whether its scans could continue on the next server.
+//! The engine as [`node::sessions`] sees it, and the form of the sessions' cursors.
 
 use super::Membership;
+use super::accept::{self, seen_ip};
+use super::membership::client_of;
+use crate::os::fill_random;
+use engine::clients::ClientKey;
 use engine::engine::Engine;
-use node::sessions::Receipts;
-use relay::{Doubt, Resolution, SessionToken, State, Tag, Unfit, Unproven};
+use engine::error::Error;
+use member::Member;
+use node::sessions::{Bringer, LoginFailure, Options, Reader};
+use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
+use resp::Args;
 
-/// Who brings a session.
+/// A link of a relay. A client's key is used again after its end, and its ID is not.
 #[derive(Clone, Copy, Debug)]
-pub enum Bringer {
-    /// A server.
-    Server {
-        /// It is believed that a certificate names the user.
-        may_vouch: bool,
-    },
-    /// `rekindle proxy`, with the tag of the session's last link. [`Engine::vet_proxy`] has checked the session.
-    Proxy(Option<Tag>),
+pub struct Link {
+    key: ClientKey,
+    id: u64,
 }
 
-impl Bringer {
-    /// Whether it is believed that a certificate names the user.
-    pub fn may_vouch(self) -> bool {
-        matches!(self, Self::Server { may_vouch: true })
+impl Link {
+    fn of(key: ClientKey, engine: &Engine) -> Self {
+        Self { key, id: engine.clients()[key].id }
+    }
+
+    /// The link's client, unless that is gone.
+    pub fn key(self, engine: &Engine) -> Option<ClientKey> {
+        engine.clients().get(self.key).filter(|client| client.id == self.id).map(|_| self.key)
     }
 }
 
-/// Resolves the doubt of a session with this state, as whose user the running client is logged in.
-///
-/// # Errors
-/// If the session cannot continue, or not yet.
-pub fn resolve(
-    engine: &mut Engine,
-    membership: &mut Membership,
-    receipts: &mut Receipts,
-    state: &State,
-    doubt: &Doubt,
-) -> Result<Resolution, Unproven> {
-    let owner = engine.fence(doubt.tag)?;
-    // The lost link may have written in this very batch.
-    membership.catch_up(engine);
-    receipts.resolve(engine.steady_ms(), membership, (doubt, owner), &mut |args| engine.read_again(state, args))
+/// The parts of the server that the state machine of a primary's sessions works on.
+pub struct SessionHost<'a> {
+    engine: &'a mut Engine,
+    membership: &'a mut Membership,
+    /// The running request, if that is an introduction.
+    introduction: Option<&'a Args<'a>>,
 }
 
-/// Makes the running client the session of this state and this token. See [`Engine::restore_session`].
-///
-/// # Errors
-/// If the session does not fit this server.
-pub fn resume(
-    engine: &mut Engine,
-    membership: &Membership,
-    (state, token): (State, &SessionToken),
-    bringer: Bringer,
-) -> Result<(), Unfit> {
-    if !token.subscriptions.is_empty() {
-        // The engine knows only the messages since its own promotion, so the session must come straight from the primary before it.
-        let is_from_predecessor = membership.history().second_id.as_str().as_bytes() == state.history;
-        let has_missed_nothing = is_from_predecessor
-            && match bringer {
-                Bringer::Server { .. } => engine.admit_subscriber(state.id, &token.subscriptions),
-                Bringer::Proxy(earlier) => engine.admit_proxy_subscriber(earlier, &token.subscriptions),
-            };
-        if !has_missed_nothing {
-            return Err(Unfit::MissedMessage);
+impl<'a> SessionHost<'a> {
+    /// For anything but an introduction.
+    #[inline]
+    pub fn new(engine: &'a mut Engine, membership: &'a mut Membership) -> Self {
+        Self { engine, membership, introduction: None }
+    }
+
+    /// For this introduction of the running client.
+    pub fn introducing(engine: &'a mut Engine, membership: &'a mut Membership, request: &'a Args<'a>) -> Self {
+        Self { engine, membership, introduction: Some(request) }
+    }
+}
+
+/// What a proxy is told of a session with a wrong password.
+pub fn wrong_login() -> Error {
+    Error::new(format!("GONE {}", Unfit::Login))
+}
+
+impl node::sessions::Engine for SessionHost<'_> {
+    type Link = Link;
+
+    #[inline]
+    fn member(&self) -> &Member {
+        self.membership
+    }
+
+    fn catch_up(&mut self) {
+        self.membership.catch_up(self.engine);
+    }
+
+    fn name_that_excludes(&self, name: &str) -> Option<String> {
+        let own = &self.engine.config().group_name;
+        own.excludes(name.as_bytes()).then(|| own.to_string())
+    }
+
+    #[inline]
+    fn options(&self) -> Options {
+        let config = self.engine.config();
+        Options {
+            writes_receipts: config.primary_port_receipts,
+            timeout_ms: config.primary_port_timeout.get(),
+            backlog_bytes: config.repl_backlog_size.get() as u64,
         }
     }
-    // Refuse the session if this server lacks its last write. The client would not see that write, although `WAIT` would confirm it.
-    if token.written > 0 && !membership.holds(&state.history, token.written) {
-        return Err(Unfit::LostWrite);
+
+    fn new_tag(&mut self) -> Tag {
+        let mut random = [0; 16];
+        fill_random(&mut random);
+        Tag::new(random)
     }
-    let state = State { history: membership.history().id.as_str().into(), ..state };
-    engine.restore_session(state, token, bringer.may_vouch())
+
+    #[inline]
+    fn is_script_suspended(&self) -> bool {
+        self.engine.script_suspended()
+    }
+
+    fn has_script(&self, sha: &Sha) -> bool {
+        self.engine.scripts().get(sha).is_some()
+    }
+
+    fn is_protected_from(&self, address: &str) -> bool {
+        accept::is_protected_from(self.engine, address)
+    }
+
+    fn link_with(&self, tag: Tag) -> Option<Link> {
+        Some(Link::of(self.engine.sessions().link_with(tag)?, self.engine))
+    }
+
+    fn received_by(&self, link: Link) -> Option<u64> {
+        Some(self.engine.clients()[link.key(self.engine)?].traffic.received_bytes)
+    }
+
+    fn received_by_replica(&self, replica: repl::ReplicaId, opened_ms: i64) -> Option<u64> {
+        let client = &self.engine.clients()[client_of(self.engine, replica)?];
+        (client.created_ms <= opened_ms).then_some(client.traffic.received_bytes)
+    }
+
+    fn close(&mut self, link: Link) {
+        if let Some(key) = link.key(self.engine) {
+            self.engine.close(key);
+        }
+    }
+
+    fn free_id(&mut self, link: Link) {
+        if let Some(key) = link.key(self.engine) {
+            self.engine.clients_mut().number_session(key);
+        }
+    }
+
+    fn caller(&self) -> Link {
+        Link::of(self.engine.current(), self.engine)
+    }
+
+    fn caller_host(&self) -> String {
+        seen_ip(self.engine)
+    }
+
+    fn may_replace_primary(&self) -> bool {
+        self.engine.may_replace_primary()
+    }
+
+    fn may_change_users(&self) -> bool {
+        self.engine.may_run(&["acl", "setuser", "default"])
+    }
+
+    fn has_callers_user(&self, link: Link) -> bool {
+        let clients = self.engine.clients();
+        clients[link.key].user == clients[self.engine.current()].user
+    }
+
+    fn owner(&self, tag: Tag) -> Owner {
+        self.engine.owner_of_receipts(tag)
+    }
+
+    fn log_in_proxied(&mut self, state: &State) -> Result<(), LoginFailure> {
+        let request = self.introduction.expect("only an introduction brings a proxy's session");
+        match self.engine.log_in_proxied(request, state, wrong_login()) {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(LoginFailure::Delayed),
+            Err(_) => Err(LoginFailure::Refused),
+        }
+    }
+
+    fn check_rights(&self, state: &State, token: &SessionToken) -> Result<(), Unfit> {
+        self.engine.check_rights_of_proxied(state, token)
+    }
+
+    fn strip_claims(&self, state: &mut State, token: &mut SessionToken) {
+        self.engine.strip_claims_of_proxied(state, token);
+    }
+
+    fn log_in(&mut self, state: &State, bringer: Bringer) -> Result<(), Unfit> {
+        self.engine.log_in_session(state, bringer.may_vouch())
+    }
+
+    fn with_reader<T>(&mut self, state: &State, call: impl FnOnce(&Member, &mut Reader) -> T) -> T {
+        call(self.membership, &mut |args| self.engine.read_again(state, args))
+    }
+
+    fn admit_subscriber(&mut self, id: u64, subscriptions: &[Subscription], bringer: Bringer) -> bool {
+        match bringer {
+            Bringer::Server { .. } => self.engine.admit_subscriber(id, subscriptions),
+            Bringer::Proxy(earlier) => self.engine.admit_proxy_subscriber(earlier, subscriptions),
+        }
+    }
+
+    fn restore(&mut self, session: (State, &SessionToken), address: Option<String>, by: Bringer) -> Result<(), Unfit> {
+        let own_address = address.map(|address| std::mem::replace(&mut self.engine.client().addr, address));
+
+        let (state, token) = session;
+        let restored = self.engine.restore_session(state, token, by.may_vouch());
+        if restored.is_err()
+            && let Some(own_address) = own_address
+        {
+            self.engine.client().addr = own_address;
+        }
+        restored
+    }
 }
 
 /// Gives the sessions small cursors unless an earlier release could become their primary. Call it with each tick.

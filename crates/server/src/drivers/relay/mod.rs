@@ -6,27 +6,25 @@
 //!   another relay's session ── this server does not serve ──► a report to that relay
 //! ```
 
-mod contacts;
 mod data;
 mod limits;
 mod links;
 mod names;
 mod outflow;
+mod primary;
 mod proxies;
-mod receipts;
 mod reports;
 mod trunks;
 
 pub use names::Resolved;
 
 use crate::config::proxy::MachinesFile;
-use crate::dispatch::sessions::{self, Bringer};
+use crate::dispatch::sessions::SessionHost;
 use crate::dispatch::{self, Context, Membership};
 use crate::io::{Conn, Connections, Peer};
 use crate::listening::is_local;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
-use contacts::Contacts;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
 use engine::clients::sessions::Leaving;
@@ -35,9 +33,10 @@ use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use links::Links;
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
-use node::sessions::Receipts;
+use node::sessions::Bringer;
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
+use primary::Primary;
 use proxies::Proxies;
 use relay::{
     Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, State, Unfit, View,
@@ -126,10 +125,8 @@ pub struct Relay {
     links: Links,
     /// The IDs of the clients that become trunks at the end of the round.
     promised_trunks: Vec<u64>,
-    /// As a primary, the contacts with other relays.
-    pub contacts: Contacts,
-    /// As a primary, the receipts in its backlog.
-    pub receipts: Receipts,
+    /// The sessions that others relay to this server.
+    pub primary: Primary,
     proxies: Proxies,
     /// In `rekindle proxy`, where it keeps the machines of its group.
     machines_file: Option<MachinesFile>,
@@ -153,8 +150,7 @@ impl Relay {
             sessions: Vec::new(),
             links: Links::new(threads),
             promised_trunks: Vec::new(),
-            contacts: Contacts::default(),
-            receipts: Receipts::default(),
+            primary: Primary::new(run_id.clone()),
             proxies: Proxies::default(),
             machines_file: None,
             run_id,
@@ -201,15 +197,14 @@ impl Relay {
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
         if self.core.is_empty() {
-            return self.contacts.wake_ms();
+            return self.primary.sessions.wake_ms();
         }
-        [self.core.wake_ms(), self.core.reads_wake_ms(), self.contacts.wake_ms()].into_iter().flatten().min()
+        [self.core.wake_ms(), self.core.reads_wake_ms(), self.primary.sessions.wake_ms()].into_iter().flatten().min()
     }
 
-    /// The server with this run ID is busy with a slow command. It may be this server's primary, or one of its relays.
+    /// The server with this run ID is busy with a slow command. It may be this server's primary.
     pub fn hear_busy(&mut self, now_ms: i64, run_id: &str) {
         self.core.hear_busy(now_ms, run_id);
-        self.contacts.hear_busy(now_ms, run_id);
     }
 
     /// The client with this ID has been told that it carries a trunk from now on.
@@ -243,14 +238,6 @@ impl Relay {
 
     // The steps of a round.
 
-    /// Before any input is read: closes the links of relays that have given this server up.
-    #[inline]
-    pub fn begin_round(&mut self, engine: &mut Engine) {
-        if !self.contacts.is_empty() {
-            self.contacts.begin_round(engine);
-        }
-    }
-
     /// Tells local reads that the batch has applied the replication stream from the offset `start` on, and has changed these keys.
     pub fn note_stream(&mut self, membership: &Membership, start: u64, keys: impl Iterator<Item = Option<u64>>) {
         if let Some(end) = data::position(membership) {
@@ -262,21 +249,20 @@ impl Relay {
     /// output first, because a session takes along any output that the gate does not hold.
     #[inline]
     pub fn end_round(&mut self, cx: &mut Context) {
-        receipts::end_round(&mut self.receipts, cx);
+        self.primary.end_round(cx);
         if !self.core.is_empty() || !cx.engine.sessions().moving.is_empty() {
             self.advance(cx);
         }
         if !self.promised_trunks.is_empty() {
             self.promised_trunks.retain(|client_id| !trunks::accept(cx, *client_id));
         }
-        if !self.contacts.is_empty() {
-            self.contacts.check(cx);
+        if self.primary.sessions.has_relays() {
             self.update_notice(cx, false);
         }
     }
 
     fn update_notice(&mut self, cx: &Context, renews: bool) {
-        self.contacts.update_notice(cx, &self.run_id, self.core.contacted_primary(), renews);
+        self.primary.update_notice(cx, &self.run_id, self.core.contacted_primary(), renews);
     }
 
     #[inline(never)]
@@ -527,9 +513,10 @@ impl Relay {
         cx.connections.touch(conn);
         engine.begin(key);
         // This server has checked the certificate itself.
-        let resume =
-            |state| sessions::resume(engine, cx.membership, (state, token), Bringer::Server { may_vouch: true });
-        let resumed = State::decode(&token.state).ok_or(Unfit::Malformed).and_then(resume);
+        let bringer = Bringer::Server { may_vouch: true };
+        let host = &mut SessionHost::new(engine, cx.membership);
+        let state = State::decode(&token.state).ok_or(Unfit::Malformed);
+        let resumed = state.and_then(|state| node::sessions::resume((state, token), None, bringer, host));
         engine.end();
         engine.count_client_memory(key);
         if let Err(unfit) = resumed {
@@ -713,7 +700,7 @@ impl Relay {
                     self.run_here(cx, id, address, &token, [requests, replies]);
                 }
                 Action::AskHere(id, question) => {
-                    let answer = receipts::resolve_here(&mut self.receipts, cx, &question.0, &question.1);
+                    let answer = self.primary.resolve_own(cx, &question.0, &question.1);
                     self.core.resolve_here(cx.engine.steady_ms(), id, answer);
                 }
                 Action::Found((host, port), epoch) => {

@@ -8,7 +8,7 @@
 
 use super::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WRITE_IS_DENIED, WRITE_RUNS_TWICE};
 use crate::quorum::store::{Command, Value, Version};
-use relay::RequestKind;
+use relay::{Doubt, RequestKind, Resolution};
 use resp::{Args, Out};
 use std::collections::BTreeMap;
 
@@ -137,8 +137,17 @@ impl Surroundings<'_> {
         self.check.relays.calls.writes.insert(run, (call, self.server().store.version));
     }
 
+    /// This server has resolved a doubt, or has refused it with this text.
+    pub(super) fn judge_verdict(&mut self, doubt: &Doubt, verdict: Result<&Resolution, String>) {
+        self.wire.tell(|| format!("server {}: {doubt:?}: {:?}", self.s, verdict.as_ref().map(|found| found.executed)));
+        if let Ok(resolution) = verdict {
+            self.check.counts.resolutions += 1;
+            self.judge_restored(&resolution.replies);
+        }
+    }
+
     /// This server has taken these replies from its receipts, so it answers for their writes.
-    pub(super) fn judge_restored(&mut self, replies: &[u8]) {
+    fn judge_restored(&mut self, replies: &[u8]) {
         let store = self.server().store;
         let group = self.check.group_of(store);
 

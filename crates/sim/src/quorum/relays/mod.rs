@@ -1,4 +1,4 @@
-//! `primary-port` in the world of commit quorum: each server runs a real [`relay::Relay`] and real [`relay::Contacts`].
+//! `primary-port` in the world of commit quorum: each server runs a real [`relay::Relay`] and real [`node::sessions::Sessions`].
 //!
 //! | file | job |
 //! |---|---|
@@ -8,7 +8,8 @@
 //! | `calls.rs` | the requests and replies of those calls, and the checks that each runs once and in order |
 //! | `proxy.rs` | the same relay and clients in `rekindle proxy`, on a machine of its own |
 //! | `sockets.rs` | the sockets, trunks and channels that its real [`relay::Links`] ask for |
-//! | `primary.rs` | the links that a primary serves, and its answers to doubts |
+//! | `primary.rs` | the links that a primary serves, under its real [`node::sessions::Sessions`] |
+//! | `host.rs` | what those see in the place of an engine |
 //! | `session.rs` | the session of one such link, with its real [`relay::Framer`] |
 //! | this file | the plans, what a process has heard of whom, and the findings |
 //!
@@ -16,6 +17,7 @@
 
 mod callers;
 mod calls;
+mod host;
 mod primary;
 mod proxy;
 mod reader;
@@ -36,6 +38,7 @@ use super::wire::{Parcel, Socket, Wire};
 use crate::Time;
 use base::rng::Rng;
 use member::{Member, Now};
+use node::sessions::Event;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A primary keeps a link although it has heard nothing of the relay's process for more than 4 s.
@@ -311,7 +314,7 @@ impl Relays {
                 *at_ms = now_ms;
             }
         }
-        self.primary.begin_round(around, hearing.busy_ms);
+        self.primary.handle(around, hearing, Event::RoundBegins { busy_ms: hearing.busy_ms });
     }
 
     /// The event loop runs a slow command until this time of its clock.
@@ -354,20 +357,20 @@ impl Relays {
         self.replica.judge_contact(around, &self.hearing);
         self.primary.end_round(around, &self.hearing);
 
-        while let Some((id, doubt)) = self.replica.next_question() {
-            let answer = self.primary.resolve(around, &doubt);
+        while let Some((id, token, doubt)) = self.replica.next_question() {
+            let answer = self.primary.resolve_own((around, &self.hearing), (&token, &doubt));
             self.replica.resolve_here(around, id, answer);
         }
     }
 
     /// When the next round is due, by the process's clock.
     pub fn wake_ms(&self) -> Option<i64> {
-        self.replica.core.wake_ms().into_iter().chain(self.primary.contacts.wake_ms()).min()
+        self.replica.core.wake_ms().into_iter().chain(self.primary.sessions.wake_ms()).min()
     }
 
     /// The thread that watches the event loop of server `s` has found it busy.
     pub fn send_notices(&self, s: usize, wire: &mut Wire) {
-        for (host, _) in self.primary.contacts.addresses().chain(self.replica.core.contacted_primary()) {
+        for (host, _) in self.primary.sessions.relays().chain(self.replica.core.contacted_primary()) {
             let socket = wire.dial(s, host);
             wire.send(socket, Parcel::Relay(request(&["REPLCONF", relay::BUSY_OPTION, &self.run_id])));
             wire.close(socket);

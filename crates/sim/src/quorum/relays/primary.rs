@@ -1,19 +1,17 @@
-//! The links of relays that a server serves. It answers their handshakes as the real one does.
+//! The links of relays that a server serves. The real [`Sessions`] admit, fence, settle and close them.
 
-use super::calls::{Reply, Request, number_in};
+use super::calls::Request;
+use super::host::{Host, Link};
 use super::session::Session;
 use super::{
     DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, ProcessId,
     Surroundings, WRITE_RUNS_TWICE,
 };
 use crate::Time;
-use crate::quorum::store::{self, Command};
+use crate::quorum::store;
 use crate::quorum::wire::{Parcel, Socket};
-use member::Member;
-use node::sessions::Receipts;
-use relay::mutants::{Mutant, breaks};
-use relay::{Answer, Contacts, Duty, Framer, HostPort, Introduction, Support, Tie, Traffic};
-use relay::{Doubt, Grant, Resolution, Tag, Unproven};
+use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Sessions};
+use relay::{Answer, Doubt, Framer, Introduction, Refusal, Resolution, SessionToken, Tie};
 use resp::{Out, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,66 +19,22 @@ use std::collections::{BTreeMap, BTreeSet};
 const UNDER_WAY_MS: u64 = 3000;
 /// A worker gets a job in one of this many rounds.
 const JOB_ONE_IN: u64 = 50;
-/// How long a winner keeps the backlog that it has found, and the size of the smallest backlog.
-const KEEP_MS: i64 = 10_000;
-const BACKLOG_BYTES_MIN: u64 = 16 << 10;
 /// In one of this many worlds the servers want a socket for each link.
 const NO_TRUNKS_ONE_IN: u64 = 4;
 
 #[derive(Debug)]
-struct Link {
-    socket: Socket,
-    received: u64,
-    session: Option<Session>,
-    is_trunk: bool,
-    /// A proxy asks for the primary over it.
-    is_watch: bool,
-    /// It is a trunk on which the relay has opened a channel.
-    gets_heartbeats: bool,
-}
-
-#[derive(Debug)]
 pub struct Primary {
-    run_id: String,
-    pub contacts: Contacts<Socket>,
+    pub sessions: Sessions<Socket>,
     /// By the numbers of their sockets.
     links: BTreeMap<u64, Link>,
     /// The sessions whose last link was closed in a lapse. A relay's next process uses the same addresses again.
     dropped: BTreeSet<(ProcessId, String)>,
     next_heartbeat_ms: i64,
-    receipts: Receipts,
-}
-
-struct Received<'a> {
-    links: &'a BTreeMap<u64, Link>,
-    hearing: &'a Hearing,
-    member: &'a Member,
-}
-
-impl Traffic<Socket> for Received<'_> {
-    fn of_link(&self, socket: Socket) -> Option<u64> {
-        self.links.get(&socket.number()).map(|link| link.received)
-    }
-
-    fn of_replica(&self, (host, port): &HostPort, opened_ms: i64) -> Option<u64> {
-        let replicas = self.member.replicas();
-        let is_at = |id| replicas.contact(id).is_some_and(|contact| contact.ip() == host && contact.port == *port);
-        let (id, _) = replicas.iter().find(|(id, _)| is_at(*id))?;
-        let (first_ms, parcels) = *self.hearing.parcels.get(&id.number)?;
-        (first_ms <= opened_ms).then_some(parcels)
-    }
 }
 
 impl Primary {
     pub fn new(run_id: String) -> Self {
-        Self {
-            run_id,
-            contacts: Contacts::default(),
-            links: BTreeMap::new(),
-            dropped: BTreeSet::new(),
-            next_heartbeat_ms: 0,
-            receipts: Receipts::default(),
-        }
+        Self { sessions: Sessions::new(run_id), links: BTreeMap::new(), dropped: BTreeSet::new(), next_heartbeat_ms: 0 }
     }
 
     pub fn owns(&self, socket: Socket) -> bool {
@@ -88,15 +42,41 @@ impl Primary {
     }
 
     pub fn adopt(&mut self, socket: Socket) {
-        self.links.insert(
-            socket.number(),
-            Link { socket, received: 0, session: None, is_trunk: false, is_watch: false, gets_heartbeats: false },
-        );
+        self.links.insert(socket.number(), Link::new(socket));
     }
 
-    pub fn begin_round(&mut self, around: &mut Surroundings, busy_ms: i64) {
-        self.contacts.begin_round(around.now_ms, busy_ms);
-        self.do_duties(around);
+    /// Calls the state machine, and carries its actions out.
+    fn call<T>(
+        &mut self,
+        (around, hearing): (&mut Surroundings, &Hearing),
+        caller: Option<Socket>,
+        call: impl FnOnce(&mut Sessions<Socket>, i64, &mut Host) -> T,
+    ) -> T {
+        let now_ms = around.now_ms;
+        let mut closed = Vec::new();
+        let mut host = Host { links: &mut self.links, closed: &mut closed, around, hearing, caller, restored: None };
+        let result = call(&mut self.sessions, now_ms, &mut host);
+
+        while let Some(action) = self.sessions.poll() {
+            match action {
+                Action::Beat(socket) => around.wire.send(socket, Parcel::Relay(relay::BEAT.into())),
+                Action::BeatTrunks => self.send_heartbeats(around),
+                Action::Settle(offset) => self.settle(around, offset),
+                Action::Lapsed { links, .. } => {
+                    for link in closed.iter().filter(|link| links.contains(&link.socket)) {
+                        let relay = around.check.relays.peer_of(link.socket, around.wire);
+                        let address = link.session.as_ref().and_then(|session| session.address.clone());
+                        self.dropped.extend(address.map(|address| (relay, address)));
+                    }
+                    around.note_lapse();
+                }
+            }
+        }
+        result
+    }
+
+    pub(super) fn handle(&mut self, around: &mut Surroundings, hearing: &Hearing, event: Event) {
+        self.call((around, hearing), None, |sessions, now_ms, host| sessions.handle(now_ms, event, host));
     }
 
     /// Runs the requests of a parcel. Returns the run ID of a busy notice, which the server's relay must hear of too.
@@ -140,14 +120,14 @@ impl Primary {
                     node::proxies::whereabouts(around.member(), around.server().now, String::new()).encode(&mut out);
                 }
                 [b"REPLCONF", b"relay", ..] | [b"CLIENT", b"relay", b"session", ..] => {
-                    self.introduce(around, socket, &words[1..], &mut out)
+                    self.introduce((around, hearing), socket, &words[1..], &mut out)
                 }
                 [b"REPLCONF", b"relay-contact", tie, _, run_id] => {
-                    self.open_contact(around, socket, tie, run_id, &mut out)
+                    self.open_contact((around, hearing), socket, (tie, run_id), &mut out)
                 }
                 [b"REPLCONF", b"relay-busy", run_id] => {
                     let run_id = busy.insert(String::from_utf8_lossy(run_id).into_owned());
-                    self.contacts.hear_busy(around.now_ms, run_id);
+                    self.handle(around, hearing, Event::Busy(run_id));
                 }
                 [b"REPLCONF", b"relay-trunk", ..] | [b"CLIENT", b"RELAY", b"trunk", ..] => {
                     self.open_trunk(around, socket, &mut out)
@@ -223,42 +203,16 @@ impl Primary {
         numbers.iter().filter_map(|number| self.links.remove(number)).collect()
     }
 
-    /// Closes the link with this tag, if it is here.
-    fn fence(&mut self, around: &mut Surroundings, tag: Tag) {
-        let has_tag = |link: &Link| link.session.as_ref().is_some_and(|session| session.tag == Some(tag));
-        if !breaks(Mutant::ResolvesWithoutFence) {
-            for link in self.take_links(has_tag) {
-                around.wire.close(link.socket);
-            }
-        }
-    }
-
-    pub fn resolve(&mut self, around: &mut Surroundings, doubt: &Doubt) -> Result<Resolution, Unproven> {
-        self.fence(around, doubt.tag);
-        let server = around.server();
-        if server.has_script {
-            return Err(Unproven::NotYet);
-        }
-
-        let mut reads = 0;
-        let mut read_again = |args: &resp::Args| {
-            let call = number_in(&args[1])?;
-            let Command::Get(key) = around.command_of(call) else { return None };
-            let mut out = Out::default();
-            Reply { call, run: None, answer: Some(server.store.values[key]) }.encode(&mut out);
-            reads += 1;
-            Some(out)
-        };
-        let found = self.receipts.resolve(around.now_ms, server.member, (doubt, doubt.tag.owner(b"")), &mut read_again);
-        around
-            .wire
-            .tell(|| format!("server {}: {doubt:?}: {:?}", around.s, found.as_ref().map(|found| found.executed)));
-
-        around.check.counts.reads_again += reads;
-        let resolution = found?;
-        around.check.counts.resolutions += 1;
-        around.judge_restored(&resolution.replies);
-        Ok(resolution)
+    /// Resolves the doubt of a session of this server's own relay.
+    pub(super) fn resolve_own(
+        &mut self,
+        (around, hearing): (&mut Surroundings, &Hearing),
+        (token, doubt): (&SessionToken, &Doubt),
+    ) -> Result<Resolution, Refusal> {
+        let found = self
+            .call((around, hearing), None, |sessions, now_ms, host| sessions.resolve_own(now_ms, (token, doubt), host));
+        around.judge_verdict(doubt, found.as_ref().map_err(ToString::to_string));
+        found
     }
 
     fn session(&mut self, socket: Socket) -> &mut Session {
@@ -268,79 +222,54 @@ impl Primary {
 
     fn send(&mut self, around: &mut Surroundings, socket: Socket, mut out: Out) {
         let Some(link) = self.links.get_mut(&socket.number()).filter(|_| !out.buf.is_empty()) else { return };
-        if let Some(Session { framer, is_blocked, .. }) = &mut link.session {
-            framer.note_executed(link.received);
-            framer.frame(out.parts_mut(), &[], 0, !*is_blocked);
+        if let Some(session) = &mut link.session {
+            session.framer.note_executed(link.received);
+            session.frame(&mut out);
         }
         around.wire.send(socket, Parcel::Relay(out.buf));
     }
 
-    /// Completes a tie, if this server ties links.
-    fn usable_tie(around: &Surroundings, socket: Socket, mut tie: Tie) -> Option<Tie> {
-        if tie.address.0.is_empty() {
-            tie.address.0 = around.wire.ip_at(socket.peer()).to_string();
-        }
-        (around.relaying().has_ties && around.member().group().is_some() && !around.member().is_replica())
-            .then_some(tie)
-    }
+    fn introduce(
+        &mut self,
+        (around, hearing): (&mut Surroundings, &Hearing),
+        socket: Socket,
+        words: &[&[u8]],
+        out: &mut Out,
+    ) {
+        let introduction = Introduction::parse(words).expect("it is well-formed");
+        let Introduction { address, group, doubt, .. } = introduction.clone();
+        let (answer, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
+            let answer = sessions.introduce(now_ms, introduction, host).expect("these worlds have no passwords");
+            (answer, host.restored.take())
+        });
+        answer.encode(out);
 
-    fn admits(&mut self, around: &mut Surroundings, tie: &Tie) -> bool {
-        let is_admitted = self.contacts.admit(around.now_ms, tie).is_ok();
-        self.do_duties(around);
-        is_admitted
-    }
-
-    fn introduce(&mut self, around: &mut Surroundings, socket: Socket, words: &[&[u8]], out: &mut Out) {
-        let Introduction { address, token, lost, group, tie, doubt, earlier, .. } =
-            Introduction::parse(words).expect("it is well-formed");
-        let member = around.member();
-        if group.is_some() && group != member.group().map(|name| format!("{name:016x}")) {
-            return Answer::Later(relay::Code::Stranger.text().into()).encode(out);
-        }
-        if !member.status(around.now_ms).takes_sessions() {
-            return member.primary().cloned().map_or(Answer::Later("no primary".into()), Answer::Follows).encode(out);
-        }
-        let tie = tie.and_then(|tie| Self::usable_tie(around, socket, tie));
-        if tie.as_ref().is_some_and(|tie| !self.admits(around, tie)) {
-            return Answer::Lapsed.encode(out);
-        }
-        let relay = around.check.relays.peer_of(socket, around.wire);
-        let was_dropped = address.clone().is_some_and(|address| self.dropped.remove(&(relay, address)));
-        let history = member.history().id.to_string();
-        if lost.as_ref() == Some(&self.run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
-            if was_dropped && tie.is_some() {
-                around.find(IDLE_CLIENT_IS_LOST);
+        if let Some(doubt) = &doubt {
+            match &answer {
+                Answer::Relaying { resolution: Some(found), .. } => around.judge_verdict(doubt, Ok(found)),
+                Answer::Gone(why) | Answer::Later(why) => around.judge_verdict(doubt, Err(why.clone())),
+                Answer::Relaying { .. } | Answer::NeedsScripts(_) | Answer::Lapsed => {}
+                Answer::Follows(_) | Answer::Denied(_) => {}
             }
-            return Answer::Gone("closed".into()).encode(out);
         }
-        around.check.counts.returned_sessions += u64::from(was_dropped);
 
-        if let Some(tag) = earlier {
-            self.fence(around, tag);
+        let dropped = address.clone().map(|address| (around.check.relays.peer_of(socket, around.wire), address));
+        let was_dropped = dropped.as_ref().is_some_and(|session| self.dropped.contains(session));
+        if was_dropped && answer == Answer::Gone(CLOSED_ON_PURPOSE.into()) {
+            around.find(IDLE_CLIENT_IS_LOST);
         }
-        let resolution = match doubt.map(|doubt| self.resolve(around, &doubt)).transpose() {
-            Ok(resolution) => resolution.map(Box::new),
-            Err(why @ Unproven::NotYet) => return Answer::Later(why.to_string()).encode(out),
-            Err(why @ (Unproven::Backlog | Unproven::Reply | Unproven::State)) => {
-                return Answer::Gone(why.to_string()).encode(out);
-            }
-        };
 
-        let support = if tie.is_some() { Support::Tied } else { Support::Carried };
-        let is_covered = group.is_some() && address.is_some();
-        let settled = around.relaying().has_receipts.then(|| member.offset());
-        let tag = Tag::new(u128::from(socket.number()).to_le_bytes());
-        let grant = member.commit_offset().map(|_| Grant { tag, settled });
-        Answer::Relaying { run_id: self.run_id.clone(), history, group, support, grant, resolution }.encode(out);
+        let Answer::Relaying { grant, .. } = answer else { return };
+        if let Some(session) = &dropped {
+            around.check.counts.returned_sessions += u64::from(self.dropped.remove(session));
+        }
 
         let link = self.links.get_mut(&socket.number()).expect("the link is open");
         let framer = Framer::new(link.received, out.buf.len());
+        let token = restored.expect("the link has become the session");
         let session = link.session.insert(Session::new(framer, token, grant, around.wire.now, link.received));
+        session.is_covered = group.is_some() && address.is_some();
         session.address = address;
-        session.is_covered = is_covered;
-        if let Some(tie) = &tie {
-            self.contacts.add_session(tie, socket, link.received);
-        }
     }
 
     fn open_trunk(&mut self, around: &Surroundings, socket: Socket, out: &mut Out) {
@@ -352,27 +281,24 @@ impl Primary {
         out.ok();
     }
 
-    fn open_contact(&mut self, around: &mut Surroundings, socket: Socket, tie: &[u8], run_id: &[u8], out: &mut Out) {
-        if run_id != self.run_id.as_bytes() {
-            return Answer::Lapsed.encode(out);
-        }
-        let Some(tie) = Self::usable_tie(around, socket, Tie::parse(tie).expect("it is well-formed")) else {
-            return out.error(b"ERR no primary");
-        };
-        if self.admits(around, &tie) {
-            self.contacts.add_contact(&tie, socket, self.links[&socket.number()].received);
-            out.ok();
-        } else {
-            Answer::Lapsed.encode(out);
+    fn open_contact(
+        &mut self,
+        world: (&mut Surroundings, &Hearing),
+        socket: Socket,
+        (tie, run_id): (&[u8], &[u8]),
+        out: &mut Out,
+    ) {
+        let tie = Tie::parse(tie).expect("it is well-formed");
+        match self
+            .call(world, Some(socket), |sessions, now_ms, host| sessions.open_contact(now_ms, (tie, run_id), host))
+        {
+            Ok(()) => out.ok(),
+            Err(NoContact::Lapsed) => Answer::Lapsed.encode(out),
+            Err(NoContact::Untied) => out.error(b"ERR no primary"),
         }
     }
 
-    fn send_heartbeats(&mut self, around: &mut Surroundings) {
-        if around.now_ms < self.next_heartbeat_ms.min(self.contacts.wake_ms().unwrap_or(i64::MAX)) {
-            return;
-        }
-
-        self.next_heartbeat_ms = around.now_ms + 1000;
+    fn send_heartbeats(&self, around: &mut Surroundings) {
         for trunk in self.links.values().filter(|link| link.gets_heartbeats) {
             around.wire.send(trunk.socket, Parcel::Relay(relay::BEAT.into()));
         }
@@ -380,15 +306,17 @@ impl Primary {
 
     pub(super) fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
         self.links.retain(|_, link| around.wire.is_open(link.socket));
-        self.send_heartbeats(around);
-        self.settle(around);
+        if around.now_ms >= self.next_heartbeat_ms {
+            self.next_heartbeat_ms = around.now_ms + 1000;
+            self.send_heartbeats(around);
+        }
+
+        self.handle(around, hearing, Event::RoundEnds);
         if around.member().is_replica() {
-            self.contacts.clear();
             self.dropped.clear();
             return self.hand_sessions_back(around);
         }
-        self.contacts.check(around.now_ms, &Received { links: &self.links, hearing, member: around.member() });
-        self.do_duties(around);
+
         let sockets: Vec<Socket> =
             self.links.values().filter(|link| link.session.is_some()).map(|link| link.socket).collect();
         for socket in sockets {
@@ -409,11 +337,7 @@ impl Primary {
         }
     }
 
-    fn settle(&mut self, around: &mut Surroundings) {
-        self.receipts.observe(around.now_ms, around.member(), KEEP_MS);
-        let backlog_bytes = around.plan.backlog_bytes.max(BACKLOG_BYTES_MIN);
-        let Some(offset) = self.receipts.take_settling(around.member(), backlog_bytes) else { return };
-
+    fn settle(&mut self, around: &mut Surroundings, offset: u64) {
         for link in self.links.values_mut() {
             let frame = link.session.as_mut().map(|session| session.settle(offset)).unwrap_or_default();
             if !frame.is_empty() {
@@ -433,28 +357,6 @@ impl Primary {
                 around.wire.send(socket, Parcel::Relay(report));
             }
             around.wire.close(socket);
-        }
-    }
-
-    fn do_duties(&mut self, around: &mut Surroundings) {
-        while let Some(duty) = self.contacts.poll() {
-            match duty {
-                Duty::Beat(socket) => around.wire.send(socket, Parcel::Relay(relay::BEAT.into())),
-                Duty::Close { sessions, contacts, .. } => {
-                    let mut had_sessions = false;
-                    for socket in sessions.into_iter().chain(contacts) {
-                        if let Some(Link { session: Some(session), .. }) = self.links.remove(&socket.number()) {
-                            let relay = around.check.relays.peer_of(socket, around.wire);
-                            self.dropped.extend(session.address.map(|address| (relay, address)));
-                            had_sessions = true;
-                        }
-                        around.wire.close(socket);
-                    }
-                    if had_sessions {
-                        around.note_lapse();
-                    }
-                }
-            }
         }
     }
 }

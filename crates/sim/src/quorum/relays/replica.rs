@@ -7,7 +7,7 @@ use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, r
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
-use relay::{Doubt, LinkEvent, LinkId, Links, Refusal, Resolution, Unproven, Woken};
+use relay::{Doubt, LinkEvent, LinkId, Links, Refusal, Resolution, Woken};
 use std::collections::VecDeque;
 
 /// It waits in `BRPOP`, and asks again after each job.
@@ -37,7 +37,7 @@ pub struct Replica {
     reader: Reader,
     callers: [Caller; HABITS.len()],
     /// The doubts that the relay's own server is to resolve.
-    questions: VecDeque<(SessionId, Doubt)>,
+    questions: VecDeque<(SessionId, SessionToken, Doubt)>,
     /// The server is a replica in a commit quorum, or the proxy has found a primary.
     has_clients: bool,
     /// The relay's closures, as far as the world has counted them.
@@ -228,12 +228,12 @@ impl Replica {
     }
 
     /// The next doubt that the relay's own server is to resolve.
-    pub fn next_question(&mut self) -> Option<(SessionId, Doubt)> {
+    pub fn next_question(&mut self) -> Option<(SessionId, SessionToken, Doubt)> {
         self.questions.pop_front()
     }
 
-    pub fn resolve_here(&mut self, around: &mut Surroundings, id: SessionId, answer: Result<Resolution, Unproven>) {
-        self.core.resolve_here(around.now_ms, id, answer.map_err(Refusal::Unproven));
+    pub fn resolve_here(&mut self, around: &mut Surroundings, id: SessionId, answer: Result<Resolution, Refusal>) {
+        self.core.resolve_here(around.now_ms, id, answer);
         self.run_actions(around);
     }
 
@@ -367,7 +367,7 @@ impl Replica {
             Action::Abort(id) => self.tell_links(around, LinkEvent::Abort(id)),
             Action::Disconnect(link) => self.tell_links(around, LinkEvent::Disconnect(link)),
             Action::Lapse(..) => around.note_lapse(),
-            Action::AskHere(id, question) => self.questions.push_back((id, question.1)),
+            Action::AskHere(id, question) => self.questions.push_back((id, question.0, question.1)),
             Action::Found(_, epoch) => {
                 self.has_clients = true;
                 self.tell_links(around, LinkEvent::Replication(Some(epoch)));

@@ -4,7 +4,7 @@ use super::calls::{Reply, Request, kind_of, number_in};
 use super::{Surroundings, TRANSACTION_IS_LOST};
 use crate::Time;
 use crate::quorum::store::{Parser, Value};
-use relay::{Framer, Grant, Progress, SessionToken, Tag, Written};
+use relay::{Framer, Grant, Note, Progress, SessionToken, Tag, Written};
 use resp::Out;
 use std::collections::VecDeque;
 
@@ -32,6 +32,7 @@ pub struct Session {
     /// The `POP` in which it is blocked, and the time of the last round that has not served it.
     pop: Option<(Vec<u8>, Time)>,
     is_in_transaction: bool,
+    has_reported_state: bool,
     /// The call that runs.
     call: u32,
     /// The unsent replies, and the length of each.
@@ -58,6 +59,7 @@ impl Session {
             waiting: VecDeque::new(),
             pop: None,
             is_in_transaction: false,
+            has_reported_state: false,
             call: 0,
             out: Out::default(),
             lengths: VecDeque::new(),
@@ -144,6 +146,13 @@ impl Session {
 
         let progress = Progress { executed: self.executed, written: 0, is_at_rest: !self.is_in_transaction };
         self.framer.note_waiting(self.out.len(), progress);
+    }
+
+    /// Frames output that passes no commit gate. The first frame has the session's state.
+    pub fn frame(&mut self, out: &mut Out) {
+        let has_news = !std::mem::replace(&mut self.has_reported_state, true);
+        let notes: &[Note] = if has_news { &[Note::State(&self.token.state)] } else { &[] };
+        self.framer.frame(out.parts_mut(), notes, 0, !self.is_blocked);
     }
 
     /// Frames the first `count` replies.

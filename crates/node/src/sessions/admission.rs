@@ -1,0 +1,192 @@
+//! An introduction comes in, and an answer goes out.
+
+use super::doubts::{self, Receipts};
+use super::liveness::{Liveness, Purpose};
+use super::server::{Bringer, Engine, LoginFailure};
+use relay::{Answer, Code, Doubt, Grant, Introduction, Resolution, Script, SessionToken, State, Support, Tie};
+use relay::{Unfit, Unproven};
+
+/// The reason with which a primary refuses a session whose link it has closed on purpose.
+pub const CLOSED_ON_PURPOSE: &str = "The primary has closed the session";
+
+/// One introduction on its way through the primary's checks.
+pub struct Admission<'a, E: Engine> {
+    pub now_ms: i64,
+    pub run_id: &'a str,
+    pub liveness: &'a mut Liveness<E::Link>,
+    pub receipts: &'a mut Receipts,
+    pub engine: &'a mut E,
+}
+
+impl<E: Engine> Admission<'_, E> {
+    /// Makes the caller the introduced session, unless the answer is a refusal.
+    pub fn answer(mut self, introduction: Introduction) -> Result<Answer, LoginFailure> {
+        self.engine.catch_up();
+
+        let Some(state) = State::decode(&introduction.token.state) else {
+            return Ok(refusal_of(Unfit::Malformed));
+        };
+        if let Some(refusal) = self.refuse_elsewhere(&introduction) {
+            return Ok(refusal);
+        }
+        if introduction.is_of_proxy() {
+            self.engine.log_in_proxied(&state)?;
+        }
+
+        Ok(self.admit(introduction, state).unwrap_or_else(|refusal| refusal))
+    }
+
+    /// The answer, if this server is not the primary that the relay is looking for.
+    fn refuse_elsewhere(&self, introduction: &Introduction) -> Option<Answer> {
+        let member = self.engine.member();
+        let is_stranger = match &introduction.group {
+            Some(group) => member.group().is_none_or(|own| format!("{own:016x}") != *group),
+            None => introduction.is_of_proxy(),
+        };
+
+        if let Some(name) = self.engine.name_that_excludes(introduction.group_name.as_deref().unwrap_or_default()) {
+            Some(Answer::Later(format!("{} '{name}'", Code::OtherName.text())))
+        } else if is_stranger {
+            Some(Answer::Later(Code::Stranger.text().into()))
+        } else if !member.status(self.now_ms).takes_sessions() {
+            let later = || Answer::Later("it does not serve as a primary now".into());
+            Some(member.primary().cloned().map_or_else(later, Answer::Follows))
+        } else {
+            None
+        }
+    }
+
+    /// The error is the refusal.
+    fn admit(&mut self, introduction: Introduction, mut state: State) -> Result<Answer, Answer> {
+        // A lapse explains a lost link, so look at the tie first.
+        let tie = self.admit_tie(&introduction)?;
+
+        let Introduction { address, mut token, lost, group, carries, wants_receipts, doubt, earlier, .. } =
+            introduction;
+        let history = self.engine.member().history().id.to_string();
+
+        // A primary that steps down closes links too, and may win the next election.
+        if lost.as_deref() == Some(self.run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
+            return Err(Answer::Gone(CLOSED_ON_PURPOSE.into()));
+        }
+
+        let bringer = match &address {
+            Some(address) => {
+                self.check_for_server(address, &token.scripts)?;
+                // A user who may change users could become any of them, so such a relay may vouch for its client.
+                Bringer::Server { may_vouch: self.engine.may_change_users() }
+            }
+            None => {
+                self.engine.check_rights(&state, &token).map_err(refusal_of)?;
+                if let Some(tag) = earlier {
+                    doubts::fence(tag, self.engine);
+                }
+                self.engine.strip_claims(&mut state, &mut token);
+                Bringer::Proxy(earlier)
+            }
+        };
+
+        let mut resolution = None;
+        if let Some(doubt) = &doubt {
+            let found = self.resolve(&state, doubt, bringer)?;
+            // Rule 12: the receipt has proven that this server has all of the session's answered writes.
+            if found.written > 0 {
+                token.written = found.written;
+                state.history = history.clone().into();
+            }
+            resolution = Some(Box::new(found));
+        }
+
+        resume((state, &token), address, bringer, self.engine).map_err(refusal_of)?;
+
+        let support = match &tie {
+            Some(tie) => {
+                self.liveness.tie_caller(tie, Purpose::Session, self.engine);
+                Support::Tied
+            }
+            None if carries => Support::Carried,
+            None => Support::Basic,
+        };
+        let grant = if wants_receipts && carries { self.grant() } else { None };
+        let run_id = self.run_id.into();
+        Ok(Answer::Relaying { run_id, history, group, support, resolution: grant.and(resolution), grant })
+    }
+
+    /// The tie of the link, if it gets one. A primary logs in at a tie's address, so a proxy gets none.
+    fn admit_tie(&mut self, introduction: &Introduction) -> Result<Option<Tie>, Answer> {
+        if !introduction.carries || introduction.is_of_proxy() {
+            return Ok(None);
+        }
+
+        let tie = introduction.tie.clone().and_then(|tie| Liveness::<E::Link>::usable_tie(tie, self.engine));
+        if let Some(tie) = &tie {
+            self.liveness.admit(self.now_ms, tie, self.engine).map_err(|_| Answer::Lapsed)?;
+        }
+        Ok(tie)
+    }
+
+    /// Whether a client at this address may connect, and whether its scripts are at hand.
+    fn check_for_server(&self, address: &str, scripts: &[Script]) -> Result<(), Answer> {
+        let is_missing = |script: &Script| !self.engine.has_script(&script.sha);
+
+        if self.engine.is_protected_from(address) {
+            Err(Answer::Denied("The primary runs in protected mode, and has no password for the default user".into()))
+        } else if scripts.iter().any(|script| is_missing(script) && script.text.is_none()) {
+            Err(Answer::NeedsScripts(scripts.iter().map(is_missing).collect()))
+        } else if self.engine.is_script_suspended() && scripts.iter().any(is_missing) {
+            Err(Answer::Later("it is running a long script, and cannot load another".into()))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn resolve(&mut self, state: &State, doubt: &Doubt, bringer: Bringer) -> Result<Resolution, Answer> {
+        self.engine.log_in(state, bringer).map_err(refusal_of)?;
+
+        self.receipts.resolve(self.now_ms, state, doubt, self.engine).map_err(|unproven| match unproven {
+            Unproven::NotYet => Answer::Later(unproven.to_string()),
+            Unproven::Backlog | Unproven::Reply | Unproven::State => Answer::Gone(unproven.to_string()),
+        })
+    }
+
+    /// Rule 1: the tag of a new link. Outside a commit quorum no receipt would prove anything.
+    fn grant(&mut self) -> Option<Grant> {
+        self.engine.member().commit_offset()?;
+
+        let settled = self.engine.options().writes_receipts.then(|| self.engine.member().offset());
+        Some(Grant { tag: self.engine.new_tag(), settled })
+    }
+}
+
+/// Makes the caller the session of this state and this token. The check is the same for relayed and local sessions.
+///
+/// # Errors
+/// If the session does not fit this server.
+pub fn resume(
+    (state, token): (State, &SessionToken),
+    address: Option<String>,
+    bringer: Bringer,
+    engine: &mut impl Engine,
+) -> Result<(), Unfit> {
+    if !token.subscriptions.is_empty() {
+        // The engine knows only the messages since its own promotion, so the session must come from the primary before it.
+        let is_from_predecessor = engine.member().history().second_id.as_str().as_bytes() == state.history;
+        let has_missed_nothing =
+            is_from_predecessor && engine.admit_subscriber(state.id, &token.subscriptions, bringer);
+        if !has_missed_nothing {
+            return Err(Unfit::MissedMessage);
+        }
+    }
+
+    // Without its last write here, the client would not see that write, although `WAIT` would confirm it.
+    if token.written > 0 && !engine.member().holds(&state.history, token.written) {
+        return Err(Unfit::LostWrite);
+    }
+
+    let state = State { history: engine.member().history().id.as_str().into(), ..state };
+    engine.restore((state, token), address, bringer)
+}
+
+fn refusal_of(unfit: Unfit) -> Answer {
+    if unfit == Unfit::Unvouched { Answer::Denied(unfit.to_string()) } else { Answer::Gone(unfit.to_string()) }
+}

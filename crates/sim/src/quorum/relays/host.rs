@@ -1,0 +1,167 @@
+//! The connections that a server has accepted from relays, in the place of the engine's clients.
+
+use super::calls::{Reply, number_in};
+use super::session::Session;
+use super::{Hearing, Surroundings};
+use crate::quorum::store::Command;
+use crate::quorum::wire::Socket;
+use member::Member;
+use node::sessions::{Bringer, Engine, LoginFailure, Options, Reader};
+use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
+use resp::Out;
+use std::collections::BTreeMap;
+
+/// How long a winner keeps the backlog that it has found, and the size of the smallest backlog.
+const KEEP_MS: i64 = 10_000;
+const BACKLOG_BYTES_MIN: u64 = 16 << 10;
+
+#[derive(Debug)]
+pub struct Link {
+    pub socket: Socket,
+    pub received: u64,
+    pub session: Option<Session>,
+    pub is_trunk: bool,
+    /// A proxy asks for the primary over it.
+    pub is_watch: bool,
+    /// It is a trunk on which the relay has opened a channel.
+    pub gets_heartbeats: bool,
+}
+
+impl Link {
+    pub fn new(socket: Socket) -> Self {
+        Self { socket, received: 0, session: None, is_trunk: false, is_watch: false, gets_heartbeats: false }
+    }
+}
+
+/// What the real [`node::sessions::Sessions`] work on during one call. These worlds have one user, and no scripts.
+pub struct Host<'a, 'b> {
+    /// By the numbers of their sockets.
+    pub links: &'a mut BTreeMap<u64, Link>,
+    /// The links that were closed.
+    pub closed: &'a mut Vec<Link>,
+    pub around: &'a mut Surroundings<'b>,
+    pub hearing: &'a Hearing,
+    pub caller: Option<Socket>,
+    /// The session that the caller has become.
+    pub restored: Option<SessionToken>,
+}
+
+impl Engine for Host<'_, '_> {
+    type Link = Socket;
+
+    fn member(&self) -> &Member {
+        self.around.member()
+    }
+
+    /// A call enters the log as it runs.
+    fn catch_up(&mut self) {}
+
+    fn name_that_excludes(&self, _: &str) -> Option<String> {
+        None
+    }
+
+    fn options(&self) -> Options {
+        Options {
+            writes_receipts: self.around.relaying().has_receipts,
+            timeout_ms: KEEP_MS,
+            backlog_bytes: self.around.plan.backlog_bytes.max(BACKLOG_BYTES_MIN),
+        }
+    }
+
+    fn new_tag(&mut self) -> Tag {
+        Tag::new(u128::from(self.caller().number()).to_le_bytes())
+    }
+
+    fn is_script_suspended(&self) -> bool {
+        self.around.server().has_script
+    }
+
+    fn has_script(&self, _: &Sha) -> bool {
+        false
+    }
+
+    fn is_protected_from(&self, _: &str) -> bool {
+        false
+    }
+
+    fn link_with(&self, tag: Tag) -> Option<Socket> {
+        let has_tag = |link: &&Link| link.session.as_ref().is_some_and(|session| session.tag == Some(tag));
+        self.links.values().find(has_tag).map(|link| link.socket)
+    }
+
+    fn received_by(&self, link: Socket) -> Option<u64> {
+        self.links.get(&link.number()).map(|link| link.received)
+    }
+
+    fn received_by_replica(&self, replica: repl::ReplicaId, opened_ms: i64) -> Option<u64> {
+        let (first_ms, parcels) = *self.hearing.parcels.get(&replica.number)?;
+        (first_ms <= opened_ms).then_some(parcels)
+    }
+
+    fn close(&mut self, link: Socket) {
+        self.closed.extend(self.links.remove(&link.number()));
+        self.around.wire.close(link);
+    }
+
+    fn free_id(&mut self, _: Socket) {}
+
+    fn caller(&self) -> Socket {
+        self.caller.expect("a link has made the request")
+    }
+
+    fn caller_host(&self) -> String {
+        self.around.wire.ip_at(self.caller().peer()).to_string()
+    }
+
+    fn may_replace_primary(&self) -> bool {
+        self.around.relaying().has_ties
+    }
+
+    fn may_change_users(&self) -> bool {
+        true
+    }
+
+    fn has_callers_user(&self, _: Socket) -> bool {
+        true
+    }
+
+    fn owner(&self, tag: Tag) -> Owner {
+        tag.owner(b"")
+    }
+
+    fn log_in_proxied(&mut self, _: &State) -> Result<(), LoginFailure> {
+        Ok(())
+    }
+
+    fn check_rights(&self, _: &State, _: &SessionToken) -> Result<(), Unfit> {
+        Ok(())
+    }
+
+    fn strip_claims(&self, _: &mut State, _: &mut SessionToken) {}
+
+    fn log_in(&mut self, _: &State, _: Bringer) -> Result<(), Unfit> {
+        Ok(())
+    }
+
+    fn with_reader<T>(&mut self, _: &State, call: impl FnOnce(&Member, &mut Reader) -> T) -> T {
+        let server = self.around.server();
+        call(server.member, &mut |args| {
+            let call = number_in(&args[1])?;
+            let Command::Get(key) = self.around.command_of(call) else { return None };
+            self.around.check.counts.reads_again += 1;
+
+            let mut out = Out::default();
+            Reply { call, run: None, answer: Some(server.store.values[key]) }.encode(&mut out);
+            Some(out)
+        })
+    }
+
+    fn admit_subscriber(&mut self, _: u64, _: &[Subscription], _: Bringer) -> bool {
+        unreachable!("no subscriber of these worlds moves")
+    }
+
+    fn restore(&mut self, (state, token): (State, &SessionToken), _: Option<String>, _: Bringer) -> Result<(), Unfit> {
+        self.restored = Some(SessionToken { state: state.encode(), ..token.clone() });
+        Ok(())
+    }
+}
