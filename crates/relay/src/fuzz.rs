@@ -74,11 +74,11 @@ pub fn fuzz_relay(data: &[u8]) {
             }
         }
         if has_link {
-            relay.take_requests(0, &mut Vec::new());
+            relay.sessions_mut().take_requests(0, &mut Vec::new());
             relay.handle(now_ms, 0, Event::FromPrimary(bytes));
         }
         relay.handle_link(now_ms, LinkId::Contact, Event::FromPrimary(bytes));
-        replies_len += relay.take_replies(0, Vec::new()).len();
+        replies_len += relay.sessions_mut().take_replies(0, Vec::new()).len();
     }
     assert!(replies_len <= 3 * data.len() + 200);
     fuzz_local_reads(usize::from(*piece) + 1, data);
@@ -150,7 +150,7 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
         relay.classify_requests(now_ms, 0, &Mirror);
         relay.advance_reads(now_ms, &mut Mirror);
         relay.handle_link(now_ms, LinkId::Questions, Event::FromPrimary(answer.unwrap_or_default()));
-        relay.take_requests(0, &mut forwarded);
+        relay.sessions_mut().take_requests(0, &mut forwarded);
         while relay.poll().is_some() {}
         if request.is_none() && answer.is_none() {
             let Some(wake_ms) = relay.reads_wake_ms() else { break };
@@ -158,12 +158,12 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
         }
         now_ms += 1;
     }
-    let replies = relay.take_replies(0, Vec::new());
+    let replies = relay.sessions_mut().take_replies(0, Vec::new());
     assert!(requests.ends_with(&forwarded) && replies.is_empty() == (forwarded.len() == requests.len()));
     assert_eq!(relay.read_counts().local, replies.len() as u64);
 
     relay.handle(now_ms, 0, Event::LinkLost("reset"));
-    assert!(!forwarded.is_empty() || !relay.is_closing(0));
+    assert!(!forwarded.is_empty() || !relay.sessions().is_closing(0));
 }
 
 /// A stream in blocks of so many bytes.
@@ -249,11 +249,11 @@ fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
                 }
             }
             if has_link {
-                relay.take_requests(0, &mut Vec::new());
+                relay.sessions_mut().take_requests(0, &mut Vec::new());
                 relay.handle(now_ms, 0, event);
             }
             relay.check_invariants();
-            replies_len += relay.take_replies(0, Vec::new()).len();
+            replies_len += relay.sessions_mut().take_replies(0, Vec::new()).len();
         }
     }
 

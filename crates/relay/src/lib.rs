@@ -43,6 +43,7 @@ mod requests;
 mod route;
 mod session;
 mod state;
+mod table;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -72,5 +73,6 @@ pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;
 pub use session::BUFFER_BYTES;
 pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State, Transaction};
+pub use table::SessionTable;
 pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION};
 pub use unfit::Unfit;

@@ -1,6 +1,6 @@
 //! All relayed sessions of a server, and when each of them connects, moves or ends.
 
-use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, Usage, View};
+use crate::api::{Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, Settings, View};
 use crate::carried::ScriptTexts;
 use crate::closure::{Closure, Refusal};
 use crate::codes::Code;
@@ -15,11 +15,12 @@ use crate::receipts::Resolution;
 use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, PROTECTED, REFUSED_PROXY};
 use crate::requests::Requests;
 use crate::route::Route;
-use crate::session::{Accepted, BUFFER_BYTES, Loss, News, Phase, Session};
+use crate::session::{Accepted, Loss, News, Phase, Session};
+use crate::table::SessionTable;
 use crate::tally::{Tally, named};
 use crate::view_change::{Reaction, ViewChange};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -34,15 +35,11 @@ const CHECKED_SESSIONS_PER_EVENT: usize = 16;
 /// The state machine of `primary-port`: all relayed sessions, and the route to the primary.
 #[derive(Debug, Default)]
 pub struct Relay {
-    sessions: Vec<Option<Box<Session>>>,
-    /// The sessions that have a deadline.
-    pending: BTreeSet<SessionId>,
+    sessions: SessionTable,
     settings: Settings,
     view: View,
     /// The route is kept while the primary's place is unknown, to detect whether the next primary is a different one.
     route: Option<Route>,
-    /// No deadline expires and no connection attempt is due before this time.
-    wake_ms: Option<i64>,
     reads: LocalReads,
     contact: Contact,
     finder: Finder,
@@ -68,6 +65,18 @@ impl Relay {
         &self.settings
     }
 
+    /// The sessions.
+    #[inline]
+    pub fn sessions(&self) -> &SessionTable {
+        &self.sessions
+    }
+
+    /// The sessions, to take their bytes.
+    #[inline]
+    pub fn sessions_mut(&mut self) -> &mut SessionTable {
+        &mut self.sessions
+    }
+
     /// The next action. The driver takes all actions after each call into the relay.
     #[inline]
     pub fn poll(&mut self) -> Option<Action> {
@@ -77,7 +86,7 @@ impl Relay {
     /// When [`Relay::tick`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        self.wake_ms.into_iter().chain(self.contact.wake_ms()).chain(self.finder.wake_ms()).min()
+        self.sessions.wake_ms().into_iter().chain(self.contact.wake_ms()).chain(self.finder.wake_ms()).min()
     }
 
     /// Whether the relay holds no session and no link.
@@ -93,8 +102,7 @@ impl Relay {
 
     /// See [`Counts`].
     pub fn counts(&self) -> Counts {
-        let waits = |id: &&SessionId| !matches!(self.get(**id).phase, Phase::Framed(_));
-        Counts { waiting: self.pending.iter().filter(waits).count(), ..self.tally.counts }
+        Counts { waiting: self.sessions.waiting(), ..self.tally.counts }
     }
 
     /// Checks the rules that hold between any two events. Debug builds call this after their events.
@@ -102,21 +110,13 @@ impl Relay {
     /// # Panics
     /// With the rule that is broken.
     pub fn check_invariants(&self) {
-        assert_eq!(self.sessions.iter().flatten().count(), self.tally.counts.sessions, "each session is counted");
-        assert!(self.pending.iter().all(|id| self.has(*id)), "each pending session exists");
+        assert_eq!(self.sessions.iter().count(), self.tally.counts.sessions, "each session is counted");
+        self.sessions.check_invariants();
 
-        for (id, session) in self.sessions.iter().enumerate() {
-            let Some(session) = session else { continue };
-            session.check_invariants();
+        for session in self.sessions.iter() {
             if let Phase::Framed(link) = &session.phase {
                 let is_watched = self.contact.is_with(&link.run_id);
                 assert!(!link.is_tied || is_watched || link.leave.is_some(), "a tied link has its contact");
-            }
-
-            let deadline_ms = session.deadline_ms();
-            assert_eq!(self.pending.contains(&id), deadline_ms.is_some(), "the sessions with a deadline are pending");
-            if let Some(deadline_ms) = deadline_ms {
-                assert!(self.wake_ms.is_some_and(|at_ms| at_ms <= deadline_ms), "the relay wakes by each deadline");
             }
         }
 
@@ -124,11 +124,11 @@ impl Relay {
         if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
             // If the session that tries the route were not opening a link, all other sessions would wait for it
             // forever.
-            let is_opening = self.has(id) && matches!(self.get(id).phase, Phase::Opening { .. });
+            let is_opening = self.sessions.has(id) && matches!(self.sessions.get(id).phase, Phase::Opening { .. });
             assert!(is_opening, "the session that tries the route is opening a link");
         }
 
-        let scripts: usize = self.sessions.iter().flatten().map(|session| session.token.scripts.len()).sum();
+        let scripts: usize = self.sessions.iter().map(|session| session.token.scripts.len()).sum();
         assert_eq!(self.scripts.uses(), scripts, "a text is kept for as long as a session has its script");
         self.reads.check_invariants();
     }
@@ -138,7 +138,7 @@ impl Relay {
         // Skip the check while a fault is planted: the simulator's checkers must find that fault.
         if cfg!(debug_assertions) && !is_any_broken() {
             self.unchecked_events += 1;
-            if self.unchecked_events * CHECKED_SESSIONS_PER_EVENT >= self.sessions.len() {
+            if self.unchecked_events * CHECKED_SESSIONS_PER_EVENT >= self.sessions.ids().len() {
                 self.unchecked_events = 0;
                 self.check_invariants();
             }
@@ -158,11 +158,11 @@ impl Relay {
     }
 
     /// Holds back a session's new requests if this server may answer them as local reads. The driver calls this before
-    /// [`Relay::has_requests`].
+    /// [`SessionTable::has_requests`].
     #[inline]
     pub fn classify_requests(&mut self, now_ms: i64, id: SessionId, data: &impl Data) {
         if self.settings.reads_locally {
-            self.reads.classify(now_ms, id, self.sessions[id].as_mut().expect("the session is there"), data);
+            self.reads.classify(now_ms, id, self.sessions.get_mut(id), data);
         }
     }
 
@@ -171,7 +171,7 @@ impl Relay {
     #[inline]
     pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
         if !self.reads.is_idle() {
-            self.reads.advance(now_ms, &mut self.sessions, &self.settings, data, &mut self.actions);
+            self.reads.advance(now_ms, self.sessions.slots_mut(), &self.settings, data, &mut self.actions);
             if self.is_draining() {
                 self.close_after_local_reads(now_ms);
             }
@@ -202,7 +202,7 @@ impl Relay {
     #[inline]
     pub fn has_output(&self, link: LinkId) -> bool {
         match link {
-            LinkId::Session(id) => self.has_requests(id),
+            LinkId::Session(id) => self.sessions.has_requests(id),
             LinkId::Questions => self.reads.has_questions(),
             LinkId::Contact => self.contact.has_output(),
             LinkId::Watch(index) => self.finder.watch(index).is_some_and(|watch| watch.has_output()),
@@ -212,7 +212,7 @@ impl Relay {
     /// Appends what is to be sent over a link to `out`.
     pub fn take_output(&mut self, link: LinkId, out: &mut Vec<u8>) {
         match link {
-            LinkId::Session(id) => self.take_requests(id, out),
+            LinkId::Session(id) => self.sessions.take_requests(id, out),
             LinkId::Questions => self.reads.take_questions(out),
             LinkId::Contact => self.contact.take_output(out),
             LinkId::Watch(index) => self.finder.watch_mut(index).map_or((), |watch| watch.take_output(out)),
@@ -277,7 +277,7 @@ impl Relay {
 
     fn check_contact(&mut self, now_ms: i64) {
         if self.contact.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
-            let is_used = self.sessions.iter().flatten().any(|session| session.needs_contact());
+            let is_used = self.sessions.iter().any(|session| session.needs_contact());
             let has_lapsed = self.contact.check(now_ms, is_used, &self.settings, &mut self.actions);
             if has_lapsed && !breaks(Mutant::RelayKeepsLapsedLinks) {
                 self.lapse(now_ms);
@@ -297,8 +297,8 @@ impl Relay {
 
         let mut links = 0;
 
-        for id in 0..self.sessions.len() {
-            let Some(session) = &mut self.sessions[id] else { continue };
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
             session.excuse_lost_link();
             let is_of_proxy = self.settings.is_proxy && matches!(session.phase, Phase::Framed(_));
             if !session.is_tied() && !is_of_proxy {
@@ -321,8 +321,8 @@ impl Relay {
     /// leave. They do so first, while the contact still knows how long that primary has been silent.
     fn note_tie(&mut self, now_ms: i64, target: &HostPort, run_id: &str) {
         if !self.contact.is_with(run_id) {
-            for id in 0..self.sessions.len() {
-                if let Some(Phase::Framed(link)) = self.sessions[id].as_ref().map(|session| &session.phase)
+            for id in self.sessions.ids() {
+                if let Some(Phase::Framed(link)) = self.sessions.find_mut(id).map(|session| &session.phase)
                     && link.is_tied
                     && link.leave.is_none()
                     && link.run_id != run_id
@@ -335,75 +335,6 @@ impl Relay {
         self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
     }
 
-    // What the driver asks of a session.
-
-    /// Takes the session's replies, in exchange for an empty buffer.
-    #[inline]
-    pub fn take_replies(&mut self, id: SessionId, spare: Vec<u8>) -> Vec<u8> {
-        core::mem::replace(&mut self.get_mut(id).replies, spare)
-    }
-
-    /// Whether there are replies to take.
-    #[inline]
-    pub fn has_replies(&self, id: SessionId) -> bool {
-        !self.get(id).replies.is_empty()
-    }
-
-    /// Whether there are requests to take.
-    #[inline]
-    pub fn has_requests(&self, id: SessionId) -> bool {
-        self.get(id).has_requests()
-    }
-
-    /// Appends what is to be sent over the session's link. From then on those requests may have run.
-    #[inline]
-    pub fn take_requests(&mut self, id: SessionId, out: &mut Vec<u8>) {
-        self.get_mut(id).forward(out);
-    }
-
-    /// Whether to read the client, and whether to read the link.
-    #[inline]
-    pub fn wants_input(&self, id: SessionId) -> (bool, bool) {
-        let session = self.get(id);
-        (session.requests.unforwarded_len() < BUFFER_BYTES, session.replies.len() < BUFFER_BYTES)
-    }
-
-    /// Whether to shut down the sending side of the link, so that the primary sees the client's end of input.
-    #[inline]
-    pub fn is_drained(&self, id: SessionId) -> bool {
-        self.get(id).is_drained()
-    }
-
-    /// Whether the client has sent bytes that no link has taken yet.
-    pub fn holds_requests(&self, id: SessionId) -> bool {
-        self.get(id).requests.unforwarded_len() > 0
-    }
-
-    /// Whether the client is to be closed when its replies have left.
-    #[inline]
-    pub fn is_closing(&self, id: SessionId) -> bool {
-        matches!(self.get(id).phase, Phase::Closing)
-    }
-
-    /// See [`Usage`].
-    pub fn usage(&self, id: SessionId) -> Usage {
-        self.get(id).usage()
-    }
-
-    /// Whether the relay holds this session.
-    #[inline]
-    pub fn has(&self, id: SessionId) -> bool {
-        self.sessions.get(id).is_some_and(Option::is_some)
-    }
-
-    fn get(&self, id: SessionId) -> &Session {
-        self.sessions[id].as_ref().expect("the session is there")
-    }
-
-    fn get_mut(&mut self, id: SessionId) -> &mut Session {
-        self.sessions[id].as_mut().expect("the session is there")
-    }
-
     // Events.
 
     /// Takes a session over.
@@ -412,12 +343,7 @@ impl Relay {
             self.scripts.share(script);
         }
 
-        if self.sessions.len() <= id {
-            self.sessions.resize_with(id + 1, || None);
-        }
-
-        assert!(!self.has(id), "the id is free");
-        self.sessions[id] = Some(Box::new(Session::new(arrival)));
+        self.sessions.insert(id, Session::new(arrival));
         self.tally.counts.sessions += 1;
 
         self.begin(now_ms, id);
@@ -452,7 +378,10 @@ impl Relay {
 
     /// The answer to [`Action::AskHere`].
     pub fn resolve_here(&mut self, now_ms: i64, id: SessionId, answer: Result<Resolution, Refusal>) {
-        if !self.has(id) || self.get(id).doubt().is_none() || !matches!(self.get(id).phase, Phase::Waiting(_)) {
+        if !self.sessions.has(id)
+            || self.sessions.get(id).doubt().is_none()
+            || !matches!(self.sessions.get(id).phase, Phase::Waiting(_))
+        {
             return;
         }
 
@@ -469,7 +398,7 @@ impl Relay {
 
     /// Rule 14: ends a session's doubt, if it has one, or else the session. Returns whether the session continues.
     fn resolve(&mut self, now_ms: i64, id: SessionId, resolution: Option<Resolution>) -> bool {
-        let session = self.get_mut(id);
+        let session = self.sessions.get_mut(id);
         if session.doubt().is_none() {
             return true;
         }
@@ -486,7 +415,7 @@ impl Relay {
 
     #[inline]
     fn handle_session(&mut self, now_ms: i64, id: SessionId, event: Event) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         match (event, &mut session.phase) {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
             (_, Phase::Closing) => {}
@@ -548,18 +477,18 @@ impl Relay {
         self.view = view;
         if change.ends_route() {
             self.route = change.followed().cloned().map(Route::new);
-            self.reads.forget_primary(now_ms, &mut self.sessions, &mut self.actions);
+            self.reads.forget_primary(now_ms, self.sessions.slots_mut(), &mut self.actions);
         }
 
-        for id in 0..self.sessions.len() {
-            let Some(session) = &mut self.sessions[id] else { continue };
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
             match change.reaction(session, &self.contact) {
                 Reaction::Nothing => {}
                 Reaction::Begin => self.begin(now_ms, id),
                 Reaction::Wait(deadline_ms) => self.enter(now_ms, id, Phase::Waiting(deadline_ms)),
                 Reaction::Stay => {
                     session.stay();
-                    self.pending.remove(&id);
+                    self.sessions.note_deadline(id);
                     self.actions.push_back(Action::Poll(LinkId::Session(id)));
                 }
                 Reaction::Leave => self.leave_soon(now_ms, id),
@@ -578,8 +507,8 @@ impl Relay {
         }
         self.drained_ms = Some(now_ms);
 
-        for id in 0..self.sessions.len() {
-            let Some(session) = &mut self.sessions[id] else { continue };
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
             let drain = *session.drain.get_or_insert(Drain::new(now_ms, session.connected_ms, self.settings.grace_ms));
             let is_linked = matches!(session.phase, Phase::Framed(_) | Phase::Plain);
             if !drain.is_over(now_ms, !is_linked && !session.requests.is_empty()) {
@@ -589,7 +518,7 @@ impl Relay {
             if is_linked {
                 session.stop_forwarding();
                 self.actions.push_back(Action::Poll(LinkId::Session(id)));
-            } else if !self.is_closing(id) {
+            } else if !self.sessions.is_closing(id) {
                 self.close(now_ms, id, None);
             }
         }
@@ -604,7 +533,7 @@ impl Relay {
     /// The server does not stop after all, so the sessions stay that still forward their requests.
     pub fn cancel_drain(&mut self) {
         self.drained_ms = None;
-        for session in self.sessions.iter_mut().flatten() {
+        for session in self.sessions.slots_mut().iter_mut().flatten() {
             session.drain = None;
         }
     }
@@ -613,8 +542,8 @@ impl Relay {
     fn close_after_local_reads(&mut self, now_ms: i64) {
         for at in 0..self.actions.len() {
             if let Action::Poll(LinkId::Session(id)) = self.actions[at]
-                && self.has(id)
-                && self.get(id).has_last_replies(now_ms)
+                && self.sessions.has(id)
+                && self.sessions.get(id).has_last_replies(now_ms)
             {
                 self.close(now_ms, id, None);
             }
@@ -628,16 +557,15 @@ impl Relay {
             let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
             self.act_on(now_ms, finding);
         }
-        self.wake_ms = None;
 
-        for id in self.pending.clone() {
-            let session = self.get_mut(id);
+        for id in self.sessions.begin_tick() {
+            let session = self.sessions.get_mut(id);
             let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
             if now_ms < deadline_ms {
-                self.wake_by(deadline_ms);
+                self.sessions.wake_by(deadline_ms);
                 self.try_link(now_ms, id);
             } else if let Some(deadline_ms) = session.extend_leave(now_ms) {
-                self.wake_by(deadline_ms);
+                self.sessions.wake_by(deadline_ms);
             } else if matches!(session.phase, Phase::Framed(_)) {
                 self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
             } else {
@@ -650,35 +578,24 @@ impl Relay {
 
     // The steps.
 
-    fn wake_by(&mut self, at_ms: i64) {
-        self.wake_ms = Some(self.wake_ms.map_or(at_ms, |known_ms| known_ms.min(at_ms)));
-    }
-
     /// The only place where a session loses its link or begins to wait.
     fn enter(&mut self, now_ms: i64, id: SessionId, phase: Phase) {
-        if self.get(id).has_link() {
+        if self.sessions.get(id).has_link() {
             self.actions.push_back(Action::Disconnect(LinkId::Session(id)));
         }
 
         let reader = self.reads.new_reader(now_ms);
-        let session = self.get_mut(id);
+        let session = self.sessions.get_mut(id);
         session.phase = phase;
         session.reader = reader;
-
-        match self.get(id).deadline_ms() {
-            Some(deadline_ms) => {
-                self.pending.insert(id);
-                self.wake_by(deadline_ms);
-            }
-            None => _ = self.pending.remove(&id),
-        }
+        self.sessions.note_deadline(id);
 
         if let Some(route) = &mut self.route {
             route.abandon(now_ms, id);
             if let Some(at_ms) = route.next_try_ms()
-                && !self.pending.is_empty()
+                && !self.sessions.pending().is_empty()
             {
-                self.wake_by(at_ms.max(now_ms));
+                self.sessions.wake_by(at_ms.max(now_ms));
             }
         }
 
@@ -688,22 +605,21 @@ impl Relay {
     /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's
     /// report. With receipts it need not wait for a primary that is silent.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
         let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
-        let deadline_ms = link.leave.insert(self.contact.leave(now_ms, &link.run_id)).deadline_ms();
+        link.leave = Some(self.contact.leave(now_ms, &link.run_id));
         if is_silent && session.has_receipts() && session.leave_unreported(&self.settings, Loss::GivenUp).is_ok() {
             return self.wait(now_ms, id);
         }
 
-        self.pending.insert(id);
-        self.wake_by(deadline_ms);
+        self.sessions.note_deadline(id);
         self.read(now_ms, id, &[]);
     }
 
     /// Gives a link up that has brought no report.
     fn move_or_cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         match session.leave_unreported(&self.settings, Loss::GivenUp) {
             Ok(()) => self.wait(now_ms, id),
             Err(closure) => self.cut(now_ms, id, closure, why),
@@ -712,7 +628,7 @@ impl Relay {
 
     /// The primary may have closed the link on purpose, so a session that cannot continue does not count as cut.
     fn lose_link(&mut self, now_ms: i64, id: SessionId, loss: Loss) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         let Err(closure) = session.leave_unreported(&self.settings, loss) else { return self.wait(now_ms, id) };
         if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
             self.actions.push_back(Action::Note(format!("{}: its link is lost ({})", session.address, closure.word())));
@@ -724,13 +640,13 @@ impl Relay {
     fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
         self.enter(now_ms, id, Phase::Closing);
         self.tally.counts.sessions -= 1;
-        let session = self.sessions[id].take().expect("the session is there");
+        let session = self.sessions.remove(id);
         self.scripts.release(&session.token.scripts);
         session
     }
 
     fn begin(&mut self, now_ms: i64, id: SessionId) {
-        match self.get(id).is_relay() {
+        match self.sessions.get(id).is_relay() {
             Some(true) => self.close(now_ms, id, Some(LOOP)),
             None if self.view.place != Place::Here => {}
             Some(false) | None => self.wait(now_ms, id),
@@ -738,11 +654,11 @@ impl Relay {
     }
 
     fn wait(&mut self, now_ms: i64, id: SessionId) {
-        if self.get(id).has_ended {
+        if self.sessions.get(id).has_ended {
             return self.close(now_ms, id, None);
         }
 
-        if self.get(id).may_have_unreported_scripts() {
+        if self.sessions.get(id).may_have_unreported_scripts() {
             return self.cut(
                 now_ms,
                 id,
@@ -751,14 +667,14 @@ impl Relay {
             );
         }
 
-        self.get_mut(id).hold_requests(now_ms);
+        self.sessions.get_mut(id).hold_requests(now_ms);
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
         self.try_link(now_ms, id);
     }
 
     /// Lets a waiting session continue on this server, or open a link if the route admits it.
     fn try_link(&mut self, now_ms: i64, id: SessionId) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         let need = session.need(now_ms, self.settings.timeout_ms);
 
         match (&session.phase, &self.view.place, &mut self.route) {
@@ -785,7 +701,7 @@ impl Relay {
                 }
                 None => {
                     if let Some(at_ms) = route.next_try_ms() {
-                        self.wake_by(at_ms);
+                        self.sessions.wake_by(at_ms);
                     }
                 }
             },
@@ -797,7 +713,7 @@ impl Relay {
     fn run_here(&mut self, now_ms: i64, id: SessionId) {
         // The session's last link may have led to this very server, which must prefer the local client to it.
         self.links += 1;
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         session.token.link_number = self.links;
         session.deduct_move(now_ms, &self.settings);
 
@@ -810,7 +726,7 @@ impl Relay {
     fn end(&mut self, now_ms: i64, id: SessionId) {
         let has_no_primary = self.view.place == Place::Unknown || self.route.as_ref().is_some_and(Route::is_failing);
         let last_ms = now_ms + ENDED_MS + self.settings.grace_ms;
-        let session = self.get_mut(id);
+        let session = self.sessions.get_mut(id);
         session.has_ended = true;
 
         // Rule 14: no request runs again after its client has closed.
@@ -820,7 +736,7 @@ impl Relay {
                 if !has_no_primary && !is_in_doubt && !session.requests.is_empty() =>
             {
                 *deadline_ms = (*deadline_ms).min(last_ms);
-                self.wake_by(last_ms);
+                self.sessions.wake_by(last_ms);
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
             Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
@@ -833,7 +749,7 @@ impl Relay {
             outcome = Outcome::Answered(Answer::Later(Code::Stranger.text().into()));
         }
 
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         let Phase::Opening { deadline_ms, target, handshake, .. } = &mut session.phase else {
             unreachable!("only a handshake has an outcome");
         };
@@ -919,16 +835,16 @@ impl Relay {
             self.note_tie(now_ms, &accepted.target, &accepted.run_id);
         }
 
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         self.tally.counts.moved += u64::from(session.origin == Origin::Moved);
         session.deduct_move(now_ms, &self.settings);
         session.accept(now_ms, accepted);
-        self.pending.remove(&id);
+        self.sessions.note_deadline(id);
     }
 
     /// The primary has no relay support, so it can take only a new client.
     fn relay_plainly(&mut self, now_ms: i64, id: SessionId, is_open: bool) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         match session.origin {
             Origin::Moved => self.cut(now_ms, id, Closure::Refused, "the new primary cannot continue a session"),
             Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
@@ -937,13 +853,13 @@ impl Relay {
             }
             Origin::New => {
                 session.become_plain();
-                self.pending.remove(&id);
+                self.sessions.note_deadline(id);
             }
         }
     }
 
     fn read(&mut self, now_ms: i64, id: SessionId, bytes: &[u8]) {
-        let session = self.sessions[id].as_mut().expect("the session is there");
+        let session = self.sessions.get_mut(id);
         let news = session.read(now_ms, bytes, &mut self.scripts);
         let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
 
@@ -969,7 +885,7 @@ impl Relay {
 
     /// Closes a session that has found no primary.
     fn give_up(&mut self, now_ms: i64, id: SessionId, error: &str) {
-        let session = self.sessions[id].as_ref().expect("the session is there");
+        let session = self.sessions.get(id);
         let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
         let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
 
@@ -992,24 +908,24 @@ impl Relay {
     fn cut(&mut self, now_ms: i64, id: SessionId, closure: Closure, why: &str) {
         self.tally.counts.cut += 1;
         self.tally.count_closure(closure);
-        self.actions.push_back(Action::Note(format!("{}: {why}", self.get(id).address)));
+        self.actions.push_back(Action::Note(format!("{}: {why}", self.sessions.get(id).address)));
         self.close(now_ms, id, None);
     }
 
     /// Closes a session. An `error` says that its unanswered requests have not run, so a session in doubt gets none.
     fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
         if let Some(error) = error
-            && self.get(id).doubt().is_none()
+            && self.sessions.get(id).doubt().is_none()
         {
             let mut out = resp::Out::default();
             out.error(error.as_bytes());
-            self.get_mut(id).replies.append(&mut out.buf);
+            self.sessions.get_mut(id).replies.append(&mut out.buf);
         }
 
         self.enter(now_ms, id, Phase::Closing);
 
         // Free the requests now: none of them will run, and the client may take long to read its last replies.
-        self.get_mut(id).requests = Requests::new(Vec::new());
+        self.sessions.get_mut(id).requests = Requests::new(Vec::new());
     }
 }
 

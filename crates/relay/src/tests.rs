@@ -145,7 +145,7 @@ impl World {
             self.run_actions();
         }
         let id = self.rng.below(SESSIONS as u64) as usize;
-        if !self.relay.has(id) {
+        if !self.relay.sessions().has(id) {
             return;
         }
         let (now_ms, relay, client) = (self.now_ms, &mut self.relay, &mut self.clients[id]);
@@ -155,8 +155,8 @@ impl World {
                 relay.handle(now_ms, id, Event::FromClient(&client.unsent.drain(..len).collect::<Vec<_>>()));
             }
             (1..8, _) => {
-                client.replies.extend(relay.take_replies(id, vec![]));
-                if relay.is_closing(id) {
+                client.replies.extend(relay.sessions_mut().take_replies(id, vec![]));
+                if relay.sessions().is_closing(id) {
                     client.is_closed = true;
                     relay.handle(now_ms, id, Event::ClientGone);
                 }
@@ -172,9 +172,9 @@ impl World {
             }
             (8..16, Some(link)) => {
                 let mut bytes = vec![];
-                relay.take_requests(id, &mut bytes);
+                relay.sessions_mut().take_requests(id, &mut bytes);
                 link.up.extend(bytes);
-                link.is_shut |= relay.is_drained(id);
+                link.is_shut |= relay.sessions().is_drained(id);
             }
             (16..28, Some(link)) => {
                 relay.handle(now_ms, id, Event::FromPrimary(&some_of(&mut self.rng, &mut link.down)))
@@ -377,11 +377,11 @@ fn a_stop_ends_a_session_with_its_reply_unless_it_is_new_or_in_a_transaction() {
         assert_eq!(forwarded(&mut relay), b"GET k\r\n");
 
         relay.handle(now_ms + 1, 0, Event::FromPrimary(&reply_frame(7, is_at_rest)));
-        assert!(relay.has_replies(0));
-        assert_eq!(relay.is_closing(0), ends);
+        assert!(relay.sessions().has_replies(0));
+        assert_eq!(relay.sessions().is_closing(0), ends);
 
         relay.drain(now_ms + 800);
-        assert!(relay.is_closing(0) || relay.is_drained(0));
+        assert!(relay.sessions().is_closing(0) || relay.sessions().is_drained(0));
     }
 }
 
@@ -393,7 +393,7 @@ fn a_cancelled_stop_ends_no_further_session() {
     relay.cancel_drain();
 
     relay.handle(5001, 0, Event::FromPrimary(&reply_frame(7, true)));
-    assert!(!relay.is_closing(0) && !relay.is_drained(0));
+    assert!(!relay.sessions().is_closing(0) && !relay.sessions().is_drained(0));
 }
 
 /// A relay with one session, whose link to server 1 is open and has got these answers.
@@ -410,7 +410,7 @@ fn answered(origin: Origin, answers: &[u8]) -> Relay {
 
 fn forwarded(relay: &mut Relay) -> Vec<u8> {
     let mut bytes = vec![];
-    relay.take_requests(0, &mut bytes);
+    relay.sessions_mut().take_requests(0, &mut bytes);
     bytes
 }
 
@@ -439,7 +439,7 @@ fn in_a_commit_quorum_no_request_reaches_a_server_outside_it() {
         assert!(forwarded(&mut relay).ends_with(b"$5\r\ngroup\r\n$4\r\nours\r\n"));
         relay.handle(0, 0, Event::FromPrimary(format!("+OK\r\n+OK\r\n*0\r\n{answer}").as_bytes()));
         assert_eq!(forwarded(&mut relay).ends_with(b"GET k\r\n"), passes, "{answer}");
-        assert!(!relay.is_closing(0), "the session waits for the real primary");
+        assert!(!relay.sessions().is_closing(0), "the session waits for the real primary");
     }
 }
 
@@ -470,7 +470,10 @@ fn another_relay_is_never_relayed_however_its_greeting_arrives() {
         relay.set_view(0, via(1, 0));
         relay.add(0, 0, arrival(Origin::New, &GREETING[..cut]));
         relay.handle(0, 0, Event::FromClient(&GREETING[cut..]));
-        assert!(relay.is_closing(0) && !actions(&mut relay).iter().any(|action| matches!(action, Action::Connect(..))));
+        assert!(
+            relay.sessions().is_closing(0)
+                && !actions(&mut relay).iter().any(|action| matches!(action, Action::Connect(..)))
+        );
     }
 }
 
@@ -493,7 +496,7 @@ fn one_session_tries_for_all_until_their_time_is_up() {
     }
     assert_eq!((now_ms, relay.counts().timed_out), (1000, 100));
     assert!((20..40).contains(&tries), "{tries}");
-    assert!((0..100).all(|id| relay.take_replies(id, vec![]).starts_with(b"-MASTERDOWN")));
+    assert!((0..100).all(|id| relay.sessions_mut().take_replies(id, vec![]).starts_with(b"-MASTERDOWN")));
 }
 
 #[test]
@@ -502,9 +505,9 @@ fn a_silent_former_primary_keeps_a_request_in_flight_for_a_bounded_time() {
     assert_eq!(forwarded(&mut relay), b"GET k\r\n");
     relay.set_view(5, via(2, 1));
     relay.handle(6, 0, Event::FromClient(b"GET l\r\n"));
-    assert!(forwarded(&mut relay).is_empty() && !relay.is_closing(0));
+    assert!(forwarded(&mut relay).is_empty() && !relay.sessions().is_closing(0));
     relay.tick(1005);
-    assert!(relay.is_closing(0) && !relay.has_replies(0));
+    assert!(relay.sessions().is_closing(0) && !relay.sessions().has_replies(0));
 }
 
 #[test]
@@ -518,10 +521,10 @@ fn the_wait_for_a_report_lasts_while_replies_arrive_but_not_for_messages() {
             relay.handle(now_ms, 0, Event::FromPrimary(&reply_frame(executed, false)));
             relay.tick(now_ms);
         }
-        assert_eq!(relay.is_closing(0), !lasts);
+        assert_eq!(relay.sessions().is_closing(0), !lasts);
 
         relay.tick(21_000);
-        assert!(relay.is_closing(0));
+        assert!(relay.sessions().is_closing(0));
     }
 }
 
@@ -537,7 +540,7 @@ fn in_flight(requests: &[u8]) -> Relay {
 /// What the next primary gets after the last one is lost, unless the session is closed.
 fn repeated(relay: &mut Relay) -> Option<Vec<u8>> {
     relay.handle(0, 0, Event::LinkLost("reset"));
-    if relay.is_closing(0) {
+    if relay.sessions().is_closing(0) {
         return None;
     }
 
@@ -604,12 +607,12 @@ fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_mid
         Framer::new(0, 0).frame(first.parts_mut(), &[Note::State(&state.encode())], 0, true);
         relay.handle(0, 0, Event::FromPrimary(&first.buf));
         relay.handle(0, 0, Event::FromClient(&vec![b'x'; len]));
-        assert!(!relay.wants_input(0).0);
+        assert!(!relay.sessions().wants_input(0).0);
         forwarded(&mut relay);
         let mut report = resp::Out::default();
         Framer::new(0, 0).finish(&mut report, &SessionToken::default(), false, b"");
         relay.handle(0, 0, Event::FromPrimary(&report.buf));
-        assert_eq!(relay.is_closing(0), !moves);
+        assert_eq!(relay.sessions().is_closing(0), !moves);
     }
 }
 
@@ -639,7 +642,7 @@ fn a_session_that_has_sent_a_script_to_an_earlier_release_is_closed_and_not_move
                 relay.handle(0, 0, Event::FromPrimary(&report.buf));
                 relay.handle(0, 0, Event::LinkLost("reset"));
             }
-            assert_eq!(relay.is_closing(0), !moves, "{request:?} cut at {cut}, planned: {is_planned}");
+            assert_eq!(relay.sessions().is_closing(0), !moves, "{request:?} cut at {cut}, planned: {is_planned}");
         }
     }
 }

@@ -124,9 +124,9 @@ impl World {
         self.links.insert(id, (port, true));
         let mut sent = Vec::new();
         self.relay.handle(self.now_ms, id, Event::Connected);
-        self.relay.take_requests(id, &mut sent);
+        self.relay.sessions_mut().take_requests(id, &mut sent);
         self.relay.handle(self.now_ms, id, Event::FromPrimary(server.answer(self.epoch).as_bytes()));
-        self.relay.take_requests(id, &mut sent);
+        self.relay.sessions_mut().take_requests(id, &mut sent);
         self.drain();
         if sent.windows(WRITE.len()).any(|bytes| bytes == WRITE) {
             if server != Server::Primary {

@@ -189,10 +189,10 @@ impl World {
         }
         self.relay.classify_requests(self.now_ms, id, &self.replica);
         if let Some(link) = link {
-            self.relay.take_requests(id, &mut link.up);
+            self.relay.sessions_mut().take_requests(id, &mut link.up);
         }
         let client = &mut self.clients[id];
-        client.replies.append(&mut self.relay.take_replies(id, vec![]));
+        client.replies.append(&mut self.relay.sessions_mut().take_replies(id, vec![]));
         while let Ok(Some((resp::Value::Int(found), len))) = resp::parse_value(&client.replies) {
             client.replies.drain(..len);
             let (sent, found) = (client.sent.pop_front().expect("a reply has its request"), found as usize);

@@ -23,7 +23,7 @@ fn opening() -> Relay {
 #[should_panic(expected = "the relay wakes by each deadline")]
 fn a_lost_timer_is_noticed() {
     let mut relay = opening();
-    relay.wake_ms = None;
+    _ = relay.sessions.begin_tick();
     relay.check_invariants();
 }
 
@@ -31,14 +31,14 @@ fn a_lost_timer_is_noticed() {
 #[should_panic(expected = "the session that tries the route is opening a link")]
 fn an_attempt_without_a_link_is_noticed() {
     let mut relay = opening();
-    relay.get_mut(0).phase = Phase::Waiting(1000);
+    relay.sessions.get_mut(0).phase = Phase::Waiting(1000);
     relay.check_invariants();
 }
 
 #[test]
 fn a_session_that_becomes_local_outranks_its_last_link() {
     let mut relay = opening();
-    let last = relay.get(0).token.link_number;
+    let last = relay.sessions.get(0).token.link_number;
     relay.set_view(0, View { place: Place::Here, ..View::default() });
     let number = |action| if let Action::RunHere { token, .. } = action { Some(token.link_number) } else { None };
     assert!(core::iter::from_fn(|| relay.poll()).find_map(number).unwrap() > last);
@@ -54,9 +54,9 @@ fn connecting(relay: &mut Relay) -> Vec<SessionId> {
 
 fn accept(relay: &mut Relay, now_ms: i64, id: SessionId) {
     relay.handle(now_ms, id, Event::Connected);
-    relay.take_requests(id, &mut Vec::new());
+    relay.sessions_mut().take_requests(id, &mut Vec::new());
     relay.handle(now_ms, id, Event::FromPrimary(b"$14\r\nrekindle-relay\r\n*0\r\n+RELAYING run history\r\n"));
-    assert!(matches!(relay.get(id).phase, Phase::Framed(_)), "{:?}", relay.get(id).phase);
+    assert!(matches!(relay.sessions.get(id).phase, Phase::Framed(_)), "{:?}", relay.sessions.get(id).phase);
 }
 
 /// A relay with a confirmed route, and the sessions of its idle crowd that are opening a link.
@@ -135,7 +135,7 @@ fn tied(is_linked: bool) -> Relay {
     };
     relay.add(0, 0, arrival);
     introduce(&mut relay, 0, "+RELAYING first-run history ours tied");
-    assert!(relay.get(0).is_tied());
+    assert!(relay.sessions.get(0).is_tied());
     relay
 }
 
@@ -143,7 +143,7 @@ fn tied(is_linked: bool) -> Relay {
 fn introduce(relay: &mut Relay, now_ms: i64, answer: &str) -> String {
     let mut requests = Vec::new();
     relay.handle(now_ms, 0, Event::Connected);
-    relay.take_requests(0, &mut requests);
+    relay.sessions_mut().take_requests(0, &mut requests);
 
     let replies = format!("$14\r\nrekindle-relay\r\n*0\r\n{answer}\r\n");
     relay.handle(now_ms, 0, Event::FromPrimary(replies.as_bytes()));
@@ -175,7 +175,7 @@ fn only_a_replication_link_from_before_the_silence_keeps_the_contact() {
             relay.hear_replication(now_ms);
             relay.tick(now_ms);
         }
-        assert_eq!(relay.get(0).is_tied(), was_linked);
+        assert_eq!(relay.sessions.get(0).is_tied(), was_linked);
     }
 }
 
@@ -184,7 +184,7 @@ fn a_link_to_a_dead_primary_ends_within_four_seconds_whenever_the_next_one_is_kn
     for known_ms in (0..4000).step_by(50) {
         let mut relay = tied(true);
         relay.handle(0, 0, Event::FromClient(b"INCR a\r\n"));
-        relay.take_requests(0, &mut Vec::new());
+        relay.sessions_mut().take_requests(0, &mut Vec::new());
 
         for now_ms in (0..4000).step_by(10) {
             if now_ms == known_ms {
@@ -195,6 +195,6 @@ fn a_link_to_a_dead_primary_ends_within_four_seconds_whenever_the_next_one_is_kn
                 relay.tick(now_ms);
             }
         }
-        assert!(relay.is_closing(0), "{known_ms}");
+        assert!(relay.sessions().is_closing(0), "{known_ms}");
     }
 }

@@ -360,7 +360,7 @@ impl Relay {
     // The limits of clients.
 
     fn session_ids(&self) -> impl Iterator<Item = SessionId> {
-        (0..self.sessions.len()).filter(|id| self.core.has(*id))
+        (0..self.sessions.len()).filter(|id| self.core.sessions().has(*id))
     }
 
     fn sockets(&self, id: SessionId) -> &Sockets {
@@ -368,7 +368,7 @@ impl Relay {
     }
 
     fn memory_of(&self, connections: &Connections, id: SessionId) -> usize {
-        self.core.usage(id).memory_bytes + self.sockets(id).memory_bytes(connections, self.links.conn(id))
+        self.core.sessions().usage(id).memory_bytes + self.sockets(id).memory_bytes(connections, self.links.conn(id))
     }
 
     fn close_overdue(&mut self, cx: &mut Context) {
@@ -384,7 +384,7 @@ impl Relay {
 
     fn close_stalled(&mut self, cx: &mut Context) {
         for id in 0..self.sessions.len() {
-            let stalled = if self.core.has(id) { self.check_progress(cx, id) } else { None };
+            let stalled = if self.core.sessions().has(id) { self.check_progress(cx, id) } else { None };
             if let Some(breach) = stalled.and_then(|stalled| stalled.breach(cx.engine.config())) {
                 self.close_for(cx, id, breach);
             }
@@ -394,7 +394,7 @@ impl Relay {
     /// Returns a session as stalled if its client has sent no first request, or has read nothing since the last check.
     fn check_progress(&mut self, cx: &mut Context, id: SessionId) -> Option<Stalled> {
         let (now_ms, usage, memory_bytes) =
-            (cx.engine.steady_ms(), self.core.usage(id), self.memory_of(cx.connections, id));
+            (cx.engine.steady_ms(), self.core.sessions().usage(id), self.memory_of(cx.connections, id));
         let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
         let is_sending = sockets.is_sending(cx.connections);
         let has_stalled = is_sending && !sockets.outflow.poll_progress(cx.connections, sockets.client);
@@ -404,7 +404,7 @@ impl Relay {
         }
         let link_end = match self.links.conn(id) {
             Some(conn) => cx.connections.net().peer_end(conn),
-            None => self.core.is_closing(id).then_some(PeerEnd::Closed),
+            None => self.core.sessions().is_closing(id).then_some(PeerEnd::Closed),
         };
         let output_bytes = usage.reply_bytes + sockets.outflow.bytes(is_sending);
         Some(Stalled { for_ms: now_ms - sockets.progress_ms, usage, output_bytes, memory_bytes, link_end })
@@ -419,7 +419,7 @@ impl Relay {
         };
         let mut sessions: Vec<(usize, SessionId)> = self.session_ids().map(|id| (size_of(id), id)).collect();
         let mut total: usize = sessions.iter().map(|(bytes, _)| bytes).sum();
-        sessions.retain(|(_, id)| !self.core.usage(*id).is_protected);
+        sessions.retain(|(_, id)| !self.core.sessions().usage(*id).is_protected);
         sessions.sort_unstable();
         while total + cx.engine.client_memory().total() >= limit {
             let client = cx.engine.clients().largest_evictable();
@@ -436,7 +436,7 @@ impl Relay {
     }
 
     fn close_for(&mut self, cx: &mut Context, id: SessionId, breach: Breach) {
-        if !self.core.has(id) {
+        if !self.core.sessions().has(id) {
             return;
         }
         let address = cx.connections.addresses(self.sockets(id).client).0;
@@ -788,7 +788,7 @@ impl Relay {
 
     /// Sends what waits on either side, and reads a side only while the other one keeps up.
     fn poll_session(&mut self, cx: &mut Context, id: SessionId) {
-        if !self.core.has(id) {
+        if !self.core.sessions().has(id) {
             return;
         }
         let Some(sockets) = self.sessions[id].as_mut() else { return };
@@ -806,17 +806,17 @@ impl Relay {
         if sockets.outflow.has_inherited_replies() && !sockets.is_sending(connections) {
             sockets.outflow.send_inherited_replies(connections, client);
         }
-        if self.core.has_replies(id)
+        if self.core.sessions().has_replies(id)
             && let Some(conn) = connections.get_mut(client).filter(|conn| !conn.is_sending())
         {
-            let replies = self.core.take_replies(id, conn.take_spare());
+            let replies = self.core.sessions_mut().take_replies(id, conn.take_spare());
             // The last reply leaves together with the end of the connection, so that the client sends no further request.
-            let more = self.core.is_draining() && self.core.is_closing(id);
+            let more = self.core.is_draining() && self.core.sessions().is_closing(id);
             sockets.outflow.send(connections, client, replies, SendFlags { more, ..QUIETLY });
         }
 
-        let mut awaits_send = self.core.has_replies(id) || sockets.outflow.has_inherited_replies();
-        if self.core.is_closing(id) {
+        let mut awaits_send = self.core.sessions().has_replies(id) || sockets.outflow.has_inherited_replies();
+        if self.core.sessions().is_closing(id) {
             if !awaits_send && !sockets.is_sending(connections) {
                 return self.close_in_order(cx, id);
             }
@@ -824,7 +824,7 @@ impl Relay {
         }
 
         awaits_send |= self.forward(connections, id);
-        connections.set_reading(client, self.core.wants_input(id).0);
+        connections.set_reading(client, self.core.sessions().wants_input(id).0);
         if awaits_send {
             connections.net_mut().want_completions();
         }
@@ -834,27 +834,27 @@ impl Relay {
     #[inline]
     fn forward(&mut self, connections: &mut Connections, id: SessionId) -> bool {
         let Some(link) = self.links.conn(id) else { return false };
-        if self.core.has_requests(id)
+        if self.core.sessions().has_requests(id)
             && let Some(conn) = connections.get_mut(link).filter(|conn| !conn.is_sending())
         {
             let mut requests = conn.take_spare();
-            self.core.take_requests(id, &mut requests);
+            self.core.sessions_mut().take_requests(id, &mut requests);
             connections.send(link, requests, QUIETLY);
         }
 
-        let awaits_shutdown = self.core.is_drained(id) && !self.links.shut_output(connections, id);
-        connections.set_reading(link, self.core.wants_input(id).1);
-        awaits_shutdown || self.core.has_requests(id)
+        let awaits_shutdown = self.core.sessions().is_drained(id) && !self.links.shut_output(connections, id);
+        connections.set_reading(link, self.core.sessions().wants_input(id).1);
+        awaits_shutdown || self.core.sessions().has_requests(id)
     }
 
     /// Polls the session of a client that is gone. It ends as soon as possible, so that no job is handed to it.
     #[cold]
     fn forward_last_requests(&mut self, cx: &mut Context, id: SessionId) {
-        self.core.take_replies(id, Vec::new());
+        self.core.sessions_mut().take_replies(id, Vec::new());
         self.forward(cx.connections, id);
 
         let link = self.links.conn(id).and_then(|link| cx.connections.get(link));
-        if self.core.holds_requests(id) || link.is_some_and(Conn::is_sending) {
+        if self.core.sessions().holds_requests(id) || link.is_some_and(Conn::is_sending) {
             cx.connections.net_mut().want_completions();
         } else {
             self.close(cx, id);

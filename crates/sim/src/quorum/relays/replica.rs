@@ -161,8 +161,8 @@ impl Replica {
         self.core.handle_link(around.now_ms, link, event);
         if link == LinkId::Session(READER)
             && self.reader.has_another_try()
-            && self.core.has(READER)
-            && self.core.is_closing(READER)
+            && self.core.sessions().has(READER)
+            && self.core.sessions().is_closing(READER)
         {
             around.find(READER_IS_LOST);
         }
@@ -255,7 +255,7 @@ impl Replica {
     fn let_callers_act(&mut self, around: &mut Surroundings) {
         for index in 0..HABITS.len() {
             let id = FIRST_CALLER + index;
-            if self.has_clients && self.core.has(id) && !self.core.is_closing(id) {
+            if self.has_clients && self.core.sessions().has(id) && !self.core.sessions().is_closing(id) {
                 let requests = self.callers[index].act(around);
                 if !requests.is_empty() {
                     self.core.handle(around.now_ms, id, Event::FromClient(&requests));
@@ -267,7 +267,7 @@ impl Replica {
 
     fn let_clients_act(&mut self, around: &mut Surroundings) {
         for (id, first) in [(WORKER, "BRPOP"), (WRITER, "PING"), (IDLER, "PING"), (READER, "")] {
-            if self.core.has(id) {
+            if self.core.sessions().has(id) {
                 continue;
             }
             let requests = if id == READER {
@@ -280,7 +280,7 @@ impl Replica {
             self.connect(around, id, requests);
         }
         for index in 0..HABITS.len() {
-            if !self.core.has(FIRST_CALLER + index) {
+            if !self.core.sessions().has(FIRST_CALLER + index) {
                 let requests = self.callers[index].connect(around);
                 self.connect(around, FIRST_CALLER + index, requests);
             }
@@ -301,11 +301,11 @@ impl Replica {
     }
 
     fn poll(&mut self, around: &mut Surroundings, id: SessionId) {
-        if !self.core.has(id) {
+        if !self.core.sessions().has(id) {
             return;
         }
 
-        let replies = self.core.take_replies(id, Vec::new());
+        let replies = self.core.sessions_mut().take_replies(id, Vec::new());
         if id == READER {
             self.reader.receive(around, &replies);
         } else if id >= FIRST_CALLER {
@@ -318,7 +318,7 @@ impl Replica {
                 self.core.handle(around.now_ms, id, Event::FromClient(&request(&["BRPOP"])));
             }
         }
-        if self.core.is_closing(id) {
+        if self.core.sessions().is_closing(id) {
             self.core.handle(around.now_ms, id, Event::ClientGone);
         } else {
             self.send(around, LinkId::Session(id));
