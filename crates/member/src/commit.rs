@@ -65,12 +65,14 @@ pub struct Output {
     pub shared_bytes: usize,
     /// The range holds the reply to a single request, so one error can replace it.
     pub is_one_reply: bool,
+    /// The client is a relay's link whose writes get receipts.
+    pub has_receipts: bool,
 }
 
 impl Output {
     /// The same range after the first `bytes` of the client's output were sent, or after all of it was taken back.
     fn shifted(self, bytes: Option<usize>) -> Self {
-        let Some(bytes) = bytes else { return Self { start: 0, end: 0, shared_bytes: 0, is_one_reply: false } };
+        let Some(bytes) = bytes else { return Self { start: 0, end: 0, shared_bytes: 0, is_one_reply: false, ..self } };
         assert!(bytes <= self.start, "pending output has left");
         Self { start: self.start - bytes, end: self.end - bytes, ..self }
     }
@@ -319,6 +321,10 @@ impl CommitGate {
         self.held = Held::default();
         self.waiting.retain(|&client| {
             let pending = &mut self.pending[client as usize];
+            if aof.failure().is_some() {
+                excuse_failed_sync(pending, aof);
+            }
+
             let committed =
                 pending.iter().take_while(|at| at.barrier.verdict(aof, commit_point) == Verdict::Send).count();
             if committed > 0 {
@@ -398,6 +404,17 @@ impl CommitGate {
         let others = [&mut self.oldest_key, &mut self.any_key, &mut self.last_change, &mut self.users];
         for change in self.keys.values_mut().chain(others) {
             change.offset = 0;
+        }
+    }
+}
+
+/// Rule 17: a reply with a receipt outlasts the failure of this server's file, and waits for the commit quorum alone.
+/// The other voters can store its write, or this server can when its disk recovers.
+#[cold]
+fn excuse_failed_sync(pending: &mut VecDeque<Pending>, aof: &Aof) {
+    for at in pending {
+        if at.output.has_receipts && at.barrier.probe > 0 && !breaks(Mutant::QuorumClosesAtFailedSync) {
+            at.barrier = at.barrier.without_failed_sync(aof);
         }
     }
 }

@@ -133,6 +133,9 @@ pub enum Reason {
     Shutdown,
     /// A replica is about to be cut off for being too far behind, or voters must return over a full link.
     Backpressure,
+    /// With `AofFailed` or `SaveFailed`: another voter is about to take over. Sessions with receipts wait for that, and
+    /// all other clients are refused.
+    AwaitsSuccessor,
 }
 
 impl Reason {
@@ -170,6 +173,7 @@ impl Status {
         let has_too_few = || node.replicas().good(now_ms, settings.min_replicas_lag_s) < settings.min_replicas;
         let lacks_quorum = quorum.role_state.lacks_quorum(cx) && !loading.hides_data();
         let is_unconverted = quorum.role_state.local.is_unconverted(cx) && !breaks(Mutant::QuorumReadsUnconverted);
+        let cannot_store = aof.failure().is_some() || cx.save_stops_writes();
 
         let reasons = Reason::Loading.bit_if(loading.hides_data())
             | Reason::NoQuorum.bit_if(lacks_quorum || is_unconverted || quorum.role_state.is_congested())
@@ -184,7 +188,8 @@ impl Status {
             | Reason::Handover.bit_if(node.failover_stage() != Stage::None || node.is_paused_by_cluster())
             | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
             | Reason::Shutdown.bit_if(node.stop_holds_writes() || stop.holds_writes())
-            | Reason::Backpressure.bit_if(is_slowed || quorum.holds_writes());
+            | Reason::Backpressure.bit_if(is_slowed || quorum.holds_writes())
+            | Reason::AwaitsSuccessor.bit_if(cannot_store && !lacks_quorum && quorum.role_state.expects_successor());
 
         Self {
             role: if is_replica { Role::Replica { attempt: node.attempt() } } else { Role::Primary },

@@ -222,6 +222,10 @@ pub enum Mutant {
     QuorumBusMessagesLeave,
     /// A reply whose outcome is unknown becomes an error.
     QuorumErrorInsteadOfClose,
+    /// A failed sync of the primary closes the links whose writes the other voters have stored.
+    QuorumClosesAtFailedSync,
+    /// A primary that cannot store refuses the writes of relayed sessions, although another voter is about to take over.
+    QuorumRefusesBeforeSuccessor,
     /// A primary that steps down sends the replies that it held.
     QuorumReleasesAtStepDown,
     /// A voter is looked for only at its address in the record.

@@ -47,6 +47,8 @@ conditions! {
     UNCONVERTED = 17;
     /// With `group-shard`: our shard has no slot, and we know no working cluster, as after our removal.
     OUTSIDE = 18;
+    /// With `MISCONF`: another voter is about to take over, and the writes of sessions with receipts wait for that.
+    AWAITS_SUCCESSOR = 19;
     /// We are a node of a cluster: requests for the slots of others are redirected.
     CLUSTER = 13;
     /// The writers of some slots wait for a slot migration.
@@ -70,6 +72,7 @@ impl Conditions {
             | Self::READ_ONLY.0
             | Self::STALE.0
             | Self::MISCONF.0
+            | Self::AWAITS_SUCCESSOR.0
             | Self::FEW_REPLICAS.0
             | Self::ASYNC_LOADING.0
             | Self::ASKING.0

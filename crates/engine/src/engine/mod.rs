@@ -464,6 +464,9 @@ impl Engine {
         if let Some(error) = self.refusal_while_loading(request_flags.any) {
             return Some(self.refuse(Some(command), error));
         }
+        if !obeyed && self.waits_for_successor(command, request_flags) {
+            return Some(Flow::Postponed);
+        }
         if self.cluster.succession.holds_all() && !obeyed && request_flags.any.has(Flags::USES_DATA) {
             return Some(Flow::Postponed);
         }

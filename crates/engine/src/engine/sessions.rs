@@ -189,6 +189,15 @@ impl Engine {
         }
     }
 
+    /// Whether a request that this server's disk would refuse waits for the next primary instead. A script that declares
+    /// no flags may write too.
+    #[inline]
+    pub(super) fn waits_for_successor(&self, command: &Command, request_flags: RequestFlags) -> bool {
+        self.conditions.any(Conditions::AWAITS_SUCCESSOR)
+            && self.clients.client().has_receipts()
+            && (request_flags.any.any(Flags::WRITE | Flags::MAY_REPLICATE) || command.flags.has(Flags::HEALTH))
+    }
+
     // Subscribers in a planned failover.
 
     /// The clients of a stopping server's own port are about to lose their connections, so the next primary must not wait for them.

@@ -1,8 +1,8 @@
 //! The server's role and what it may do, as the engine is told by [`Engine::apply`]. The engine decides none of it.
 
 use crate::clients::pause::Holder;
-use crate::engine::Engine;
 use crate::engine::conditions::Conditions;
+use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::store::effects::Readers;
 use options::Config;
@@ -113,6 +113,9 @@ impl Engine {
                 (true, false) => self.pause_end(holder),
                 (true, true) | (false, false) => {}
             }
+        }
+        if self.conditions.any(Conditions::AWAITS_SUCCESSOR) && !status.conditions.any(Conditions::AWAITS_SUCCESSOR) {
+            self.clients.actions.push_back(Action::ResumePostponed);
         }
         self.conditions.replace(Conditions::OF_STATUS, status.conditions);
         self.freeze_while_paused();

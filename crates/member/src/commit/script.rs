@@ -30,7 +30,7 @@ impl ScriptOutput {
 
     /// Adds a client's new output.
     pub fn add(&mut self, client: u32, new: Output) {
-        let empty = Output { start: new.start, end: new.start, shared_bytes: 0, is_one_reply: false };
+        let empty = Output { start: new.start, end: new.start, shared_bytes: 0, is_one_reply: false, ..new };
         let output = self.0.entry(client).or_insert(empty);
         assert!(output.end <= new.start, "output is held once, in order");
 

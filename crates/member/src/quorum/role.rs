@@ -163,6 +163,12 @@ impl RoleState {
         matches!(&self.role, Role::Leader(leader) if leader.storage.lacks_majority())
     }
 
+    /// Rule 58: whether this server leads, and another voter will soon take over if it cannot store.
+    pub fn expects_successor(&self) -> bool {
+        let Role::Leader(leader) = &self.role else { return false };
+        leader.expects_successor && !leader.storage.lacks_majority() && !breaks(Mutant::QuorumRefusesBeforeSuccessor)
+    }
+
     /// Rule 35: takes note of what is committed now.
     pub fn note_commit(&mut self, cx: &Context) {
         let Some(data) = self.local.position(cx) else { return };

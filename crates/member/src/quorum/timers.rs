@@ -76,6 +76,8 @@ pub enum Timer {
     Starved,
     /// An unfit primary steps down if its handover has not ended after this long.
     GiveWay,
+    /// Sessions wait this much longer than `quorum-failover-after` for the successor of a primary that cannot store.
+    SuccessorWait,
     /// An unfit voter campaigns after all if the fit ones have not for this long.
     StandBack,
     /// A member's time of day counts only if the request for it is answered within this time.
@@ -203,6 +205,7 @@ impl Timer {
             Self::FirstRoutineCheck => 10_000,
             Self::Starved => 5000,
             Self::GiveWay => 4000,
+            Self::SuccessorWait => 2000,
             Self::StandBack => 5000,
             Self::ClockAnswer => 1000,
             Self::Steady => 5000,

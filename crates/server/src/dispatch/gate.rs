@@ -307,14 +307,14 @@ fn is_told_of_removals(engine: &Engine, connections: &Connections, id: ConnId) -
 fn hold(gate: &mut Gate, engine: &Engine, connections: &mut Connections, id: ConnId, barrier: ReplyBarrier) {
     let Some(conn) = connections.get_mut(id).filter(|conn| conn.peer == Peer::Client) else { return };
     let Some(key) = key_of(conn) else { return };
-    let Some(out) = engine.clients().get(key).map(|client| &client.out) else { return };
+    let Some(client) = engine.clients().get(key) else { return };
 
-    let end = out.buf.len();
+    let end = client.out.buf.len();
     if end > conn.old_output {
         let start = std::mem::replace(&mut conn.old_output, end);
-        let shared_bytes = out.shared_len_from(start);
+        let shared_bytes = client.out.shared_len_from(start);
         let is_one_reply = std::mem::take(&mut conn.new_replies) == 1;
-        let output = Output { start, end, shared_bytes, is_one_reply };
+        let output = Output { start, end, shared_bytes, is_one_reply, has_receipts: client.has_receipts() };
 
         // A script keeps its messages to its own caller until it ends. That caller must get the debugger's lines and
         // the error of the time limit meanwhile.

@@ -228,6 +228,7 @@ impl Membership {
                 Conditions::FEW_REPLICAS,
                 [Reason::Fenced, Reason::NoStorage, Reason::TooFewReplicas].iter().any(|reason| status.has(*reason)),
             ),
+            (Conditions::AWAITS_SUCCESSOR, status.has(Reason::AwaitsSuccessor)),
             (Conditions::NO_STORAGE, status.has(Reason::NoStorage)),
             (Conditions::FOUNDING, status.awaits_founding),
             (Conditions::LOADING, status.has(Reason::Loading)),

@@ -451,7 +451,11 @@ impl World<'_> {
                 Batch::Request(access) => {
                     let seq = gate.request(access);
                     let end = start + usize::from(is_complete);
-                    gate.hold(client as u32, seq, Output { start, end, shared_bytes: 0, is_one_reply: true });
+                    gate.hold(
+                        client as u32,
+                        seq,
+                        Output { start, end, shared_bytes: 0, is_one_reply: true, has_receipts: false },
+                    );
                 }
             }
         }

@@ -79,7 +79,11 @@ impl RoundHost for Driver<'_> {
         let start = std::mem::replace(&mut process.replies_seen, end);
         if let Some(mut gate) = self.node_mut().member_mut().commit(now, BootTime::default(), &mut Vec::new()) {
             let barrier = gate.request(Access::Write(None));
-            gate.hold(WRITER, barrier, Output { start, end, shared_bytes: 0, is_one_reply: false });
+            gate.hold(
+                WRITER,
+                barrier,
+                Output { start, end, shared_bytes: 0, is_one_reply: false, has_receipts: false },
+            );
         }
     }
 

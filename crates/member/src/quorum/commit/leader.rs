@@ -88,6 +88,8 @@ pub struct Leader {
     /// Replies may leave up to this offset: a majority has stored all of this epoch's changes before it (rule 34).
     stored_commit: u64,
     pub storage: Storage,
+    /// Rule 58: if this server is unfit, another voter will soon take over. Each tick judges that anew.
+    pub expects_successor: bool,
     /// The offset that a majority has. It can exceed the commit offset while a founding waits for all voters.
     majority_has: u64,
     acknowledged: BTreeMap<Id, Acknowledged>,
@@ -129,6 +131,7 @@ impl Leader {
             commit: None,
             stored_commit: 0,
             storage: Storage::default(),
+            expects_successor: false,
             majority_has: 0,
             acknowledged: BTreeMap::new(),
             own_offset: None,

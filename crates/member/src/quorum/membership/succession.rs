@@ -120,7 +120,9 @@ fn signs_of(duty: Duty, local: &LocalVoter, aof: &Aof, cx: &Context) -> Signs {
 /// Makes a primary that cannot serve hand over or step down. Call it with each tick that follows no stall.
 pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut Context) {
     let RoleState { role: Role::Leader(leader), local, .. } = role_state else { return };
-    if cx.settings.quorum.failover_after_ms == 0 || leader.is_founding() {
+    let fails_over = cx.settings.quorum.failover_after_ms > 0 && !leader.is_founding();
+    leader.expects_successor = fails_over && is_successor_due(now.fresh(), leader, local, cx);
+    if !fails_over {
         return;
     }
 
@@ -158,6 +160,12 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
             hand_over_to(now, successor, Timer::GiveWay, cx);
         }
     }
+}
+
+/// Rule 58: whether the other voters could replace this primary, and have not had their time for that yet.
+fn is_successor_due(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, cx: &Context) -> bool {
+    let unfit_ms = local.fitness.unfit_since_ms().map_or(0, |since_ms| now_ms - since_ms);
+    unfit_ms < limit_ms(leader, local, cx) + Timer::SuccessorWait.ms() && is_replaceable(local)
 }
 
 /// Rule 53: since when the primary has made no progress, and why. Slow disks excuse a delay only if no other primary

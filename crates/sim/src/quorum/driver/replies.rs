@@ -32,6 +32,8 @@ pub struct Session {
     pub is_server: bool,
     /// It is a relay's link, whose bytes are with [`Relays`](crate::quorum::relays::Relays).
     pub is_link: bool,
+    /// The writes of that link get receipts.
+    pub has_receipts: bool,
     pub is_sentinel: bool,
     pub hears_hellos: bool,
     /// Its last command was `ASKING`.
@@ -64,6 +66,10 @@ impl Session {
     pub fn push_message(&mut self, shows: Shows) {
         self.output.push_back((Parcel::Message, shows));
         self.has_new_message = true;
+    }
+
+    fn output_between(&self, start: usize, end: usize) -> Output {
+        Output { start, end, shared_bytes: 0, is_one_reply: false, has_receipts: self.has_receipts }
     }
 
     /// The last reply that is unsent.
@@ -109,6 +115,7 @@ impl Driver<'_> {
             socket,
             is_server: false,
             is_link: false,
+            has_receipts: false,
             is_sentinel: false,
             hears_hellos: false,
             is_asking: false,
@@ -376,14 +383,13 @@ impl Driver<'_> {
                     gate.hold(
                         slot as u32,
                         barrier,
-                        Output { start: session.seen - 1, end: session.seen, shared_bytes: 0, is_one_reply: true },
+                        Output { is_one_reply: true, ..session.output_between(session.seen - 1, session.seen) },
                     );
                 }
             }
             for (slot, session) in (0..).zip(sessions.iter()) {
                 let Some(session) = session else { continue };
-                let output =
-                    Output { start: session.seen, end: session.output.len(), shared_bytes: 0, is_one_reply: false };
+                let output = session.output_between(session.seen, session.output.len());
                 if session.has_new_message {
                     gate.hold_message(slot, everything, output);
                 } else if has_unprompted {
