@@ -29,6 +29,11 @@ impl Net {
         self.fd(conn).map_or(0, sock::queued_bytes)
     }
 
+    /// For how long the peer's kernel has owed an acknowledgement, and has sent none.
+    pub fn unacknowledged_for(&self, conn: ConnId) -> Option<Duration> {
+        sock::unacknowledged_for(self.fd(conn)?)
+    }
+
     /// Makes the coming [`Net::close`] a reset, which drops all that the peer has not received.
     pub fn reset_on_close(&mut self, conn: ConnId) {
         if conn.is_channel() {

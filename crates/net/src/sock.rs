@@ -143,6 +143,21 @@ pub fn queued_bytes(fd: impl AsFd) -> usize {
     queued.map_or(0, |bytes| bytes.max(0) as usize)
 }
 
+/// For how long the peer of a TCP socket has owed an acknowledgement, and has sent none. `None` if it owes none, or if
+/// the kernel does not tell. A peer that merely reads nothing owes none while it answers the probes of its window.
+pub fn unacknowledged_for(fd: impl AsFd) -> Option<Duration> {
+    // SAFETY: the struct has only integers, for which zero is a valid value.
+    let mut info: libc::tcp_info = unsafe { std::mem::zeroed() };
+    let mut len = size_of_val(&info) as libc::socklen_t;
+    let fd = fd.as_fd().as_raw_fd();
+
+    // SAFETY: the kernel writes at most `len` bytes, which is the size of `info`.
+    let result = unsafe { libc::getsockopt(fd, libc::IPPROTO_TCP, libc::TCP_INFO, (&raw mut info).cast(), &mut len) };
+    // The answer to one probe may be on its way.
+    let owes = result == 0 && (info.tcpi_unacked > 0 || info.tcpi_probes > 1);
+    owes.then(|| Duration::from_millis(info.tcpi_last_ack_recv.into()))
+}
+
 /// Makes a TCP socket take no more bytes while this many have not left (`TCP_NOTSENT_LOWAT`).
 pub(crate) fn limit_unsent(fd: impl AsFd, bytes: u32) -> io::Result<()> {
     set_option(fd, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, bytes as i32)

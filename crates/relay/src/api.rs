@@ -156,6 +156,10 @@ pub enum Action {
     Avoid(SessionId),
     /// The session's link is about to be closed, and what it has not delivered yet must never arrive.
     Abort(SessionId),
+    /// The trunk of the session's link is silent, so it gets no further link until it brings bytes.
+    Bypass(SessionId),
+    /// Send a heartbeat over each trunk that this relay has opened.
+    BeatTrunks,
     /// Close the link, and report no more events of that link.
     Disconnect(LinkId),
     /// Poll the session, unless it has left the relay: what it has to send, which sides to read, and whether it is closing. The driver also
@@ -185,6 +189,8 @@ pub enum Action {
     Warn(String),
     /// Tell the operator that the contact with the primary at this address has lapsed, and that so many links were dropped.
     Lapse(HostPort, usize),
+    /// Tell the operator that a proxy's trunk is silent although the primary answers, and that so many sessions move.
+    Moving(usize),
     /// Log why one session was closed.
     Note(String),
 }

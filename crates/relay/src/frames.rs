@@ -103,6 +103,8 @@ pub struct Framer {
     /// It is there if the link's writes get receipts.
     journal: Option<Journal>,
     settling: Option<Settling>,
+    /// The last settled offset that the relay was told.
+    settled: u64,
 }
 
 impl Framer {
@@ -117,6 +119,7 @@ impl Framer {
             replied: 0,
             journal: None,
             settling: None,
+            settled: 0,
         }
     }
 
@@ -296,8 +299,24 @@ impl Framer {
     pub fn take_settled(&mut self, frames: &mut Vec<u8>) {
         if let Some(settling) = self.settling.take_if(|settling| settling.replied <= self.replied && self.unframed == 0)
         {
-            push_frame(frames, b'P', &[], Progress { written: settling.offset, ..Progress::default() });
+            self.settled = settling.offset;
+            push_frame(frames, b'P', &[], Progress { written: self.settled, ..Progress::default() });
         }
+    }
+
+    /// The answer to the handshake has named this settled offset.
+    pub fn note_settled(&mut self, offset: u64) {
+        self.settled = offset;
+    }
+
+    /// The heartbeat of a link that has a socket of its own: a frame `P` that repeats the settled offset. Empty while
+    /// replies of the handshake are unsent.
+    pub fn heartbeat(&self) -> Vec<u8> {
+        let mut frame = Vec::new();
+        if self.unframed == 0 {
+            push_frame(&mut frame, b'P', &[], Progress { written: self.settled, ..Progress::default() });
+        }
+        frame
     }
 }
 

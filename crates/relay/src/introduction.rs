@@ -136,6 +136,9 @@ pub enum Support {
     Carried,
     /// As with `Carried`, and the primary has tied the link to the contact with the relay.
     Tied,
+    /// As with `Carried`, for a proxy's link with a tag. The primary sends heartbeats, holds the link back while it
+    /// hears none, and takes fences.
+    Heard,
 }
 
 /// What a server answers.
@@ -178,7 +181,7 @@ impl Answer {
                 let rest = match (support, group.as_deref()) {
                     (Support::Basic, None) => String::new(),
                     (Support::Basic, Some(group)) => format!(" {group}"),
-                    (Support::Carried, group) => format!(" {} carried", group.unwrap_or("-")),
+                    (Support::Carried | Support::Heard, group) => format!(" {} carried", group.unwrap_or("-")),
                     (Support::Tied, group) => format!(" {} tied", group.unwrap_or("-")),
                 };
                 let once = match grant {
@@ -186,7 +189,8 @@ impl Answer {
                     Some(Grant { tag, settled: None }) => format!(" once {} -", tag.encode()),
                     None => String::new(),
                 };
-                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}"));
+                let heard = if *support == Support::Heard { " heard" } else { "" };
+                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{heard}"));
                 if let Some(resolution) = resolution {
                     resolution.encode(&mut out.buf);
                 }
@@ -219,6 +223,7 @@ impl Answer {
                     group: words.next().filter(|word| *word != "-").map(Into::into),
                     support: match words.next() {
                         Some("tied") => Support::Tied,
+                        Some(_) if rest.contains(" once ") && rest.ends_with(" heard") => Support::Heard,
                         Some(_) => Support::Carried,
                         None => Support::Basic,
                     },

@@ -39,6 +39,20 @@ pub enum Mutant {
     SkipsMissingReplies,
     /// Rule 13: a session continues in the middle of a transaction.
     ContinuesOutsideRest,
+    /// Rule 6: a primary settles only when the stream has grown by a quarter of the backlog.
+    SettlesOnlyByBytes,
+    /// Rule 21: a primary serves the links of a proxy that it no longer hears.
+    ServesSilentProxy,
+    /// Rule 22: the oldest bytes of a silent trunk let its links continue.
+    ResumesAtFirstByte,
+    /// Rule 23: a proxy gives its links up after three silent seconds.
+    DropsSilentLinks,
+    /// Rule 25: a proxy does not tell the primary which links it has given up.
+    ForgetsFences,
+    /// Rule 26: a new link forwards requests before the fences of earlier ones are confirmed.
+    RunsBeforeFence,
+    /// A relay keeps waiting for the answer to a handshake whose trunk is dead.
+    AwaitsDeadHandshake,
 }
 
 base::mutant_switch!(Mutant);

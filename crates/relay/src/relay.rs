@@ -8,12 +8,14 @@ use crate::contact::Contact;
 use crate::drain::Drain;
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
+use crate::links::Carrier;
 use crate::mutants::{Mutant, breaks, is_any_broken};
-use crate::proxy::{Finder, Finding, Search};
+use crate::proxy::{Finder, Finding, Keeper, Search, Step};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::Resolution;
 use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, PROTECTED, REFUSED_PROXY};
 use crate::requests::Requests;
+use crate::retries::{self, Retries};
 use crate::route::Route;
 use crate::session::{Accepted, Loss, News, Phase, Session};
 use crate::table::SessionTable;
@@ -43,6 +45,8 @@ pub struct Relay {
     reads: LocalReads,
     contact: Contact,
     finder: Finder,
+    keeper: Keeper,
+    retries: Retries,
     scripts: ScriptTexts,
     /// How many links the sessions have opened.
     links: u64,
@@ -86,7 +90,8 @@ impl Relay {
     /// When [`Relay::tick`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        self.sessions.wake_ms().into_iter().chain(self.contact.wake_ms()).chain(self.finder.wake_ms()).min()
+        let parts = [self.contact.wake_ms(), self.finder.wake_ms(), self.keeper.wake_ms(), self.retries.wake_ms()];
+        parts.into_iter().chain([self.sessions.wake_ms()]).flatten().min()
     }
 
     /// Whether the relay holds no session and no link.
@@ -239,6 +244,51 @@ impl Relay {
         }
     }
 
+    // Silent links.
+
+    /// Acts on the links whose trunks or sockets are silent. The driver calls this in each round, after it has read the input.
+    #[inline]
+    pub fn listen(&mut self, now_ms: i64, carrier_of: impl Fn(SessionId) -> Carrier) {
+        if self.retries.is_due(now_ms) {
+            self.retry_handshakes(now_ms, &carrier_of);
+        }
+        if self.keeper.is_due(now_ms) {
+            let parts = (&mut self.sessions, &mut self.finder, &mut self.actions);
+            for (id, step) in self.keeper.listen(now_ms, parts, &self.settings, &carrier_of) {
+                self.take_step(now_ms, id, step);
+            }
+            self.finder.review_fences(now_ms);
+            self.check_after_event();
+        }
+    }
+
+    fn take_step(&mut self, now_ms: i64, id: SessionId, step: Step) {
+        match step {
+            Step::Move => self.wait(now_ms, id),
+            Step::End => self.close(now_ms, id, None),
+            Step::Cut(why) => self.cut(now_ms, id, Closure::State, why),
+            Step::GiveUp => self.move_or_cut(now_ms, id, "its link has been silent for too long"),
+            Step::TimeOut => self.give_up(now_ms, id, NO_PRIMARY),
+        }
+    }
+
+    fn retry_handshakes(&mut self, now_ms: i64, carrier_of: &impl Fn(SessionId) -> Carrier) {
+        let mut silent = self.retries.check(now_ms, &mut self.sessions, carrier_of, &mut self.actions);
+
+        // The primary may have tied such a link. Without a contact, only the next term can tell it to close that.
+        let is_tying = self.view.group.is_some() && !self.settings.is_proxy;
+        if !silent.is_empty() && is_tying && !self.sessions.iter().any(Session::needs_contact) {
+            self.contact.end_term(now_ms, &mut self.actions);
+            silent = retries::repeatable(&self.sessions).collect();
+        }
+
+        for id in silent {
+            let deadline_ms = self.sessions.get(id).deadline_ms().expect("a handshake has a deadline");
+            self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+            self.try_link(now_ms, id);
+        }
+    }
+
     // The contact with the primary.
 
     /// The primary that gets the notices of this server while it is busy.
@@ -246,12 +296,12 @@ impl Relay {
         self.contact.primary().map(|(target, _)| target)
     }
 
-    /// The primary whose signs of life come over this link, if they do.
+    /// The primary whose signs of life come over this link, if a trunk that misses them is to be reset.
     pub fn primary_heard_over(&self, link: LinkId) -> Option<&HostPort> {
         match link {
             LinkId::Contact => self.contacted_primary(),
-            LinkId::Watch(index) => self.finder.primary_at(index),
-            LinkId::Session(_) | LinkId::Questions => None,
+            LinkId::Watch(index) if !self.keeper.keeps_links() => self.finder.primary_at(index),
+            LinkId::Watch(_) | LinkId::Session(_) | LinkId::Questions => None,
         }
     }
 
@@ -285,7 +335,8 @@ impl Relay {
         }
     }
 
-    /// Drops all tied links, or all links of a proxy. The sessions that can move wait for a primary, and the others are closed.
+    /// Drops all tied links, or a proxy's links to a primary of an earlier release.
+    /// The sessions that can move wait for a primary, and the others are closed.
     fn lapse(&mut self, now_ms: i64) {
         self.contact.end_term(now_ms, &mut self.actions);
         let target = self.contacted_primary().cloned().or(self.finder.search(now_ms).primary.map(|(at, _)| at));
@@ -300,7 +351,8 @@ impl Relay {
         for id in self.sessions.ids() {
             let Some(session) = self.sessions.find_mut(id) else { continue };
             session.excuse_lost_link();
-            let is_of_proxy = self.settings.is_proxy && matches!(session.phase, Phase::Framed(_));
+            let is_of_proxy =
+                self.settings.is_proxy && matches!(&session.phase, Phase::Framed(link) if link.hearing.is_none());
             if !session.is_tied() && !is_of_proxy {
                 continue;
             }
@@ -430,7 +482,14 @@ impl Relay {
                 }
                 self.try_link(now_ms, id);
             }
-            (Event::FromClient(bytes), _) => session.push_requests(now_ms, bytes),
+            (Event::FromClient(bytes), _) => {
+                let has_left = Keeper::leaves_before_request(session, &self.settings);
+                session.push_requests(now_ms, bytes);
+                if has_left {
+                    self.actions.push_back(Action::Bypass(id));
+                    self.wait(now_ms, id);
+                }
+            }
             (Event::ClientEnded, _) => self.end(now_ms, id),
             (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
             (Event::NoRoom, Phase::Opening { .. }) => self.opened(now_ms, id, Outcome::Full),
@@ -586,6 +645,7 @@ impl Relay {
 
         let reader = self.reads.new_reader(now_ms);
         let session = self.sessions.get_mut(id);
+        self.keeper.note_phase(now_ms, (id, session), &phase, &mut self.finder.fences);
         session.phase = phase;
         session.reader = reader;
         self.sessions.note_deadline(id);
@@ -606,6 +666,10 @@ impl Relay {
     /// report. With receipts it need not wait for a primary that is silent.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions.get_mut(id);
+        if session.hearing().is_some_and(|hearing| hearing.is_silent(now_ms)) {
+            return self.move_or_cut(now_ms, id, "its link is silent, and the group has another primary");
+        }
+
         let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
         let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
         link.leave = Some(self.contact.leave(now_ms, &link.run_id));
@@ -629,6 +693,10 @@ impl Relay {
     /// The primary may have closed the link on purpose, so a session that cannot continue does not count as cut.
     fn lose_link(&mut self, now_ms: i64, id: SessionId, loss: Loss) {
         let session = self.sessions.get_mut(id);
+        if loss == Loss::Closed {
+            session.unfenced = None;
+        }
+
         let Err(closure) = session.leave_unreported(&self.settings, loss) else { return self.wait(now_ms, id) };
         if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
             self.actions.push_back(Action::Note(format!("{}: its link is lost ({})", session.address, closure.word())));
@@ -696,7 +764,8 @@ impl Relay {
                     let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
                     self.links += 1;
                     session.token.link_number = self.links;
-                    session.open(&self.settings, target.clone(), quorum);
+                    session.open(now_ms, &self.settings, target.clone(), quorum);
+                    self.retries.note_handshake(now_ms);
                     self.actions.push_back(Action::Connect(LinkId::Session(id), target));
                 }
                 None => {
@@ -739,7 +808,8 @@ impl Relay {
                 self.sessions.wake_by(last_ms);
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
-            Phase::Framed(_) | Phase::Plain | Phase::Closing => {}
+            Phase::Framed(_) => self.keeper.note_end(id),
+            Phase::Plain | Phase::Closing => {}
         }
     }
 
@@ -839,6 +909,7 @@ impl Relay {
         self.tally.counts.moved += u64::from(session.origin == Origin::Moved);
         session.deduct_move(now_ms, &self.settings);
         session.accept(now_ms, accepted);
+        self.keeper.note_link(now_ms, (id, session), &self.finder.fences);
         self.sessions.note_deadline(id);
     }
 

@@ -17,6 +17,7 @@ use crate::handshake::Handshake;
 use crate::introduction::{Introduction, Support};
 use crate::leave::Leave;
 use crate::mutants::{Mutant, breaks};
+use crate::proxy::{Hearing, Unfenced};
 use crate::reads;
 use crate::receipts::{Doubt, Grant, Resolution, Survey, Tag};
 use crate::requests::{KEPT_BYTES_MAX, Requests};
@@ -40,6 +41,8 @@ pub struct Link {
     pub leave: Option<Leave>,
     /// The link lasts only as long as the contact with the primary.
     pub is_tied: bool,
+    /// Rules 23 and 26: set on a proxy's link if the primary sends heartbeats and takes fences.
+    pub hearing: Option<Hearing>,
     /// The size of the subscriptions that have arrived for the coming move.
     subscription_bytes: usize,
     /// Only if the primary does not report the session's scripts.
@@ -85,6 +88,7 @@ pub enum Phase {
         deadline_ms: i64,
         target: HostPort,
         handshake: Box<Handshake>,
+        began_ms: i64,
         is_connected: bool,
     },
     Framed(Link),
@@ -104,21 +108,24 @@ pub enum News {
     Cut(Closure, &'static str),
 }
 
-/// The parts of a session's state that the client limits depend on.
+/// The parts of a session's state that the relay itself acts on.
 #[derive(Clone, Copy, Debug)]
 struct Standing {
     is_logged_in: bool,
     is_protected: bool,
+    is_tracking: bool,
 }
 
 impl Standing {
     fn of(encoded_state: &[u8]) -> Self {
         match State::decode(encoded_state) {
-            Some(state) => {
-                Self { is_logged_in: state.is_admitted, is_protected: state.switches.contains(&NO_EVICT_SWITCH) }
-            }
+            Some(state) => Self {
+                is_logged_in: state.is_admitted,
+                is_protected: state.switches.contains(&NO_EVICT_SWITCH),
+                is_tracking: state.is_tracking,
+            },
             // The state cannot be decoded, because the primary runs a later release. That primary still applies its own limits.
-            None => Self { is_logged_in: true, is_protected: false },
+            None => Self { is_logged_in: true, is_protected: false, is_tracking: false },
         }
     }
 }
@@ -146,6 +153,10 @@ pub struct Session {
     doubt: Option<(Doubt, usize)>,
     /// The tag of the last link.
     tag: Option<Tag>,
+    /// Rule 25: the last link, unless its primary is known to have ended it.
+    pub unfenced: Option<Unfenced>,
+    /// How many handshakes in a row were given up because their trunks were silent.
+    pub silent_handshakes: u32,
     /// Since when the first of the requests has been unanswered.
     unanswered_since_ms: i64,
     pub requests: Requests,
@@ -174,6 +185,8 @@ impl Session {
             is_repeating: false,
             doubt: None,
             tag: None,
+            unfenced: None,
+            silent_handshakes: 0,
             unanswered_since_ms: connected_ms,
             requests,
             replies,
@@ -281,7 +294,7 @@ impl Session {
         }
     }
 
-    pub fn open(&mut self, settings: &Settings, target: HostPort, quorum: Option<(String, Tie)>) {
+    pub fn open(&mut self, now_ms: i64, settings: &Settings, target: HostPort, quorum: Option<(String, Tie)>) {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
         let (group, tie) = quorum.unzip();
         let introduction = Introduction {
@@ -297,7 +310,7 @@ impl Session {
             earlier: if settings.is_proxy { self.tag } else { None },
         };
         let handshake = Box::new(Handshake::new(settings, introduction));
-        self.phase = Phase::Opening { deadline_ms, target, handshake, is_connected: false };
+        self.phase = Phase::Opening { deadline_ms, target, handshake, began_ms: now_ms, is_connected: false };
     }
 
     /// The session has found its next primary. A library gives up soon after the timeout of a blocking command, so the
@@ -318,6 +331,11 @@ impl Session {
     }
 
     pub fn accept(&mut self, now_ms: i64, Accepted { target, run_id, history, support, grant }: Accepted) {
+        let Phase::Opening { began_ms, .. } = self.phase else { unreachable!("only a handshake is accepted") };
+        let hearing = (support == Support::Heard).then(|| Hearing::new(now_ms, began_ms));
+        self.unfenced = grant.filter(|_| hearing.is_some()).map(|grant| Unfenced::new(grant.tag));
+        self.silent_handshakes = 0;
+
         // From now on the subscriptions exist only on the primary, so they bind the session to it.
         let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
         let progress = Progress { executed: 0, written: self.token.written, is_at_rest };
@@ -330,6 +348,7 @@ impl Session {
             history,
             leave: None,
             is_tied,
+            hearing,
             subscription_bytes: 0,
             script_watch,
             reader,
@@ -382,6 +401,7 @@ impl Session {
     pub fn has_requests(&self) -> bool {
         match &self.phase {
             Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
+            Phase::Framed(link) if link.is_held() => false,
             Phase::Framed(Link { leave: None, .. }) | Phase::Plain => {
                 self.requests.unforwarded_len() > 0 && self.reader.is_relaying() && !self.is_stopped
             }
@@ -415,6 +435,7 @@ impl Session {
         match &mut self.phase {
             _ if self.is_stopped => {}
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
+            Phase::Framed(link) if link.is_held() => {}
             Phase::Framed(Link { leave: None, script_watch, .. }) if self.reader.is_relaying() => {
                 let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
                 let start = out.len();
@@ -452,6 +473,10 @@ impl Session {
     /// Parses and applies frames from the primary.
     pub fn read(&mut self, now_ms: i64, mut bytes: &[u8], texts: &mut ScriptTexts) -> News {
         let Phase::Framed(link) = &mut self.phase else { unreachable!("frames follow the handshake") };
+        if let Some(hearing) = link.hearing.as_mut().filter(|_| !bytes.is_empty()) {
+            hearing.hear(now_ms);
+        }
+
         while !bytes.is_empty() {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
                 Ok(None) => break,
@@ -499,12 +524,19 @@ impl Session {
             if progress.executed > link.progress.executed {
                 self.is_repeating = false;
                 self.unanswered_since_ms = now_ms;
+                if let Some(hearing) = link.hearing.as_mut().filter(|_| progress.executed == self.requests.forwarded())
+                {
+                    hearing.note_answered();
+                }
                 link.has_moved_transaction &= !progress.is_at_rest;
                 link.has_quit = !progress.is_at_rest && self.requests.has_before(progress.executed, b"quit\r\n");
             }
             (link.progress, self.token.written) = (progress, progress.written);
             match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
-                Some(true) => return News::Moves,
+                Some(true) => {
+                    self.unfenced = None;
+                    return News::Moves;
+                }
                 Some(false) => return News::Cut(Closure::Size, "more of its requests were waiting than a relay keeps"),
                 None => self.requests.forget(progress.executed),
             }
@@ -540,9 +572,40 @@ impl Session {
         self.has_ended || matches!(&self.phase, Phase::Framed(link) if link.has_quit)
     }
 
+    /// The link's hearing, if it has one.
+    #[inline]
+    pub fn hearing(&mut self) -> Option<&mut Hearing> {
+        if let Phase::Framed(link) = &mut self.phase { link.hearing.as_mut() } else { None }
+    }
+
+    /// Whether the primary sends the session invalidations.
+    pub fn is_tracking(&self) -> bool {
+        self.standing.is_tracking
+    }
+
+    /// Whether the link has taken a request that may still run. Without receipts a blocked request counts as answered.
+    pub fn has_open_request(&self) -> bool {
+        matches!(self.phase, Phase::Framed(_)) && (!self.is_answered() || !self.has_receipts() && !self.is_at_rest())
+    }
+
+    /// Whether an unanswered request may wait for an element.
+    pub fn is_popping(&mut self, settings: &Settings) -> bool {
+        let Phase::Framed(link) = &self.phase else { return false };
+        let unanswered = self.requests.in_flight(link.progress.executed).zip(settings.kind_of);
+        unanswered.and_then(|(requests, kind_of)| Survey::of(requests, kind_of)).is_some_and(|survey| survey.has_pop)
+    }
+
     /// Whether the next primary could tell what has become of the unanswered requests.
     pub fn has_receipts(&self) -> bool {
         matches!(&self.phase, Phase::Framed(Link { grant: Some(Grant { settled: Some(_), .. }), .. }))
+    }
+
+    /// The link is about to end. Notes for its fence whether a request may still run.
+    pub fn note_open_request(&mut self) {
+        let has_open_request = self.has_open_request();
+        if let Some(unfenced) = &mut self.unfenced {
+            unfenced.has_open_request |= has_open_request;
+        }
     }
 
     /// Prepares to leave the primary without an `M` frame. Unanswered requests must be able to run again, or the next
@@ -575,6 +638,7 @@ impl Session {
         // Only a tag lets the same primary end a link whose trunk has broken.
         let may_be_closed = loss == Loss::Closed || loss == Loss::OfTrunk && link.grant.is_none();
         self.lost = may_be_closed.then(|| link.run_id.clone());
+        self.note_open_request();
         let is_kept = self.requests.rewind(executed, Vec::new());
         assert!(is_kept, "the unanswered requests were just seen");
         Ok(())
@@ -582,6 +646,11 @@ impl Session {
 }
 
 impl Link {
+    #[inline]
+    fn is_held(&self) -> bool {
+        self.hearing.as_ref().is_some_and(Hearing::is_held)
+    }
+
     /// Rules 7, 8 and 14: the question about these unanswered requests.
     fn doubt(
         &self,

@@ -90,6 +90,8 @@ pub struct State {
     pub id: u64,
     /// The transaction with which the session has left its last primary.
     pub transaction: Transaction,
+    /// The session gets invalidations, so its cache goes stale while its link is silent. Only a proxy is told.
+    pub is_tracking: bool,
 }
 
 impl State {
@@ -103,7 +105,7 @@ impl State {
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 14] = [
+        let others: [(&str, &[u8]); 15] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -118,6 +120,7 @@ impl State {
             ("watched", if self.transaction.has_watched { b"1" } else { b"" }),
             ("queued", queued.as_bytes()),
             ("failed", if self.transaction.has_failed { b"1" } else { b"" }),
+            ("tracking", if self.is_tracking { b"1" } else { b"" }),
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
         let mut words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
@@ -161,6 +164,7 @@ impl State {
                 b"watched" => state.transaction.has_watched = value == b"1",
                 b"queued" => state.transaction.queued = Some(parse_i64(&value)?.try_into().ok()?),
                 b"failed" => state.transaction.has_failed = value == b"1",
+                b"tracking" => state.is_tracking = value == b"1",
                 _ => {}
             }
         }

@@ -312,6 +312,9 @@ impl EventLoop {
                 clustered::end_migrate(host, ended.proposal, ended.slot, ended.is_sure);
             });
         }
+        if may_write {
+            self.engine.wake_heard_links();
+        }
         if may_write && self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
         }

@@ -105,6 +105,9 @@ impl World {
                     unreachable!("no use for {link:?}")
                 }
                 Action::Avoid(_)
+                | Action::Bypass(_)
+                | Action::BeatTrunks
+                | Action::Moving(_)
                 | Action::Abort(_)
                 | Action::Lapse(..)
                 | Action::Poll(_)

@@ -187,6 +187,14 @@ impl Blocking {
         self.waits.iter().filter_map(|(client, wait)| Some((*client, &**wait.keys.first()?)))
     }
 
+    /// Signals the keys that a client waits for, since it was passed over when they got their elements.
+    pub(crate) fn signal_keys_of(&self, store: &mut Store, client: ClientKey) {
+        let Some(wait) = self.waits.get(&client) else { return };
+        for key in &wait.keys {
+            store.signal(wait.db, key);
+        }
+    }
+
     /// Whether this client's command is being run again.
     pub fn retries(&self, client: ClientKey) -> bool {
         self.retrying == Some(client)

@@ -8,7 +8,7 @@ use resp::Out;
 
 /// Facts of a client that change how its commands are treated; see [`Client::flags`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
-pub struct ClientFlags(u32);
+pub struct ClientFlags(u64);
 
 macro_rules! client_flags {
     ($($(#[$doc:meta])* $name:ident = $bit:literal;)*) => {
@@ -83,6 +83,8 @@ client_flags! {
     MOVING = 30;
     /// It is the stream of a slot import.
     IMPORT = 31;
+    /// It is a link of a proxy that has fallen silent. It runs no request, and its blocked command gets no element.
+    UNHEARD = 32;
 }
 
 impl ClientFlags {
@@ -107,6 +109,7 @@ impl ClientFlags {
             | Self::ASKING_NEXT.0
             | Self::IMPORT.0
             | Self::MOVING.0
+            | Self::UNHEARD.0
             | Self::CLOSING.0
             | Self::CLOSE_AFTER_REPLY.0,
     );

@@ -21,6 +21,7 @@ use relay::{
 };
 use resp::{Inserts, Out, Protocol};
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 /// The letter of `CLIENT NO-TOUCH` in a session's state.
 pub(crate) const NO_TOUCH_SWITCH: u8 = b'T';
@@ -68,6 +69,8 @@ pub struct Sessions {
     pub(crate) subscribers: MovingSubscribers,
     /// Some client has redirected its invalidations to a session.
     pub(crate) has_redirected: bool,
+    /// The links that are heard again, and whose blocked commands have not been tried since. Some may be gone.
+    pub(crate) heard_again: Vec<ClientKey>,
     /// The links that have a tag.
     tagged: BTreeMap<Tag, ClientKey>,
 }
@@ -85,13 +88,15 @@ impl Sessions {
             last_id: (rng.below(ID_RANGES) + 1) << 32,
             subscribers: MovingSubscribers::default(),
             has_redirected: false,
+            heard_again: Vec::new(),
             tagged: BTreeMap::new(),
         }
     }
 
-    /// The links that have a tag.
-    pub fn tagged_links(&self) -> impl Iterator<Item = ClientKey> {
-        self.tagged.values().copied()
+    /// The links that have a tag, in the order of the tags. With a `cursor` they begin after that tag.
+    pub fn links_after(&self, cursor: Option<Tag>) -> impl Iterator<Item = (Tag, ClientKey)> {
+        let start = cursor.map_or(Bound::Unbounded, Bound::Excluded);
+        self.tagged.range((start, Bound::Unbounded)).map(|(tag, key)| (*tag, *key))
     }
 
     /// The link with this tag.
@@ -234,6 +239,11 @@ impl Session {
     fn refresh(&mut self, client: &Client) -> bool {
         if self.state.transaction.is_open() && !is_in_transaction(client) {
             self.state.transaction = Transaction::default();
+            self.encoded = None;
+        }
+
+        let is_tracking = self.is_proxy && (client.flags.any(ClientFlags::TRACKING) || self.is_pinned);
+        if std::mem::replace(&mut self.state.is_tracking, is_tracking) != is_tracking {
             self.encoded = None;
         }
 
@@ -436,6 +446,11 @@ impl Client {
         frame
     }
 
+    /// A frame that only shows that this server is there. Like that of [`Client::settle`], it is sent past the output.
+    pub fn heartbeat(&self) -> Vec<u8> {
+        self.framer().map(Framer::heartbeat).unwrap_or_default()
+    }
+
     /// Replies that were waiting have been taken out of the output.
     pub fn forget_waiting_replies(&mut self) {
         if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
@@ -594,7 +609,8 @@ impl Clients {
         let framer = session.framer.insert(Framer::new(client.traffic.received_bytes, answer_end));
         if let Some(Grant { tag, settled }) = terms.grant {
             let tagged = session.tagged.insert(Tagged::new(tag));
-            if settled.is_some() {
+            if let Some(offset) = settled {
+                framer.note_settled(offset);
                 tagged.follow_user(framer, client.user, users);
             }
             self.sessions.tagged.insert(tag, self.current);

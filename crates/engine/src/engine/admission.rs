@@ -68,7 +68,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if client.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
         return Drop;
     }
-    if client.any(ClientFlags::MOVING) {
+    if client.any(ClientFlags::MOVING | ClientFlags::UNHEARD) {
         return Postpone;
     }
     if conditions.any(Conditions::SCRIPT) && !own.has(Flags::ALLOW_BUSY) {

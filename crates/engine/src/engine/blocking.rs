@@ -186,7 +186,7 @@ impl Engine {
                 let mut last = None;
                 while let Some((waiter, key)) = self.store.next_to_wake(db, &name, last) {
                     last = Some(waiter);
-                    if !self.passes_over(key) {
+                    if !self.clients[key].flags.any(ClientFlags::UNHEARD) && !self.passes_over(key) {
                         self.retry(host, key);
                     }
                 }

@@ -1,8 +1,9 @@
-//! Rule 18 of the relay: a primary believes nothing that `rekindle proxy` says of a session. Whoever may run `CLIENT RELAY`
-//! can write any introduction, so a proxy gets only what the session's user could set up over a connection of its own.
+//! The sessions of `rekindle proxy`. Whoever may run `CLIENT RELAY` can write any introduction. So by rule 18 of the
+//! relay, a proxy gets only what the session's user could set up over a connection of its own.
 
-use super::Engine;
+use super::{Action, Engine};
 use crate::clients::sessions::{is_name_of_sentinel, request_for_switch};
+use crate::clients::{ClientFlags, ClientKey};
 use crate::error::{Error, Result};
 use relay::{Login, SessionToken, State, Unfit};
 use resp::Args;
@@ -58,6 +59,27 @@ impl Engine {
 
         state.cursor_mark = 0;
         token.scripts.clear();
+    }
+
+    /// Rule 21: holds a link back while its proxy is silent, or lets it continue.
+    pub fn set_unheard(&mut self, link: ClientKey, is_unheard: bool) {
+        self.clients[link].flags.set(ClientFlags::UNHEARD, is_unheard);
+        if is_unheard {
+            return;
+        }
+
+        self.clients.sessions.heard_again.push(link);
+        if self.clients[link].flags.any(ClientFlags::POSTPONED) {
+            self.clients.actions.push_back(Action::ResumePostponed);
+        }
+    }
+
+    /// Signals the keys of the links that were passed over while they were unheard. Call it only while writes may run.
+    #[inline]
+    pub fn wake_heard_links(&mut self) {
+        while let Some(link) = self.clients.sessions.heard_again.pop() {
+            self.blocking.signal_keys_of(&mut self.store, link);
+        }
     }
 
     fn may_set_up(&self, state: &State) -> bool {

@@ -150,7 +150,7 @@ fn view(primary: u8) -> View {
 
 fn take_requests(relay: &mut Relay) -> Vec<u8> {
     let mut requests = Vec::new();
-    relay.take_requests(0, &mut requests);
+    relay.sessions_mut().take_requests(0, &mut requests);
     requests
 }
 
@@ -243,7 +243,7 @@ impl Run {
         let mut received = 0;
         let wire_ends = [first.sends[0].0, first.sends[*early_sends - 1].0, wire_end];
         for (lines, end) in [&[][..], &program.prelude, &program.pipeline].into_iter().zip(wire_ends) {
-            relay.take_replies(0, Vec::new());
+            relay.sessions_mut().take_replies(0, Vec::new());
             relay.handle(0, 0, Event::FromClient(&requests_of(lines)));
             take_requests(&mut relay);
             relay.handle(0, 0, Event::FromPrimary(&first.wire[received..end]));
@@ -256,18 +256,18 @@ impl Run {
         let mut second = Primary::after(&first.stream[..stream_end]);
         // So `XADD *` chooses another ID if it runs again.
         second.server.pass(1000);
-        if !relay.is_closing(0) {
+        if !relay.sessions().is_closing(0) {
             second.admit(&connect(&mut relay, 2), 2);
             relay.handle(0, 0, Event::FromPrimary(&std::mem::take(&mut second.wire)));
         }
-        if relay.is_closing(0) {
+        if relay.sessions().is_closing(0) {
             let reason = relay.counts().closed.iter().position(|count| *count == 1);
             return Err(Closure::ALL[reason.unwrap_or_else(|| panic!("no reason is counted: {case}"))]);
         }
 
         second.run(&take_requests(&mut relay), || false);
         relay.handle(0, 0, Event::FromPrimary(&second.wire));
-        let replies = relay.take_replies(0, Vec::new());
+        let replies = relay.sessions_mut().take_replies(0, Vec::new());
         assert_eq!(values(&replies).len(), program.pipeline.len(), "{case}");
 
         let data = expected.entry(replies).or_insert_with_key(|replies| run_uninterrupted(program, replies, &case));

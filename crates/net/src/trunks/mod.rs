@@ -381,10 +381,20 @@ impl Net {
         })
     }
 
-    /// Sends a sign of life over each trunk of the side [`Side::Accepting`].
-    pub fn send_heartbeats(&mut self) {
+    /// Sends a sign of life over each trunk of which this end is the given side.
+    pub fn send_heartbeats(&mut self, side: Side) {
         for conn in &self.trunks.open {
-            find_trunk(&mut self.trunks.trunks, *conn).expect("it is open").multiplexer.send_heartbeat();
+            let multiplexer = &mut find_trunk(&mut self.trunks.trunks, *conn).expect("it is open").multiplexer;
+            if multiplexer.side() == side {
+                multiplexer.send_heartbeat();
+            }
+        }
+    }
+
+    /// Sends a sign of life over one trunk. Any other connection is ignored.
+    pub fn send_heartbeat(&mut self, conn: ConnId) {
+        if let Some(trunk) = find_trunk(&mut self.trunks.trunks, conn) {
+            trunk.multiplexer.send_heartbeat();
         }
     }
 

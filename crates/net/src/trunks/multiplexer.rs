@@ -115,10 +115,13 @@ impl Multiplexer {
         self.has_heartbeats
     }
 
-    /// Sends a heartbeat from the accepting side, unless other frames are waiting. The peer expects no frame before it
-    /// has opened a channel.
+    pub fn side(&self) -> Side {
+        self.side
+    }
+
+    /// Sends a heartbeat, unless other frames are waiting. The peer expects no frame before the first channel.
     pub fn send_heartbeat(&mut self) {
-        if self.side == Side::Accepting && !self.slots.is_empty() && self.output.is_empty() {
+        if !self.slots.is_empty() && self.output.is_empty() {
             Frame::Credit(0).encode(HEARTBEAT, &mut self.output);
         }
     }

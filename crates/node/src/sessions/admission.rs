@@ -1,7 +1,7 @@
 //! An introduction comes in, and an answer goes out.
 
 use super::doubts::{self, Receipts};
-use super::liveness::{Liveness, Purpose};
+use super::liveness::{Liveness, Purpose, usable_tie};
 use super::server::{Bringer, Engine, LoginFailure};
 use relay::{Answer, Code, Doubt, Grant, Introduction, Resolution, Script, SessionToken, State, Support, Tie};
 use relay::{Unfit, Unproven};
@@ -13,7 +13,7 @@ pub const CLOSED_ON_PURPOSE: &str = "The primary has closed the session";
 pub struct Admission<'a, E: Engine> {
     pub now_ms: i64,
     pub run_id: &'a str,
-    pub liveness: &'a mut Liveness<E::Link>,
+    pub liveness: &'a mut Liveness<E::Link, E::Socket>,
     pub receipts: &'a mut Receipts,
     pub engine: &'a mut E,
 }
@@ -99,15 +99,20 @@ impl<E: Engine> Admission<'_, E> {
 
         resume((state, &token), address, bringer, self.engine).map_err(refusal_of)?;
 
-        let support = match &tie {
-            Some(tie) => {
+        let grant = if wants_receipts && carries { self.grant() } else { None };
+        let support = match (&tie, bringer, grant) {
+            (Some(tie), ..) => {
                 self.liveness.tie_caller(tie, Purpose::Session, self.engine);
                 Support::Tied
             }
-            None if carries => Support::Carried,
-            None => Support::Basic,
+            (None, Bringer::Proxy(_), Some(grant)) => {
+                self.liveness.watch(grant.tag);
+                Support::Heard
+            }
+            (None, ..) if carries => Support::Carried,
+            (None, ..) => Support::Basic,
         };
-        let grant = if wants_receipts && carries { self.grant() } else { None };
+
         let run_id = self.run_id.into();
         Ok(Answer::Relaying { run_id, history, group, support, resolution: grant.and(resolution), grant })
     }
@@ -118,7 +123,7 @@ impl<E: Engine> Admission<'_, E> {
             return Ok(None);
         }
 
-        let tie = introduction.tie.clone().and_then(|tie| Liveness::<E::Link>::usable_tie(tie, self.engine));
+        let tie = introduction.tie.clone().and_then(|tie| usable_tie(tie, self.engine));
         if let Some(tie) = &tie {
             self.liveness.admit(self.now_ms, tie, self.engine).map_err(|_| Answer::Lapsed)?;
         }

@@ -18,7 +18,7 @@ fn close_link<E: Engine>(tag: Tag, engine: &mut E) -> Option<E::Link> {
     Some(link)
 }
 
-/// Rule 18: a proxy has given this link up. Only the link's proxy knows the tag, so that is proof enough.
+/// Rules 18 and 25: a proxy has given this link up. Only the link's proxy knows the tag, so that is proof enough.
 pub fn fence(tag: Tag, engine: &mut impl Engine) {
     if let Some(link) = close_link(tag, engine) {
         engine.free_id(link);

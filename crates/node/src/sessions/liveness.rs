@@ -1,8 +1,10 @@
-//! Which relays a primary hears, and whose links close. `relay/src/contact/` has the rules of a contact.
+//! Which relays a primary hears, and whose links wait or close. A server's links last as long as its contact
+//! (`relay/src/contact/`). A proxy has no contact, so its links depend on the sockets that carry them (`carriers.rs`).
 
 use super::Action;
+use super::carriers::Carriers;
 use super::server::Engine;
-use relay::{Contacts, Duty, HostPort, Lapsed, Tie, Traffic};
+use relay::{Contacts, Duty, HostPort, Lapsed, Tag, Tie, Traffic};
 use std::collections::VecDeque;
 
 struct Received<'a, E>(&'a E);
@@ -20,6 +22,17 @@ impl<E: Engine> Traffic<E::Link> for Received<'_, E> {
     }
 }
 
+/// Completes the tie that the caller has named, if this server ties the caller's links. A busy primary logs in at
+/// the tie's address, so the caller must be one that could point this server at any address anyway.
+pub fn usable_tie(mut tie: Tie, engine: &impl Engine) -> Option<Tie> {
+    if tie.address.0.is_empty() {
+        tie.address.0 = engine.caller_host();
+    }
+
+    let is_primary = engine.member().group().is_some() && !engine.member().is_replica();
+    (is_primary && engine.may_replace_primary()).then_some(tie)
+}
+
 /// What a tied link is for.
 #[derive(Clone, Copy, Debug)]
 pub enum Purpose {
@@ -27,48 +40,38 @@ pub enum Purpose {
     Contact,
 }
 
-/// A primary's contacts with the servers that relay to it.
+/// What a primary knows of the servers and proxies that relay to it.
 #[derive(Debug)]
-pub struct Liveness<L> {
+pub struct Liveness<L, S> {
     contacts: Contacts<L>,
-    actions: VecDeque<Action<L>>,
+    carriers: Carriers<S>,
+    actions: VecDeque<Action<L, S>>,
 }
 
-impl<L> Default for Liveness<L> {
+impl<L, S> Default for Liveness<L, S> {
     fn default() -> Self {
-        Self { contacts: Contacts::default(), actions: VecDeque::new() }
+        Self { contacts: Contacts::default(), carriers: Carriers::default(), actions: VecDeque::new() }
     }
 }
 
-impl<L: Copy> Liveness<L> {
+impl<L: Copy, S: Copy + Ord> Liveness<L, S> {
     #[inline]
-    pub fn is_empty(&self) -> bool {
-        self.contacts.is_empty()
+    pub fn has_contacts(&self) -> bool {
+        !self.contacts.is_empty()
     }
 
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        self.contacts.wake_ms()
+        self.contacts.wake_ms().into_iter().chain(self.carriers.wake_ms()).min()
     }
 
     #[inline]
-    pub fn poll(&mut self) -> Option<Action<L>> {
+    pub fn poll(&mut self) -> Option<Action<L, S>> {
         self.actions.pop_front()
     }
 
     pub fn addresses(&self) -> impl Iterator<Item = &HostPort> {
         self.contacts.addresses()
-    }
-
-    /// Completes the tie that the caller has named, if this server ties the caller's links. A busy primary logs in at
-    /// the tie's address, so the caller must be one that could point this server at any address anyway.
-    pub fn usable_tie(mut tie: Tie, engine: &impl Engine) -> Option<Tie> {
-        if tie.address.0.is_empty() {
-            tie.address.0 = engine.caller_host();
-        }
-
-        let is_primary = engine.member().group().is_some() && !engine.member().is_replica();
-        (is_primary && engine.may_replace_primary()).then_some(tie)
     }
 
     /// The caller has named a tie. The links of that relay's earlier term are closed.
@@ -88,6 +91,11 @@ impl<L: Copy> Liveness<L> {
         }
     }
 
+    /// Listens from now on to the socket that carries the proxy's link with this tag.
+    pub fn watch(&mut self, tag: Tag) {
+        self.carriers.admit(tag);
+    }
+
     pub fn hear_busy(&mut self, now_ms: i64, run_id: &str) {
         self.contacts.hear_busy(now_ms, run_id);
     }
@@ -98,12 +106,22 @@ impl<L: Copy> Liveness<L> {
         self.do_duties(engine);
     }
 
-    /// Sends the beats, and closes the links of the relays that have been silent for too long.
-    pub fn check(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L>) {
+    /// Sends the beats, and acts on the relays that have been silent for too long.
+    #[inline]
+    pub fn end_round(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L, Socket = S>) {
+        if !self.contacts.is_empty() {
+            self.check_contacts(now_ms, engine);
+        }
+        if !self.carriers.is_empty() {
+            self.carriers.end_round(now_ms, engine, &mut self.actions);
+        }
+    }
+
+    fn check_contacts(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L>) {
         if engine.member().is_replica() {
             return self.contacts.clear();
         }
-        if self.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+        if self.contacts.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.actions.push_back(Action::BeatTrunks);
         }
 

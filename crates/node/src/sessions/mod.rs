@@ -3,7 +3,8 @@
 //! | file | job |
 //! |---|---|
 //! | `server.rs` | what the other files ask of the engine |
-//! | `liveness.rs` | which relays are heard, and whose links close |
+//! | `carriers.rs` | which proxies are heard, by the sockets that carry their links |
+//! | `liveness.rs` | the same for all relays: whose links wait, and whose close |
 //! | `settling.rs` | when each link gets a later `SETTLED` |
 //! | `doubts.rs` | fencing a lost link, and answering from the receipts |
 //! | `admission.rs` | an introduction comes in, and an answer goes out |
@@ -12,20 +13,22 @@
 //! sent or logged comes back as an [`Action`]. Comments cite the rules of `docs/developers/relay-protocol.md`.
 
 mod admission;
+mod carriers;
 mod doubts;
 mod liveness;
 mod server;
 mod settling;
 
 pub use admission::{CLOSED_ON_PURPOSE, resume};
-pub use server::{Bringer, Engine, LoginFailure, Options, Reader};
+pub use server::{Bringer, Engine, LoginFailure, Options, Reader, Signs};
 
 use admission::Admission;
 use doubts::Receipts;
-use liveness::{Liveness, Purpose};
+use liveness::{Liveness, Purpose, usable_tie};
 use member::Member;
-use relay::{Answer, Doubt, HostPort, Introduction, Refusal, Resolution, SessionToken, State, Tie};
+use relay::{Answer, Doubt, HostPort, Introduction, Refusal, Resolution, SessionToken, State, Tag, Tie};
 use settling::Settling;
+use std::collections::VecDeque;
 
 /// What happens to a primary's sessions, besides a request that needs an answer.
 #[derive(Clone, Copy, Debug)]
@@ -39,17 +42,34 @@ pub enum Event<'a> {
     RoundEnds,
     /// The server with this run ID has sent a busy notice.
     Busy(&'a str),
+    /// Rule 25: a proxy has given up the link with this tag.
+    Fence(Tag),
 }
 
-/// What the driver does. `L` names a link.
+/// What the driver does. `L` names a link, and `S` a socket.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Action<L> {
+pub enum Action<L, S> {
     /// Send [`relay::BEAT`] over this contact link.
     Beat(L),
     /// Send a heartbeat over each trunk that this server has accepted.
     BeatTrunks,
-    /// Rule 6: have all links settle this offset.
-    Settle(u64),
+    /// Send a heartbeat over this trunk of a proxy.
+    BeatTrunk(S),
+    /// Send a frame that says nothing new over this link of a proxy, which has a socket of its own.
+    BeatLink(L),
+    /// Rule 6: have this link settle this offset.
+    Settle(L, u64),
+    /// Reset this socket of a proxy, which has been silent for a minute. Its links end with it.
+    Abandon(S),
+    /// Tell the operator that a proxy has fallen silent, or is heard again.
+    Hearing {
+        /// The socket that carries its links.
+        carrier: S,
+        /// How many links that has.
+        links: usize,
+        /// The links wait from now on.
+        is_unheard: bool,
+    },
     /// Tell the operator that the contact with a relay has lapsed.
     Lapsed {
         /// The relay's ordinary port.
@@ -68,18 +88,17 @@ pub enum NoContact {
     Untied,
 }
 
-/// The relayed sessions of a server that may be the primary. `L` names a link.
+/// The relayed sessions of a server that may be the primary. `L` names a link, and `S` a socket.
 #[derive(Debug)]
-pub struct Sessions<L> {
+pub struct Sessions<L, S> {
     run_id: String,
-    liveness: Liveness<L>,
+    liveness: Liveness<L, S>,
     receipts: Receipts,
     settling: Settling,
-    /// The offset that the driver has yet to settle.
-    unsettled: Option<u64>,
+    settlements: VecDeque<Action<L, S>>,
 }
 
-impl<L: Copy> Sessions<L> {
+impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
     /// The sessions of the process with this run ID.
     pub fn new(run_id: String) -> Self {
         Self {
@@ -87,14 +106,14 @@ impl<L: Copy> Sessions<L> {
             liveness: Liveness::default(),
             receipts: Receipts::default(),
             settling: Settling::default(),
-            unsettled: None,
+            settlements: VecDeque::new(),
         }
     }
 
-    /// Whether the server is in contact with a relay.
+    /// Whether the server is in contact with a server that relays to it.
     #[inline]
     pub fn has_relays(&self) -> bool {
-        !self.liveness.is_empty()
+        self.liveness.has_contacts()
     }
 
     /// The addresses of those relays, which get the notices of a busy primary.
@@ -116,36 +135,34 @@ impl<L: Copy> Sessions<L> {
 
     /// The next action. The driver takes all of them after [`Event::RoundEnds`].
     #[inline]
-    pub fn poll(&mut self) -> Option<Action<L>> {
-        self.unsettled.take().map(Action::Settle).or_else(|| self.liveness.poll())
+    pub fn poll(&mut self) -> Option<Action<L, S>> {
+        self.settlements.pop_front().or_else(|| self.liveness.poll())
     }
 
     /// Handles an event.
     #[inline]
-    pub fn handle(&mut self, now_ms: i64, event: Event, engine: &mut impl Engine<Link = L>) {
+    pub fn handle(&mut self, now_ms: i64, event: Event, engine: &mut impl Engine<Link = L, Socket = S>) {
         match event {
             Event::RoundBegins { busy_ms } => self.liveness.begin_round(now_ms, busy_ms, engine),
             Event::RoundEnds => self.end_round(now_ms, engine),
             Event::Busy(run_id) => self.liveness.hear_busy(now_ms, run_id),
+            Event::Fence(tag) => doubts::fence(tag, engine),
         }
     }
 
     #[inline]
-    fn end_round(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L>) {
+    fn end_round(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L, Socket = S>) {
         let member = engine.member();
-        let options = engine.options();
-        self.receipts.observe(now_ms, member, options.timeout_ms);
+        self.receipts.observe(now_ms, member, engine.options().timeout_ms);
 
         // A suspended script has taken its client's output away, so nothing is settled meanwhile.
         if member.is_replica() || member.group().is_none() {
             self.settling.clear();
         } else if !engine.is_script_suspended() {
-            self.unsettled = self.settling.take_due(member, options.backlog_bytes);
+            self.settling.advance(now_ms, engine, &mut self.settlements);
         }
 
-        if !self.liveness.is_empty() {
-            self.liveness.check(now_ms, engine);
-        }
+        self.liveness.end_round(now_ms, engine);
     }
 
     /// Answers the caller's introduction. After [`Answer::Relaying`] the caller is the session's link.
@@ -156,7 +173,7 @@ impl<L: Copy> Sessions<L> {
         &mut self,
         now_ms: i64,
         introduction: Introduction,
-        engine: &mut impl Engine<Link = L>,
+        engine: &mut impl Engine<Link = L, Socket = S>,
     ) -> Result<Answer, LoginFailure> {
         let Self { run_id, liveness, receipts, .. } = self;
         Admission { now_ms, run_id, liveness, receipts, engine }.answer(introduction)
@@ -170,14 +187,14 @@ impl<L: Copy> Sessions<L> {
         &mut self,
         now_ms: i64,
         (tie, primary): (Tie, &[u8]),
-        engine: &mut impl Engine<Link = L>,
+        engine: &mut impl Engine<Link = L, Socket = S>,
     ) -> Result<(), NoContact> {
         // The process that had tied the links is gone, whatever the role of this one is.
         if primary != self.run_id.as_bytes() {
             return Err(NoContact::Lapsed);
         }
 
-        let tie = Liveness::<L>::usable_tie(tie, engine).ok_or(NoContact::Untied)?;
+        let tie = usable_tie(tie, engine).ok_or(NoContact::Untied)?;
         self.liveness.admit(now_ms, &tie, engine).map_err(|_| NoContact::Lapsed)?;
         self.liveness.tie_caller(&tie, Purpose::Contact, engine);
         Ok(())
@@ -191,7 +208,7 @@ impl<L: Copy> Sessions<L> {
         &mut self,
         now_ms: i64,
         (token, doubt): (&SessionToken, &Doubt),
-        engine: &mut impl Engine<Link = L>,
+        engine: &mut impl Engine<Link = L, Socket = S>,
     ) -> Result<Resolution, Refusal> {
         let state = State::decode(&token.state).ok_or(Refusal::Session)?;
 

@@ -39,6 +39,8 @@ pub type Reader<'a> = dyn FnMut(&Args) -> Option<Out> + 'a;
 pub trait Engine {
     /// Names a connection from a relay.
     type Link: Copy;
+    /// Names a socket, which may be a trunk.
+    type Socket: Copy + Ord;
 
     /// The member.
     fn member(&self) -> &Member;
@@ -69,6 +71,9 @@ pub trait Engine {
     /// The link with this tag, if that is open.
     fn link_with(&self, tag: Tag) -> Option<Self::Link>;
 
+    /// The first `count` links that have a tag, in the order of the tags. With a `cursor` they begin after that tag.
+    fn links_after(&self, cursor: Option<Tag>, count: usize) -> Vec<(Tag, Self::Link)>;
+
     /// The bytes that a link has brought so far, or `None` if the link is closed.
     fn received_by(&self, link: Self::Link) -> Option<u64>;
 
@@ -80,6 +85,17 @@ pub trait Engine {
 
     /// Takes the client ID away from a link that was just closed, so that the session's next link can have it.
     fn free_id(&mut self, link: Self::Link);
+
+    /// While a link is unheard, it runs no request, and its blocked command gets no element.
+    fn set_unheard(&mut self, link: Self::Link, is_unheard: bool);
+
+    // Sockets. These are asked only at the end of a round.
+
+    /// The socket that carries a link: its trunk, or its own.
+    fn carrier_of(&self, link: Self::Link) -> Option<Self::Socket>;
+
+    /// What a socket shows of its peer, or `None` if it is closed.
+    fn signs_of(&self, socket: Self::Socket) -> Option<Signs>;
 
     // The caller.
 
@@ -144,4 +160,17 @@ pub struct Options {
     pub timeout_ms: i64,
     /// `repl-backlog-size`.
     pub backlog_bytes: u64,
+}
+
+/// What a socket shows of the proxy at its other end.
+#[derive(Clone, Copy, Debug)]
+pub struct Signs {
+    /// The socket is a trunk.
+    pub is_trunk: bool,
+    /// All bytes that the proxy has sent over it.
+    pub received_bytes: u64,
+    /// The proxy has sent a heartbeat over it, so it will send more.
+    pub has_heartbeats: bool,
+    /// The proxy's kernel has acknowledged all that was sent, or some of that within the last half second.
+    pub is_acknowledged: bool,
 }

@@ -31,7 +31,7 @@ pub const LAPSE_MS: i64 = 3000;
 /// A primary that has been silent for this long is not handing its role over, so no report of it is waited for.
 pub const SILENT_MS: i64 = 700;
 /// The period of the beats, and of each end's check.
-const BEAT_MS: i64 = 250;
+pub const BEAT_MS: i64 = 250;
 /// The longest time for which replication alone keeps the contact up.
 const REPLICATION_MS: i64 = 30_000;
 /// The maximum length of a tie. A host name has at most 255 bytes.

@@ -40,6 +40,17 @@ pub trait Network<C> {
     fn is_member(&self) -> bool;
 }
 
+/// What carries a session's link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Carrier {
+    /// A trunk, which has last brought bytes at this time.
+    Trunk(i64),
+    /// A trunk that is still being opened.
+    OpeningTrunk,
+    /// A socket of its own, or nothing yet.
+    Socket,
+}
+
 /// Why a link could not be opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
@@ -68,6 +79,8 @@ pub enum LinkEvent<'a, C> {
     Avoid(SessionId),
     /// See [`Action::Abort`](crate::Action::Abort).
     Abort(SessionId),
+    /// See [`Action::Bypass`](crate::Action::Bypass).
+    Bypass(SessionId),
     /// The relay has given the link up, or its connection has ended.
     Disconnect(LinkId),
     /// [`LinkAction::Find`] has an address.

@@ -12,7 +12,7 @@ mod pacing;
 #[cfg(test)]
 mod tests;
 
-pub use api::{Destination, Failure, LinkAction, LinkEvent, Network, Room, Woken};
+pub use api::{Carrier, Destination, Failure, LinkAction, LinkEvent, Network, Room, Woken};
 
 use crate::api::{HostPort, LinkId, SessionId};
 use crate::mutants::{Mutant, breaks};
@@ -110,6 +110,26 @@ impl<C: Copy + PartialEq> Links<C> {
         }
     }
 
+    /// Notes which trunks have brought bytes. The driver calls this in each round, after it has read the input.
+    #[inline]
+    pub fn listen(&mut self, now_ms: i64, network: &impl Network<C>) {
+        self.trunks.listen(now_ms, |trunk| network.load_of(trunk));
+    }
+
+    /// See [`Carrier`].
+    pub fn carrier(&self, id: SessionId, network: &impl Network<C>) -> Carrier {
+        if matches!(self.get(LinkId::Session(id)), Link::AwaitingTrunk(..)) {
+            return Carrier::OpeningTrunk;
+        }
+
+        let heard_ms = self.trunk_of(id, network).and_then(|trunk| self.trunks.heard_ms(trunk));
+        heard_ms.map_or(Carrier::Socket, Carrier::Trunk)
+    }
+
+    fn trunk_of(&self, id: SessionId, network: &impl Network<C>) -> Option<C> {
+        network.trunk_of(self.conn(LinkId::Session(id))?)
+    }
+
     /// A link that has opened without a wait, as a channel does. The driver asks when the relay has no action left.
     #[inline]
     pub fn next_opened(&mut self) -> Option<LinkId> {
@@ -161,6 +181,11 @@ impl<C: Copy + PartialEq> Links<C> {
                 }
             }
             LinkEvent::Abort(id) => self.abort(id, network),
+            LinkEvent::Bypass(id) => {
+                if let Some(trunk) = self.trunk_of(id, network) {
+                    self.trunks.bypass(now_ms, trunk, |trunk| network.load_of(trunk));
+                }
+            }
             LinkEvent::Disconnect(link) => self.disconnect(link),
 
             LinkEvent::Found(link, to) => self.reach(now_ms, link, to, network),

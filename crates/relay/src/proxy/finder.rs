@@ -1,6 +1,7 @@
 //! Rule 19: how a proxy finds the primary. It asks the primary that it follows twice a second. While that one does not
 //! answer as the primary, it asks all machines, and follows the latest epoch.
 
+use super::fences::Fences;
 use super::watch::{Watch, Word};
 use super::whereabouts::{Part, Whereabouts};
 use crate::api::{Action, Event, HostPort, Place, Settings, View};
@@ -21,7 +22,7 @@ const SEARCH_MS: i64 = 25;
 const HURRY_MS: i64 = 10_000;
 /// The links to the other machines stay open for this long after a search.
 const LINGER_MS: i64 = 5000;
-/// The links to a silent primary are given up after this time even if the other machines hear it. Until then it may be
+/// The links to a silent primary of an earlier release are given up after this time even if the other machines hear it. Until then it may be
 /// running a slow command.
 const VOUCHED_MS: i64 = 30_000;
 /// How many machines an explanation names.
@@ -32,7 +33,7 @@ const NAMED_MAX: usize = 3;
 pub enum Finding {
     /// There is a new primary.
     View(View),
-    /// The primary has been silent for so long that its links are given up.
+    /// The primary has been silent for so long that the links without heartbeats are given up.
     Lapse,
 }
 
@@ -87,6 +88,8 @@ pub struct Finder {
     wake_ms: Option<i64>,
     /// What the operator was last warned of.
     trouble: Trouble,
+    /// The links that the primary is to close. Its questions carry them.
+    pub fences: Fences,
 }
 
 impl Finder {
@@ -126,6 +129,24 @@ impl Finder {
     /// Whether this machine has not answered for longer than a running primary would take.
     pub fn is_silent(&self, now_ms: i64, address: &HostPort) -> bool {
         self.all().any(|watch| watch.address() == address && now_ms - watch.heard_ms() >= SILENT_MS)
+    }
+
+    /// When the primary last answered as such.
+    pub fn served_ms(&self) -> Option<i64> {
+        self.primary.as_ref().map(|primary| primary.served_ms)
+    }
+
+    /// Whether the primary has been heard of lately, if only from the other machines. It may be running a slow command.
+    pub fn is_vouched(&self, now_ms: i64) -> bool {
+        self.primary.as_ref().is_some_and(|primary| now_ms - primary.vouched_ms < LAPSE_MS)
+    }
+
+    /// Makes the next [`Finder::check`] due now if a fence cannot wait.
+    pub fn review_fences(&mut self, now_ms: i64) {
+        let is_free = |watch: &Watch| matches!(watch.word(), Word::Answer(_)) && watch.asking_since_ms().is_none();
+        if self.watch_of_primary().is_some_and(is_free) && self.fences.has_urgent(now_ms) {
+            self.wake_ms = Some(now_ms);
+        }
     }
 
     fn is_served(&self, now_ms: i64) -> bool {
@@ -173,7 +194,13 @@ impl Finder {
     ) -> Option<Finding> {
         let has_answer = self.watch_mut(index)?.handle(now_ms, event, settings, actions);
         self.wake_ms = Some(now_ms);
-        if has_answer { self.take_answer(now_ms, index, actions) } else { None }
+        if !has_answer {
+            return None;
+        }
+
+        let fenced = self.watch_mut(index)?.take_fenced();
+        self.fences.confirm(&fenced);
+        self.take_answer(now_ms, index, actions)
     }
 
     fn take_answer(&mut self, now_ms: i64, index: usize, actions: &mut VecDeque<Action>) -> Option<Finding> {
@@ -260,7 +287,8 @@ impl Finder {
             let Some(watch) = slot else { continue };
             let is_listed = self.learned.contains(watch.address()) || self.seeds.contains(watch.address());
             if Some(index) == followed || is_searching && is_listed {
-                wake_ms = wake_ms.min(watch.ask(now_ms, period_ms, settings, actions));
+                let fences = (Some(index) == followed).then_some(&self.fences);
+                wake_ms = wake_ms.min(watch.ask((now_ms, period_ms), fences, settings, actions));
             } else if !is_listed || now_ms - self.searched_ms >= LINGER_MS {
                 watch.end(Word::Nothing, actions);
                 slot.take_if(|_| !is_listed);
@@ -294,8 +322,8 @@ impl Finder {
         // Sessions have logins of their own, so a primary that refuses only the proxy's may still serve them.
         let watch = self.watch_of_primary().filter(|watch| !matches!(watch.word(), Word::Refusal(_)))?;
         let silent_ms = now_ms - watch.heard_ms();
+        let limit_ms = if self.is_vouched(now_ms) { VOUCHED_MS } else { LAPSE_MS };
         let primary = self.primary.as_mut()?;
-        let limit_ms = if now_ms - primary.vouched_ms < LAPSE_MS { VOUCHED_MS } else { LAPSE_MS };
         if silent_ms < limit_ms || core::mem::replace(&mut primary.has_lapsed, true) {
             return None;
         }

@@ -1,17 +1,21 @@
 //! The link over which a proxy asks one machine for its [`Whereabouts`].
 
-use super::WHERE;
+use super::fences::{Fences, encode_question};
 use super::whereabouts::{NO_PROXY, Whereabouts};
 use crate::api::{Action, Event, HostPort, LinkId, Settings};
 use crate::greeting::{ANSWER_BYTES_MAX, line_of, log_in, shown};
+use crate::receipts::Tag;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use resp::Value;
 
-/// A link that owes an answer for this long is replaced, since TCP would wait ever longer between its attempts.
-const DEAD_MS: i64 = 3000;
+/// A link that owes an answer for this long is replaced. TCP would wait ever longer between its attempts, and a NAT may
+/// have forgotten the link.
+const DEAD_MS: i64 = 1000;
+/// The same for a new link, which needs several round trips.
+const DEAD_AT_FIRST_MS: i64 = 3000;
 /// The pause after a refusal, which each server writes to its `ACL LOG`.
 const REFUSED_MS: i64 = 1000;
 
@@ -27,12 +31,13 @@ pub enum Word {
     Refusal(String),
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Link {
     is_connected: bool,
     /// The reply to `AUTH` is still to come.
     logs_in: bool,
     is_asking: bool,
+    has_answered: bool,
     input: Vec<u8>,
     output: Vec<u8>,
 }
@@ -45,11 +50,21 @@ pub struct Watch {
     asked_ms: Option<i64>,
     heard_ms: i64,
     word: Word,
+    /// The tags that the last question has asked to fence.
+    fenced: Vec<Tag>,
 }
 
 impl Watch {
     pub fn new(now_ms: i64, index: usize, address: HostPort) -> Self {
-        Self { id: LinkId::Watch(index), address, link: None, asked_ms: None, heard_ms: now_ms, word: Word::Nothing }
+        Self {
+            id: LinkId::Watch(index),
+            address,
+            link: None,
+            asked_ms: None,
+            heard_ms: now_ms,
+            word: Word::Nothing,
+            fenced: Vec::new(),
+        }
     }
 
     pub fn address(&self) -> &HostPort {
@@ -78,10 +93,24 @@ impl Watch {
         }
     }
 
-    /// Asks if the last question is `period_ms` old. Returns when the next call is due.
-    pub fn ask(&mut self, now_ms: i64, period_ms: i64, settings: &Settings, actions: &mut VecDeque<Action>) -> i64 {
+    /// The tags that the machine has fenced, once it has answered.
+    pub fn take_fenced(&mut self) -> Vec<Tag> {
+        core::mem::take(&mut self.fenced)
+    }
+
+    /// Asks if the last question is `period_ms` old, or if one of the `fences` cannot wait. Returns when the next call is due.
+    pub fn ask(
+        &mut self,
+        (now_ms, period_ms): (i64, i64),
+        fences: Option<&Fences>,
+        settings: &Settings,
+        actions: &mut VecDeque<Action>,
+    ) -> i64 {
+        let has_answered = self.link.as_ref().is_some_and(|link| link.has_answered);
         let pause_ms = match self.word {
-            _ if self.asking_since_ms().is_some() => DEAD_MS,
+            _ if self.asking_since_ms().is_some() && has_answered => DEAD_MS,
+            _ if self.asking_since_ms().is_some() => DEAD_AT_FIRST_MS,
+            Word::Answer(_) if fences.is_some_and(|fences| fences.has_urgent(now_ms)) => 0,
             Word::Refusal(_) => REFUSED_MS,
             Word::Nothing | Word::Answer(_) | Word::Failure(_) => period_ms,
         };
@@ -93,9 +122,7 @@ impl Watch {
             self.end(Word::Failure("it does not answer".into()), actions);
         }
         if self.link.is_none() {
-            let link =
-                Link { is_connected: false, logs_in: false, is_asking: false, input: Vec::new(), output: Vec::new() };
-            self.link = Some(link);
+            self.link = Some(Link::default());
             actions.push_back(Action::Connect(self.id, self.address.clone()));
         }
 
@@ -103,7 +130,8 @@ impl Watch {
         // does, so a password that was withdrawn shows at once.
         let link = self.link.as_mut().expect("it was just opened");
         link.logs_in = log_in(settings, &mut link.output);
-        resp::encode_command(&mut link.output, ["CLIENT", "RELAY", WHERE, "1"].into_iter().map(str::as_bytes));
+        self.fenced = fences.map(|fences| fences.due(now_ms)).unwrap_or_default();
+        encode_question(&self.fenced, &mut link.output);
         link.is_asking = true;
         self.asked_ms = Some(now_ms);
         actions.push_back(Action::Poll(self.id));
@@ -172,6 +200,7 @@ impl Link {
             }
             if !is_login {
                 self.is_asking = false;
+                self.has_answered = true;
                 self.input.clear();
                 return Some(answer(&reply, settings));
             }

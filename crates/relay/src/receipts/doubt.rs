@@ -82,6 +82,8 @@ impl Doubt {
 pub struct Survey {
     /// All of them are blocking commands, which crash no server.
     pub only_blocks: bool,
+    /// One of them may wait for an element.
+    pub has_pop: bool,
     /// Where the last read ends that a [`Doubt`] has room for.
     pub reads_end: usize,
 }
@@ -89,7 +91,7 @@ pub struct Survey {
 impl Survey {
     /// `None` if a request closes its session. An incomplete request cannot have run.
     pub fn of(requests: &[u8], kind_of: fn(&Args) -> RequestKind) -> Option<Self> {
-        let mut survey = Self { only_blocks: true, reads_end: 0 };
+        let mut survey = Self { only_blocks: true, has_pop: false, reads_end: 0 };
         let mut parser = Parser::default();
         let mut end = 0;
         loop {
@@ -98,6 +100,7 @@ impl Survey {
                     let kind = kind_of(&args);
                     end += len;
                     survey.only_blocks &= kind == RequestKind::Blocking;
+                    survey.has_pop |= kind == RequestKind::Blocking && !waits_for_replicas(&args);
                     if kind == RequestKind::Other {
                         return None;
                     }
@@ -111,6 +114,10 @@ impl Survey {
             }
         }
     }
+}
+
+fn waits_for_replicas(args: &Args) -> bool {
+    args[0].eq_ignore_ascii_case(b"wait") || args[0].eq_ignore_ascii_case(b"waitaof")
 }
 
 /// The answer to a [`Doubt`].

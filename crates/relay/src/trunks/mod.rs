@@ -60,10 +60,17 @@ struct Debt {
     received_bytes: u64,
 }
 
+/// When an open trunk was last seen to have brought bytes, and how many it had brought by then.
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    at_ms: i64,
+    received_bytes: u64,
+}
+
 #[derive(Debug)]
 enum Phase {
     Opening { opening: Box<Opening>, since_ms: i64, waiting: usize },
-    Open { debt: Option<Debt>, used_ms: i64, watch: Watch },
+    Open { debt: Option<Debt>, used_ms: i64, heard: Heard, watch: Watch },
 }
 
 #[derive(Debug)]
@@ -157,7 +164,10 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         let Phase::Opening { opening, .. } = &mut trunk.phase else { return None };
         let answer = opening.receive(bytes)?;
         match answer {
-            TrunkAnswer::Accepted => trunk.phase = Phase::Open { debt: None, used_ms: now_ms, watch: Watch::default() },
+            TrunkAnswer::Accepted => {
+                let heard = Heard { at_ms: now_ms, received_bytes: 0 };
+                trunk.phase = Phase::Open { debt: None, used_ms: now_ms, heard, watch: Watch::default() };
+            }
             TrunkAnswer::Unsupported => {
                 let destination = trunk.destination.clone();
                 self.unsupported.push((destination, now_ms));
@@ -183,12 +193,34 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
     /// The replication link has broken. So a trunk may be cut off too, and another release may run at an address.
     pub fn suspect(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
         self.unsupported.clear();
+        for at in 0..self.all.len() {
+            self.bypass(now_ms, self.all[at].conn, &load_of);
+        }
+    }
+
+    /// This trunk gets no further link until it brings bytes.
+    pub fn bypass(&mut self, now_ms: i64, conn: C, load_of: impl Fn(C) -> Load) {
+        if let Some(Phase::Open { debt, .. }) = self.find(conn).map(|trunk| &mut trunk.phase) {
+            *debt = Some(Debt { since_ms: now_ms - SILENCE_MS, received_bytes: load_of(conn).received_bytes });
+        }
+    }
+
+    /// Notes which trunks have brought bytes since the last call.
+    #[inline]
+    pub fn listen(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
         for trunk in &mut self.all {
-            if let Phase::Open { debt, .. } = &mut trunk.phase {
-                *debt =
-                    Some(Debt { since_ms: now_ms - SILENCE_MS, received_bytes: load_of(trunk.conn).received_bytes });
+            let Phase::Open { heard, .. } = &mut trunk.phase else { continue };
+            let received_bytes = load_of(trunk.conn).received_bytes;
+            if received_bytes > heard.received_bytes {
+                *heard = Heard { at_ms: now_ms, received_bytes };
             }
         }
+    }
+
+    /// When [`Trunks::listen`] last found bytes of this trunk, if that is open.
+    pub fn heard_ms(&self, conn: C) -> Option<i64> {
+        let trunk = self.all.iter().find(|trunk| trunk.conn == conn)?;
+        if let Phase::Open { heard, .. } = trunk.phase { Some(heard.at_ms) } else { None }
     }
 
     /// Makes each trunk owe its next heartbeat, so that no link takes a dead one. The caller does so once a second.

@@ -39,6 +39,8 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
 
     if is(&a[2], proxy::WHERE) {
         services.relay.note_proxy(e);
+        fence_links(services, e, a)?;
+
         let group_name = e.config().group_name.to_string();
         node::proxies::whereabouts(&services.membership, membership::now(e), group_name).encode(e.out());
         Ok(())
@@ -48,6 +50,18 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
         let introduction = parse_introduction(a).filter(Introduction::is_of_proxy);
         take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
     }
+}
+
+/// Closes the links that a proxy names after `where 1`.
+fn fence_links(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    let tags = proxy::parse_fences(a.iter_from(4)).ok_or(error::SYNTAX)?;
+
+    let now_ms = e.steady_ms();
+    let host = &mut SessionHost::new(e, &mut services.membership);
+    for tag in tags {
+        services.relay.primary.sessions.handle(now_ms, Event::Fence(tag), host);
+    }
+    Ok(())
 }
 
 fn parse_introduction(a: &Args) -> Option<Introduction> {

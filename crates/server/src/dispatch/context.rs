@@ -47,7 +47,8 @@ pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
     } else if client.flags.any(ClientFlags::POSTPONED | ClientFlags::MOVING) {
         let is_paused =
             [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause().is_held_by(*by, engine.steady_ms()));
-        Some(if is_paused { Wait::Pause } else { Wait::Turn })
+        // The request of a client that has left while its proxy was silent must not run late.
+        Some(if is_paused || client.flags.any(ClientFlags::UNHEARD) { Wait::Pause } else { Wait::Turn })
     } else if conn.is_output_full() {
         Some(Wait::Output)
     } else {

@@ -1,16 +1,23 @@
 //! The engine as [`node::sessions`] sees it, and the form of the sessions' cursors.
 
-use super::Membership;
 use super::accept::{self, seen_ip};
+use super::context::key_of;
 use super::membership::client_of;
+use super::{Context, Membership};
+use crate::io::Connections;
 use crate::os::fill_random;
 use engine::clients::ClientKey;
 use engine::engine::Engine;
 use engine::error::Error;
 use member::Member;
-use node::sessions::{Bringer, LoginFailure, Options, Reader};
+use net::{ConnId, TrunkLoad};
+use node::sessions::{Bringer, LoginFailure, Options, Reader, Signs};
 use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
 use resp::Args;
+use std::time::Duration;
+
+/// See [`Signs::is_acknowledged`].
+const RECENT_ACKNOWLEDGEMENT: Duration = Duration::from_millis(500);
 
 /// A link of a relay. A client's key is used again after its end, and its ID is not.
 #[derive(Clone, Copy, Debug)]
@@ -36,18 +43,30 @@ pub struct SessionHost<'a> {
     membership: &'a mut Membership,
     /// The running request, if that is an introduction.
     introduction: Option<&'a Args<'a>>,
+    /// The sockets, at the end of a round.
+    connections: Option<&'a Connections>,
 }
 
 impl<'a> SessionHost<'a> {
-    /// For anything but an introduction.
+    /// For a call that needs neither an introduction nor the sockets.
     #[inline]
     pub fn new(engine: &'a mut Engine, membership: &'a mut Membership) -> Self {
-        Self { engine, membership, introduction: None }
+        Self { engine, membership, introduction: None, connections: None }
     }
 
     /// For this introduction of the running client.
     pub fn introducing(engine: &'a mut Engine, membership: &'a mut Membership, request: &'a Args<'a>) -> Self {
-        Self { engine, membership, introduction: Some(request) }
+        Self { introduction: Some(request), ..Self::new(engine, membership) }
+    }
+
+    /// For the end of a round.
+    #[inline]
+    pub fn with_sockets(cx: &'a mut Context) -> Self {
+        Self { connections: Some(cx.connections), ..Self::new(cx.engine, cx.membership) }
+    }
+
+    fn connections(&self) -> &Connections {
+        self.connections.expect("only the end of a round looks at the sockets")
     }
 }
 
@@ -58,6 +77,7 @@ pub fn wrong_login() -> Error {
 
 impl node::sessions::Engine for SessionHost<'_> {
     type Link = Link;
+    type Socket = ConnId;
 
     #[inline]
     fn member(&self) -> &Member {
@@ -106,6 +126,11 @@ impl node::sessions::Engine for SessionHost<'_> {
         Some(Link::of(self.engine.sessions().link_with(tag)?, self.engine))
     }
 
+    fn links_after(&self, cursor: Option<Tag>, count: usize) -> Vec<(Tag, Link)> {
+        let links = self.engine.sessions().links_after(cursor).take(count);
+        links.map(|(tag, key)| (tag, Link::of(key, self.engine))).collect()
+    }
+
     fn received_by(&self, link: Link) -> Option<u64> {
         Some(self.engine.clients()[link.key(self.engine)?].traffic.received_bytes)
     }
@@ -125,6 +150,38 @@ impl node::sessions::Engine for SessionHost<'_> {
         if let Some(key) = link.key(self.engine) {
             self.engine.clients_mut().number_session(key);
         }
+    }
+
+    fn set_unheard(&mut self, link: Link, is_unheard: bool) {
+        if let Some(key) = link.key(self.engine) {
+            self.engine.set_unheard(key, is_unheard);
+        }
+    }
+
+    fn carrier_of(&self, link: Link) -> Option<ConnId> {
+        let conn = self.connections().of_client(link.key(self.engine)?.0)?;
+        Some(self.connections().net().trunk_of(conn).unwrap_or(conn))
+    }
+
+    fn signs_of(&self, socket: ConnId) -> Option<Signs> {
+        let conn = self.connections().get(socket)?;
+        let net = self.connections().net();
+        let is_acknowledged = || net.unacknowledged_for(socket).is_none_or(|silence| silence < RECENT_ACKNOWLEDGEMENT);
+
+        Some(match net.trunk_load(socket) {
+            Some(TrunkLoad { received_bytes, has_heartbeats, .. }) => Signs {
+                is_trunk: true,
+                received_bytes,
+                has_heartbeats,
+                is_acknowledged: !has_heartbeats && is_acknowledged(),
+            },
+            None => Signs {
+                is_trunk: false,
+                received_bytes: self.engine.clients().get(key_of(conn)?)?.traffic.received_bytes,
+                has_heartbeats: false,
+                is_acknowledged: is_acknowledged(),
+            },
+        })
     }
 
     fn caller(&self) -> Link {

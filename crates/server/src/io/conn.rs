@@ -50,7 +50,7 @@ pub enum Wait {
     Worker,
     /// It waits for its turn: for the end of another client's script, a handover, backpressure, or a thread's work on a key.
     Turn,
-    /// `CLIENT PAUSE` holds it.
+    /// `CLIENT PAUSE` holds it, or the silence of its proxy.
     Pause,
     /// Its output is full.
     Output,

@@ -122,6 +122,14 @@ pub struct Counts {
     pub relayed_calls: u64,
     /// Those of them that went through the proxy.
     pub proxied_calls: u64,
+    /// Those that a primary has refused.
+    pub refused_calls: u64,
+    /// Elements that primaries have given to the blocked commands of relayed sessions.
+    pub relayed_elements: u64,
+    /// Times that a primary has held the links of a silent proxy back.
+    pub silent_proxies: u64,
+    /// Links that a primary has closed at a proxy's request.
+    pub fenced_links: u64,
     /// Doubts that a primary has resolved.
     pub resolutions: u64,
     /// Resolutions that have restored a write's reply.
@@ -218,6 +226,10 @@ impl std::ops::AddAssign for Counts {
         self.repeated_reads += other.repeated_reads;
         self.relayed_calls += other.relayed_calls;
         self.proxied_calls += other.proxied_calls;
+        self.refused_calls += other.refused_calls;
+        self.relayed_elements += other.relayed_elements;
+        self.silent_proxies += other.silent_proxies;
+        self.fenced_links += other.fenced_links;
         self.resolutions += other.resolutions;
         self.restored_writes += other.restored_writes;
         self.reads_again += other.reads_again;

@@ -5,8 +5,9 @@
 use super::bad_disks::DamagedFile;
 use super::driver::{Input, Order, Point};
 use super::plan::{Plan, SERVERS_MAX, Sentinels, between, pick};
+use super::relays::Proxy;
 use super::slow_work::Cost;
-use super::wire::{FIRST_SENTINEL, Happening, NODES};
+use super::wire::{FIRST_SENTINEL, Happening, NODES, PROXY};
 use super::world::World;
 use crate::{Time, disk};
 use base::rng::Rng;
@@ -110,6 +111,10 @@ pub enum FaultKind {
     SlowRead,
     /// A firewall drops its trunks for good. Its other connections work, and so do new trunks.
     DropTrunks,
+    /// A firewall drops its next trunk during the first handshake over that.
+    DropNextTrunk,
+    /// This befalls the proxy, in a world that has one.
+    Proxy(ProxyFault),
     /// Its connections are reset.
     Reset,
     /// Its process does not run.
@@ -150,6 +155,23 @@ pub enum FaultKind {
     Order(Order),
     /// The operator tells a sentinel to fail over.
     SentinelFailover,
+}
+
+/// What happens to the proxy's machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProxyFault {
+    /// It is cut off from all servers.
+    CutOff,
+    /// It is cut off from the fault's target.
+    CutFromTarget,
+    /// It loses power. Another proxy runs there, which reaches nobody until the fault ends.
+    Dies,
+    /// The proxy does not run, while its kernel does.
+    Freezes,
+    /// A NAT forgets its connections. New ones work.
+    LosesFlows,
+    /// See [`FaultKind::DropNextTrunk`].
+    LosesNextTrunk,
 }
 
 /// One fault of a plan.
@@ -356,6 +378,8 @@ impl World {
                 }
             }
             FaultKind::DropTrunks => self.wire.drop_trunks(s),
+            FaultKind::DropNextTrunk => self.wire.doomed_trunks[s] = true,
+            FaultKind::Proxy(fault) => self.strike_proxy(s, fault, ms),
             FaultKind::Reset => self.wire.sockets(s).into_iter().for_each(|socket| self.wire.break_connection(socket)),
             FaultKind::Freeze(point, clocks) => {
                 if let Some(process) = &mut server.process {
@@ -429,6 +453,20 @@ impl World {
                     sentinel.command(&mut self.wire, &["SENTINEL", "FAILOVER", "mymaster"]);
                 }
             }
+        }
+    }
+
+    fn strike_proxy(&mut self, target: usize, fault: ProxyFault, ms: u64) {
+        match fault {
+            ProxyFault::CutOff => self.cut(1 << PROXY, !(1 << PROXY), Way::Both, ms),
+            ProxyFault::CutFromTarget => self.cut(1 << PROXY, 1 << target, Way::Both, ms),
+            ProxyFault::Dies => {
+                self.cut(1 << PROXY, !(1 << PROXY), Way::Both, ms);
+                self.with_proxy(Proxy::lose_power);
+            }
+            ProxyFault::Freezes => self.with_proxy(|proxy, around| proxy.freeze(around, ms)),
+            ProxyFault::LosesFlows => self.wire.forget_flows(PROXY),
+            ProxyFault::LosesNextTrunk => self.wire.doomed_trunks[PROXY] = true,
         }
     }
 

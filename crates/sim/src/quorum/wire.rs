@@ -40,7 +40,7 @@ pub fn locate(host: &str) -> (NodeId, Option<u8>) {
 }
 
 /// One end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Socket(usize);
 
 impl Socket {
@@ -194,6 +194,10 @@ pub struct Wire {
     pub crossed: (u64, u64),
     /// Until when each node's streams fill its link.
     full_until: [Time; NODES],
+    /// The node [`PROXY`] runs a proxy. A cut in one direction stops both directions of its connections, as with TCP.
+    pub has_proxy: bool,
+    /// The nodes whose next trunk a firewall drops as soon as the first heartbeat has come over it.
+    pub doomed_trunks: [bool; NODES],
     /// Print what happens.
     pub verbose: bool,
 }
@@ -221,6 +225,8 @@ impl Wire {
             site_link: (0, 0),
             crossed: (0, 0),
             full_until: [0; NODES],
+            has_proxy: false,
+            doomed_trunks: [false; NODES],
             verbose,
         }
     }
@@ -347,6 +353,50 @@ impl Wire {
         }
     }
 
+    /// A firewall drops one trunk, which has been joined to itself.
+    pub fn drop_trunk(&mut self, trunk: Socket) {
+        self.ends[trunk.0].dropped_at.get_or_insert(self.now);
+    }
+
+    /// A NAT forgets all present connections of a node that has opened them, and tells nobody.
+    pub fn forget_flows(&mut self, node: NodeId) {
+        for socket in self.sockets(node) {
+            if self.trunk_of(socket).is_none() {
+                self.join_trunk(socket, socket);
+                self.drop_trunk(socket);
+            }
+        }
+    }
+
+    /// The same end of the trunk that this connection is a channel of.
+    pub fn trunk_of(&self, socket: Socket) -> Option<Socket> {
+        let opener = self.ends[socket.0].trunk?;
+        Some(Socket(opener.0 | socket.0 & 1)).filter(|trunk| *trunk != socket)
+    }
+
+    /// Whether the kernel at the other end acknowledges what this end sends.
+    pub fn acknowledges(&self, socket: Socket) -> bool {
+        let is_open = self.is_open(socket.peer()) && self.ends[socket.peer().0].stalled.is_empty();
+        is_open && self.dropped_at(socket).is_none() && self.carries(socket)
+    }
+
+    /// Whether the network carries what this end sends.
+    fn carries(&self, from: Socket) -> bool {
+        let (sender, receiver) = (self.node(from), self.node(from.peer()));
+        let needs_both_ways = self.has_proxy && [sender, receiver].contains(&PROXY);
+        self.net.reaches(sender, receiver) && (!needs_both_ways || self.net.reaches(receiver, sender))
+    }
+
+    /// Nothing that is sent to this end overtakes what its trunk has taken before. Returns when it arrives.
+    fn keep_order_of_trunk(&mut self, to: Socket) -> Time {
+        let Some(trunk) = self.trunk_of(to) else { return self.ends[to.0].last_at };
+
+        let at = self.ends[to.0].last_at.max(self.ends[trunk.0].last_at);
+        self.ends[to.0].last_at = at;
+        self.ends[trunk.0].last_at = at;
+        at
+    }
+
     /// Since when a firewall drops all of this connection.
     pub fn dropped_at(&self, socket: Socket) -> Option<Time> {
         self.ends[self.ends[socket.0].trunk?.0].dropped_at
@@ -448,8 +498,9 @@ impl Wire {
         let is_dropped = self.drops(from, &parcel);
         // A connection has its own bandwidth here, so a large check delays no other connection, and nor does its answer.
         let is_check = matches!(&parcel, Parcel::Bytes(line) if line.starts_with(b"+CHECKED"));
+        let is_carried = self.carries(from);
         let (sender, to) = (self.node(from), &mut self.ends[from.peer().0]);
-        if is_dropped || !self.net.reaches(sender, to.node) || !to.stalled.is_empty() {
+        if is_dropped || !is_carried || !to.stalled.is_empty() {
             return to.stalled.push(parcel);
         }
         let distance_ms = match (self.zones[sender], self.zones[to.node]) {
@@ -461,7 +512,8 @@ impl Wire {
         if sending_ms >= PIECE_MS && !is_check {
             self.full_until[sender] = self.full_until[sender].max(to.last_at);
         }
-        self.agenda.add(to.last_at, Happening::Arrive(from.peer(), parcel));
+        let at = self.keep_order_of_trunk(from.peer());
+        self.agenda.add(at, Happening::Arrive(from.peer(), parcel));
     }
 
     /// Closes an end. The other one hears of it after all that was sent before.
@@ -473,7 +525,7 @@ impl Wire {
     /// Closes an end with a reset, which is sent once. What waits for a cut to heal never arrives.
     pub fn abort(&mut self, socket: Socket) {
         self.ends[socket.peer().0].stalled.clear();
-        if self.net.reaches(self.node(socket), self.node(socket.peer())) {
+        if self.carries(socket) {
             self.send(socket, Parcel::End);
         }
         self.abandon(socket);
@@ -493,21 +545,23 @@ impl Wire {
     /// After a cut has healed: what waited comes through, or the connection is dead.
     pub fn flush(&mut self) {
         for to in (0..self.ends.len()).map(Socket) {
-            if self.ends[to.0].stalled.is_empty() || !self.net.reaches(self.node(to.peer()), self.node(to)) {
+            if self.ends[to.0].stalled.is_empty() || !self.carries(to.peer()) {
                 continue;
             }
             if self.ends[to.0].stalled.iter().any(|parcel| self.drops(to.peer(), parcel)) {
                 continue;
             }
             let waiting = std::mem::take(&mut self.ends[to.0].stalled);
-            if self.rng.below(4) == 0 {
+            // A channel breaks only with its trunk.
+            if self.trunk_of(to).is_none() && self.rng.below(4) == 0 {
                 self.break_connection(to);
                 continue;
             }
             let ms = self.net.retransmission(&mut self.rng);
             self.delay(to, ms);
+            let at = self.keep_order_of_trunk(to);
             for parcel in waiting {
-                self.agenda.add(self.ends[to.0].last_at, Happening::Arrive(to, parcel));
+                self.agenda.add(at, Happening::Arrive(to, parcel));
             }
         }
     }

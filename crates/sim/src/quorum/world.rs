@@ -231,7 +231,7 @@ impl World {
         }
     }
 
-    fn with_proxy(&mut self, call: impl FnOnce(&mut Proxy, &mut Surroundings)) {
+    pub(super) fn with_proxy(&mut self, call: impl FnOnce(&mut Proxy, &mut Surroundings)) {
         let Self { proxy, plan, wire, check, .. } = self;
         let mut around = Surroundings { s: PROXY, now_ms: wire.now as i64, plan, wire, check, server: None };
         call(proxy.as_deref_mut().expect("the world has a proxy"), &mut around);

@@ -1,14 +1,17 @@
 //! Groups whose servers relay clients. `RELAYS_SEEDS=n` runs n worlds, from seed `RELAYS_FIRST` on; `RELAYS_SEED=s` shows one.
 
 use super::stage::{ALWAYS, Stage, Verdict};
+use relay::Closure;
 use relay::mutants::{Mutant, with};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, CALLER_IS_OUT_OF_STEP, TRANSACTION_IS_LOST};
+use sim::quorum::{BACKLOG_SUFFICES, HANDSHAKE_HANGS, JOB_GOES_TO_DEAD_SESSION, LATE_WRITE_RUNS, SUBSCRIBER_IS_LOST};
 use sim::quorum::{
     Counts, DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying,
     SLOW_WORK_LAPSES, WRITE_RUNS_TWICE, run,
 };
+use sim::quorum::{Fault, FaultKind, ProxyFault, Target};
 
 const SEEDS: u64 = 20;
 /// How far the search for a fault goes.
@@ -65,6 +68,7 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     assert!(all.relay_channels >= 30 && all.repeated_reads >= 10, "{all:?}");
     assert!(all.relayed_calls >= 5000 && all.proxied_calls >= 1000, "{all:?}");
     assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
+    assert!(all.relayed_elements >= 1000 && all.silent_proxies >= 10 && all.fenced_links >= 10, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
@@ -103,6 +107,22 @@ fn each_broken_rule_of_the_contact_is_found() {
 }
 
 #[test]
+fn each_broken_rule_of_silent_proxies_and_dead_handshakes_is_found() {
+    let faults = [
+        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 1),
+        (Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, 1),
+        (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 1),
+        (Mutant::ForgetsFences, LATE_WRITE_RUNS, 1),
+        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 1),
+        (Mutant::AwaitsDeadHandshake, HANDSHAKE_HANGS, 1),
+        (Mutant::AwaitsDeadHandshake, DEAD_TRUNK_IS_SERVED, 1),
+    ];
+    for (fault, finding, first) in faults {
+        assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
+    }
+}
+
+#[test]
 fn a_client_that_resends_doubles_a_write_without_receipts() {
     assert_found(WRITE_RUNS_TWICE, 1, |mut plan| {
         plan.relaying = plan.relaying.map(|usual| Relaying { has_receipts: false, resends: true, ..usual });
@@ -114,6 +134,7 @@ fn a_client_that_resends_doubles_a_write_without_receipts() {
 fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
         (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 1),
+        (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 1),
         (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 84),
         (Mutant::AnswersBeforeCommit, "with data that no majority has", 53),
         (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
@@ -153,4 +174,46 @@ fn the_stream_of_a_later_process_keeps_no_contact_with_the_earlier_one() -> Verd
     let between_ms = (50..1000).step_by(50).find(hangs).expect("the planted fault makes a relay hang");
 
     lose_power_twice(between_ms)
+}
+
+/// A quiet group with relays, which fails over by itself, meets one fault after 3 s. Its callers are busy then.
+fn meet(kind: FaultKind, ms: u64) -> Verdict<Counts> {
+    let fault = Fault { at: 3000, waits_for: None, ms, target: Target::Primary, kind };
+    let heal_at = fault.at + ms + 3000;
+
+    // No router resets the proxy's trunks meanwhile.
+    let relaying = Some(Relaying { resets_trunks: false, ..Relaying::USUAL });
+    let plan = Plan { relaying, faults: vec![fault], heal_at, failover_after_ms: 1000, ..Plan::quiet(3, 3, ALWAYS) };
+
+    let mut stage = Stage::new(plan)?;
+    stage.run_for(heal_at);
+    stage.finish()
+}
+
+#[test]
+fn sessions_wait_out_a_full_disk_of_the_primary_or_move_to_its_successor() -> Verdict {
+    use repl::mutants::{Mutant, with};
+
+    for (ms, elections) in [(300, 0), (5000, 1)] {
+        let fill_disk = || meet(FaultKind::Disk(sim::disk::Fault::Full), ms);
+        let refused = |counts: Counts| counts.closures[Closure::Refused as usize];
+
+        let counts = fill_disk()?;
+        assert_eq!((counts.refused_calls, refused(counts), counts.elections), (0, 0, elections), "{ms} ms");
+        assert!(refused(with(Mutant::QuorumClosesAtFailedSync, fill_disk)?) > 0, "{ms} ms");
+        assert!(with(Mutant::QuorumRefusesBeforeSuccessor, fill_disk)?.refused_calls > 0, "{ms} ms");
+    }
+    Ok(())
+}
+
+#[test]
+fn neither_end_keeps_a_silent_link_for_good() -> Verdict {
+    for fault in [ProxyFault::CutOff, ProxyFault::LosesFlows, ProxyFault::Freezes, ProxyFault::Dies] {
+        let counts = meet(FaultKind::Proxy(fault), 65_000)?;
+        assert!(counts.silent_proxies > 0, "{fault:?}");
+    }
+
+    let spoiled = with(Mutant::ServesSilentProxy, || meet(FaultKind::Proxy(ProxyFault::Dies), 65_000));
+    assert!(spoiled.is_err_and(|found| found.what.contains(DEAD_RELAY_IS_SERVED)));
+    Ok(())
 }

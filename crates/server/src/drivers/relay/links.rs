@@ -93,6 +93,16 @@ impl Links {
         self.core.handle(cx.engine.steady_ms(), event, &ServerNetwork(cx));
     }
 
+    /// Tells the relay which trunks have brought bytes.
+    #[inline]
+    pub fn listen(&mut self, cx: &Context, relay: &mut relay::Relay) {
+        let now_ms = cx.engine.steady_ms();
+        let network = ServerNetwork(cx);
+
+        self.core.listen(now_ms, &network);
+        relay.listen(now_ms, |id| self.core.carrier(id, &network));
+    }
+
     /// Carries out all actions.
     pub fn run(&mut self, cx: &mut Context, relay: &mut relay::Relay) {
         while let Some(action) = self.core.poll() {

@@ -292,6 +292,8 @@ impl Relay {
             self.core.tick(now_ms);
         }
         self.run(cx);
+        self.links.listen(cx, &mut self.core);
+        self.run(cx);
         if cx.membership.is_about_to_stop() {
             self.core.drain(now_ms);
             self.run(cx);
@@ -320,7 +322,7 @@ impl Relay {
 
     /// Applies the current options and the limits of clients, and closes the links that other relays have left open.
     pub fn each_second(&mut self, cx: &mut Context) {
-        cx.connections.net_mut().send_heartbeats();
+        cx.connections.net_mut().send_heartbeats(net::Side::Accepting);
         self.update_notice(cx, true);
         self.tell_links(cx, LinkEvent::Second);
         if !self.core.is_empty() {
@@ -693,6 +695,8 @@ impl Relay {
                     }
                 }
                 Action::Abort(id) => self.tell_links(cx, LinkEvent::Abort(id)),
+                Action::Bypass(id) => self.tell_links(cx, LinkEvent::Bypass(id)),
+                Action::BeatTrunks => cx.connections.net_mut().send_heartbeats(net::Side::Opening),
                 Action::Avoid(id) => self.tell_links(cx, LinkEvent::Avoid(id)),
                 Action::Disconnect(link) => self.tell_links(cx, LinkEvent::Disconnect(link)),
                 Action::Poll(link) => self.poll_link(cx, link),
@@ -719,6 +723,10 @@ impl Relay {
                         "primary-port: the contact with the primary {host}:{port} has lapsed, so {links} links are dropped"
                     );
                 }
+                Action::Moving(count) => log!(
+                    Warning,
+                    "primary-port: a trunk is silent although the primary answers, so {count} clients move to a new one"
+                ),
                 Action::Note(text) => log!(Verbose, "primary-port closes {text}"),
             }
         }

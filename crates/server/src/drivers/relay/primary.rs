@@ -5,14 +5,16 @@ use crate::dispatch::sessions::{Link, SessionHost};
 use crate::dispatch::{Context, busy};
 use crate::os::log::log;
 use base::text::as_word;
+use engine::clients::Client;
 use member::quorum::BusyNotice;
+use net::{ConnId, Side};
 use node::sessions::{Action, Event, Sessions};
 use relay::{BEAT, BUSY_OPTION, Doubt, HostPort, Refusal, Resolution, SessionToken};
 
 /// The state machine of a primary's sessions, and the thread that speaks for a busy event loop.
 pub struct Primary {
     /// The state machine. The commands of relays call it too.
-    pub sessions: Sessions<Link>,
+    pub sessions: Sessions<Link, ConnId>,
     watcher: busy::Watcher,
     /// The servers that get the notices, as the watcher knows them.
     notified: Vec<HostPort>,
@@ -25,7 +27,7 @@ impl Primary {
 
     #[inline]
     fn handle(&mut self, cx: &mut Context, event: Event) {
-        self.sessions.handle(cx.engine.steady_ms(), event, &mut SessionHost::new(cx.engine, cx.membership));
+        self.sessions.handle(cx.engine.steady_ms(), event, &mut SessionHost::with_sockets(cx));
     }
 
     /// Before any input is read: closes the links of relays that have given this server up.
@@ -78,11 +80,32 @@ impl Primary {
 }
 
 #[cold]
-fn carry_out(cx: &mut Context, action: Action<Link>) {
+fn carry_out(cx: &mut Context, action: Action<Link, ConnId>) {
     match action {
         Action::Beat(link) => beat(cx, link),
-        Action::BeatTrunks => cx.connections.net_mut().send_heartbeats(),
-        Action::Settle(offset) => settle(cx, offset),
+        Action::BeatTrunks => cx.connections.net_mut().send_heartbeats(Side::Accepting),
+        Action::BeatTrunk(trunk) => cx.connections.net_mut().send_heartbeat(trunk),
+        Action::BeatLink(link) => {
+            send_past_output(cx, link, |client, is_idle| if is_idle { client.heartbeat() } else { Vec::new() });
+        }
+        Action::Settle(link, offset) => send_past_output(cx, link, |client, is_idle| client.settle(offset, is_idle)),
+        Action::Abandon(socket) => {
+            let address = cx.connections.addresses(socket).0;
+            log!(Warning, "The proxy at {address} has been silent for a minute, so its clients are closed");
+            cx.connections.net_mut().reset_on_close(socket);
+            cx.ended(socket, Some(std::io::ErrorKind::TimedOut.into()));
+        }
+        Action::Hearing { carrier, links, is_unheard } => {
+            let address = cx.connections.addresses(carrier).0;
+            if is_unheard {
+                log!(
+                    Warning,
+                    "The proxy at {address} is silent, so its {links} clients get no element and run no request"
+                );
+            } else {
+                log!(Notice, "The proxy at {address} is heard again, and its {links} clients continue");
+            }
+        }
         Action::Lapsed { relay: (host, port), links } => log!(
             Warning,
             "primary-port: the contact with the relay {}:{port} has lapsed, so its {} links are closed",
@@ -105,14 +128,14 @@ fn beat(cx: &mut Context, link: Link) {
     }
 }
 
-fn settle(cx: &mut Context, offset: u64) {
-    for key in cx.engine.sessions().tagged_links().collect::<Vec<_>>() {
-        let Some(id) = cx.conn_of(key) else { continue };
-        let is_idle = cx.connections.get(id).is_some_and(|conn| !conn.is_sending());
+/// Sends the frame that `make` returns, if any. `make` is told whether the link can take a frame now.
+fn send_past_output(cx: &mut Context, link: Link, make: impl FnOnce(&mut Client, bool) -> Vec<u8>) {
+    let Some(key) = link.key(cx.engine) else { return };
+    let Some(id) = cx.conn_of(key) else { return };
+    let is_idle = cx.connections.get(id).is_some_and(|conn| !conn.is_sending());
 
-        let frame = cx.engine.clients_mut()[key].settle(offset, is_idle);
-        if !frame.is_empty() {
-            cx.connections.send(id, frame, QUIETLY);
-        }
+    let frame = make(&mut cx.engine.clients_mut()[key], is_idle);
+    if !frame.is_empty() {
+        cx.connections.send(id, frame, QUIETLY);
     }
 }

@@ -6,7 +6,7 @@ use crate::quorum::relays::{Relays, Request, Server, Surroundings};
 use crate::quorum::slow_work::Cost;
 use crate::quorum::store::{Parser, Value};
 use crate::quorum::wire::{Parcel, Socket};
-use member::Access;
+use member::{Access, Reason};
 use node::round::RoundHost;
 
 impl Driver<'_> {
@@ -40,7 +40,7 @@ impl Driver<'_> {
             && !self.session(slot).is_link
         {
             self.p.sessions[slot] = None;
-            self.with_relays(|relays, _| relays.adopt(socket));
+            self.with_relays(|relays, around| relays.adopt(around, socket));
         }
         self.with_relays(|relays, around| relays.read(around, socket, parcel));
         None
@@ -52,9 +52,10 @@ impl Driver<'_> {
             return;
         }
 
-        while self.p.script.is_none() && self.p.is_primary() && !self.is_paused() {
-            let Some(Some((socket, request))) = self.with_relays(|relays, around| relays.primary.next_request(around))
-            else {
+        let has_receipts = self.plan.relaying.is_some_and(|relaying| relaying.has_receipts);
+        let awaits_successor = has_receipts && self.status().has(Reason::AwaitsSuccessor);
+        while self.p.script.is_none() && self.p.is_primary() && !self.is_paused() && !awaits_successor {
+            let Some(Some((socket, request))) = self.with_relays(|relays, around| relays.next_request(around)) else {
                 return;
             };
             if self.slot_of(socket).is_none() {
@@ -62,6 +63,7 @@ impl Driver<'_> {
             }
             let slot = self.slot_of(socket).expect("it was just opened");
             self.session(slot).is_link = true;
+            self.session(slot).has_receipts = has_receipts;
 
             match request {
                 Request::Begin => self.reply_through_gate(slot, Parcel::Relay(Vec::new()), Access::Nothing),
@@ -82,6 +84,7 @@ impl Driver<'_> {
             let Some(&Parcel::Answer(_, answer)) = self.session(slot).last_output() else {
                 unreachable!("a call gets an answer")
             };
+            self.check.counts.refused_calls += u64::from(answer.is_none());
             self.with_relays(|relays, around| relays.primary.answer(around, socket, number, answer));
         }
     }

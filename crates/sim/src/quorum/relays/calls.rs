@@ -8,7 +8,7 @@
 
 use super::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WRITE_IS_DENIED, WRITE_RUNS_TWICE};
 use crate::quorum::store::{Command, Value, Version};
-use relay::{Doubt, RequestKind, Resolution};
+use relay::{Code, Doubt, RequestKind, Resolution};
 use resp::{Args, Out};
 use std::collections::BTreeMap;
 
@@ -143,6 +143,8 @@ impl Surroundings<'_> {
         if let Ok(resolution) = verdict {
             self.check.counts.resolutions += 1;
             self.judge_restored(&resolution.replies);
+        } else if verdict.is_err_and(|why| why == Code::Backlog.text()) {
+            self.judge_short_backlog(doubt);
         }
     }
 

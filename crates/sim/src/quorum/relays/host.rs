@@ -6,7 +6,7 @@ use super::{Hearing, Surroundings};
 use crate::quorum::store::Command;
 use crate::quorum::wire::Socket;
 use member::Member;
-use node::sessions::{Bringer, Engine, LoginFailure, Options, Reader};
+use node::sessions::{Bringer, Engine, LoginFailure, Options, Reader, Signs};
 use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
 use resp::Out;
 use std::collections::BTreeMap;
@@ -25,11 +25,30 @@ pub struct Link {
     pub is_watch: bool,
     /// It is a trunk on which the relay has opened a channel.
     pub gets_heartbeats: bool,
+    /// The proxy has sent a heartbeat over this trunk.
+    pub has_heartbeats: bool,
+    /// The parcels that have come over this socket and its channels.
+    pub parcels: u64,
+    /// When the last one came. Where the relay sends no heartbeats, an acknowledgement of its kernel counts too.
+    pub heard_ms: i64,
+    /// What has come while the session was unheard.
+    pub postponed: Vec<Vec<u8>>,
 }
 
 impl Link {
-    pub fn new(socket: Socket) -> Self {
-        Self { socket, received: 0, session: None, is_trunk: false, is_watch: false, gets_heartbeats: false }
+    pub fn new(socket: Socket, now_ms: i64) -> Self {
+        Self {
+            socket,
+            received: 0,
+            session: None,
+            is_trunk: false,
+            is_watch: false,
+            gets_heartbeats: false,
+            has_heartbeats: false,
+            parcels: 0,
+            heard_ms: now_ms,
+            postponed: Vec::new(),
+        }
     }
 }
 
@@ -48,6 +67,7 @@ pub struct Host<'a, 'b> {
 
 impl Engine for Host<'_, '_> {
     type Link = Socket;
+    type Socket = Socket;
 
     fn member(&self) -> &Member {
         self.around.member()
@@ -89,6 +109,14 @@ impl Engine for Host<'_, '_> {
         self.links.values().find(has_tag).map(|link| link.socket)
     }
 
+    fn links_after(&self, cursor: Option<Tag>, count: usize) -> Vec<(Tag, Socket)> {
+        let tagged = self.links.values().filter_map(|link| Some((link.session.as_ref()?.tag?, link.socket)));
+        let mut later: Vec<_> = tagged.filter(|(tag, _)| Some(*tag) > cursor).collect();
+        later.sort_by_key(|(tag, _)| *tag);
+        later.truncate(count);
+        later
+    }
+
     fn received_by(&self, link: Socket) -> Option<u64> {
         self.links.get(&link.number()).map(|link| link.received)
     }
@@ -104,6 +132,26 @@ impl Engine for Host<'_, '_> {
     }
 
     fn free_id(&mut self, _: Socket) {}
+
+    fn set_unheard(&mut self, link: Socket, is_unheard: bool) {
+        if let Some(session) = self.links.get_mut(&link.number()).and_then(|link| link.session.as_mut()) {
+            session.is_unheard = is_unheard;
+        }
+    }
+
+    fn carrier_of(&self, link: Socket) -> Option<Socket> {
+        Some(self.around.wire.trunk_of(link).unwrap_or(link))
+    }
+
+    fn signs_of(&self, socket: Socket) -> Option<Signs> {
+        let link = self.links.get(&socket.number())?;
+        Some(Signs {
+            is_trunk: link.is_trunk,
+            received_bytes: link.parcels,
+            has_heartbeats: link.has_heartbeats,
+            is_acknowledged: self.around.wire.acknowledges(socket),
+        })
+    }
 
     fn caller(&self) -> Socket {
         self.caller.expect("a link has made the request")

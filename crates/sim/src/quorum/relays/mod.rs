@@ -11,32 +11,34 @@
 //! | `primary.rs` | the links that a primary serves, under its real [`node::sessions::Sessions`] |
 //! | `host.rs` | what those see in the place of an engine |
 //! | `session.rs` | the session of one such link, with its real [`relay::Framer`] |
-//! | this file | the plans, what a process has heard of whom, and the findings |
+//! | `stayers.rs` | the proxy's subscriber, its tracking client, and a client that gives up early |
+//! | `fates.rs` | each link as seen from both ends; the checks of elements and of the backlog |
+//! | `plans.rs` | the faults that these worlds add to a plan |
+//! | this file | what a process has heard of whom, and the findings |
 //!
 //! The checks use what has arrived at a process, and not what the contact makes of it. So they also judge a world without ties.
 
 mod callers;
 mod calls;
+mod fates;
 mod host;
+mod plans;
 mod primary;
 mod proxy;
 mod reader;
 mod replica;
 mod session;
 mod sockets;
+mod stayers;
 
 pub use calls::Request;
 pub use proxy::Proxy;
 
-use super::Point;
 use super::check::Checker;
-use super::faults::{Clocks, Fault, FaultKind, Loss, Target, Way};
-use super::plan::{Plan, between, pick};
-use super::slow_work::Cost;
+use super::plan::Plan;
 use super::store::Store;
 use super::wire::{Parcel, Socket, Wire};
 use crate::Time;
-use base::rng::Rng;
 use member::{Member, Now};
 use node::sessions::Event;
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,6 +72,24 @@ pub const SLOW_WORK_LAPSES: &str = "slow work ends a contact";
 /// A primary refuses a session at rest whose link it has closed in a lapse.
 pub const IDLE_CLIENT_IS_LOST: &str = "a lapse closes an idle client";
 
+/// A blocked command gets an element although its relay has been silent, or has closed it, for longer than promised.
+pub const JOB_GOES_TO_DEAD_SESSION: &str = "an element goes to a session that is gone";
+/// The write of a client that has left runs after a write that the same application has sent over a new connection.
+pub const LATE_WRITE_RUNS: &str = "a write that was given up runs after a later one";
+/// A doubt is refused although the backlog reaches ten seconds before the link's last frame.
+pub const BACKLOG_SUFFICES: &str = "a session is closed for a backlog that is long enough";
+/// Nothing but a silence of less than 30 s has happened to its link.
+pub const SUBSCRIBER_IS_LOST: &str = "a short silence closes a proxy's subscriber";
+/// The proxy has heard no machine for more than 4 s.
+const CACHE_STAYS_STALE: &str = "a tracking client outlasts the silence of its link";
+/// Nothing but the loss of trunks has happened.
+pub const HANDSHAKE_HANGS: &str = "a dead trunk makes a client time out";
+
+/// What a relay sends in the place of the end of its client's input.
+const END_OF_INPUT: &[u8] = b"end of input";
+/// How long a proxy keeps a silent link, and by when a primary has closed the links of a silent proxy.
+const KEEP_MS: i64 = 30_000;
+const ABANDON_MS: i64 = 61_000;
 /// The promise of the manual.
 const PROMISE_MS: i64 = 4000;
 /// The same for a trunk that dies alone.
@@ -90,82 +110,22 @@ pub struct Relaying {
     pub has_receipts: bool,
     /// A client whose connection is closed sends its unanswered calls again, as some libraries do.
     pub resends: bool,
+    /// The proxy sends heartbeats and keeps silent links. One of an earlier release does not.
+    pub keeps_links: bool,
+    /// While the faults last, a router sometimes resets a trunk of the proxy.
+    pub resets_trunks: bool,
 }
 
 impl Relaying {
     /// The servers of this release, with clients that resend nothing.
-    pub const USUAL: Self = Self { has_ties: true, undisturbed_until: 0, has_receipts: true, resends: false };
-}
-
-impl Plan {
-    /// The same plan with relays, and with further faults that outlast a contact. Every fourth has slow work in place of all faults.
-    pub fn with_relays(mut self) -> Self {
-        let rng = &mut Rng::new(self.seed ^ 0x4E1A7);
-        let is_undisturbed = rng.below(4) == 0;
-        if is_undisturbed {
-            self.faults.clear();
-        }
-        let first_ms = self.heal_at;
-        let mut reads_end_at = 0;
-        for _ in 0..between(rng, 1, 3) {
-            let (at, ms) = (between(rng, 1500, first_ms), pick(rng, &[2800, 3100, 3600, 5000, 9000]));
-            let other = Target::Other(between(rng, 1, self.servers.len() as u64 - 1) as usize);
-            let (target, way) =
-                (pick(rng, &[Target::Primary, other]), pick(rng, &[Way::Both, Way::Both, Way::In, Way::Out]));
-            let big_write = FaultKind::CostlyWrite(Cost { bytes: 5 * ms as usize, ms: 0 });
-            let kinds: &[FaultKind] = match rng.below(if is_undisturbed { 2 } else { 8 }) {
-                0 => &[FaultKind::SlowRead],
-                1 => &[FaultKind::SlowLink(5), big_write],
-                2 | 3 => &[FaultKind::Isolate(0, way)],
-                4 => &[FaultKind::Cut(between(rng, 1, 2) as usize, way)],
-                5 | 6 => &[FaultKind::Crash(pick(rng, &[Loss::Power, Loss::Machine]))],
-                _ => &[FaultKind::Freeze(Point::BetweenRounds, Clocks::All)],
-            };
-            self.faults.extend(kinds.iter().map(|&kind| Fault { at, waits_for: None, ms, target, kind }));
-
-            // Slow reads of one server run one after another.
-            if matches!(kinds, [FaultKind::SlowRead]) {
-                reads_end_at = at.max(reads_end_at) + ms;
-            }
-            self.heal_at = self.heal_at.max(at + ms).max(reads_end_at);
-        }
-        if !is_undisturbed {
-            self.add_doubts();
-            self.add_dropped_trunks();
-        }
-
-        let undisturbed_until = if is_undisturbed { self.heal_at } else { 0 };
-        self.relaying = Some(Relaying { undisturbed_until, ..Relaying::USUAL });
-        self
-    }
-
-    /// Half of the plans get the smallest backlog, and a third a crash between a receipt and its effects.
-    fn add_doubts(&mut self) {
-        let rng = &mut Rng::new(self.seed ^ 0x0CE);
-        if rng.below(2) == 0 {
-            self.backlog_bytes = 300;
-        }
-        if rng.below(3) == 0 {
-            let at = between(rng, 1000, self.heal_at - 500);
-            let kind = FaultKind::CrashAtReceipt(pick(rng, &[Loss::Process, Loss::Power]));
-            self.faults.push(Fault { at, waits_for: None, ms: pick(rng, &[200, 2000]), target: Target::Primary, kind });
-        }
-    }
-
-    /// Half of the plans get this fault, and in a third of those it replaces all others.
-    fn add_dropped_trunks(&mut self) {
-        let rng = &mut Rng::new(self.seed ^ 0xF12E);
-        match rng.below(6) {
-            0 => self.faults.clear(),
-            1 | 2 => {}
-            _ => return,
-        }
-
-        let at = between(rng, 1500, self.heal_at);
-        let target = pick(rng, &[Target::Primary, Target::Other(1)]);
-        self.faults.push(Fault { at, waits_for: None, ms: 0, target, kind: FaultKind::DropTrunks });
-        self.heal_at = self.heal_at.max(at + TRUNK_PROMISE_MS + 500);
-    }
+    pub const USUAL: Self = Self {
+        has_ties: true,
+        undisturbed_until: 0,
+        has_receipts: true,
+        resends: false,
+        keeps_links: true,
+        resets_trunks: true,
+    };
 }
 
 /// A process: a server's number, and the number of its run.
@@ -185,6 +145,7 @@ pub struct RelayChecker {
     /// The writes that have run: the address of the client, and when it has sent the write.
     writes: BTreeSet<(String, Time)>,
     calls: calls::Calls,
+    fates: fates::Fates,
     /// The rules that were broken. A run continues after one, so that it can show the consequences too.
     pub findings: BTreeSet<&'static str>,
 }
@@ -261,7 +222,13 @@ impl<'a> Surroundings<'a> {
     /// Whether the servers must have given this link up, because its trunk is dead.
     fn is_long_dead(&self, link: Socket) -> bool {
         self.wire.dropped_at(link).is_some_and(|at| self.wire.now - at > TRUNK_PROMISE_MS)
-            && self.plan.faults.iter().all(|fault| fault.kind == FaultKind::DropTrunks)
+            && self.plan.only_drops_trunks()
+    }
+
+    /// For how long a session that a server's relay has closed may still get an element. A trunk that dies alone is
+    /// found only while its contact works, and a contact that fails lapses by itself.
+    fn promise_for_closed_session(&self) -> i64 {
+        TRUNK_PROMISE_MS as i64 + if self.plan.only_drops_trunks() { 0 } else { PROMISE_MS }
     }
 
     fn find(&mut self, what: &'static str) {
@@ -274,7 +241,11 @@ impl<'a> Surroundings<'a> {
     fn note_lapse(&mut self) {
         self.wire.tell(|| format!("server {}: a contact has LAPSED", self.s));
         self.check.counts.lapses += 1;
+        self.judge_disturbance();
+    }
 
+    /// This server has taken a relay for silent, or a relay its primary.
+    fn judge_disturbance(&mut self) {
         // Slow links can make sentinels fail over, and a former primary sends no beats.
         if self.wire.now < self.relaying().undisturbed_until && self.check.counts.elections == 0 {
             self.find(SLOW_WORK_LAPSES);
@@ -339,8 +310,13 @@ impl Relays {
     }
 
     /// A connection that the server has accepted has turned out to be a relay's.
-    pub fn adopt(&mut self, socket: Socket) {
-        self.primary.adopt(socket);
+    pub fn adopt(&mut self, around: &Surroundings, socket: Socket) {
+        self.primary.adopt(socket, around.now_ms);
+    }
+
+    /// Begins the next request of any link that is a call or `BEGIN`.
+    pub fn next_request(&mut self, around: &mut Surroundings) -> Option<(Socket, Request)> {
+        self.primary.next_request(around, &self.hearing)
     }
 
     pub fn read(&mut self, around: &mut Surroundings, socket: Socket, parcel: Parcel) {

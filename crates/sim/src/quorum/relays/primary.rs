@@ -1,17 +1,17 @@
 //! The links of relays that a server serves. The real [`Sessions`] admit, fence, settle and close them.
 
-use super::calls::Request;
+use super::calls::{Request, number_in};
+use super::fates::Timeline;
 use super::host::{Host, Link};
 use super::session::Session;
-use super::{
-    DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Hearing, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, PROMISE_MS, ProcessId,
-    Surroundings, WRITE_RUNS_TWICE,
-};
+use super::{ABANDON_MS, END_OF_INPUT, LATE_WRITE_RUNS, STALL_MS};
+use super::{DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, WRITE_RUNS_TWICE};
+use super::{Hearing, PROMISE_MS, ProcessId, Surroundings};
 use crate::Time;
 use crate::quorum::store;
 use crate::quorum::wire::{Parcel, Socket};
 use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Sessions};
-use relay::{Answer, Doubt, Framer, Introduction, Refusal, Resolution, SessionToken, Tie};
+use relay::{Answer, Doubt, Framer, Introduction, Refusal, Resolution, SessionToken, Support, Tie};
 use resp::{Out, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,25 +24,35 @@ const NO_TRUNKS_ONE_IN: u64 = 4;
 
 #[derive(Debug)]
 pub struct Primary {
-    pub sessions: Sessions<Socket>,
+    pub sessions: Sessions<Socket, Socket>,
     /// By the numbers of their sockets.
     links: BTreeMap<u64, Link>,
     /// The sessions whose last link was closed in a lapse. A relay's next process uses the same addresses again.
     dropped: BTreeSet<(ProcessId, String)>,
     next_heartbeat_ms: i64,
+    timeline: Timeline,
+    /// The highest `STAMP` that has run.
+    stamp: Time,
 }
 
 impl Primary {
     pub fn new(run_id: String) -> Self {
-        Self { sessions: Sessions::new(run_id), links: BTreeMap::new(), dropped: BTreeSet::new(), next_heartbeat_ms: 0 }
+        Self {
+            sessions: Sessions::new(run_id),
+            links: BTreeMap::new(),
+            dropped: BTreeSet::new(),
+            next_heartbeat_ms: 0,
+            timeline: Timeline::default(),
+            stamp: 0,
+        }
     }
 
     pub fn owns(&self, socket: Socket) -> bool {
         self.links.contains_key(&socket.number())
     }
 
-    pub fn adopt(&mut self, socket: Socket) {
-        self.links.insert(socket.number(), Link::new(socket));
+    pub fn adopt(&mut self, socket: Socket, now_ms: i64) {
+        self.links.insert(socket.number(), Link::new(socket, now_ms));
     }
 
     /// Calls the state machine, and carries its actions out.
@@ -50,7 +60,7 @@ impl Primary {
         &mut self,
         (around, hearing): (&mut Surroundings, &Hearing),
         caller: Option<Socket>,
-        call: impl FnOnce(&mut Sessions<Socket>, i64, &mut Host) -> T,
+        call: impl FnOnce(&mut Sessions<Socket, Socket>, i64, &mut Host) -> T,
     ) -> T {
         let now_ms = around.now_ms;
         let mut closed = Vec::new();
@@ -61,7 +71,20 @@ impl Primary {
             match action {
                 Action::Beat(socket) => around.wire.send(socket, Parcel::Relay(relay::BEAT.into())),
                 Action::BeatTrunks => self.send_heartbeats(around),
-                Action::Settle(offset) => self.settle(around, offset),
+                Action::BeatTrunk(trunk) => around.wire.send(trunk, Parcel::Relay(relay::BEAT.into())),
+                Action::BeatLink(link) => self.send_frames(around, link, |session| session.framer.heartbeat()),
+                Action::Settle(link, offset) => self.send_frames(around, link, |session| session.settle(offset)),
+                Action::Abandon(carrier) => {
+                    around.wire.abort(carrier);
+                    self.lose(around, carrier);
+                }
+                Action::Hearing { carrier, is_unheard, .. } => {
+                    around.wire.tell(|| format!("server {}: {carrier:?} is unheard: {is_unheard}", around.s));
+                    around.check.counts.silent_proxies += u64::from(is_unheard);
+                    if is_unheard {
+                        around.judge_disturbance();
+                    }
+                }
                 Action::Lapsed { links, .. } => {
                     for link in closed.iter().filter(|link| links.contains(&link.socket)) {
                         let relay = around.check.relays.peer_of(link.socket, around.wire);
@@ -88,24 +111,55 @@ impl Primary {
         parcel: Parcel,
     ) -> Option<String> {
         let Parcel::Relay(bytes) = parcel else {
-            self.links.remove(&socket.number());
+            self.lose(around, socket);
             return None;
         };
         // The parcel may have been waiting when this server closed the link. A busy notice comes with its link's end.
-        let link = self.links.get_mut(&socket.number())?;
+        let link = self.links.get(&socket.number())?;
         if link.session.is_some() && !around.wire.is_open(socket) {
             return None;
         }
 
-        link.received += bytes.len() as u64;
-        if let Some(session) = &mut link.session {
-            session.is_in_use = true;
-        }
+        // A channel outlasts no trunk, although its parcels are independent here.
+        let carrier = around.wire.trunk_of(socket).unwrap_or(socket);
+        let Some(carrier) = self.links.get_mut(&carrier.number()) else {
+            around.wire.abort(socket);
+            self.lose(around, socket);
+            return None;
+        };
+        carrier.parcels += 1;
+        carrier.heard_ms = around.now_ms;
+        carrier.has_heartbeats |= carrier.is_trunk && bytes == relay::BEAT;
+
+        let link = self.links.get_mut(&socket.number())?;
         if link.is_trunk && !std::mem::replace(&mut link.gets_heartbeats, true) {
             around.wire.send(socket, Parcel::Relay(relay::BEAT.into()));
         }
 
-        let (mut out, mut rest, mut busy) = (Out::default(), bytes.strip_prefix(relay::BEAT).unwrap_or(&bytes), None);
+        if bytes == END_OF_INPUT {
+            self.links.remove(&socket.number());
+            around.wire.close(socket);
+            None
+        } else if link.session.as_ref().is_some_and(|session| session.is_unheard) || !link.postponed.is_empty() {
+            link.postponed.push(bytes);
+            None
+        } else {
+            self.run(around, hearing, socket, &bytes)
+        }
+    }
+
+    /// A connection has ended, and with a trunk its channels.
+    fn lose(&mut self, around: &mut Surroundings, socket: Socket) {
+        self.links.remove(&socket.number());
+        for channel in self.take_links(|link| around.wire.trunk_of(link.socket) == Some(socket)) {
+            around.wire.abandon(channel.socket);
+        }
+    }
+
+    fn run(&mut self, around: &mut Surroundings, hearing: &Hearing, socket: Socket, bytes: &[u8]) -> Option<String> {
+        self.links.get_mut(&socket.number())?.received += bytes.len() as u64;
+
+        let (mut out, mut rest, mut busy) = (Out::default(), bytes.strip_prefix(relay::BEAT).unwrap_or(bytes), None);
         let mut has_call = false;
         while let Some((request, len)) = resp::parse_value(rest).expect("a relay sends whole requests") {
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
@@ -117,6 +171,7 @@ impl Primary {
                 }
                 [b"CLIENT", b"RELAY", b"where", ..] => {
                     self.links.get_mut(&socket.number()).expect("the link is open").is_watch = true;
+                    self.fence(around, hearing, &words[4..]);
                     node::proxies::whereabouts(around.member(), around.server().now, String::new()).encode(&mut out);
                 }
                 [b"REPLCONF", b"relay", ..] | [b"CLIENT", b"relay", b"session", ..] => {
@@ -133,6 +188,18 @@ impl Primary {
                     self.open_trunk(around, socket, &mut out)
                 }
                 [b"BRPOP"] => self.session(socket).is_blocked = true,
+                [name @ (b"SUBSCRIBE" | b"TRACK")] => {
+                    self.session(socket).bind(name == b"TRACK");
+                    out.ok();
+                }
+                [b"STAMP", number] => {
+                    let number: Time = number_in(number).expect("it is a time");
+                    if number < self.stamp && self.session(socket).is_covered && around.relaying().keeps_links {
+                        around.find(LATE_WRITE_RUNS);
+                    }
+                    self.stamp = self.stamp.max(number);
+                    out.ok();
+                }
                 [b"READ", number] => out.raw(&[number, b"\n"].concat()),
                 [b"WRITE", sent_at] => {
                     // A write that no primary had got may wait for the next link.
@@ -144,7 +211,9 @@ impl Primary {
                     let forwarded_at = sent_at.max(self.session(socket).began_at);
                     // A slow command delays what waits in the socket, and no other write can overtake that meanwhile.
                     let since = if hearing.was_frozen { forwarded_at } else { forwarded_at.max(hearing.woke.1) };
-                    if self.session(socket).is_covered && around.wire.now - since > PROMISE_MS as u64 + UNDER_WAY_MS {
+                    // A proxy keeps its links for longer, and `STAMP` checks what it promises instead.
+                    let is_tied = self.session(socket).is_covered && self.session(socket).address.is_some();
+                    if is_tied && around.wire.now - since > PROMISE_MS as u64 + UNDER_WAY_MS {
                         around.find(OLD_WRITE_RUNS);
                     }
                     out.ok();
@@ -162,16 +231,45 @@ impl Primary {
         busy
     }
 
-    /// Begins the next request of any link that is a call or `BEGIN`.
-    pub fn next_request(&mut self, around: &mut Surroundings) -> Option<(Socket, Request)> {
-        for link in self.links.values_mut() {
-            if around.wire.is_open(link.socket)
-                && let Some(request) = link.session.as_mut().and_then(|session| session.next_request(around))
-            {
-                return Some((link.socket, request));
-            }
+    fn fence(&mut self, around: &mut Surroundings, hearing: &Hearing, words: &[&[u8]]) {
+        let links = self.links.len();
+        for tag in relay::proxy::parse_fences(words.iter().copied()).expect("they are well-formed") {
+            self.handle(around, hearing, Event::Fence(tag));
         }
-        None
+        around.check.counts.fenced_links += (links - self.links.len()) as u64;
+    }
+
+    /// Begins the next request of any link that is a call or `BEGIN`.
+    pub(super) fn next_request(&mut self, around: &mut Surroundings, hearing: &Hearing) -> Option<(Socket, Request)> {
+        let (socket, request, was_popping) = self.links.values_mut().find_map(|link| {
+            let session = link.session.as_mut().filter(|_| around.wire.is_open(link.socket))?;
+            let was_popping = session.is_popping();
+            Some((link.socket, session.next_request(around)?, was_popping))
+        })?;
+
+        if was_popping {
+            self.judge_element(around, hearing, socket);
+        }
+        Some((socket, request))
+    }
+
+    /// A blocked command gets an element. A server is heard over any connection, and a proxy over the link's carrier.
+    fn judge_element(&mut self, around: &mut Surroundings, hearing: &Hearing, socket: Socket) {
+        let session = self.session(socket);
+        if !session.is_covered {
+            return;
+        }
+
+        if session.address.is_none() {
+            around.judge_element(hearing, socket, self.heard_ms_of_carrier(around, socket), PROMISE_MS);
+        } else if let Some(&heard_ms) = hearing.last_ms.get(&around.check.relays.peer_of(socket, around.wire)) {
+            around.judge_element(hearing, socket, heard_ms, around.promise_for_closed_session());
+        }
+    }
+
+    fn heard_ms_of_carrier(&self, around: &Surroundings, socket: Socket) -> i64 {
+        let carrier = around.wire.trunk_of(socket).unwrap_or(socket);
+        self.links.get(&carrier.number()).expect("a channel ends with its trunk").heard_ms
     }
 
     /// See [`Session::answer`].
@@ -192,8 +290,15 @@ impl Primary {
 
     /// The commit gate has released so many replies of a link.
     pub fn release(&mut self, around: &mut Surroundings, socket: Socket, count: usize) {
-        if let Some(Link { session: Some(session), .. }) = self.links.get_mut(&socket.number()) {
-            around.wire.send(socket, Parcel::Relay(session.release(count)));
+        self.send_frames(around, socket, |session| session.release(count));
+    }
+
+    /// Sends what `make` returns, if the link is still there and that is not empty.
+    fn send_frames(&mut self, around: &mut Surroundings, socket: Socket, make: impl FnOnce(&mut Session) -> Vec<u8>) {
+        let session = self.links.get_mut(&socket.number()).and_then(|link| link.session.as_mut());
+        if let Some(frames) = session.map(make).filter(|frames| !frames.is_empty()) {
+            around.check.relays.fates.note_sent(socket, around.wire.now, &self.timeline);
+            around.wire.send(socket, Parcel::Relay(frames));
         }
     }
 
@@ -222,11 +327,16 @@ impl Primary {
 
     fn send(&mut self, around: &mut Surroundings, socket: Socket, mut out: Out) {
         let Some(link) = self.links.get_mut(&socket.number()).filter(|_| !out.buf.is_empty()) else { return };
-        if let Some(session) = &mut link.session {
-            session.framer.note_executed(link.received);
-            session.frame(&mut out);
+        if link.session.is_none() {
+            return around.wire.send(socket, Parcel::Relay(out.buf));
         }
-        around.wire.send(socket, Parcel::Relay(out.buf));
+
+        let received = link.received;
+        self.send_frames(around, socket, |session| {
+            session.framer.note_executed(received);
+            session.frame(&mut out);
+            out.buf
+        });
     }
 
     fn introduce(
@@ -238,15 +348,21 @@ impl Primary {
     ) {
         let introduction = Introduction::parse(words).expect("it is well-formed");
         let Introduction { address, group, doubt, .. } = introduction.clone();
-        let (answer, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
+        let (mut answer, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
             let answer = sessions.introduce(now_ms, introduction, host).expect("these worlds have no passwords");
             (answer, host.restored.take())
         });
+        // A proxy that is not told of the heartbeats behaves as one of the release before them.
+        if let Answer::Relaying { support: support @ Support::Heard, .. } = &mut answer
+            && !around.relaying().keeps_links
+        {
+            *support = Support::Carried;
+        }
         answer.encode(out);
 
         if let Some(doubt) = &doubt {
             match &answer {
-                Answer::Relaying { resolution: Some(found), .. } => around.judge_verdict(doubt, Ok(found)),
+                Answer::Relaying { resolution: Some(found), .. } => around.judge_verdict(doubt, Ok(found.as_ref())),
                 Answer::Gone(why) | Answer::Later(why) => around.judge_verdict(doubt, Err(why.clone())),
                 Answer::Relaying { .. } | Answer::NeedsScripts(_) | Answer::Lapsed => {}
                 Answer::Follows(_) | Answer::Denied(_) => {}
@@ -268,8 +384,11 @@ impl Primary {
         let framer = Framer::new(link.received, out.buf.len());
         let token = restored.expect("the link has become the session");
         let session = link.session.insert(Session::new(framer, token, grant, around.wire.now, link.received));
-        session.is_covered = group.is_some() && address.is_some();
+        session.is_covered = group.is_some() && (address.is_some() || grant.is_some());
         session.address = address;
+        if let Some(grant) = grant {
+            around.check.relays.fates.note_tag(grant.tag, socket);
+        }
     }
 
     fn open_trunk(&mut self, around: &Surroundings, socket: Socket, out: &mut Out) {
@@ -305,44 +424,67 @@ impl Primary {
     }
 
     pub(super) fn end_round(&mut self, around: &mut Surroundings, hearing: &Hearing) {
-        self.links.retain(|_, link| around.wire.is_open(link.socket));
+        let ended = self.links.values().map(|link| link.socket).filter(|socket| !around.wire.is_open(*socket));
+        for socket in ended.collect::<Vec<_>>() {
+            self.lose(around, socket);
+        }
+        for link in self.links.values_mut().filter(|link| !link.has_heartbeats) {
+            if around.wire.acknowledges(link.socket) {
+                link.heard_ms = around.now_ms;
+            }
+        }
         if around.now_ms >= self.next_heartbeat_ms {
             self.next_heartbeat_ms = around.now_ms + 1000;
             self.send_heartbeats(around);
         }
 
+        self.timeline.note(around.wire.now, around.member().offset());
         self.handle(around, hearing, Event::RoundEnds);
         if around.member().is_replica() {
             self.dropped.clear();
+            self.timeline = Timeline::default();
             return self.hand_sessions_back(around);
         }
 
         let sockets: Vec<Socket> =
             self.links.values().filter(|link| link.session.is_some()).map(|link| link.socket).collect();
         for socket in sockets {
-            let session = self.session(socket);
-            if session.is_covered && hearing.has_lost(around.check.relays.peer_of(socket, around.wire), around.now_ms) {
-                around.find(DEAD_RELAY_IS_SERVED);
-            }
-            // A relay that never got the handshake's answer may have no contact, but it has forwarded nothing either.
-            if session.is_covered && session.is_in_use && around.is_long_dead(socket) {
-                around.find(DEAD_TRUNK_IS_SERVED);
-            }
-            if session.is_blocked && around.wire.rng.below(JOB_ONE_IN) == 0 {
-                session.is_blocked = false;
-                let mut job = Out::default();
-                job.ok();
-                self.send(around, socket, job);
+            self.judge_link(around, hearing, socket);
+            if !self.session(socket).is_unheard {
+                self.serve(around, hearing, socket);
             }
         }
     }
 
-    fn settle(&mut self, around: &mut Surroundings, offset: u64) {
-        for link in self.links.values_mut() {
-            let frame = link.session.as_mut().map(|session| session.settle(offset)).unwrap_or_default();
-            if !frame.is_empty() {
-                around.wire.send(link.socket, Parcel::Relay(frame));
+    /// Checks that a link does not outlast its relay.
+    fn judge_link(&mut self, around: &mut Surroundings, hearing: &Hearing, socket: Socket) {
+        let now_ms = around.now_ms;
+        let Session { is_covered: true, address, .. } = self.session(socket) else { return };
+
+        if address.is_none() {
+            if now_ms - self.heard_ms_of_carrier(around, socket) > ABANDON_MS && now_ms - hearing.woke.0 > STALL_MS {
+                around.find(DEAD_RELAY_IS_SERVED);
             }
+        } else if hearing.has_lost(around.check.relays.peer_of(socket, around.wire), now_ms) {
+            around.find(DEAD_RELAY_IS_SERVED);
+        } else if around.is_long_dead(socket) {
+            around.find(DEAD_TRUNK_IS_SERVED);
+        }
+    }
+
+    /// Runs what a link has brought while it was unheard, and sometimes gives its worker a job.
+    fn serve(&mut self, around: &mut Surroundings, hearing: &Hearing, socket: Socket) {
+        let link = self.links.get_mut(&socket.number()).expect("the link is open");
+        for bytes in std::mem::take(&mut link.postponed) {
+            self.run(around, hearing, socket, &bytes);
+        }
+
+        if self.session(socket).is_blocked && around.wire.rng.below(JOB_ONE_IN) == 0 {
+            self.judge_element(around, hearing, socket);
+            self.session(socket).is_blocked = false;
+            let mut job = Out::default();
+            job.ok();
+            self.send(around, socket, job);
         }
     }
 

@@ -3,11 +3,13 @@
 use super::callers::{Caller, Habit};
 use super::reader::Reader;
 use super::sockets::Sockets;
+use super::stayers::{HASTY, PATIENCE_MS, SUBSCRIBER, Stayers, TRACKER};
+use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, STALL_MS};
 use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
-use relay::{Doubt, LinkEvent, LinkId, Links, Refusal, Resolution, Woken};
+use relay::{Counts, Doubt, LinkEvent, LinkId, Links, Refusal, Resolution, Woken};
 use std::collections::VecDeque;
 
 /// It waits in `BRPOP`, and asks again after each job.
@@ -36,6 +38,10 @@ pub struct Replica {
     is_writing: bool,
     reader: Reader,
     callers: [Caller; HABITS.len()],
+    /// Only the proxy has them.
+    stayers: Option<Stayers>,
+    /// Since when the worker has waited for a job.
+    working_ms: i64,
     /// The doubts that the relay's own server is to resolve.
     questions: VecDeque<(SessionId, SessionToken, Doubt)>,
     /// The server is a replica in a commit quorum, or the proxy has found a primary.
@@ -49,6 +55,7 @@ pub struct Replica {
 impl Replica {
     /// `host` is the name that the server announces, which may be empty. The proxy has none.
     pub fn new(run_id: String, host: Option<String>) -> Self {
+        let stayers = host.is_none().then(Stayers::default);
         let mut core = Relay::default();
         core.configure(Settings {
             timeout_ms: 10_000,
@@ -69,6 +76,8 @@ impl Replica {
             is_writing: false,
             reader: Reader::default(),
             callers: HABITS.map(Caller::new),
+            stayers,
+            working_ms: 0,
             questions: VecDeque::new(),
             has_clients: false,
             closed: Default::default(),
@@ -136,7 +145,8 @@ impl Replica {
             conn.covered_by = (words[2] != "-" && around.server.is_some()).then(|| process_named(words[0]));
         }
 
-        self.sockets.count_received(socket, bytes.len());
+        self.sockets.count_received(around.now_ms, socket, bytes.len());
+        around.check.relays.fates.note_received(socket);
         self.core.handle_link(around.now_ms, link, Event::FromPrimary(bytes));
         self.run_actions(around);
 
@@ -156,6 +166,10 @@ impl Replica {
         let Some(link) = self.sockets.get_mut(socket).link else {
             return self.tell_links(around, LinkEvent::TrunkLost(socket, "it has ended".into()));
         };
+
+        if let Some(stayers) = self.stayers.as_mut().filter(|_| link == LinkId::Session(SUBSCRIBER)) {
+            stayers.excuse_subscriber();
+        }
 
         self.tell_links(around, LinkEvent::Disconnect(link));
         self.core.handle_link(around.now_ms, link, event);
@@ -189,6 +203,9 @@ impl Replica {
             self.core.tick(now_ms);
         }
         self.run_actions(around);
+        self.links.listen(now_ms, &self.sockets);
+        self.core.listen(now_ms, |id| self.links.carrier(id, &self.sockets));
+        self.run_actions(around);
         if now_ms >= self.next_second_ms {
             self.next_second_ms = now_ms + 1000;
             self.tell_links(around, LinkEvent::Second);
@@ -204,7 +221,7 @@ impl Replica {
             self.tell_links(around, LinkEvent::Connect(link, target));
             self.run_actions(around);
         }
-        for id in 0..FIRST_CALLER + HABITS.len() {
+        for id in 0..=*HASTY.end() {
             self.poll(around, id);
         }
         for link in self.sockets.conns.values().filter_map(|conn| conn.link).collect::<Vec<_>>() {
@@ -213,7 +230,10 @@ impl Replica {
             }
         }
 
-        let closed = self.core.counts().closed;
+        let Counts { closed, timed_out, .. } = self.core.counts();
+        if timed_out > 0 && around.plan.only_drops_trunks() && around.check.counts.elections == 0 {
+            around.find(HANDSHAKE_HANGS);
+        }
         for (at, before) in std::mem::replace(&mut self.closed, closed).into_iter().enumerate() {
             around.check.counts.closures[at] += closed[at] - before;
         }
@@ -224,6 +244,24 @@ impl Replica {
         let mut primaries = self.sockets.conns.values().filter_map(|conn| conn.covered_by);
         if now_ms - hearing.woke.0 > LEAVE_MS && primaries.any(|primary| hearing.has_lost(primary, now_ms)) {
             around.find(RELAY_HANGS);
+        }
+    }
+
+    /// Checks that the proxy gives silent links up in time. It has heard no machine since `heard_ms`, and has been running
+    /// since `woke_ms`.
+    pub fn judge_silence(&self, around: &mut Surroundings, heard_ms: i64, woke_ms: i64) {
+        let now_ms = around.now_ms;
+        if now_ms - woke_ms <= STALL_MS {
+            return;
+        }
+
+        let links = (0..=*HASTY.end()).filter_map(|id| self.links.conn(LinkId::Session(id)));
+        let mut accepted = links.filter(|socket| self.sockets.conns[&socket.number()].is_accepted);
+        if accepted.any(|socket| self.sockets.silent_ms(now_ms, socket).min(now_ms - woke_ms) > KEEP_MS + LEAVE_MS) {
+            around.find(RELAY_HANGS);
+        }
+        if let Some(stayers) = &self.stayers {
+            stayers.judge_silence(around, now_ms - heard_ms.max(woke_ms));
         }
     }
 
@@ -277,6 +315,9 @@ impl Replica {
                 request(&[first])
             };
             self.is_writing |= id == WRITER;
+            if id == WORKER {
+                self.working_ms = around.now_ms;
+            }
             self.connect(around, id, requests);
         }
         for index in 0..HABITS.len() {
@@ -285,6 +326,8 @@ impl Replica {
                 self.connect(around, FIRST_CALLER + index, requests);
             }
         }
+
+        self.let_stayers_act(around);
 
         if !self.reader.is_waiting() {
             let reads = [self.reader.next_request(), self.reader.next_request()].concat();
@@ -300,6 +343,47 @@ impl Replica {
         }
     }
 
+    fn let_stayers_act(&mut self, around: &mut Surroundings) {
+        let Some(stayers) = &mut self.stayers else { return };
+        let mut hasty = stayers.hasty.filter(|id| self.core.sessions().has(*id));
+        if let Some(id) = hasty
+            && stayers.hurry(around, id, &mut self.core)
+        {
+            stayers.hasty = None;
+            hasty = None;
+            self.leave(around, id);
+        }
+
+        let next_hasty = HASTY.filter(|_| hasty.is_none()).find(|id| !self.core.sessions().has(*id));
+        for id in [SUBSCRIBER, TRACKER].into_iter().chain(next_hasty) {
+            if let Some(stayers) = self.stayers.as_mut().filter(|_| !self.core.sessions().has(id)) {
+                let requests = stayers.connect(around, id);
+                self.connect(around, id, requests);
+            }
+        }
+
+        // The proxy's worker has a timeout too, like Sidekiq's.
+        if around.now_ms - self.working_ms >= PATIENCE_MS && around.wire.rng.below(4) == 0 && !self.has_ended(WORKER) {
+            self.leave(around, WORKER);
+        }
+        self.run_actions(around);
+    }
+
+    fn has_ended(&self, id: SessionId) -> bool {
+        !self.core.sessions().has(id) || self.core.sessions().usage(id).has_ended
+    }
+
+    /// A client closes its connection, in order or with a reset.
+    fn leave(&mut self, around: &mut Surroundings, id: SessionId) {
+        if let Some(socket) = self.links.conn(LinkId::Session(id)) {
+            around.check.relays.fates.note_left(socket, around.wire.now);
+        }
+
+        let event = if around.wire.rng.below(2) == 0 { Event::ClientEnded } else { Event::ClientGone };
+        self.core.handle(around.now_ms, id, event);
+        self.run_actions(around);
+    }
+
     fn poll(&mut self, around: &mut Surroundings, id: SessionId) {
         if !self.core.sessions().has(id) {
             return;
@@ -308,13 +392,18 @@ impl Replica {
         let replies = self.core.sessions_mut().take_replies(id, Vec::new());
         if id == READER {
             self.reader.receive(around, &replies);
+        } else if let Some(stayers) = self.stayers.as_mut().filter(|_| id >= SUBSCRIBER) {
+            if !replies.is_empty() {
+                stayers.receive(id, &replies, around.relaying().keeps_links);
+            }
         } else if id >= FIRST_CALLER {
             self.callers[id - FIRST_CALLER].receive(around, &replies);
         }
         if !replies.is_empty() {
             self.is_writing &= id != WRITER;
             around.check.counts.relayed_replies += 1;
-            if id == WORKER {
+            if id == WORKER && !self.has_ended(id) {
+                self.working_ms = around.now_ms;
                 self.core.handle(around.now_ms, id, Event::FromClient(&request(&["BRPOP"])));
             }
         }
@@ -322,8 +411,18 @@ impl Replica {
             self.core.handle(around.now_ms, id, Event::ClientGone);
         } else {
             self.send(around, LinkId::Session(id));
+            self.shut_if_drained(around, id);
         }
         self.run_actions(around);
+    }
+
+    fn shut_if_drained(&mut self, around: &mut Surroundings, id: SessionId) {
+        if let Some(socket) = self.links.conn(LinkId::Session(id))
+            && self.core.sessions().is_drained(id)
+            && !std::mem::replace(&mut self.sockets.get_mut(socket).is_shut, true)
+        {
+            around.wire.send(socket, Parcel::Relay(END_OF_INPUT.into()));
+        }
     }
 
     fn send(&mut self, around: &mut Surroundings, link: LinkId) {
@@ -365,11 +464,26 @@ impl Replica {
             Action::Connect(link, target) => self.tell_links(around, LinkEvent::Connect(link, target)),
             Action::Avoid(id) => self.tell_links(around, LinkEvent::Avoid(id)),
             Action::Abort(id) => self.tell_links(around, LinkEvent::Abort(id)),
-            Action::Disconnect(link) => self.tell_links(around, LinkEvent::Disconnect(link)),
+            Action::Bypass(id) => self.tell_links(around, LinkEvent::Bypass(id)),
+            Action::BeatTrunks => self.sockets.send_heartbeats(around),
+            Action::Moving(count) => {
+                around.wire.tell(|| format!("the proxy moves {count} sessions off a silent trunk"))
+            }
+            Action::Disconnect(link) => {
+                if let (LinkId::Session(id), Some(socket), Some(stayers)) =
+                    (link, self.links.conn(link), &mut self.stayers)
+                {
+                    stayers.judge_closure(around, id, self.sockets.silent_ms(around.now_ms, socket));
+                }
+                self.tell_links(around, LinkEvent::Disconnect(link));
+            }
             Action::Lapse(..) => around.note_lapse(),
             Action::AskHere(id, question) => self.questions.push_back((id, question.0, question.1)),
             Action::Found(_, epoch) => {
                 self.has_clients = true;
+                if let Some(stayers) = &mut self.stayers {
+                    stayers.excuse_subscriber();
+                }
                 self.tell_links(around, LinkEvent::Replication(Some(epoch)));
             }
             Action::RunHere { id: id @ FIRST_CALLER.., requests, replies, .. } => {

@@ -4,7 +4,7 @@ use super::calls::{Reply, Request, kind_of, number_in};
 use super::{Surroundings, TRANSACTION_IS_LOST};
 use crate::Time;
 use crate::quorum::store::{Parser, Value};
-use relay::{Framer, Grant, Note, Progress, SessionToken, Tag, Written};
+use relay::{Framer, Grant, Note, Progress, SessionToken, State, Tag, Written};
 use resp::Out;
 use std::collections::VecDeque;
 
@@ -21,10 +21,12 @@ pub struct Session {
     pub began_at: Time,
     /// It waits in `BRPOP`, which is no call.
     pub is_blocked: bool,
-    /// Both servers were in a commit quorum when the link began, so the promise of the contact covers it.
+    /// Its relay knew the commit quorum when the link began, so the promises about dead relays cover it.
     pub is_covered: bool,
-    /// Its relay has forwarded something.
-    pub is_in_use: bool,
+    /// Its proxy is silent.
+    pub is_unheard: bool,
+    /// It has subscribed or tracks keys, so it cannot move.
+    is_bound: bool,
     /// The bytes of the connection that have run.
     pub executed: u64,
     /// The calls that have not begun, each with its end among those bytes.
@@ -42,7 +44,8 @@ pub struct Session {
 
 impl Session {
     pub fn new(mut framer: Framer, token: SessionToken, grant: Option<Grant>, began_at: Time, executed: u64) -> Self {
-        if let Some(Grant { tag, settled: Some(_) }) = grant {
+        if let Some(Grant { tag, settled: Some(offset) }) = grant {
+            framer.note_settled(offset);
             framer.keep_receipts(tag.owner(b""));
         }
 
@@ -54,7 +57,8 @@ impl Session {
             began_at,
             is_blocked: false,
             is_covered: false,
-            is_in_use: false,
+            is_unheard: false,
+            is_bound: false,
             executed,
             waiting: VecDeque::new(),
             pop: None,
@@ -70,12 +74,29 @@ impl Session {
         self.waiting.push_back((request.into(), end));
     }
 
+    /// `SUBSCRIBE`, or with `is_tracking` `TRACK`.
+    pub fn bind(&mut self, is_tracking: bool) {
+        let state = State::decode(&self.token.state).expect("the primary has admitted it");
+        self.token.state = State { is_tracking, ..state }.encode();
+        self.has_reported_state = false;
+        self.is_bound = true;
+    }
+
+    /// Whether it is blocked in a `POP`.
+    pub fn is_popping(&self) -> bool {
+        self.pop.is_some()
+    }
+
     pub fn has_unsent_replies(&self) -> bool {
         !self.lengths.is_empty()
     }
 
     /// Begins the next request that can run now.
     pub fn next_request(&mut self, around: &mut Surroundings) -> Option<Request> {
+        if self.is_unheard {
+            return None;
+        }
+
         let now = around.wire.now;
         let mut parser = Parser::default();
         let request = match &mut self.pop {
@@ -148,11 +169,11 @@ impl Session {
         self.framer.note_waiting(self.out.len(), progress);
     }
 
-    /// Frames output that passes no commit gate. The first frame has the session's state.
+    /// Frames output that passes no commit gate. A new state goes first.
     pub fn frame(&mut self, out: &mut Out) {
         let has_news = !std::mem::replace(&mut self.has_reported_state, true);
         let notes: &[Note] = if has_news { &[Note::State(&self.token.state)] } else { &[] };
-        self.framer.frame(out.parts_mut(), notes, 0, !self.is_blocked);
+        self.framer.frame(out.parts_mut(), notes, 0, !self.is_blocked && !self.is_bound);
     }
 
     /// Frames the first `count` replies.
@@ -181,6 +202,6 @@ impl Session {
         let mut out = Out::default();
         self.framer.note_executed(self.executed);
         self.framer.finish(&mut out, &self.token, false, &replay);
-        (!self.is_in_transaction).then_some(out.buf)
+        (!self.is_in_transaction && !self.is_bound).then_some(out.buf)
     }
 }

@@ -1,7 +1,7 @@
 //! The connections of a relay's [`Links`], in the place of the crate `net`.
 //!
-//! A channel is a connection of the wire that is usable at once, and breaks with its trunk. Unlike real channels, those
-//! of one trunk can overtake each other.
+//! A channel is a connection of the wire that is usable at once, and breaks with its trunk. After a cut, what has waited in the
+//! channels of one trunk can arrive in any order.
 
 use super::{ProcessId, Surroundings};
 use crate::quorum::wire::{Parcel, Socket};
@@ -21,6 +21,10 @@ pub struct Conn {
     /// What a trunk and its channels have received.
     received_bytes: u64,
     has_heartbeats: bool,
+    /// When it or one of its channels has last received a parcel.
+    heard_ms: i64,
+    /// The relay has passed on the end of its client's input.
+    pub is_shut: bool,
     /// The primary has accepted the session.
     pub is_accepted: bool,
     /// That primary's process, if both servers were in a commit quorum then, so that the promise covers the link.
@@ -61,18 +65,33 @@ impl Sockets {
         self.conns.get_mut(&socket.number()).expect("the connection is ours")
     }
 
-    pub fn count_received(&mut self, socket: Socket, bytes: usize) {
-        if let Some(trunk) = self.trunk_of(socket) {
-            self.get_mut(trunk).received_bytes += bytes as u64;
+    pub fn count_received(&mut self, now_ms: i64, socket: Socket, bytes: usize) {
+        let carrier = self.get_mut(self.trunk_of(socket).unwrap_or(socket));
+        carrier.received_bytes += bytes as u64;
+        carrier.heard_ms = now_ms;
+    }
+
+    /// For how long the trunk or the socket of a link has brought nothing.
+    pub fn silent_ms(&self, now_ms: i64, socket: Socket) -> i64 {
+        now_ms - self.conns[&self.trunk_of(socket).unwrap_or(socket).number()].heard_ms
+    }
+
+    /// Sends a heartbeat over each trunk that has had one. Others may still be opening.
+    pub fn send_heartbeats(&self, around: &mut Surroundings) {
+        for trunk in self.conns.values().filter(|conn| conn.has_heartbeats) {
+            around.wire.send(trunk.socket, Parcel::Relay(relay::BEAT.into()));
         }
     }
 
     /// A real trunk's first heartbeat precedes all replies of its channels, so the fault spares this trunk until now.
     pub fn note_heartbeat(&mut self, around: &mut Surroundings, trunk: Socket) {
-        let conn = self.get_mut(trunk);
-        conn.received_bytes += 1;
-        conn.has_heartbeats = true;
+        self.count_received(around.now_ms, trunk, 1);
+        self.get_mut(trunk).has_heartbeats = true;
+
         around.wire.join_trunk(trunk, trunk);
+        if std::mem::take(&mut around.wire.doomed_trunks[around.s]) {
+            around.wire.drop_trunk(trunk);
+        }
     }
 
     /// A router resets this end of a trunk, and the server's end hears nothing. Returns the trunk, if there is one.
@@ -132,6 +151,8 @@ impl Sockets {
             trunk: None,
             received_bytes: 0,
             has_heartbeats: false,
+            heard_ms: around.now_ms,
+            is_shut: false,
             is_accepted: false,
             covered_by: None,
         };
@@ -153,6 +174,7 @@ impl Sockets {
 
     fn close(&mut self, around: &mut Surroundings, socket: Socket) {
         self.conns.remove(&socket.number()).expect("a connection is closed once");
+        around.check.relays.fates.note_left(socket, around.wire.now);
         around.wire.close(socket);
 
         for channel in self.conns.values_mut().filter(|conn| conn.trunk == Some(socket)) {

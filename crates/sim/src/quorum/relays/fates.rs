@@ -1,0 +1,102 @@
+//! What the checks know of each link from both of its ends, and the checks that need that.
+
+use super::{BACKLOG_SUFFICES, Hearing, JOB_GOES_TO_DEAD_SESSION, PROMISE_MS, STALL_MS, Surroundings};
+use crate::Time;
+use crate::quorum::wire::Socket;
+use crate::quorum::world::RETRANSMIT_MS;
+use relay::{Doubt, Tag};
+use std::collections::{BTreeMap, VecDeque};
+
+/// A backlog that reaches this far back before a link's last frame must resolve the link's doubt.
+const REACH_MS: Time = 10_000;
+
+#[derive(Debug, Default)]
+struct Fate {
+    /// For each parcel of frames that is under way, where the primary's stream had ended [`REACH_MS`] before that left.
+    under_way: VecDeque<u64>,
+    /// The same for the last parcel that the relay has received.
+    reach: Option<u64>,
+    /// When the relay has closed the link, or has lost the link's client.
+    left_at: Option<Time>,
+}
+
+/// The fates of all links, by the numbers of the primaries' sockets.
+#[derive(Debug, Default)]
+pub struct Fates {
+    all: BTreeMap<u64, Fate>,
+    numbers: BTreeMap<Tag, u64>,
+}
+
+impl Fates {
+    pub fn note_tag(&mut self, tag: Tag, link: Socket) {
+        self.numbers.insert(tag, link.number());
+    }
+
+    /// A primary with this timeline sends frames over a link.
+    pub fn note_sent(&mut self, link: Socket, now: Time, timeline: &Timeline) {
+        self.all
+            .entry(link.number())
+            .or_default()
+            .under_way
+            .push_back(timeline.offset_at(now.saturating_sub(REACH_MS)));
+    }
+
+    /// A relay has received a parcel at its end of a link.
+    pub fn note_received(&mut self, own_end: Socket) {
+        if let Some(fate) = self.all.get_mut(&own_end.peer().number()) {
+            fate.reach = fate.under_way.pop_front().or(fate.reach);
+        }
+    }
+
+    /// A relay has no use for its end of a link any more.
+    pub fn note_left(&mut self, own_end: Socket, now: Time) {
+        self.all.entry(own_end.peer().number()).or_default().left_at.get_or_insert(now);
+    }
+}
+
+/// Where a primary's stream has ended over time.
+#[derive(Debug, Default)]
+pub struct Timeline(Vec<(Time, u64)>);
+
+impl Timeline {
+    pub fn note(&mut self, now: Time, offset: u64) {
+        if self.0.last().is_none_or(|(_, last)| *last != offset) {
+            self.0.push((now, offset));
+        }
+    }
+
+    /// Before its first entry, the timeline has the offset with which the server began to lead.
+    fn offset_at(&self, at: Time) -> u64 {
+        let later = self.0.partition_point(|(noted_at, _)| *noted_at <= at);
+        self.0.get(later.saturating_sub(1)).map_or(0, |(_, offset)| *offset)
+    }
+}
+
+impl Surroundings<'_> {
+    /// This server has refused a doubt, since its backlog is too short.
+    pub(super) fn judge_short_backlog(&mut self, doubt: &Doubt) {
+        let fates = &self.check.relays.fates;
+        let Some(reach) = fates.numbers.get(&doubt.tag).and_then(|number| fates.all.get(number)?.reach) else { return };
+
+        let member = self.member();
+        if member.holds(doubt.history.as_bytes(), reach) && member.log().boundary_before(reach).is_some() {
+            self.find(BACKLOG_SUFFICES);
+        }
+    }
+
+    /// This server gives an element to the session of a link. It has last heard that link's relay at `heard_ms`.
+    pub(super) fn judge_element(&mut self, hearing: &Hearing, link: Socket, heard_ms: i64, promise_ms: i64) {
+        self.check.counts.relayed_elements += 1;
+        if self.now_ms - hearing.woke.0 <= STALL_MS {
+            return;
+        }
+
+        // Bytes that have left before the session was closed may still be under way, or wait for a stalled server.
+        let left_at = self.check.relays.fates.all.get(&link.number()).and_then(|fate| fate.left_at);
+        let closed_for = left_at.map_or(0, |at| self.wire.now - at.max(hearing.woke.1));
+        let under_way = self.wire.queue_ms + RETRANSMIT_MS;
+        if self.now_ms - heard_ms > PROMISE_MS || closed_for > promise_ms as u64 + under_way {
+            self.find(JOB_GOES_TO_DEAD_SESSION);
+        }
+    }
+}
