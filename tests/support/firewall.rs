@@ -4,23 +4,47 @@ use super::proxy::{Proxy, Route, Shape};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 
+#[derive(Clone, Copy)]
+enum Direction {
+    Requests,
+    Replies,
+}
+
 #[derive(Default)]
 struct Flow {
     first_bytes: OnceLock<String>,
     reads: AtomicUsize,
-    is_dropped: AtomicBool,
+    /// By [`Direction`].
+    is_dropped: [AtomicBool; 2],
 }
+
+impl Flow {
+    fn set_dropped(&self, is_dropped: bool) {
+        for direction in &self.is_dropped {
+            direction.store(is_dropped, Relaxed);
+        }
+    }
+}
+
+/// The text at which the next connection that carries it is dropped.
+type Trigger = Mutex<Option<&'static str>>;
 
 /// A proxy before one port, which tells its connections apart by their first request.
 pub struct Firewall {
     pub proxy: Proxy,
     flows: Arc<Mutex<Vec<Arc<Flow>>>>,
+    trigger: Arc<Trigger>,
 }
 
-fn shape(flow: Arc<Flow>) -> Shape {
+fn shape(flow: Arc<Flow>, direction: Direction, trigger: Arc<Trigger>) -> Shape {
     Shape::new().filter(move |piece| {
-        flow.first_bytes.get_or_init(|| String::from_utf8_lossy(&piece.bytes).into_owned());
-        piece.hold_while(|| flow.is_dropped.load(Relaxed));
+        let text = String::from_utf8_lossy(&piece.bytes);
+        flow.first_bytes.get_or_init(|| text.to_string());
+        if trigger.lock().unwrap().take_if(|trigger| text.contains(*trigger)).is_some() {
+            flow.set_dropped(true);
+        }
+
+        piece.hold_while(|| flow.is_dropped[direction as usize].load(Relaxed));
         flow.reads.fetch_add(usize::from(!piece.bytes.is_empty()), Relaxed);
     })
 }
@@ -28,13 +52,17 @@ fn shape(flow: Arc<Flow>) -> Shape {
 impl Firewall {
     pub fn before(port: u16) -> Self {
         let flows = Arc::<Mutex<Vec<Arc<Flow>>>>::default();
+        let trigger = Arc::<Trigger>::default();
+
         let known = flows.clone();
+        let watched = trigger.clone();
         let proxy = Proxy::start(move |_| {
             let flow = Arc::<Flow>::default();
             known.lock().unwrap().push(flow.clone());
-            Route::to(port).requests(shape(flow.clone())).replies(shape(flow))
+            let shape = |direction| shape(flow.clone(), direction, watched.clone());
+            Route::to(port).requests(shape(Direction::Requests)).replies(shape(Direction::Replies))
         });
-        Self { proxy, flows }
+        Self { proxy, flows, trigger }
     }
 
     fn flows_with(&self, word: &str) -> Vec<Arc<Flow>> {
@@ -50,7 +78,31 @@ impl Firewall {
     /// Drops those connections.
     pub fn drop_flows(&self, word: &str) {
         for flow in self.flows_with(word) {
-            flow.is_dropped.store(true, Relaxed);
+            flow.set_dropped(true);
         }
+    }
+
+    /// Drops only what the server sends on the connections whose first request has this word.
+    pub fn drop_replies(&self, word: &str) {
+        for flow in self.flows_with(word) {
+            flow.is_dropped[Direction::Replies as usize].store(true, Relaxed);
+        }
+    }
+
+    /// Delivers all that the connections with this word have sent since they were dropped, as a network does that was only slow.
+    pub fn restore_flows(&self, word: &str) {
+        for flow in self.flows_with(word) {
+            flow.set_dropped(false);
+        }
+    }
+
+    /// Drops the next connection that carries this text in either direction, before the text passes.
+    pub fn drop_next_flow_at(&self, text: &'static str) {
+        *self.trigger.lock().unwrap() = Some(text);
+    }
+
+    /// Whether [`Firewall::drop_next_flow_at`] still waits for its text.
+    pub fn awaits_text(&self) -> bool {
+        self.trigger.lock().unwrap().is_some()
     }
 }

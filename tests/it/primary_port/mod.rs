@@ -14,6 +14,7 @@ mod relaying;
 mod reliance;
 mod rights;
 mod scans;
+mod sessions;
 mod stopping;
 mod stuck;
 mod subscribers;

@@ -69,19 +69,19 @@ impl Proxy {
         wait_until(PATIENCE, || get(self.admin_port, "/healthz").0 == 200);
     }
 
-    fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.process.as_ref().unwrap().0.id()
     }
 
-    fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.folder.file("log")).unwrap()
     }
 
-    fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         get(self.admin_port, "/readyz").0 == 200
     }
 
-    fn session(&self) -> Client {
+    pub fn session(&self) -> Client {
         Client::tcp(self.port).unwrap()
     }
 
