@@ -19,6 +19,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 const PREFIX: &str = "rkfaults-";
+/// A hardware address that no host has.
+const VOID_MAC: &str = "02:00:00:00:ff:ff";
+/// The number of a host that no network has, and the routing table that leads to it.
+const VOID_GATEWAY: usize = 250;
+const VOID_TABLE: u32 = 77;
 
 /// The hosts and their switch.
 #[derive(Debug)]
@@ -98,7 +103,7 @@ impl Net {
     /// From now on nothing that one of `from` sends to one of `to` arrives.
     pub fn cut_one_way(&self, from: &[usize], to: &[usize]) {
         for host in from {
-            let lines: Vec<String> = to.iter().map(|to| entry(*to, "02:00:00:00:ff:ff")).collect();
+            let lines: Vec<String> = to.iter().map(|to| entry(*to, VOID_MAC)).collect();
             batch(Some(&self.namespace(*host)), &lines).unwrap();
         }
     }
@@ -107,6 +112,42 @@ impl Net {
     pub fn cut(&self, a: &[usize], b: &[usize]) {
         self.cut_one_way(a, b);
         self.cut_one_way(b, a);
+    }
+
+    /// The near and the far end of each connection that `host` has with one of `others`.
+    pub fn flows(&self, host: usize, others: &[usize]) -> Vec<[SocketAddr; 2]> {
+        let mut command = Command::new("ss");
+        let output = command.args(["-N", &self.namespace(host), "-Htn4", "state", "established"]).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+
+        let mut flows: Vec<[SocketAddr; 2]> = Vec::new();
+        for line in String::from_utf8_lossy(&output.stdout).lines() {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            flows.push([fields[2], fields[3]].map(|address| address.parse().unwrap()));
+        }
+        flows.retain(|[_, far]| others.iter().any(|other| far.ip() == ip(*other)));
+        flows
+    }
+
+    /// The connections that `host` has with `others` now carry nothing any more, also after [`Net::heal`], as when a NAT has
+    /// forgotten them. New connections work. The old ones get a route of their own, to a gateway that does not exist.
+    pub fn forget_flows(&self, host: usize, others: &[usize]) {
+        let flows = self.flows(host, others);
+        assert!(!flows.is_empty(), "the host {host} has no such connection");
+
+        // The replies are lost first, so that a busy client is left with a request that has run.
+        for &end in others.iter().chain([&host]) {
+            let mut lines = vec![
+                entry(VOID_GATEWAY, VOID_MAC),
+                format!("route replace default via {} table {VOID_TABLE}", ip(VOID_GATEWAY)),
+            ];
+            let directions = flows.iter().flat_map(|&[near, far]| [(near, far), (far, near)]);
+            for (from, to) in directions.filter(|(from, _)| from.ip() == ip(end)) {
+                let flow = format!("to {} ipproto 6 sport {} dport {}", to.ip(), from.port(), to.port());
+                lines.push(format!("rule add {flow} table {VOID_TABLE}"));
+            }
+            batch(Some(&self.namespace(end)), &lines).unwrap();
+        }
     }
 
     /// The switch drops the packets to and from a host that have more than so many bytes, and tells nobody.

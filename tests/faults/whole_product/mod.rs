@@ -8,10 +8,12 @@ mod applications;
 mod balancer;
 mod balancer_names;
 mod faults;
+mod lost_proxies;
 mod lost_relays;
 mod narrow_links;
 mod once;
 mod probes;
+mod proxy;
 mod site;
 
 use super::net::ip;
