@@ -118,7 +118,9 @@ async function jobs() {
   };
   // BullMQ demands this option of a worker's connection.
   const connection = connect('bullmq-worker', { maxRetriesPerRequest: null });
-  const worker = new Worker(PREFIX, note, { connection, concurrency: 2, removeOnComplete: { count: 0 } });
+  // BullMQ closes a connection whose pop is unanswered a second after drainDelay, and TCP can resume later after a cut.
+  const options = { connection, concurrency: 2, drainDelay: 15, removeOnComplete: { count: 0 } };
+  const worker = new Worker(PREFIX, note, options);
   worker.on('error', (error) => say('error', 'bullmq-worker', 1, error.message));
   const queue = new Queue(PREFIX, { connection: connect('bullmq-producer') });
   queue.on('error', (error) => say('error', 'bullmq-producer', 1, error.message));

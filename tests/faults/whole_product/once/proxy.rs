@@ -1,69 +1,31 @@
-//! Clients of `rekindle proxy`, while any machine fails and while the operator works.
+//! Clients of `rekindle proxy`, while any machine fails, also that of a proxy, and while the operator works.
 
 use super::crew::{Counts, Crew, Entrance, HOST, add};
 use super::report::{CONTINUED, Report, growth};
 use super::{Fault, fault_count};
 use crate::faults::net::ip;
-use crate::faults::whole_product::site::{MACHINE_HOSTS, Site, wait_for};
-use crate::support::groups::shop::Running;
-use base::machine::PROXY_PORT;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use crate::faults::whole_product::proxy::{Proxy, assert_no_worker_takes_jobs};
+use crate::faults::whole_product::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
 use std::time::Duration;
 
-/// The proxy beside the crew, with the folder that `rekindle init` has written.
-struct Proxy<'a> {
-    site: &'a Site,
-    process: Running,
-}
+/// How long the proxy's machine is cut off. TCP resumes some seconds later, which is still within the libraries' timeouts.
+const CUT: Duration = Duration::from_secs(4);
+/// The host of a second proxy, which is lost for good.
+const DOOMED_HOST: usize = CLIENT_HOSTS[0];
 
-impl<'a> Proxy<'a> {
-    fn start(site: &'a Site) -> Self {
-        // At this level the log says why a session was closed.
-        let mut command = site.command(HOST, &["proxy", "shop/app", "--loglevel", "verbose"]);
-        let proxy = Self { site, process: Running::start(&mut command, site.folder()) };
-        wait_for("a ready proxy", || proxy.get("/readyz"));
-        proxy
-    }
-
-    /// The body of a successful answer.
-    fn get(&self, path: &str) -> Option<String> {
-        let connect = || {
-            self.site.net.enter(HOST);
-            TcpStream::connect((Ipv4Addr::LOCALHOST, PROXY_PORT - 1))
-        };
-        let mut socket = std::thread::scope(|scope| scope.spawn(connect).join().unwrap()).ok()?;
-        socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
-
-        let mut response = String::new();
-        socket.read_to_string(&mut response).unwrap();
-        let (head, body) = response.split_once("\r\n\r\n").unwrap();
-        head.contains(" 200 ").then(|| body.to_owned())
-    }
-
-    /// Its counters of continued and closed sessions.
-    fn counts(&self) -> Counts {
-        let mut counts = Counts::new();
-        for line in self.get("/metrics").unwrap().lines() {
-            let count = || line.rsplit_once(' ').unwrap().1.parse().unwrap();
-            if line.starts_with("rekindle_relay_continued_clients_total") {
-                add(&mut counts, CONTINUED, count());
-            } else if line.starts_with("rekindle_relay_closed_clients_total") {
-                let (_, rest) = line.split_once("reason=\"").unwrap();
-                add(&mut counts, rest.split_once('"').unwrap().0, count());
-            }
-        }
-        counts
-    }
-}
-
-impl Drop for Proxy<'_> {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("--- proxy ---\n{}", self.process.printed());
+/// A proxy's counters of continued and closed sessions.
+fn counts_of(proxy: &Proxy) -> Counts {
+    let mut counts = Counts::new();
+    for line in proxy.get("/metrics").unwrap().lines() {
+        let count = || line.rsplit_once(' ').unwrap().1.parse().unwrap();
+        if line.starts_with("rekindle_relay_continued_clients_total") {
+            add(&mut counts, CONTINUED, count());
+        } else if line.starts_with("rekindle_relay_closed_clients_total") {
+            let (_, rest) = line.split_once("reason=\"").unwrap();
+            add(&mut counts, rest.split_once('"').unwrap().0, count());
         }
     }
+    counts
 }
 
 /// One crew, whose connections last through all steps.
@@ -75,12 +37,12 @@ struct Run<'a> {
 
 impl Run<'_> {
     fn step(&mut self, name: &str, loses_primary: bool, act: impl FnOnce(&Crew)) {
-        let before = self.proxy.counts();
+        let before = counts_of(&self.proxy);
 
         act(&self.crew);
         self.crew.await_work();
 
-        let counts = growth(&before, &self.proxy.counts());
+        let counts = growth(&before, &counts_of(&self.proxy));
         self.report.note(name, usize::from(loses_primary), &self.crew.take_events(), &counts);
     }
 
@@ -97,6 +59,29 @@ impl Run<'_> {
         } else {
             self.step(&format!("{fault:?} of the primary"), true, |crew| fault.strike(site, primary, &[crew]));
         }
+    }
+
+    fn cut_proxy_off(&mut self) {
+        let site = self.proxy.site;
+        self.step("CutOff of the proxy", false, |_| {
+            site.isolate(HOST);
+            std::thread::sleep(CUT);
+            site.net.heal();
+        });
+    }
+
+    /// A crew cannot report its own death, so the machine that dies has a second proxy with plain workers.
+    fn kill_another_proxy(&mut self) {
+        let site = self.proxy.site;
+        self.step("Kill of another proxy", false, |_| {
+            let doomed = Proxy::start(site, DOOMED_HOST);
+            let workers = [(); 5].map(|()| doomed.worker("orphans"));
+
+            site.isolate(DOOMED_HOST);
+            drop((doomed, workers));
+            assert_no_worker_takes_jobs(site, "orphans", 5);
+            site.net.heal();
+        });
     }
 
     fn restart(&mut self) {
@@ -153,13 +138,17 @@ fn clients_of_the_proxy_notice_no_loss_of_any_machine_and_no_operation() {
     let Some(site) = Crew::is_available().then(Site::found).flatten() else { return };
     site.settle();
     let url = std::fs::read_to_string(site.folder().file("shop/app/url")).unwrap();
-    let proxy = Proxy::start(&site);
+    let proxy = Proxy::start(&site, HOST);
     let crew = Crew::start(&site, "crew", &Entrance::Proxy(url.trim().to_owned()));
     let mut run = Run { crew, proxy, report: Report::default() };
 
     let count = fault_count();
     for number in 0..count {
+        if number % 20 == 0 {
+            run.cut_proxy_off();
+        }
         if number == count / 2 {
+            run.kill_another_proxy();
             run.restart();
             run.replace_machine();
         }
