@@ -11,7 +11,7 @@ use std::path::Path;
 fn record() {
     let release = std::env::var("RELEASE").expect("RELEASE names the folder");
     let into = Path::new(FIXTURES).join(release).join("aof-padded");
-    let mut group = Voters::start(&["--appendonly", "yes", "--appendfsync", "always"]);
+    let mut group = Voters::start(&["--appendonly", "yes", "--appendfsync", "always", "--aof-padding", "yes"]);
     for _ in 0..300 {
         group.0[0].int(&["INCR", "n"]);
     }

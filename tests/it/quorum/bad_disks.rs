@@ -130,8 +130,15 @@ fn a_voter_that_has_lost_its_end_elects_nobody_with_one_that_lags() {
             (start..end).map(|at| if at > start && at % 512 == 511 { b'\n' } else { b'#' }).collect();
         fs::File::options().write(true).open(path).unwrap().write_all_at(&padding, start as u64).unwrap();
     };
-    for damage in [&flip_last_write as &dyn Fn(&Path), &shorten, &restore_padding] {
-        let mut shop = Shop::founded(3, &[]);
+    for (damage, has_padding) in [
+        (&flip_last_write as &dyn Fn(&Path), "no"),
+        (&flip_last_write, "yes"),
+        (&shorten, "no"),
+        (&restore_padding, "yes"),
+    ] {
+        let mut shop = Shop::init(3, &[]);
+        shop.options = ["--aof-padding", has_padding].map(String::from).into();
+        shop.found();
         wait_for_disks(&shop, &ALL);
         let ([first, torn, lagging], before) = (roles(&shop), ids(&shop));
         shop.kill(lagging);

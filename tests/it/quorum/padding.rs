@@ -10,7 +10,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-fn aof_dir(server: &Server) -> PathBuf {
+pub(super) fn start_padded(options: &[&str]) -> Voters {
+    Voters::start(&[&DURABLE[..], &["--aof-padding", "yes"], options].concat())
+}
+
+pub(super) fn aof_dir(server: &Server) -> PathBuf {
     server.folder.path().join("appendonlydir")
 }
 
@@ -42,7 +46,7 @@ fn load_copy(product: Product, server: &Server) -> Server {
 }
 
 fn group_with_killed_voter() -> Voters {
-    let mut group = Voters::start(&[&DURABLE[..], &["--aof-use-rdb-preamble", "no"]].concat());
+    let mut group = start_padded(&["--aof-use-rdb-preamble", "no"]);
     fill(&group.0[0], 100, 1);
     wait_for_padding(&group, 2);
     group.0[0].call(&["SET", "last", "value"]);
@@ -75,6 +79,10 @@ fn the_peers_and_the_voter_itself_load_its_padded_file_after_a_kill() {
 #[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
 fn an_earlier_release_loads_a_padded_file() {
     let mut group = group_with_killed_voter();
+    let options = &mut group.0[2].options;
+    let unknown = options.iter().position(|word| word == "--aof-padding").unwrap();
+    options.drain(unknown..unknown + 2);
+
     start_earlier_release(&mut group.0[2]);
     group.0[2].wait_for_offset_of(&group.0[0]);
 
@@ -85,7 +93,7 @@ fn an_earlier_release_loads_a_padded_file() {
 #[test]
 fn no_peer_takes_padding_for_the_rest_of_a_value_that_a_kill_has_cut() {
     let disk = FaultyDisk::new();
-    let mut group = Voters::start(&[&DURABLE[..], &["--aof-use-rdb-preamble", "no"]].concat());
+    let mut group = start_padded(&["--aof-use-rdb-preamble", "no"]);
     group.0[2].shutdown(&[]);
     group.0[2].env = disk.env();
     group.0[2].restart();
@@ -108,7 +116,7 @@ fn no_peer_takes_padding_for_the_rest_of_a_value_that_a_kill_has_cut() {
 
 #[test]
 fn a_file_loses_its_padding_when_it_is_closed_or_the_options_change() {
-    let mut group = Voters::start(&[&DURABLE[..], &["--aof-disable-auto-gc", "yes"]].concat());
+    let mut group = start_padded(&["--aof-disable-auto-gc", "yes"]);
     for (option, off, on) in [("aof-padding", "no", "yes"), ("appendfsync", "everysec", "always")] {
         wait_for_padding(&group, 0);
         group.0[0].ok(&["CONFIG", "SET", option, off]);
