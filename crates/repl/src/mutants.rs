@@ -120,7 +120,7 @@ pub enum Mutant {
     AofFeedsBeforeWrite,
     /// Commands after the last mark leave the position as it was.
     AofUnmarkedKeepsPosition,
-    /// A start believes that all is data which lies before the end that the padding states.
+    /// A start believes that all is data which lies before the end that the padding states, and looks for no hole.
     AofTakesPaddingForData,
     /// An append follows one that has replaced padding and is not synced.
     AofOverwritesBeforeSync,

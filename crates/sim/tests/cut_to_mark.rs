@@ -123,8 +123,21 @@ impl Voter {
 
     /// A command, or a transaction of several.
     fn write(&mut self, commands: u64) {
-        let writes: String = (0..commands).map(|n| format!("*2\r\n$1\r\nW\r\n$1\r\n{n}\r\n")).collect();
-        let (multi, exec) = if commands > 1 { ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n") } else { ("", "") };
+        self.write_values(&(0..commands).map(|n| n.to_string()).collect::<Vec<_>>());
+    }
+
+    /// The same with values of random lengths that no other write has, so that any gap shows.
+    fn write_unique(&mut self, rng: &mut Rng) {
+        let number = self.versions.len();
+        let values: Vec<_> =
+            (0..1 + rng.below(3)).map(|_| format!("{number}{}", "v".repeat(rng.below(150) as usize))).collect();
+        self.write_values(&values);
+    }
+
+    fn write_values(&mut self, values: &[String]) {
+        let writes: String =
+            values.iter().map(|value| format!("*2\r\n$1\r\nW\r\n${}\r\n{value}\r\n", value.len())).collect();
+        let (multi, exec) = if values.len() > 1 { ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n") } else { ("", "") };
         self.node.record(format!("{multi}{writes}{exec}").as_bytes());
         self.data.extend_from_slice(writes.as_bytes());
         self.versions.push((self.node.offset(), self.data.len()));
@@ -438,6 +451,84 @@ fn a_lost_write_of_any_sector_changes_no_data_or_leaves_a_doubt() {
         }
     }
     assert!(doubts >= 20);
+}
+
+/// The data of a server that is no member, with `aof-load-truncated yes`. Nothing if it finds the files damaged.
+fn start_alone(disk: &SimDisk) -> Option<Vec<u8>> {
+    let mut data = Data::default();
+    let options = RecoverOptions { cuts_torn_end: true, claim: None, ..OPTIONS };
+    match aof::recover(&mut directory(disk), options, &mut data) {
+        Ok(_) => Some(data.0),
+        Err(aof::AofError::Damaged { .. }) => None,
+        Err(error) => panic!("{error}"),
+    }
+}
+
+/// Whether no server loads a gap from a copy that has paused once, at any byte, while the voter went on writing.
+fn paused_copies_have_no_unnoticed_gap(seed: u64) -> bool {
+    let mut rng = Rng::new(seed);
+    let mut voter = Voter::padded();
+    let path = voter.last_file();
+    let early = read(&voter.disk, &path);
+    for _ in 0..[2, 6, 20][seed as usize % 3] {
+        voter.write_unique(&mut rng);
+        voter.sync_all();
+    }
+    let late = read(&voter.disk, &path);
+
+    // A pause at the end of the early file is a copy by appending. A copy with the early end line is just older.
+    let end_line_at = late.windows(5).rposition(|window| window == b"#END:").unwrap();
+    (0..=early.len().min(end_line_at)).all(|pause| {
+        let disk = voter.disk.image().after_kill();
+        disk.open(&path, Mode::Write).unwrap().write_at(&early[..pause], 0).unwrap();
+        let is_whole = early[..pause] == late[..pause];
+
+        let alone = start_alone(&disk.image().resume());
+        let (member, doubt) = start(&disk);
+        let is_member_right = match member {
+            Some((_, data)) => data == voter.data || voter.data.starts_with(&data) && doubt.may_lack_end,
+            None => doubt.last_mark == Some((CLAIM.epoch, voter.node.offset())),
+        };
+        is_member_right && alone.map_or(!is_whole, |data| data == voter.data)
+    })
+}
+
+#[test]
+fn a_copy_of_a_padded_file_that_pauses_at_any_byte_is_whole_or_damaged() {
+    for seed in 0..6 {
+        assert!(paused_copies_have_no_unnoticed_gap(seed), "seed {seed}");
+    }
+    assert!(!mutants::with(Mutant::AofTakesPaddingForData, || (0..6).all(paused_copies_have_no_unnoticed_gap)));
+}
+
+#[test]
+fn after_a_power_loss_a_member_of_any_claim_keeps_its_padded_file_and_no_other_server_loads_a_hole() {
+    let mut rng = Rng::new(1);
+    let mut voter = Voter::padded();
+    let mut refusals = 0;
+    voter.disk.take_images();
+
+    for _ in 0..100 {
+        let synced = voter.data.len();
+        voter.write_unique(&mut rng);
+        voter.sync_all();
+        let is_right = |data: &[u8]| data == &voter.data[..synced] || data == voter.data;
+
+        for image in voter.disk.take_images().iter().flat_map(|image| [image; 5]) {
+            let crashed = image.clone().after_power_loss(&mut rng).image();
+            let alone = start_alone(&crashed.clone().resume());
+            refusals += u32::from(alone.is_none());
+            assert!(alone.is_none_or(|data| is_right(&data)));
+
+            for end in [ClaimedEnd::LastMark, ClaimedEnd::Unknown] {
+                let mut data = Data::default();
+                let options = RecoverOptions { cuts_torn_end: true, claim: Some(Claim { end, ..CLAIM }), ..OPTIONS };
+                aof::recover(&mut directory(&crashed.clone().resume()), options, &mut data).unwrap();
+                assert!(is_right(&data.0), "{end:?}");
+            }
+        }
+    }
+    assert!(refusals > 0);
 }
 
 /// Whether a power loss keeps all that counts as synced, after an error at any step of an append or its sync.

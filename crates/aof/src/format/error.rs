@@ -106,6 +106,8 @@ pub enum Damage {
         /// The checksum of the bytes.
         got: u32,
     },
+    /// Padding stands where the file shows that data belongs.
+    Hole,
     /// The file as a whole does not match its checksum.
     Changed,
     /// The RDB part cannot be loaded.
@@ -125,6 +127,11 @@ impl Damage {
             Self::Protocol(error) => format!("Bad file format {place}: {error}"),
             Self::Checksum { expected, got } => format!(
                 "Bad file format {place}: expected checksum {expected:08x}, got {got:08x} (if you edited the file, delete the next #POS line)"
+            ),
+            Self::Hole => format!(
+                "Bad file format {place}: padding stands in the place of writes. A power loss or a copy of a running \
+                 server's file leaves such a hole under `aof-padding yes` (if you edited the file, delete the lines \
+                 that begin with ##)"
             ),
             Self::Changed => format!("{} does not match its checksum", path.display()),
             Self::Preamble(error) => format!("Error reading the RDB base file {} {error}", path.display()),

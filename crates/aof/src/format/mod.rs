@@ -4,6 +4,7 @@ pub(crate) mod doubt;
 pub(crate) mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
+pub(crate) mod holes;
 pub(crate) mod manifest;
 pub(crate) mod marks;
 pub(crate) mod padding;

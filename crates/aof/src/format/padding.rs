@@ -6,8 +6,8 @@
 //!   data            │ padding                   the end line: the length of the data, and a checksum of that text
 //! ```
 //! The *end line* does what the size does for a file without padding. It lies in another page than the data, so a lost
-//! write of the last append leaves padding *before* the end, where it reads as a torn append. It ends in a bare line
-//! feed, which no command does, so no value can pass for it.
+//! write of the last append leaves padding *before* the end, which is a [hole](crate::format::holes). It ends in a
+//! bare line feed, which no command does, so no value can pass for it.
 
 use crate::format::record::{crc32c, number};
 use persist::disk::Handle;
@@ -19,6 +19,8 @@ const END_DIGITS: usize = 20;
 pub(crate) const END_LINE_BYTES: usize = END_PREFIX.len() + END_DIGITS + 10;
 /// No layout has more padding than this.
 const PADDING_BYTES_MAX: u64 = 1 << 20;
+/// The padding of each layout ends at a multiple of this.
+pub(crate) const LINE_BYTES_MIN: u64 = 64;
 
 /// The start of a command that is longer than any padding. It hides an append until all of that is in the file: Redis
 /// would take the padding after half a value for the rest of it.
@@ -80,22 +82,59 @@ fn parse_end_line(line: &[u8; END_LINE_BYTES]) -> Option<u64> {
     number(&digits[zeros..]).filter(|len| end_line(*len) == *line)
 }
 
+/// The length that the line at this byte states, if it is an end line, and no edit by hand has moved it.
+pub(crate) fn stated_len_at(line: &[u8], place: u64) -> Option<u64> {
+    let line: &[u8; END_LINE_BYTES] = line.try_into().ok()?;
+    let is_in_place = (place + END_LINE_BYTES as u64).is_multiple_of(LINE_BYTES_MIN);
+    if is_in_place { parse_end_line(line) } else { None }
+}
+
+/// Where the data of a file ends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ending {
+    /// The length without the padding.
+    pub data_len: u64,
+    /// The length that the end line states, unless an edit has moved that.
+    pub stated_len: Option<u64>,
+    /// The length without an append that neither the end line nor a mark follows. Nothing would show a hole in that.
+    pub checkable_len: u64,
+}
+
+impl Ending {
+    pub(crate) fn of(file: &Handle) -> io::Result<Self> {
+        let file_len = file.stat()?.len;
+        let without_padding = Self { data_len: file_len, stated_len: None, checkable_len: file_len };
+        let Some(line_at) = file_len.checked_sub(END_LINE_BYTES as u64) else { return Ok(without_padding) };
+
+        let mut line = [0; END_LINE_BYTES];
+        file.read_exact_at(&mut line, line_at)?;
+        let is_in_reach = |stated: &u64| *stated <= line_at && line_at - stated <= PADDING_BYTES_MAX;
+        let Some(stated) = parse_end_line(&line).filter(is_in_reach) else { return Ok(without_padding) };
+
+        let mut rest = vec![0; (line_at - stated) as usize];
+        file.read_exact_at(&mut rest, stated)?;
+        let unstated = &rest[..unstated_len(&rest)];
+
+        let data_len = stated + unstated.len() as u64;
+        let stated_len = stated_len_at(&line, line_at);
+        let checkable_len = if stated_len.is_some() { stated + marked_len(unstated) as u64 } else { data_len };
+        Ok(Self { data_len, stated_len, checkable_len })
+    }
+}
+
 /// The length of a file without its padding.
 ///
 /// # Errors
 /// Those of the disk.
 pub fn data_len(file: &Handle) -> io::Result<u64> {
-    let file_len = file.stat()?.len;
-    let Some(line_at) = file_len.checked_sub(END_LINE_BYTES as u64) else { return Ok(file_len) };
+    Ok(Ending::of(file)?.data_len)
+}
 
-    let mut line = [0; END_LINE_BYTES];
-    file.read_exact_at(&mut line, line_at)?;
-    let is_in_reach = |stated: &u64| *stated <= line_at && line_at - stated <= PADDING_BYTES_MAX;
-    let Some(stated) = parse_end_line(&line).filter(is_in_reach) else { return Ok(file_len) };
-
-    let mut rest = vec![0; (line_at - stated) as usize];
-    file.read_exact_at(&mut rest, stated)?;
-    Ok(stated + unstated_len(&rest) as u64)
+/// The length of these bytes up to the end of their last mark.
+fn marked_len(bytes: &[u8]) -> usize {
+    let is_mark = |line: &[u8]| line.starts_with(b"#POS:") && line.ends_with(b"\r\n");
+    let later_lines = bytes.split_inclusive(|byte| *byte == b'\n').rev().take_while(|line| !is_mark(line));
+    bytes.len() - later_lines.map(<[u8]>::len).sum::<usize>()
 }
 
 /// How much data follows the stated end. A crash can come between an append and the change of the end line.

@@ -4,7 +4,8 @@
 //! passes on the first command, so the caller never sees half a transaction. The buffer grows only with bytes that are in the file.
 
 use crate::format::error::{AofError, Damage, Operation, Refusal};
-use crate::format::padding::data_len;
+use crate::format::holes::{Hole, Holes};
+use crate::format::padding::Ending;
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
 use crate::format::stream_index::{STRETCH_BYTES, StreamIndex};
 use persist::RdbError;
@@ -174,8 +175,8 @@ pub fn read_file(
         })?;
     let start = preamble.map_or(0, |preamble| preamble.len);
     let failed = Operation::Read.on(path);
-    let file_len = data_len(file).map_err(&failed)?;
-    let len = len_without_zeros(file, start..file_len).map_err(&failed)?;
+    let ending = Ending::of(file).map_err(&failed)?;
+    let len = len_without_zeros(file, start..ending.checkable_len).map_err(&failed)?;
     let scan = Scan {
         end: End::Whole,
         intact: start,
@@ -194,6 +195,8 @@ pub fn read_file(
         segment: None,
         anchor: (start, Checksum::default()),
         transaction: 0..0,
+        intact_before_transaction: 0,
+        holes: Holes::default(),
         batch: Vec::new(),
         spans: Vec::new(),
     };
@@ -214,7 +217,9 @@ pub fn read_file(
         }
         buffer.drain(..used);
     }
-    if reader.scan.intact < file_len {
+
+    reader.find_last_hole(&buffer, ending.stated_len).map_err(|hole| reader.hole(hole))?;
+    if reader.scan.intact < ending.data_len {
         reader.check_torn(&buffer)?;
         reader.scan.end = End::Torn;
     }
@@ -250,6 +255,9 @@ struct Reader<'a> {
     anchor: (u64, Checksum),
     /// The place in the file of the last transaction.
     transaction: Range<u64>,
+    /// How much of the file is whole without that transaction.
+    intact_before_transaction: u64,
+    holes: Holes,
     /// The commands to replay next: their bytes in the buffer, and their part of `spans`.
     batch: Vec<(Range<usize>, Range<usize>)>,
     spans: Vec<Span>,
@@ -296,6 +304,7 @@ impl Reader<'_> {
                     break;
                 }
                 Record::Timestamp(_) | Record::Skips | Record::Comment => {
+                    self.pass_comment(&bytes[at..at + len], place).map_err(|hole| self.hole(hole))?;
                     if record == Record::Skips {
                         self.run_batch(bytes)?;
                         self.replay.skips();
@@ -305,7 +314,10 @@ impl Reader<'_> {
                     }
                 }
                 Record::Mark(None) if bytes[at..at + len] == *NO_POSITION => self.discard_marks(LastMark::Void),
-                Record::Mark(None) => self.discard_marks(LastMark::Invalid),
+                Record::Mark(None) => {
+                    self.pass_comment(&bytes[at..at + len], place).map_err(|hole| self.hole(hole))?;
+                    self.discard_marks(LastMark::Invalid);
+                }
                 Record::Mark(Some((mark, expected))) => {
                     self.scan.checksum.add(&bytes[summed..at + len - MARK_END_BYTES]);
                     let actual = self.scan.checksum;
@@ -329,7 +341,10 @@ impl Reader<'_> {
     /// Whether the transaction whose `MULTI` has `len` bytes at `start` ends within `bytes`.
     fn find_exec(&mut self, bytes: &[u8], start: usize, len: usize) -> Result<bool, AofError> {
         let (mut at, spans) = (start + len, self.spans.len());
-        self.transaction = self.scan.intact + start as u64..u64::MAX;
+        let place = self.scan.intact + start as u64;
+        self.transaction = place..u64::MAX;
+        self.intact_before_transaction = self.holes.pass_end(place).map_or_else(|hole| hole.intact, |()| place);
+
         while let Some((record, len)) =
             record::parse(&bytes[at..], &mut self.spans).map_err(|damage| self.damaged(at, damage))?
         {
@@ -367,6 +382,8 @@ impl Reader<'_> {
     ) -> Result<(), AofError> {
         let start = place.start.checked_sub(mark.len);
         let is_valid = actual == expected;
+        self.pass_mark(mark, is_valid, place.clone()).map_err(|hole| self.hole(hole))?;
+
         // Removing or adding commands by hand changes the length. The same length with other contents is corruption.
         if let Some((offset, intact)) = self.segment.filter(|(at, _)| !is_valid && mark.len > 0 && Some(*at) == start) {
             let damage = Damage::Checksum { expected: expected.0, got: actual.0 };
@@ -409,6 +426,37 @@ impl Reader<'_> {
         self.stream_index.clear();
     }
 
+    fn pass_comment(&mut self, line: &[u8], place: u64) -> Result<(), Hole> {
+        self.holes.pass_comment(line, place, self.intact_before(place))
+    }
+
+    fn pass_mark(&mut self, mark: Mark, is_valid: bool, place: Range<u64>) -> Result<(), Hole> {
+        let intact = self.intact_before(place.end);
+        self.holes.pass_mark(mark, is_valid, place, intact)
+    }
+
+    /// Looks at the end of the data. Its `rest` was not replayed: a hole may have swallowed an `EXEC` or a line feed.
+    fn find_last_hole(&mut self, rest: &[u8], stated_len: Option<u64>) -> Result<(), Hole> {
+        self.holes.pass_end(self.scan.intact)?;
+
+        let mut at = 0;
+        while let Ok(Some((record, len))) = record::parse(&rest[at..], &mut Vec::new()) {
+            let place = self.scan.intact + at as u64;
+            if let Record::Mark(Some((mark, _))) = record {
+                self.pass_mark(mark, false, place..place + len as u64)?;
+            } else if rest[at] == b'#' {
+                self.pass_comment(&rest[at..at + len], place)?;
+            }
+            at += len;
+        }
+
+        if rest[at..].starts_with(b"#") {
+            self.pass_comment(&rest[at..], self.scan.intact + at as u64)?;
+        }
+        self.holes.pass_end(self.scan.intact + rest.len() as u64)?;
+        self.holes.expect_data_up_to(stated_len.unwrap_or(0))
+    }
+
     /// Only the start of a valid record or transaction is a torn end.
     fn check_torn(&self, rest: &[u8]) -> Result<(), AofError> {
         let mut at = 0;
@@ -426,12 +474,19 @@ impl Reader<'_> {
     }
 
     fn intact_before(&self, offset: u64) -> u64 {
-        if self.transaction.contains(&offset) { self.transaction.start } else { offset }
+        if self.transaction.contains(&offset) { self.intact_before_transaction } else { offset }
     }
 
     fn damaged(&self, at: usize, damage: Damage) -> AofError {
         let offset = self.scan.intact + at as u64;
+        if let Some(hole) = self.holes.ending_at(offset).filter(|_| !matches!(damage, Damage::Refused(_))) {
+            return self.hole(hole);
+        }
         AofError::Damaged { path: self.path.to_owned(), offset, intact: self.intact_before(offset), damage }
+    }
+
+    fn hole(&self, Hole { offset, intact }: Hole) -> AofError {
+        AofError::Damaged { path: self.path.to_owned(), offset, intact, damage: Damage::Hole }
     }
 }
 

@@ -143,10 +143,18 @@ pub fn recover(
         if is_disjointed && options.claim.is_some_and(|claim| claim.end != ClaimedEnd::Unknown) {
             return Err(damage::gap_in_manifest(directory));
         }
-        if cuts_to_mark && !is_base && index + 1 == files.len() {
+        let is_open = !is_base && index + 1 == files.len();
+        if cuts_to_mark && is_open {
             torn = cut_to_mark(directory, path, file, position.is_some())?;
-        } else if options.claim.is_some() && !is_base {
-            Marks::default().verify(file, path)?;
+        } else if let Some(claim) = options.claim.filter(|_| !is_base) {
+            if let Err(error) = Marks::default().verify(file, path) {
+                // A member can have padding before its voter file guarantees anything, and a power loss can tear that.
+                let may_be_torn = is_open && claim.end == ClaimedEnd::Unknown;
+                if !may_be_torn {
+                    return Err(error);
+                }
+                torn = cut_to_mark(directory, path, file, position.is_some())?;
+            }
         } else if options.claim.is_some() && entry.name.ends_with(".base.rdb") && !has_preamble(file) {
             // An empty file would pass for a base of no commands.
             return Err(AofError::Damaged { path: path.clone(), offset: 0, intact: 0, damage: Damage::Changed });
