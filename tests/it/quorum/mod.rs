@@ -4,6 +4,7 @@ mod addresses;
 mod bad_disks;
 mod calls;
 mod chains;
+mod copies;
 mod disks;
 mod endless_scripts;
 mod failed_snapshots;
