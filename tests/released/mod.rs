@@ -3,6 +3,7 @@
 
 mod ancestry;
 mod archives;
+mod continued;
 mod init;
 mod names;
 mod notes;
