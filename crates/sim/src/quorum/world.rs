@@ -17,6 +17,7 @@ use crate::net::Network;
 use crate::{Time, Violation};
 use base::rng::Rng;
 use member::quorum::{Report, State};
+use persist::disk::Disk;
 
 /// How long after a cut has healed TCP sends again, at most, milliseconds.
 pub const RETRANSMIT_MS: u64 = 400;
@@ -402,6 +403,12 @@ impl World {
     /// The text of a server's voter file.
     pub fn voter_file(&self, s: usize) -> Option<String> {
         self.servers[s].machine.voter_file.clone()
+    }
+
+    /// The bytes of a server's last incremental file.
+    pub fn last_increment(&self, s: usize) -> Option<Vec<u8>> {
+        let aof = &self.servers[s].machine.aof;
+        aof.disk.read(aof.paths().last()?).ok()
     }
 
     /// A copy of a stopped server's files.

@@ -4,6 +4,7 @@ use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
 use sim::disk;
 use sim::quorum::{Command, DamagedFile, DiskTrial, FaultKind, Loss, Order, Plan, World};
+use std::collections::BTreeSet;
 
 fn plan(servers: usize) -> Plan {
     Plan { failover_after_ms: 500, resumes_from_files: true, has_padding: true, ..Plan::quiet(3, servers, ALWAYS) }
@@ -81,6 +82,59 @@ fn padding_alone_leaves_no_doubt_so_two_voters_elect_after_a_power_loss_of_all()
     assert_eq!(stage.finish()?.doubts, 0);
     stage.start(0);
     expect_whole_group(stage, value)
+}
+
+/// A file without its end line, and that line.
+fn split_end_line(mut file: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
+    let at = file.windows(5).rposition(|window| window == b"#END:").unwrap_or(file.len());
+    let line = file.split_off(at);
+    (file, line)
+}
+
+/// All machines lose power while they sync a write, and the primary stays off. If no byte of that write has reached
+/// the other two disks, returns whether an end line has, and whether those two voters elect.
+fn lose_power_in_sync(plan: Plan) -> Verdict<Option<(bool, bool)>> {
+    let mut stage = Stage::new(plan)?;
+    let value = stage.write(0, 1)?;
+    stage.run_for(50);
+    let files = |world: &World| [1, 2].map(|s| split_end_line(world.last_increment(s).expect("a voter has a file")));
+    let synced = files(&stage);
+
+    for s in 0..3 {
+        stage.strike(s, FaultKind::SlowSyncs(200), 100);
+    }
+    stage.send(0, Command::Set(2))?;
+    assert!(files(&stage).iter().zip(&synced).all(|(now, before)| now.0 != before.0), "both voters have the write");
+    for s in 0..3 {
+        stage.kill(s, Loss::Power);
+    }
+
+    let stored = files(&stage);
+    if stored.iter().zip(&synced).any(|(now, before)| now.0 != before.0) {
+        return Ok(None);
+    }
+
+    stage.start(1);
+    stage.start(2);
+    let elects = stage.run_until(5000, 10, |world| leader(world).is_some());
+    stage.start(0);
+    expect_whole_group(stage, value)?;
+    Ok(Some((stored != synced, elects)))
+}
+
+/// This is a price of padding, and a reason why it is off by default.
+#[test]
+fn an_end_line_that_is_stored_without_its_write_keeps_two_voters_from_electing() -> Verdict {
+    for (has_padding, seeds, expected) in
+        [(true, 400, &[(false, true), (true, false)][..]), (false, 40, &[(false, true)])]
+    {
+        let mut outcomes = BTreeSet::new();
+        for seed in 0..seeds {
+            outcomes.extend(lose_power_in_sync(Plan { seed, has_padding, ..plan(3) })?);
+        }
+        assert_eq!(Vec::from_iter(outcomes), expected, "with padding: {has_padding}");
+    }
+    Ok(())
 }
 
 #[test]
