@@ -29,7 +29,9 @@ pub const SHARED_BY_REPLICAS: [&str; 13] = [
 /// Settings that all nodes of a cluster should agree on.
 pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
 /// Further settings that rules read.
-const OTHERS: [&str; 13] = [
+const OTHERS: [&str; 15] = [
+    "aof-padding",
+    "appendfsync",
     "bind",
     "masteruser",
     "sentinel-hint-user",
