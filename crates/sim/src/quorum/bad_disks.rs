@@ -182,6 +182,7 @@ impl World {
 
         if data_len < bytes.len() && !has_short_list && self.wire.rng.below(4) > 0 {
             machine.has_bad_disk = true;
+            machine.has_lost_writes = true;
             return restore_padding(&file, &bytes[..data_len], len, &mut self.wire.rng);
         }
 

@@ -51,6 +51,8 @@ pub struct Machine {
     pub hangs_until: Time,
     /// Its files may have lost data that it has acknowledged.
     pub has_bad_disk: bool,
+    /// Since the last run, that disk has put padding in the place of synced writes.
+    pub has_lost_writes: bool,
     /// A fault of the disk has spoiled a rollback of the running process.
     pub has_failed_rollback: bool,
     /// Each save of `nodes.conf` fails.
@@ -132,6 +134,7 @@ impl Machine {
             slow_sync_ms: None,
             hangs_until: 0,
             has_bad_disk: false,
+            has_lost_writes: false,
             has_failed_rollback: false,
             refuses_node_file: false,
             boots: 0,

@@ -291,7 +291,8 @@ impl World {
         self.check.relays.note_start(s, &self.wire);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
         // Without a voter file a server does not know that it has a group, and exits like a single one. The operator empties its disk.
-        if machine.voter_file.is_none() && machine.aof.disk.without_flips().is_some() {
+        let has_lost_writes = std::mem::take(&mut machine.has_lost_writes);
+        if machine.voter_file.is_none() && (has_lost_writes || machine.aof.disk.without_flips().is_some()) {
             machine.lose(Loss::Disk, &mut self.wire.rng);
             machine.is_off = false;
         }
