@@ -62,6 +62,8 @@ pub struct Context {
     pub expects_writers: bool,
     /// The files may be closed soon, so they should end with their data.
     pub is_closing: bool,
+    /// A start might not know that the server is a member, and would then refuse a hole in the padding.
+    pub lacks_voter_file: bool,
     /// Both thresholds of an automatic rewrite are lower by so many percent.
     pub rewrite_lead_percent: u64,
 }

@@ -573,7 +573,7 @@ impl Aof {
     /// The padding that the open file should have. Only a member of a commit quorum recovers from a hole by itself.
     fn wanted_padding(&self, node: &Node, context: &Context) -> Option<Padding> {
         let syncs_each = self.is_healthy() && self.configured_policy(context) == Fsync::Always;
-        if !syncs_each || !node.is_elective() || !self.is_append_single(node) {
+        if !syncs_each || !node.is_elective() || context.lacks_voter_file || !self.is_append_single(node) {
             return None;
         }
 

@@ -317,3 +317,23 @@ pub fn a_full_voter_gives_up_its_id_for_a_record_that_it_cannot_store() -> Verdi
     assert_ne!(id(&stage, 1), old_id);
     stage.end()
 }
+
+/// Without that file a start is one of a single server, which would refuse the hole of a power loss.
+#[test]
+fn a_member_has_no_padding_until_its_voter_file_is_back() -> Verdict {
+    let has_padding = |world: &World| world.last_increment(1).is_some_and(|file| !split_end_line(file).1.is_empty());
+
+    for full_ms in (300..1300).step_by(200) {
+        let mut stage = Stage::new(Plan { clients: Plan::from_seed(1).clients, ..plan(3) })?;
+        stage.strike(1, FaultKind::Disk(disk::Fault::Full), full_ms);
+        stage.write(0, 1)?;
+        stage.order(0, Order::SetVoters(5));
+        stage.wait(|world| world.voter_file(1).is_none())?;
+
+        stage.wait(|world| world.voter_file(1).is_some() || has_padding(world))?;
+        stage.expect(stage.voter_file(1).is_some(), "the padding is back before the voter file")?;
+        stage.wait(|world| has_padding(world))?;
+        stage.end()?;
+    }
+    Ok(())
+}

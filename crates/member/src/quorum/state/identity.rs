@@ -475,6 +475,11 @@ impl Identity {
         matches!(self.disk.known, Some(None)) && now_ms >= self.disk.retry_ms
     }
 
+    /// Whether a restart is sure to find the voter file.
+    pub fn has_file(&self) -> bool {
+        matches!(self.disk.known, Some(Some(_)))
+    }
+
     /// The voter file is not as it was written, so it is written again.
     pub fn note_damaged_file(&mut self) {
         self.disk.known = None;
