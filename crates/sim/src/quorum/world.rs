@@ -17,6 +17,7 @@ use crate::net::Network;
 use crate::{Time, Violation};
 use base::rng::Rng;
 use member::quorum::{Report, State};
+use persist::disk::Disk;
 
 /// How long after a cut has healed TCP sends again, at most, milliseconds.
 pub const RETRANSMIT_MS: u64 = 400;
@@ -290,7 +291,8 @@ impl World {
         self.check.relays.note_start(s, &self.wire);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
         // Without a voter file a server does not know that it has a group, and exits like a single one. The operator empties its disk.
-        if machine.voter_file.is_none() && machine.aof.disk.without_flips().is_some() {
+        let has_lost_writes = std::mem::take(&mut machine.has_lost_writes);
+        if machine.voter_file.is_none() && (has_lost_writes || machine.aof.disk.without_flips().is_some()) {
             machine.lose(Loss::Disk, &mut self.wire.rng);
             machine.is_off = false;
         }
@@ -402,6 +404,12 @@ impl World {
     /// The text of a server's voter file.
     pub fn voter_file(&self, s: usize) -> Option<String> {
         self.servers[s].machine.voter_file.clone()
+    }
+
+    /// The bytes of a server's last incremental file.
+    pub fn last_increment(&self, s: usize) -> Option<Vec<u8>> {
+        let aof = &self.servers[s].machine.aof;
+        aof.disk.read(aof.paths().last()?).ok()
     }
 
     /// A copy of a stopped server's files.
