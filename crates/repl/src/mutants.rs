@@ -226,6 +226,8 @@ pub enum Mutant {
     QuorumClosesAtFailedSync,
     /// A primary that cannot store refuses the writes of relayed sessions, although another voter is about to take over.
     QuorumRefusesBeforeSuccessor,
+    /// A winner refuses writes as soon as it hears of a full disk, although the other voters have yet to connect.
+    QuorumMissesNewVoters,
     /// A primary that steps down sends the replies that it held.
     QuorumReleasesAtStepDown,
     /// A voter is looked for only at its address in the record.

@@ -556,7 +556,9 @@ impl Leader {
 
         let record = local.affiliation.record().expect("a primary has its record");
         let mut storage = std::mem::take(&mut self.storage);
-        let can_store = storage.review(record, |id| id == local.id() || self.is_up(now_ms, id));
+        // A winner may hear from a voter with a full disk before any other has connected.
+        let is_new = now_ms - self.since_ms < Timer::VoterUp.ms() && !breaks(Mutant::QuorumMissesNewVoters);
+        let can_store = storage.review(record, |id| id == local.id() || is_new || self.is_up(now_ms, id));
         self.storage = storage;
 
         match can_store {
