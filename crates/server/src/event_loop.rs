@@ -312,9 +312,6 @@ impl EventLoop {
                 clustered::end_migrate(host, ended.proposal, ended.slot, ended.is_sure);
             });
         }
-        if may_write {
-            self.engine.wake_heard_links();
-        }
         if may_write && self.engine.store().has_ready() {
             self.engine.serve_blocked(&mut self.services);
         }
@@ -374,6 +371,7 @@ impl EventLoop {
         self.timers.tidy_tracking(&mut self.engine);
         housekeeping::expire_stream_state(&mut self.engine);
         crate::config::update_sharing(&mut self.engine);
+        self.engine.wake_heard_links();
 
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {

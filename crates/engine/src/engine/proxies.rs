@@ -74,9 +74,13 @@ impl Engine {
         }
     }
 
-    /// Signals the keys of the links that were passed over while they were unheard. Call it only while writes may run.
-    #[inline]
+    /// Signals the keys of the links that were passed over while they were unheard.
+    /// The caller serves the blocked clients next, so nothing is signalled while no key may be removed.
     pub fn wake_heard_links(&mut self) {
+        if self.clients.sessions.heard_again.is_empty() || !self.may_remove_keys() {
+            return;
+        }
+
         while let Some(link) = self.clients.sessions.heard_again.pop() {
             self.blocking.signal_keys_of(&mut self.store, link);
         }

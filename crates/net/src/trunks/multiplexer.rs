@@ -89,6 +89,8 @@ pub struct Multiplexer {
     owed: Vec<Name>,
     /// The peer has sent a heartbeat, so it will send more.
     has_heartbeats: bool,
+    /// The same for this end.
+    sends_heartbeats: bool,
 }
 
 impl Multiplexer {
@@ -104,6 +106,7 @@ impl Multiplexer {
             turns: VecDeque::new(),
             owed: Vec::new(),
             has_heartbeats: false,
+            sends_heartbeats: false,
         }
     }
 
@@ -119,9 +122,11 @@ impl Multiplexer {
         self.side
     }
 
-    /// Sends a heartbeat, unless other frames are waiting. The peer expects no frame before the first channel.
+    /// Sends a heartbeat. Waiting frames replace any but the first, which tells the peer that there will be more. The
+    /// peer expects no frame before the first channel.
     pub fn send_heartbeat(&mut self) {
-        if !self.slots.is_empty() && self.output.is_empty() {
+        if !self.slots.is_empty() && (self.output.is_empty() || !self.sends_heartbeats) {
+            self.sends_heartbeats = true;
             Frame::Credit(0).encode(HEARTBEAT, &mut self.output);
         }
     }
@@ -300,10 +305,10 @@ impl Multiplexer {
         match (frame, find(&mut self.slots, name)) {
             (Frame::Open, None) if is_new && is_free && self.side == Side::Accepting => {
                 // The peer must know of the heartbeats before any of its channels has a reply.
-                if self.slots.is_empty() {
-                    Frame::Credit(0).encode(HEARTBEAT, &mut self.output);
-                }
                 self.insert(name);
+                if !self.sends_heartbeats {
+                    self.send_heartbeat();
+                }
                 return Ok(Some(Report::Opened(name)));
             }
             (Frame::Open, _) => return Err(Violation::BadOpening),

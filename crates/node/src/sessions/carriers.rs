@@ -19,6 +19,8 @@ const CLOSE_MS: i64 = 60_000;
 /// A silent carrier must be heard for this long. After a cut TCP first repeats the oldest bytes, which are a heartbeat.
 /// The news that a worker has left comes later.
 const RESUME_MS: i64 = 2 * BEAT_MS;
+/// After a long stall of this server, a proxy has this long to send a new heartbeat.
+const AFTER_STALL_MS: i64 = 3 * BEAT_MS;
 
 // A sign of life is counted up to two checks late, and the silence is noticed at a check.
 const _: () = assert!(LAPSE_MS + 3 * BEAT_MS < 4000);
@@ -43,15 +45,19 @@ struct Carrier {
 }
 
 impl Carrier {
-    /// Returns whether the proxy has given a sign of life since the last check.
-    fn listen(&mut self, now_ms: i64, signs: Signs) -> bool {
+    /// Returns whether the proxy has given a sign of life since the last check. New bytes count as of `arrived_ms`.
+    fn listen(&mut self, now_ms: i64, arrived_ms: i64, signs: Signs) -> bool {
         let has_bytes = std::mem::replace(&mut self.received_bytes, signs.received_bytes) != signs.received_bytes;
+        if has_bytes {
+            self.heard_ms = self.heard_ms.max(arrived_ms);
+        }
+
         // The kernel of a frozen proxy acknowledges too, so that counts only where no heartbeat can be expected.
-        let is_heard = has_bytes || !signs.has_heartbeats && signs.is_acknowledged;
-        if is_heard {
+        let is_acknowledged = !signs.has_heartbeats && signs.is_acknowledged;
+        if is_acknowledged {
             self.heard_ms = now_ms;
         }
-        is_heard
+        has_bytes || is_acknowledged
     }
 
     fn next_standing(&self, now_ms: i64, is_heard: bool) -> Standing {
@@ -163,13 +169,17 @@ impl<S: Copy + Ord> Carriers<S> {
         actions: &mut VecDeque<Action<E::Link, S>>,
     ) {
         // After a stall of this server, heartbeats may be waiting unread, so the next check decides.
-        let has_stalled = now_ms - std::mem::replace(&mut self.checked_ms, now_ms) > 2 * BEAT_MS;
+        let last_ms = std::mem::replace(&mut self.checked_ms, now_ms);
+        let has_stalled = now_ms - last_ms > 2 * BEAT_MS;
         let is_excused = has_stalled && !self.was_excused;
         self.was_excused = is_excused;
 
+        // The bytes that have waited may be as old as the stall, so a living proxy has to follow them up soon.
+        let arrived_ms = if has_stalled { last_ms.max(now_ms + AFTER_STALL_MS - LAPSE_MS) } else { now_ms };
+
         self.all.retain(|socket, carrier| {
             let Some(signs) = engine.signs_of(*socket) else { return false };
-            let is_heard = carrier.listen(now_ms, signs);
+            let is_heard = carrier.listen(now_ms, arrived_ms, signs);
 
             if signs.is_trunk {
                 actions.push_back(Action::BeatTrunk(*socket));

@@ -117,6 +117,10 @@ impl Links {
                 },
                 LinkAction::OpenChannel(link, address, trunk) => {
                     let conn = cx.connections.open_channel(trunk).expect("the trunk has room");
+                    // The primary must know of a proxy's heartbeats before that proxy can freeze with a session.
+                    if relay.settings().is_proxy {
+                        cx.connections.net_mut().send_heartbeat(trunk);
+                    }
                     self.set_owner(conn, link);
                     self.handle(cx, LinkEvent::ChannelOpened(link, address, conn));
                 }
