@@ -2,7 +2,7 @@
 //! local reads, as the answers on the contact link and on a new trunk, as a doubt with its backlog, and as what
 //! machines tell a proxy.
 
-use crate::proxy::{MACHINES_MAX, Whereabouts};
+use crate::proxy::{MACHINES_MAX, Whereabouts, encode_question, parse_fences};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
 use crate::{Backlog, Counts, Doubt, Index, Inquiry, Owner, RequestKind, Resolution};
@@ -28,6 +28,13 @@ pub fn fuzz_relay(data: &[u8]) {
             let words: Vec<&[u8]> = words.elements().iter().filter_map(resp::Value::as_bytes).collect();
             assert_eq!(Introduction::parse(&words[1..]), Some(introduction));
         }
+    }
+
+    if let Some(tags) = parse_fences(data.split(|byte| *byte == b' ')) {
+        let mut question = Vec::new();
+        encode_question(&tags, &mut question);
+        let (words, _) = resp::parse_value(&question).expect("it is RESP").expect("it is whole");
+        assert_eq!(parse_fences(words.elements()[4..].iter().filter_map(resp::Value::as_bytes)), Some(tags));
     }
 
     let mut relay = Relay::default();
@@ -71,6 +78,7 @@ pub fn fuzz_relay(data: &[u8]) {
                 Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) | Action::Poll(_) | Action::RunHere { .. } => {}
                 Action::AskHere(..) | Action::Found(..) | Action::Learned(_) => {}
+                Action::Bypass(_) | Action::BeatTrunks | Action::Moving(_) => {}
             }
         }
         if has_link {
@@ -243,6 +251,7 @@ fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
         relay.tick(now_ms);
 
         for event in bytes.chunks(piece).map(Event::FromPrimary).chain([Event::LinkLost("reset")]) {
+            relay.listen(now_ms, |_| crate::Carrier::Socket);
             while let Some(action) = relay.poll() {
                 if matches!(action, Action::Connect(LinkId::Session(_), _) | Action::Disconnect(LinkId::Session(_))) {
                     has_link = matches!(action, Action::Connect(..));

@@ -10,6 +10,7 @@
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
 //! `links/` opens and closes the links that [`Relay`] asks for, and `trunks/` lets them share a few connections.
+//! `retries.rs` finds the handshakes whose trunks are dead.
 //! `proxy/` lets `rekindle proxy` run a relay beside the application.
 //!
 //! Begin with [`Relay`]; `api.rs` has all that goes in and out. `docs/developers/relay-protocol.md` describes the wire format.

@@ -17,7 +17,7 @@ use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, PROTECTED, REFUSED_PROX
 use crate::requests::Requests;
 use crate::retries::{self, Retries};
 use crate::route::Route;
-use crate::session::{Accepted, Loss, News, Phase, Session};
+use crate::session::{Accepted, GIVEN_UP_MS, Loss, News, Phase, Session};
 use crate::table::SessionTable;
 use crate::tally::{Tally, named};
 use crate::view_change::{Reaction, ViewChange};
@@ -795,14 +795,16 @@ impl Relay {
     fn end(&mut self, now_ms: i64, id: SessionId) {
         let has_no_primary = self.view.place == Place::Unknown || self.route.as_ref().is_some_and(Route::is_failing);
         let last_ms = now_ms + ENDED_MS + self.settings.grace_ms;
+        let patience_ms = GIVEN_UP_MS + self.settings.grace_ms;
         let session = self.sessions.get_mut(id);
         session.has_ended = true;
 
         // Rule 14: no request runs again after its client has closed.
         let is_in_doubt = session.doubt().is_some();
+        let has_given_up = session.held_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
         match &mut session.phase {
             Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
-                if !has_no_primary && !is_in_doubt && !session.requests.is_empty() =>
+                if !has_no_primary && !is_in_doubt && !has_given_up && !session.requests.is_empty() =>
             {
                 *deadline_ms = (*deadline_ms).min(last_ms);
                 self.sessions.wake_by(last_ms);

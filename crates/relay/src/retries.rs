@@ -75,10 +75,10 @@ impl Retries {
 }
 
 /// The sessions whose handshakes can begin again. The primary may have taken a subscriber already, and have published to
-/// it, which another link would miss.
+/// it, which another link would miss. A client that has left may have sent a later write elsewhere.
 pub fn repeatable(sessions: &SessionTable) -> impl Iterator<Item = SessionId> {
     sessions.pending().iter().copied().filter(|id| {
         let session = sessions.get(*id);
-        matches!(session.phase, Phase::Opening { .. }) && session.token.subscriptions.is_empty()
+        matches!(session.phase, Phase::Opening { .. }) && session.token.subscriptions.is_empty() && !session.has_ended
     })
 }

@@ -125,6 +125,7 @@ impl World {
                     unreachable!("no use for {link:?}")
                 }
                 Action::AskHere(..) | Action::Found(..) | Action::Learned(_) => unreachable!("no use for {action:?}"),
+                Action::Bypass(_) | Action::BeatTrunks | Action::Moving(_) => unreachable!("no use for {action:?}"),
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) => {}
                 Action::Disconnect(LinkId::Session(id)) => self.clients[id].link = None,
                 Action::RunHere { id, requests, replies, .. } => {

@@ -17,7 +17,7 @@ use crate::api::{Action, LinkId, SessionId, Settings};
 use crate::contact::{BEAT_MS, LAPSE_MS, SILENT_MS};
 use crate::links::Carrier;
 use crate::mutants::{Mutant, breaks};
-use crate::session::{BUFFER_BYTES, Link, Loss, Phase, Session};
+use crate::session::{BUFFER_BYTES, GIVEN_UP_MS, Link, Loss, Phase, Session};
 use crate::table::SessionTable;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -290,7 +290,13 @@ impl Keeper {
         let confirmed_mark = finder.fences.confirmed_mark();
         let mut hurried_mark = None;
         self.held.retain(|&(id, since_ms)| {
-            let hearing = sessions.get_mut(id).hearing().expect("a held session has its link");
+            let session = sessions.get_mut(id);
+            if session.has_ended && now_ms - since_ms >= GIVEN_UP_MS {
+                steps.push((id, Step::End));
+                return true;
+            }
+
+            let hearing = session.hearing().expect("a held session has its link");
             if matches!(hearing.hold, Hold::Leavers(began_ms) if leavers_heard_ms >= began_ms) {
                 hearing.hold = Hold::Fences(*hurried_mark.get_or_insert_with(|| finder.fences.hurry(now_ms)));
             }

@@ -18,6 +18,8 @@ mod watch;
 mod whereabouts;
 
 pub(crate) use fences::Unfenced;
+#[cfg(any(test, feature = "fuzz"))]
+pub(crate) use fences::encode_question;
 pub use fences::parse_fences;
 pub use finder::Search;
 pub(crate) use finder::{Finder, Finding};
