@@ -154,6 +154,8 @@ struct End {
     trunk: Option<Socket>,
     /// Since when a firewall drops all of this trunk.
     dropped_at: Option<Time>,
+    /// That firewall is near the receivers, so the parcels that were under way are lost too.
+    drops_parcels_under_way: bool,
     is_open: bool,
     /// When the last parcel arrives here.
     last_at: Time,
@@ -358,6 +360,16 @@ impl Wire {
         self.ends[trunk.0].dropped_at.get_or_insert(self.now);
     }
 
+    /// The same, and nothing more of that trunk arrives, not even the answer to its first handshake.
+    pub fn drop_trunk_at_once(&mut self, trunk: Socket) {
+        self.drop_trunk(trunk);
+        self.ends[trunk.0].drops_parcels_under_way = true;
+    }
+
+    pub fn loses_parcels_under_way(&self, socket: Socket) -> bool {
+        self.ends[socket.0].trunk.is_some_and(|trunk| self.ends[trunk.0].drops_parcels_under_way)
+    }
+
     /// A NAT forgets all present connections of a node that has opened them, and tells nobody.
     pub fn forget_flows(&mut self, node: NodeId) {
         for socket in self.sockets(node) {
@@ -410,6 +422,7 @@ impl Wire {
             is_bus: false,
             trunk: None,
             dropped_at: None,
+            drops_parcels_under_way: false,
             is_open,
             last_at: 0,
             stalled: Vec::new(),

@@ -188,7 +188,7 @@ impl World {
 
     /// Does the kernel's part for a parcel, and returns whether a process gets it.
     pub(crate) fn admits(&mut self, socket: Socket, parcel: &Parcel) -> bool {
-        if self.wire.is_void(socket) {
+        if self.wire.is_void(socket) || self.wire.loses_parcels_under_way(socket) {
             return false;
         }
         let node = self.wire.node(socket);

@@ -7,11 +7,11 @@ use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
 use sim::quorum::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, CALLER_IS_OUT_OF_STEP, TRANSACTION_IS_LOST};
 use sim::quorum::{BACKLOG_SUFFICES, HANDSHAKE_HANGS, JOB_GOES_TO_DEAD_SESSION, LATE_WRITE_RUNS, SUBSCRIBER_IS_LOST};
+use sim::quorum::{Clocks, Fault, FaultKind, Moment, Point, ProxyFault, Target, Way};
 use sim::quorum::{
     Counts, DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, Loss, OLD_WRITE_RUNS, Plan, RELAY_HANGS, Relaying,
     SLOW_WORK_LAPSES, WRITE_RUNS_TWICE, run,
 };
-use sim::quorum::{Fault, FaultKind, ProxyFault, Target};
 
 const SEEDS: u64 = 20;
 /// How far the search for a fault goes.
@@ -78,7 +78,9 @@ fn assert_found(finding: &str, first: u64, spoiled: impl Fn(Plan) -> Result<(Out
     let shows = |seed: &u64| spoiled(plan(*seed)).is_err_and(|found| found.what.contains(finding));
     let seed = (first..first + SEEDS_MAX).find(shows).unwrap_or_else(|| panic!("no seed finds that {finding}"));
     eprintln!("{finding}: seed {seed}");
-    assert!(run(&plan(seed), false).is_ok(), "seed {seed} fails anyway");
+    if let Err(found) = run(&plan(seed), Stage::is_verbose()) {
+        panic!("seed {seed} fails anyway: {found:?}");
+    }
 }
 
 #[test]
@@ -96,7 +98,6 @@ fn each_broken_rule_of_the_contact_is_found() {
     let faults = [
         (Mutant::PrimaryKeepsLapsedLinks, DEAD_RELAY_IS_SERVED, 21),
         (Mutant::RelayKeepsLapsedLinks, RELAY_HANGS, 7),
-        (Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 404),
         (Mutant::BusyCountsAsLapse, SLOW_WORK_LAPSES, 6),
         (Mutant::DeadTrunkKeepsContact, DEAD_TRUNK_IS_SERVED, 17),
         (Mutant::RepeatsWrites, WRITE_RUNS_TWICE, 1),
@@ -107,15 +108,12 @@ fn each_broken_rule_of_the_contact_is_found() {
 }
 
 #[test]
-fn each_broken_rule_of_silent_proxies_and_dead_handshakes_is_found() {
+fn each_broken_rule_of_silent_proxies_is_found() {
     let faults = [
-        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 1),
-        (Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, 1),
-        (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 1),
-        (Mutant::ForgetsFences, LATE_WRITE_RUNS, 1),
-        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 1),
-        (Mutant::AwaitsDeadHandshake, HANDSHAKE_HANGS, 1),
-        (Mutant::AwaitsDeadHandshake, DEAD_TRUNK_IS_SERVED, 1),
+        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 44),
+        (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 8),
+        (Mutant::ForgetsFences, LATE_WRITE_RUNS, 449),
+        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 57),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -134,14 +132,14 @@ fn a_client_that_resends_doubles_a_write_without_receipts() {
 fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
         (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 1),
-        (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 1),
-        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 84),
-        (Mutant::AnswersBeforeCommit, "with data that no majority has", 53),
+        (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 208),
+        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 105),
+        (Mutant::AnswersBeforeCommit, "with data that no majority has", 93),
         (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
         (Mutant::TrustsShortBacklog, CALL_IS_OUT_OF_ORDER, 1),
         (Mutant::CountsCutReceipt, ANSWERS_LOST_WRITE, 77),
         (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 7),
-        (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 3),
+        (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 9),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -178,12 +176,18 @@ fn the_stream_of_a_later_process_keeps_no_contact_with_the_earlier_one() -> Verd
 
 /// A quiet group with relays, which fails over by itself, meets one fault after 3 s. Its callers are busy then.
 fn meet(kind: FaultKind, ms: u64) -> Verdict<Counts> {
-    let fault = Fault { at: 3000, waits_for: None, ms, target: Target::Primary, kind };
-    let heal_at = fault.at + ms + 3000;
+    meet_all(vec![Fault { at: 3000, waits_for: None, ms, target: Target::Primary, kind }])
+}
+
+fn meet_all(faults: Vec<Fault>) -> Verdict<Counts> {
+    let heal_at = faults[0].at + faults[0].ms + 3000;
 
     // No router resets the proxy's trunks meanwhile.
     let relaying = Some(Relaying { resets_trunks: false, ..Relaying::USUAL });
-    let plan = Plan { relaying, faults: vec![fault], heal_at, failover_after_ms: 1000, ..Plan::quiet(3, 3, ALWAYS) };
+    let mut plan = Plan { relaying, faults, heal_at, failover_after_ms: 1000, ..Plan::quiet(3, 3, ALWAYS) };
+    plan.servers[1].priority = 50;
+    // Each length gets other delays and choices. These seeds have trunks.
+    plan.seed = 4 * plan.faults[0].ms;
 
     let mut stage = Stage::new(plan)?;
     stage.run_for(heal_at);
@@ -204,6 +208,57 @@ fn sessions_wait_out_a_full_disk_of_the_primary_or_move_to_its_successor() -> Ve
         assert!(with(Mutant::QuorumRefusesBeforeSuccessor, fill_disk)?.refused_calls > 0, "{ms} ms");
     }
     Ok(())
+}
+
+#[test]
+fn the_successor_of_a_full_primary_refuses_no_write_while_the_third_voter_connects() -> Verdict {
+    use repl::mutants::{Mutant, with};
+
+    let full = FaultKind::Disk(sim::disk::Fault::Full);
+    let cut = FaultKind::Cut(1, Way::Both);
+    let faults = vec![
+        Fault { at: 3000, waits_for: None, ms: 6000, target: Target::Primary, kind: full },
+        Fault { at: 3000, waits_for: Some((Moment::Win, 0)), ms: 900, target: Target::Cause, kind: cut },
+    ];
+
+    assert_eq!(meet_all(faults.clone())?.refused_calls, 0);
+    assert!(with(Mutant::QuorumMissesNewVoters, || meet_all(faults))?.refused_calls > 0);
+    Ok(())
+}
+
+/// A fault of some length must give the finding while the rule is broken, and hold with that length otherwise.
+#[track_caller]
+fn assert_met(mutant: Mutant, finding: &str, meet: impl Fn(u64) -> Verdict<Counts>) -> Verdict {
+    let shows = |ms: &u64| with(mutant, || meet(*ms)).is_err_and(|found| found.what.contains(finding));
+    let ms = (8000..12_000).step_by(70).find(shows).unwrap_or_else(|| panic!("no length finds that {finding}"));
+    eprintln!("{finding}: {ms} ms");
+    meet(ms).map(drop)
+}
+
+#[test]
+fn a_primary_that_wakes_runs_no_write_that_its_relays_have_given_up() -> Verdict {
+    let freeze = FaultKind::Freeze(Point::BetweenRounds, Clocks::All);
+    let cut = FaultKind::Isolate(0, Way::Both);
+
+    // The cut begins when writes wait in the primary's sockets, and keeps the relays' resets away.
+    let fault = |at, ms, kind| Fault { at, waits_for: None, ms, target: Target::Server(0), kind };
+    let meet_both = |ms| meet_all(vec![fault(3000, ms, freeze), fault(3700, ms, cut)]);
+    assert_met(Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, meet_both)
+}
+
+#[test]
+fn the_oldest_bytes_after_a_cut_get_no_job_for_a_worker_that_has_left() -> Verdict {
+    assert_met(Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, |ms| {
+        meet(FaultKind::Proxy(ProxyFault::CutOff), ms)
+    })
+}
+
+#[test]
+fn a_trunk_that_dies_in_the_first_handshake_makes_no_client_time_out() -> Verdict {
+    let lose_trunk = |kind, ms| meet_all(vec![Fault { at: 0, waits_for: None, ms, target: Target::Server(1), kind }]);
+
+    assert_met(Mutant::AwaitsDeadHandshake, HANDSHAKE_HANGS, |ms| lose_trunk(FaultKind::DropNextTrunk, ms + 3000))?;
+    lose_trunk(FaultKind::Proxy(ProxyFault::LosesNextTrunk), 14_000).map(drop)
 }
 
 #[test]

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// A backlog that reaches this far back before a link's last frame must resolve the link's doubt.
 const REACH_MS: Time = 10_000;
+/// The promise of the manual for a primary that has stalled.
+const AFTER_STALL_MS: i64 = 1000;
 
 #[derive(Debug, Default)]
 struct Fate {
@@ -87,7 +89,9 @@ impl Surroundings<'_> {
     /// This server gives an element to the session of a link. It has last heard that link's relay at `heard_ms`.
     pub(super) fn judge_element(&mut self, hearing: &Hearing, link: Socket, heard_ms: i64, promise_ms: i64) {
         self.check.counts.relayed_elements += 1;
-        if self.now_ms - hearing.woke.0 <= STALL_MS {
+
+        // A server that has stalled, in this round or just before, has yet to read its sockets.
+        if self.now_ms - hearing.woke.0 <= AFTER_STALL_MS || self.wire.now - hearing.round_at > STALL_MS as u64 {
             return;
         }
 
@@ -96,6 +100,7 @@ impl Surroundings<'_> {
         let closed_for = left_at.map_or(0, |at| self.wire.now - at.max(hearing.woke.1));
         let under_way = self.wire.queue_ms + RETRANSMIT_MS;
         if self.now_ms - heard_ms > PROMISE_MS || closed_for > promise_ms as u64 + under_way {
+            self.wire.tell(|| format!("{link:?} was heard at {heard_ms} and left at {left_at:?}"));
             self.find(JOB_GOES_TO_DEAD_SESSION);
         }
     }

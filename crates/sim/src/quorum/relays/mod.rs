@@ -170,7 +170,9 @@ struct Hearing {
     last_ms: BTreeMap<ProcessId, i64>,
     /// For each socket's number, when its first parcel came and how many have come.
     parcels: BTreeMap<u64, (i64, u64)>,
+    /// When the last round began, by the process's clock and by the world's.
     round_ms: i64,
+    round_at: Time,
     /// The end of the last stall, by the process's clock and by the world's.
     woke: (i64, Time),
     /// The last stall was longer than the promise, and no slow command.
@@ -277,6 +279,7 @@ impl Relays {
     pub fn begin_round(&mut self, around: &mut Surroundings) {
         let (hearing, now_ms) = (&mut self.hearing, around.now_ms);
         let last_ms = std::mem::replace(&mut hearing.round_ms, now_ms);
+        hearing.round_at = around.wire.now;
         hearing.was_frozen = now_ms - last_ms.max(hearing.busy_ms) > PROMISE_MS;
         if now_ms - last_ms > STALL_MS {
             hearing.woke = (now_ms, around.wire.now);

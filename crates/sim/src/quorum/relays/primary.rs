@@ -8,6 +8,7 @@ use super::{ABANDON_MS, END_OF_INPUT, LATE_WRITE_RUNS, STALL_MS};
 use super::{DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, WRITE_RUNS_TWICE};
 use super::{Hearing, PROMISE_MS, ProcessId, Surroundings};
 use crate::Time;
+use crate::quorum::plan::pick;
 use crate::quorum::store;
 use crate::quorum::wire::{Parcel, Socket};
 use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Sessions};
@@ -17,8 +18,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest time that a parcel is under way without a cut: a queue, a lost packet, a retransmission and the way between two sites.
 const UNDER_WAY_MS: u64 = 3000;
-/// A worker gets a job in one of this many rounds.
-const JOB_ONE_IN: u64 = 50;
+/// How long a worker waits for a job.
+const JOB_WAITS_MS: [u64; 5] = [50, 300, 1000, 3500, 7000];
+/// A proxy that has sent nothing for this long has missed a heartbeat.
+const SILENT_MS: i64 = 400;
 /// In one of this many worlds the servers want a socket for each link.
 const NO_TRUNKS_ONE_IN: u64 = 4;
 
@@ -187,13 +190,16 @@ impl Primary {
                 [b"REPLCONF", b"relay-trunk", ..] | [b"CLIENT", b"RELAY", b"trunk", ..] => {
                     self.open_trunk(around, socket, &mut out)
                 }
-                [b"BRPOP"] => self.session(socket).is_blocked = true,
+                [b"BRPOP"] => {
+                    self.session(socket).job_at = Some(around.wire.now + pick(&mut around.wire.rng, &JOB_WAITS_MS))
+                }
                 [name @ (b"SUBSCRIBE" | b"TRACK")] => {
                     self.session(socket).bind(name == b"TRACK");
                     out.ok();
                 }
                 [b"STAMP", number] => {
                     let number: Time = number_in(number).expect("it is a time");
+                    around.wire.tell(|| format!("server {}: runs the stamp {number} of {socket:?}", around.s));
                     if number < self.stamp && self.session(socket).is_covered && around.relaying().keeps_links {
                         around.find(LATE_WRITE_RUNS);
                     }
@@ -479,13 +485,22 @@ impl Primary {
             self.run(around, hearing, socket, &bytes);
         }
 
-        if self.session(socket).is_blocked && around.wire.rng.below(JOB_ONE_IN) == 0 {
-            self.judge_element(around, hearing, socket);
-            self.session(socket).is_blocked = false;
-            let mut job = Out::default();
-            job.ok();
-            self.send(around, socket, job);
+        if self.session(socket).job_at.is_none_or(|at| around.wire.now < at) {
+            return;
         }
+
+        // A job that comes just after the promise has run out shows the most.
+        let is_silent = around.now_ms - self.heard_ms_of_carrier(around, socket) >= SILENT_MS;
+        if is_silent && around.wire.rng.below(2) == 0 {
+            self.session(socket).job_at = Some(around.wire.now + PROMISE_MS as u64);
+            return;
+        }
+
+        self.judge_element(around, hearing, socket);
+        self.session(socket).job_at = None;
+        let mut job = Out::default();
+        job.ok();
+        self.send(around, socket, job);
     }
 
     fn hand_sessions_back(&mut self, around: &mut Surroundings) {

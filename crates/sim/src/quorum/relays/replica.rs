@@ -363,7 +363,7 @@ impl Replica {
         }
 
         // The proxy's worker has a timeout too, like Sidekiq's.
-        if around.now_ms - self.working_ms >= PATIENCE_MS && around.wire.rng.below(4) == 0 && !self.has_ended(WORKER) {
+        if around.now_ms - self.working_ms >= PATIENCE_MS && around.wire.rng.below(12) == 0 && !self.has_ended(WORKER) {
             self.leave(around, WORKER);
         }
         self.run_actions(around);
@@ -380,6 +380,9 @@ impl Replica {
         }
 
         let event = if around.wire.rng.below(2) == 0 { Event::ClientEnded } else { Event::ClientGone };
+        around
+            .wire
+            .tell(|| format!("the proxy's session {id} with {:?}: {event:?}", self.links.conn(LinkId::Session(id))));
         self.core.handle(around.now_ms, id, event);
         self.run_actions(around);
     }

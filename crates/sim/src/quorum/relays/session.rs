@@ -19,8 +19,8 @@ pub struct Session {
     pub token: SessionToken,
     pub tag: Option<Tag>,
     pub began_at: Time,
-    /// It waits in `BRPOP`, which is no call.
-    pub is_blocked: bool,
+    /// It waits in `BRPOP`, which is no call, and a job is there from this time on.
+    pub job_at: Option<Time>,
     /// Its relay knew the commit quorum when the link began, so the promises about dead relays cover it.
     pub is_covered: bool,
     /// Its proxy is silent.
@@ -55,7 +55,7 @@ impl Session {
             token,
             tag: grant.map(|grant| grant.tag),
             began_at,
-            is_blocked: false,
+            job_at: None,
             is_covered: false,
             is_unheard: false,
             is_bound: false,
@@ -173,7 +173,7 @@ impl Session {
     pub fn frame(&mut self, out: &mut Out) {
         let has_news = !std::mem::replace(&mut self.has_reported_state, true);
         let notes: &[Note] = if has_news { &[Note::State(&self.token.state)] } else { &[] };
-        self.framer.frame(out.parts_mut(), notes, 0, !self.is_blocked && !self.is_bound);
+        self.framer.frame(out.parts_mut(), notes, 0, self.job_at.is_none() && !self.is_bound);
     }
 
     /// Frames the first `count` replies.
@@ -196,7 +196,7 @@ impl Session {
 
     /// The report for its relay. `None` if the session cannot move, since this world's states have no transaction.
     pub fn finish(mut self) -> Option<Vec<u8>> {
-        let blocked = self.is_blocked.then(|| super::request(&["BRPOP"]));
+        let blocked = self.job_at.map(|_| super::request(&["BRPOP"]));
         let replay = blocked.or(self.pop.map(|(request, _)| request)).unwrap_or_default();
 
         let mut out = Out::default();

@@ -90,7 +90,7 @@ impl Sockets {
 
         around.wire.join_trunk(trunk, trunk);
         if std::mem::take(&mut around.wire.doomed_trunks[around.s]) {
-            around.wire.drop_trunk(trunk);
+            around.wire.drop_trunk_at_once(trunk);
         }
     }
 
@@ -163,6 +163,9 @@ impl Sockets {
     fn open_channel(&mut self, around: &mut Surroundings, link: LinkId, trunk: Socket) -> Socket {
         // This stands for the frame that opens the channel, which gets a reset if the trunk's server has restarted.
         around.wire.send(trunk, Parcel::Relay(Vec::new()));
+        if around.server.is_none() && around.relaying().keeps_links {
+            around.wire.send(trunk, Parcel::Relay(relay::BEAT.into()));
+        }
         around.check.counts.relay_channels += 1;
 
         let host = around.wire.ip_at(trunk.peer()).to_string();
