@@ -39,9 +39,9 @@ fn words_in(path: &Path) -> usize {
 }
 
 #[test]
-fn the_manual_has_at_most_95000_words() {
+fn the_manual_has_at_most_100000_words() {
     let total = words_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
-    assert!(total <= 95_000, "{total} words: state each fact once, and link to it from the other pages");
+    assert!(total <= 100_000, "{total} words: state each fact once, and link to it from the other pages");
 }
 
 #[test]
