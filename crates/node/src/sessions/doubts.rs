@@ -140,7 +140,8 @@ impl Receipts {
         read_again: &mut Reader,
     ) -> Result<Resolution, Unproven> {
         let (Some(term), Some(committed)) = (&mut self.term, member.commit_offset()) else {
-            return Err(Unproven::Backlog);
+            // A member may have stepped down in this very round, and its successor can answer.
+            return Err(if member.group().is_some() { Unproven::NotYet } else { Unproven::Backlog });
         };
 
         let holds = |offset| member.holds(doubt.history.as_bytes(), offset);

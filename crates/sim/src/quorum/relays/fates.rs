@@ -80,8 +80,11 @@ impl Surroundings<'_> {
         let fates = &self.check.relays.fates;
         let Some(reach) = fates.numbers.get(&doubt.tag).and_then(|number| fates.all.get(number)?.reach) else { return };
 
+        // No server keeps receipts after an operator has ended the commit quorum.
         let member = self.member();
-        if member.holds(doubt.history.as_bytes(), reach) && member.log().boundary_before(reach).is_some() {
+        let is_in_backlog =
+            member.holds(doubt.history.as_bytes(), reach) && member.log().boundary_before(reach).is_some();
+        if is_in_backlog && member.group().is_some() {
             self.find(BACKLOG_SUFFICES);
         }
     }
