@@ -472,11 +472,11 @@ impl Relay {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
             (_, Phase::Closing) => {}
             (Event::FromClient(bytes), Phase::Fresh) => {
-                session.requests.push(bytes);
+                session.push_requests(now_ms, bytes);
                 self.begin(now_ms, id);
             }
             (Event::FromClient(bytes), Phase::Waiting(_) | Phase::Opening { .. }) => {
-                session.requests.push(bytes);
+                session.push_requests(now_ms, bytes);
                 if !bytes.is_empty() {
                     session.held_since_ms.get_or_insert(now_ms);
                 }
@@ -810,7 +810,7 @@ impl Relay {
                 self.sessions.wake_by(last_ms);
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
-            Phase::Framed(_) => self.keeper.note_end(id),
+            Phase::Framed(_) => self.keeper.note_end(now_ms, (id, session)),
             Phase::Plain | Phase::Closing => {}
         }
     }

@@ -161,6 +161,8 @@ pub struct Session {
     pub silent_handshakes: u32,
     /// Since when the first of the requests has been unanswered.
     unanswered_since_ms: i64,
+    /// The same as the client sees it: a new link does not restart this time.
+    asked_ms: i64,
     pub requests: Requests,
     pub replies: Vec<u8>,
     pub token: SessionToken,
@@ -190,6 +192,7 @@ impl Session {
             unfenced: None,
             silent_handshakes: 0,
             unanswered_since_ms: connected_ms,
+            asked_ms: connected_ms,
             requests,
             replies,
             standing: Standing::of(&token.state),
@@ -238,13 +241,19 @@ impl Session {
         }
     }
 
-    /// The client has sent these bytes while the session has a primary.
+    /// The client has sent these bytes.
     #[inline]
     pub fn push_requests(&mut self, now_ms: i64, bytes: &[u8]) {
         if self.requests.is_empty() {
             self.unanswered_since_ms = now_ms;
+            self.asked_ms = now_ms;
         }
         self.requests.push(bytes);
+    }
+
+    /// For how long the client has waited for its next reply.
+    pub fn unanswered_ms(&self, now_ms: i64) -> i64 {
+        if self.requests.is_empty() { 0 } else { now_ms - self.asked_ms }
     }
 
     /// The session begins to wait for a primary.
@@ -526,6 +535,7 @@ impl Session {
             if progress.executed > link.progress.executed {
                 self.is_repeating = false;
                 self.unanswered_since_ms = now_ms;
+                self.asked_ms = now_ms;
                 if let Some(hearing) = link.hearing.as_mut().filter(|_| progress.executed == self.requests.forwarded())
                 {
                     hearing.note_answered();

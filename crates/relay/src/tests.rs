@@ -494,6 +494,7 @@ fn one_session_tries_for_all_until_their_time_is_up() {
         }
         now_ms = relay.wake_ms().unwrap();
         relay.tick(now_ms);
+        relay.listen(now_ms, |_| Carrier::Socket);
     }
     assert_eq!((now_ms, relay.counts().timed_out), (1000, 100));
     assert!((20..40).contains(&tries), "{tries}");

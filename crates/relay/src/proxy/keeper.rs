@@ -56,22 +56,22 @@ pub struct Hearing {
     heard_ms: i64,
     silence: Silence,
     hold: Hold,
-    /// The link has missed heartbeats since it last had all its replies. After a cut each direction of a connection
-    /// resumes by itself, so a request may be stuck although the link is heard again.
-    has_had_gap: bool,
+    /// Since the link last had all its replies, it has missed heartbeats, or its client has tired of waiting. Each
+    /// direction of a connection stalls and resumes by itself, so a request may be stuck although the link is heard.
+    is_suspect: bool,
 }
 
 impl Hearing {
     /// For a link whose handshake began at `began_ms`, and has just ended.
     pub fn new(now_ms: i64, began_ms: i64) -> Self {
-        Self { heard_ms: now_ms, silence: Silence::Unexplained, hold: Hold::Leavers(began_ms), has_had_gap: false }
+        Self { heard_ms: now_ms, silence: Silence::Unexplained, hold: Hold::Leavers(began_ms), is_suspect: false }
     }
 
     /// The link or its trunk has brought bytes at this time.
     #[inline]
     pub fn hear(&mut self, at_ms: i64) {
         if at_ms > self.heard_ms {
-            self.has_had_gap |= at_ms - self.heard_ms >= SILENT_MS;
+            self.is_suspect |= at_ms - self.heard_ms >= SILENT_MS;
             self.heard_ms = at_ms;
             self.silence = Silence::Unexplained;
         }
@@ -80,12 +80,12 @@ impl Hearing {
     /// The primary has answered the last request that was forwarded, so the link delivers.
     #[inline]
     pub fn note_answered(&mut self) {
-        self.has_had_gap = false;
+        self.is_suspect = false;
     }
 
     /// Whether a request may be stuck in the link.
     fn may_be_stuck(&self, now_ms: i64) -> bool {
-        self.has_had_gap || now_ms - self.heard_ms >= SILENT_MS
+        self.is_suspect || now_ms - self.heard_ms >= SILENT_MS
     }
 
     /// Whether the link has missed so many heartbeats that no report can be expected over it.
@@ -168,9 +168,15 @@ impl Keeper {
     }
 
     /// The client of a session with a link sends nothing more.
-    pub fn note_end(&mut self, id: SessionId) {
+    pub fn note_end(&mut self, now_ms: i64, (id, session): (SessionId, &mut Session)) {
         if self.keeps_links {
             self.leavers.insert(id);
+        }
+
+        // A client that only half-closes its connection does so right after its last request.
+        let has_given_up = session.unanswered_ms(now_ms) >= GIVEN_UP_MS;
+        if let Some(hearing) = session.hearing() {
+            hearing.is_suspect |= has_given_up;
         }
     }
 
