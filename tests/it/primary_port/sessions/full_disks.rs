@@ -225,3 +225,27 @@ fn writes_get_errors_from_a_full_primary_without_automatic_failover() {
 fn writes_get_errors_while_all_disks_are_full() {
     assert_errors(&Setup::start(LONG_FAILOVER_MS), &MACHINES, false);
 }
+
+/// The client of a write that runs, and that no majority can store, would not learn its outcome.
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_successor_of_a_full_primary_runs_no_write_while_the_third_voter_is_down() {
+    let mut setup = Setup::start(1000);
+    let successor = (setup.primary + 1) % 3;
+    setup.shop.kill((setup.primary + 2) % 3);
+    wait_until(2 * PATIENCE, || setup.shop.info(setup.primary, "quorum_voters_up") == "2");
+    let [(_, mut session), _] = setup.sessions();
+
+    setup.set_full(setup.primary, true);
+    let mut discoverer = setup.shop.admin(setup.primary);
+    discoverer.send(&["SET", "unstored", "1"]);
+    setup.await_failed_append();
+
+    wait_until(2 * PATIENCE, || {
+        let has_taken_over = setup.shop.info(successor, "quorum_state") == "leading";
+        let error = text(&session.call(&["INCR", "counter"]));
+        assert!(error.starts_with("MISCONF") || error.starts_with("NOREPLICAS"), "{error}");
+        has_taken_over
+    });
+    assert_eq!(flat(&session.call(&["EXISTS", "counter"])), "0", "a refused write has run");
+}

@@ -558,7 +558,10 @@ impl Leader {
         let mut storage = std::mem::take(&mut self.storage);
         // A winner may hear from a voter with a full disk before any other has connected.
         let is_new = now_ms - self.since_ms < Timer::VoterUp.ms() && !breaks(Mutant::QuorumMissesNewVoters);
-        let can_store = storage.review(record, |id| id == local.id() || is_new || self.is_up(now_ms, id));
+        // But writes must not run on the hope for a voter that it has failed to reach, since their outcome would be open.
+        let is_expected =
+            |id| is_new && record.voters.iter().any(|voter| voter.id == id && !local.peers.has_lost(voter));
+        let can_store = storage.review(record, |id| id == local.id() || self.is_up(now_ms, id) || is_expected(id));
         self.storage = storage;
 
         match can_store {
