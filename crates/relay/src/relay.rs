@@ -12,7 +12,7 @@ use crate::links::Carrier;
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::proxy::{Finder, Finding, Keeper, Search, Step};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
-use crate::receipts::Resolution;
+use crate::receipts::{Resolution, Unproven};
 use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, PROTECTED, REFUSED_PROXY};
 use crate::requests::Requests;
 use crate::retries::{self, Retries};
@@ -29,6 +29,8 @@ use alloc::vec::Vec;
 /// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying
 /// elsewhere.
 const ENDED_MS: i64 = 1000;
+/// How soon this server's own doubt is raised again while its outcome is open.
+const ASK_AGAIN_MS: i64 = 20;
 /// How often a stopping server looks at all sessions.
 const DRAIN_PERIOD_MS: i64 = 20;
 /// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
@@ -291,8 +293,14 @@ impl Relay {
 
     // The contact with the primary.
 
-    /// The primary that gets the notices of this server while it is busy.
-    pub fn contacted_primary(&self) -> Option<&HostPort> {
+    /// The primary that gets the notices of this server while it is busy. It ties a link before its answer has begun
+    /// the contact here.
+    pub fn notified_primary(&self) -> Option<&HostPort> {
+        let may_be_tied = self.view.group.is_some() && !self.settings.is_proxy;
+        self.contacted_primary().or_else(|| self.sessions.opening_target().filter(|_| may_be_tied))
+    }
+
+    fn contacted_primary(&self) -> Option<&HostPort> {
         self.contact.primary().map(|(target, _)| target)
     }
 
@@ -443,6 +451,8 @@ impl Relay {
                     self.try_link(now_ms, id);
                 }
             }
+            // The next tick asks again, or finds that another server leads by now.
+            Err(Refusal::Unproven(Unproven::NotYet)) => self.sessions.wake_by(now_ms + ASK_AGAIN_MS),
             Err(refusal) => self.cut(now_ms, id, refusal.closure(), &format!("{refusal}")),
         }
         self.check_after_event();

@@ -284,6 +284,11 @@ impl Session {
         self.replies.append(&mut resolution.replies);
         if resolution.written > 0 {
             self.token.written = resolution.written;
+            // The state names an earlier history if the lost link has brought no frame.
+            if let Some(state) = State::decode(&self.token.state) {
+                self.token.state = State { history: doubt.history.clone().into(), ..state }.encode();
+                self.reader.state = None;
+            }
         }
         self.doubt = None;
         true

@@ -1,6 +1,6 @@
 //! The sessions of a relay by their IDs, and the deadlines of those that wait.
 
-use crate::api::{SessionId, Usage};
+use crate::api::{HostPort, SessionId, Usage};
 use crate::session::{BUFFER_BYTES, Phase, Session};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -144,6 +144,14 @@ impl SessionTable {
     #[inline]
     pub(crate) fn pending(&self) -> &BTreeSet<SessionId> {
         &self.pending
+    }
+
+    /// The server that some session's handshake is waiting for.
+    pub(crate) fn opening_target(&self) -> Option<&HostPort> {
+        self.pending().iter().find_map(|id| match &self.get(*id).phase {
+            Phase::Opening { target, .. } => Some(target),
+            Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Plain | Phase::Closing => None,
+        })
     }
 
     /// Returns the pending sessions. The caller names the next time to wake for each one that still waits.

@@ -297,7 +297,8 @@ impl Keeper {
         let mut hurried_mark = None;
         self.held.retain(|&(id, since_ms)| {
             let session = sessions.get_mut(id);
-            if session.has_ended && now_ms - since_ms >= GIVEN_UP_MS {
+            let is_suspect = session.hearing().is_some_and(|hearing| hearing.is_suspect);
+            if session.has_ended && (is_suspect || now_ms - since_ms >= GIVEN_UP_MS) {
                 steps.push((id, Step::End));
                 return true;
             }

@@ -198,3 +198,65 @@ fn a_link_to_a_dead_primary_ends_within_four_seconds_whenever_the_next_one_is_kn
         assert!(relay.sessions().is_closing(0), "{known_ms}");
     }
 }
+
+/// A relay that has become the primary itself. Its only session has written in the history `first`, and has then lost a
+/// link to the history `second` with a write in flight, and before any frame.
+fn winner_in_doubt() -> Relay {
+    let mut relay = Relay::default();
+    let kind_of: fn(&resp::Args) -> crate::RequestKind = |_| crate::RequestKind::Data;
+    relay.configure(Settings { timeout_ms: 10_000, kind_of: Some(kind_of), ..Settings::default() });
+    relay.set_view(0, View { group: None, ..in_group(true) });
+
+    let state = crate::State { history: "first".into(), ..crate::State::default() }.encode();
+    let arrival = Arrival {
+        address: "client".into(),
+        is_local: true,
+        connected_ms: 0,
+        origin: Origin::Moved,
+        token: SessionToken { state, written: 5, ..SessionToken::default() },
+        requests: Vec::new(),
+        replies: Vec::new(),
+    };
+    relay.add(0, 0, arrival);
+
+    let mut answer = resp::Out::default();
+    let grant = Some(crate::Grant { tag: crate::Tag::new([1; 16]), settled: Some(10) });
+    let (run_id, history) = ("run".into(), "second".into());
+    Answer::Relaying { run_id, history, group: None, support: Support::Carried, grant, resolution: None }
+        .encode(&mut answer);
+    introduce(&mut relay, 0, String::from_utf8_lossy(&answer.buf).trim_end());
+
+    relay.handle(0, 0, Event::FromClient(b"*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n"));
+    relay.sessions_mut().take_requests(0, &mut Vec::new());
+    relay.handle(0, 0, Event::LinkLost("reset"));
+    relay.set_view(0, View { place: Place::Here, history: "third".into(), is_linked: false, group: None });
+    assert!(asks_here(&mut relay));
+    relay
+}
+
+fn asks_here(relay: &mut Relay) -> bool {
+    core::iter::from_fn(|| relay.poll()).filter(|action| matches!(action, Action::AskHere(..))).count() > 0
+}
+
+#[test]
+fn a_resolved_write_counts_in_the_history_of_the_lost_link() {
+    let mut relay = winner_in_doubt();
+    relay.resolve_here(0, 0, Ok(Resolution { executed: 21, written: 99, replies: b":1\r\n".into() }));
+
+    let run_here = core::iter::from_fn(|| relay.poll()).find(|action| matches!(action, Action::RunHere { .. }));
+    let Some(Action::RunHere { token, .. }) = run_here else { panic!("the session does not continue") };
+    let history = crate::State::decode(&token.state).unwrap().history;
+    assert_eq!((&history[..], token.written), (&b"second"[..], 99));
+}
+
+#[test]
+fn a_winner_asks_again_while_the_outcome_of_its_own_session_is_open() {
+    let mut relay = winner_in_doubt();
+    relay.resolve_here(0, 0, Err(Refusal::Unproven(Unproven::NotYet)));
+    assert!(!relay.sessions().is_closing(0));
+
+    let wake_ms = relay.wake_ms().unwrap();
+    assert!(wake_ms < 100, "{wake_ms}");
+    relay.tick(wake_ms);
+    assert!(asks_here(&mut relay));
+}

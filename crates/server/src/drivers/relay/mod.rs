@@ -262,7 +262,7 @@ impl Relay {
     }
 
     fn update_notice(&mut self, cx: &Context, renews: bool) {
-        self.primary.update_notice(cx, &self.run_id, self.core.contacted_primary(), renews);
+        self.primary.update_notice(cx, &self.run_id, self.core.notified_primary(), renews);
     }
 
     #[inline(never)]
@@ -689,8 +689,8 @@ impl Relay {
             match action {
                 Action::Connect(link, target) => {
                     self.tell_links(cx, LinkEvent::Connect(link, target));
-                    if link == LinkId::Contact {
-                        // The first request of the session that has begun the contact may come back as a slow command in the stream.
+                    if matches!(link, LinkId::Contact | LinkId::Session(_)) {
+                        // A slow command may come in the stream before the first handshake has ended, or right after it.
                         self.update_notice(cx, false);
                     }
                 }
