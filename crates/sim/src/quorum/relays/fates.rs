@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// A backlog that reaches this far back before a link's last frame must resolve the link's doubt.
 const REACH_MS: Time = 10_000;
 /// The promise of the manual for a primary that has stalled.
-const AFTER_STALL_MS: i64 = 1000;
+pub const AFTER_STALL_MS: i64 = 1000;
 
 #[derive(Debug, Default)]
 struct Fate {
@@ -53,6 +53,11 @@ impl Fates {
     /// A relay has no use for its end of a link any more.
     pub fn note_left(&mut self, own_end: Socket, now: Time) {
         self.all.entry(own_end.peer().number()).or_default().left_at.get_or_insert(now);
+    }
+
+    /// Whether the relay has no use for this link of a primary.
+    pub fn was_left(&self, link: Socket) -> bool {
+        self.all.get(&link.number()).is_some_and(|fate| fate.left_at.is_some())
     }
 }
 

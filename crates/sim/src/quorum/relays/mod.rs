@@ -349,7 +349,7 @@ impl Relays {
 
     /// The thread that watches the event loop of server `s` has found it busy.
     pub fn send_notices(&self, s: usize, wire: &mut Wire) {
-        for (host, _) in self.primary.sessions.relays().chain(self.replica.core.contacted_primary()) {
+        for (host, _) in self.primary.sessions.relays().chain(self.replica.core.notified_primary()) {
             let socket = wire.dial(s, host);
             wire.send(socket, Parcel::Relay(request(&["REPLCONF", relay::BUSY_OPTION, &self.run_id])));
             wire.close(socket);

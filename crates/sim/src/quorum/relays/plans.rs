@@ -138,6 +138,10 @@ impl Plan {
         }
     }
 
+    pub(super) fn has_slow_link(&self) -> bool {
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SlowLink(_)))
+    }
+
     /// Whether nothing befalls this world but the loss of trunks.
     pub(super) fn only_drops_trunks(&self) -> bool {
         let drops = [FaultKind::DropTrunks, FaultKind::DropNextTrunk, FaultKind::Proxy(ProxyFault::LosesNextTrunk)];

@@ -1,7 +1,7 @@
 //! The links of relays that a server serves. The real [`Sessions`] admit, fence, settle and close them.
 
 use super::calls::{Request, number_in};
-use super::fates::Timeline;
+use super::fates::{AFTER_STALL_MS, Timeline};
 use super::host::{Host, Link};
 use super::session::Session;
 use super::{ABANDON_MS, END_OF_INPUT, LATE_WRITE_RUNS, STALL_MS};
@@ -84,17 +84,24 @@ impl Primary {
                 Action::Hearing { carrier, is_unheard, .. } => {
                     around.wire.tell(|| format!("server {}: {carrier:?} is unheard: {is_unheard}", around.s));
                     around.check.counts.silent_proxies += u64::from(is_unheard);
-                    if is_unheard {
+                    // A proxy has less than a second to show itself after a stall, which a slow link may not allow.
+                    let is_hurried = around.now_ms - hearing.woke.0 <= AFTER_STALL_MS && around.plan.has_slow_link();
+                    if is_unheard && !is_hurried {
                         around.judge_disturbance();
                     }
                 }
-                Action::Lapsed { links, .. } => {
+                Action::Lapsed { relay, links } => {
+                    around.wire.tell(|| format!("server {}: closes {links:?} of the relay {}", around.s, relay.0));
                     for link in closed.iter().filter(|link| links.contains(&link.socket)) {
                         let relay = around.check.relays.peer_of(link.socket, around.wire);
                         let address = link.session.as_ref().and_then(|session| session.address.clone());
                         self.dropped.extend(address.map(|address| (relay, address)));
                     }
-                    around.note_lapse();
+
+                    // A relay that repeats a handshake begins a new term, which may overtake the end of the first link.
+                    if !links.iter().all(|link| around.check.relays.fates.was_left(*link)) {
+                        around.note_lapse();
+                    }
                 }
             }
         }
@@ -377,7 +384,8 @@ impl Primary {
 
         let dropped = address.clone().map(|address| (around.check.relays.peer_of(socket, around.wire), address));
         let was_dropped = dropped.as_ref().is_some_and(|session| self.dropped.contains(session));
-        if was_dropped && answer == Answer::Gone(CLOSED_ON_PURPOSE.into()) {
+        // A server whose commit quorum has ended ties no links, so it cannot explain a lost one by a lapse.
+        if was_dropped && around.member().group().is_some() && answer == Answer::Gone(CLOSED_ON_PURPOSE.into()) {
             around.find(IDLE_CLIENT_IS_LOST);
         }
 

@@ -231,7 +231,9 @@ impl Replica {
         }
 
         let Counts { closed, timed_out, .. } = self.core.counts();
-        if timed_out > 0 && around.plan.only_drops_trunks() && around.check.counts.elections == 0 {
+        // An illness can be an endless script.
+        let has_only_lost_trunks = around.plan.only_drops_trunks() && around.plan.illness_trial.is_none();
+        if timed_out > 0 && has_only_lost_trunks && around.check.counts.elections == 0 {
             around.find(HANDSHAKE_HANGS);
         }
         for (at, before) in std::mem::replace(&mut self.closed, closed).into_iter().enumerate() {
