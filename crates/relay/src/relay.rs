@@ -279,7 +279,7 @@ impl Relay {
 
         // The primary may have tied such a link. Without a contact, only the next term can tell it to close that.
         let is_tying = self.view.group.is_some() && !self.settings.is_proxy;
-        if !silent.is_empty() && is_tying && !self.sessions.iter().any(Session::needs_contact) {
+        if !silent.is_empty() && is_tying && self.contact.is_idle() {
             self.contact.end_term(now_ms, &mut self.actions);
             silent = retries::repeatable(&self.sessions).collect();
         }
