@@ -5,7 +5,7 @@ use crate::carried::ScriptTexts;
 use crate::closure::{Closure, Refusal};
 use crate::codes::Code;
 use crate::contact::Contact;
-use crate::drain::Drain;
+use crate::drain::Stop;
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::links::Carrier;
@@ -31,8 +31,6 @@ use alloc::vec::Vec;
 const ENDED_MS: i64 = 1000;
 /// How soon this server's own doubt is raised again while its outcome is open.
 const ASK_AGAIN_MS: i64 = 20;
-/// How often a stopping server looks at all sessions.
-const DRAIN_PERIOD_MS: i64 = 20;
 /// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
 const CHECKED_SESSIONS_PER_EVENT: usize = 16;
 
@@ -52,8 +50,7 @@ pub struct Relay {
     scripts: ScriptTexts,
     /// How many links the sessions have opened.
     links: u64,
-    /// Set while the server stops: when it has last looked at all sessions.
-    drained_ms: Option<i64>,
+    stop: Stop,
     tally: Tally,
     actions: VecDeque<Action>,
     /// The events since a debug build last checked the invariants.
@@ -179,8 +176,8 @@ impl Relay {
     pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
         if !self.reads.is_idle() {
             self.reads.advance(now_ms, self.sessions.slots_mut(), &self.settings, data, &mut self.actions);
-            if self.is_draining() {
-                self.close_after_local_reads(now_ms);
+            for id in self.stop.answered_last(now_ms, &self.sessions, &self.actions) {
+                self.close(now_ms, id, None);
             }
             self.check_after_event();
         }
@@ -571,52 +568,20 @@ impl Relay {
     /// The server is about to stop, and the driver calls this in each round. Each session ends between two requests,
     /// and after the replies to all that have left: a reply to `BRPOP` is the only copy of its element.
     pub fn drain(&mut self, now_ms: i64) {
-        if self.drained_ms.is_some_and(|then_ms| now_ms - then_ms < DRAIN_PERIOD_MS) {
-            return;
-        }
-        self.drained_ms = Some(now_ms);
-
-        for id in self.sessions.ids() {
-            let Some(session) = self.sessions.find_mut(id) else { continue };
-            let drain = *session.drain.get_or_insert(Drain::new(now_ms, session.connected_ms, self.settings.grace_ms));
-            let is_linked = matches!(session.phase, Phase::Framed(_) | Phase::Plain);
-            if !drain.is_over(now_ms, !is_linked && !session.requests.is_empty()) {
-                continue;
-            }
-
-            if is_linked {
-                session.stop_forwarding();
-                self.actions.push_back(Action::Poll(LinkId::Session(id)));
-            } else if !self.sessions.is_closing(id) {
-                self.close(now_ms, id, None);
-            }
+        for id in self.stop.sweep(now_ms, &mut self.sessions, &self.settings, &mut self.actions) {
+            self.close(now_ms, id, None);
         }
     }
 
     /// Whether the server is about to stop.
     #[inline]
     pub fn is_draining(&self) -> bool {
-        self.drained_ms.is_some()
+        self.stop.has_begun()
     }
 
     /// The server does not stop after all, so the sessions stay that still forward their requests.
     pub fn cancel_drain(&mut self) {
-        self.drained_ms = None;
-        for session in self.sessions.slots_mut().iter_mut().flatten() {
-            session.drain = None;
-        }
-    }
-
-    #[cold]
-    fn close_after_local_reads(&mut self, now_ms: i64) {
-        for at in 0..self.actions.len() {
-            if let Action::Poll(LinkId::Session(id)) = self.actions[at]
-                && self.sessions.has(id)
-                && self.sessions.get(id).has_last_replies(now_ms)
-            {
-                self.close(now_ms, id, None);
-            }
-        }
+        self.stop.cancel(&mut self.sessions);
     }
 
     /// Lets waiting sessions try to connect, and ends the waits that have timed out.
