@@ -38,18 +38,6 @@ pub const OPTIONS: [&str; 28] = [
 ];
 
 impl Config {
-    /// Whether this process is `rekindle proxy`.
-    #[inline]
-    pub fn is_proxy(&self) -> bool {
-        self.proxied.is_some()
-    }
-
-    /// Whether this process neither loads nor saves data.
-    #[inline]
-    pub fn has_no_data(&self) -> bool {
-        self.sentinel || self.is_proxy()
-    }
-
     /// The machines that a proxy is told of.
     pub fn proxy_seeds(&self) -> Vec<HostPort> {
         let seeds = self.proxied.iter().flat_map(|group| group.seeds());

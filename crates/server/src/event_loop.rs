@@ -142,7 +142,7 @@ impl EventLoop {
         } else {
             // A proxy's Unix socket is a `primary-port` too, and nothing cancels a proxy's stop.
             let config = self.engine.config();
-            if config.is_proxy() && !config.unixsocket.get().is_empty() {
+            if !config.kind().runs_requests() && !config.unixsocket.get().is_empty() {
                 let _ = persist::Disk::remove(&datafiles::disk::RealDisk, config.unixsocket.get().as_ref());
             }
             sockets.begin_draining();
@@ -281,7 +281,7 @@ impl EventLoop {
     }
 
     fn has_work_for_member(&self) -> bool {
-        !self.services.membership.is_linked() && !self.engine.config().is_proxy()
+        !self.services.membership.is_linked() && self.engine.config().kind().runs_requests()
             || self.dispatcher.has_input()
             || self.engine.script_suspended()
             || self.services.membership.has_actions()

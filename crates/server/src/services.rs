@@ -231,10 +231,10 @@ impl Services {
     /// What `/readyz?for=clients` reports: whether a new client of `primary-port` will be served, now or after the running election.
     pub fn readiness_for_clients(&self, engine: &Engine) -> Result<(), NotReady> {
         let config = engine.config();
-        if config.is_proxy() {
+        if !config.kind().runs_requests() {
             return self.readiness(engine);
         }
-        if config.primary_port.get() == 0 && config.tls_primary_port.get() == 0 {
+        if !config.relays_clients() {
             return Err(NotReady::NoPrimaryPort);
         }
         let reach = self.membership.quorum_report(membership::now(engine)).reach;
@@ -263,6 +263,7 @@ impl Services {
         let status = member.status(engine.steady_ms());
         let core = self.membership.data_node().cluster();
         let quorum = member.quorum_report(membership::now(engine));
+        let is_searching = matches!(self.mode, Mode::Proxy) && !self.relay.core().search(engine.steady_ms()).is_ready;
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),
             (member.is_asking_sentinels() || status.has(Reason::Fenced), NotReady::AskingSentinels),
@@ -279,7 +280,7 @@ impl Services {
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (status.quorum_group.is_some() && core.is_some_and(|core| core.summary().size == 0), NotReady::NoSlots),
             (engine.busy().is_some(), NotReady::Busy),
-            (engine.config().is_proxy() && !self.relay.core().search(engine.steady_ms()).is_ready, NotReady::NoPrimary),
+            (is_searching, NotReady::NoPrimary),
         ];
         let reasons = reasons.into_iter().filter_map(|(holds, reason)| holds.then_some(reason));
 

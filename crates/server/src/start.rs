@@ -26,8 +26,8 @@ use engine::REDIS_VERSION;
 use engine::engine::Engine;
 use member::quorum;
 use net::{Choice, Net};
-use options::Config;
 use options::values::{IoBackend, Supervised};
+use options::{Config, Kind};
 use persist::Disk;
 use std::path::Path;
 use std::process::ExitCode;
@@ -185,10 +185,8 @@ fn start(
     next_start: Option<NextStart>,
 ) -> Result<(EventLoop, quorum::Start), String> {
     let launch = Launch::record(&config);
-    if sentinel.is_some() {
-        log::set_role(b'X');
-    } else if config.is_proxy() {
-        log::set_role(b'P');
+    if let Some(letter) = config.kind().log_letter() {
+        log::set_role(letter);
     }
     log::set_level(config.loglevel);
     base::private::hide(config.hide_user_data_from_log);
@@ -333,7 +331,7 @@ fn start(
         },
         cron_paused: false,
     };
-    if engine.config().is_proxy() {
+    if engine.config().kind() == Kind::Proxy {
         services.mode = Mode::Proxy;
         services.relay.become_proxy(&engine);
     }
@@ -376,7 +374,7 @@ fn start(
 
 fn log_start(config: &Config) {
     let version = env!("CARGO_PKG_VERSION");
-    if config.is_proxy() {
+    if config.kind() == Kind::Proxy {
         return log!(Notice, "Rekindle version={version}, a proxy for the group {}", config.group_name);
     }
 
@@ -411,7 +409,7 @@ fn create_data_folder(dir: &Path) -> Result<(), String> {
 }
 
 fn banner(config: &Config, mode: &str) {
-    let port = if config.is_proxy() { config.primary_port.get() as u16 } else { config.any_port() };
+    let port = config.main_port();
     if config.always_show_logo {
         log::raw(&format!(
             "\n    Rekindle {} (Redis {REDIS_VERSION}) 64 bit\n    Running in {mode} mode\n    Port: {port}\n    PID: {}\n\n",

@@ -39,7 +39,7 @@ impl Probes {
         let obstacles = || services.obstacles(engine).filter(stops_clients);
         let (primary, replica_lag_ms) = if services.mode.sentinel().is_some() {
             (Err("this is a sentinel\n"), Err("this is a sentinel\n"))
-        } else if engine.config().is_proxy() {
+        } else if matches!(services.mode, crate::services::Mode::Proxy) {
             (Err("this is a proxy\n"), Err("this is a proxy\n"))
         } else if let Some(link) = member.link() {
             let lag_ms =

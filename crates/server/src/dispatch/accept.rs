@@ -22,8 +22,7 @@ const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode becau
 pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Listening) {
     let Context { engine, connections, membership, .. } = cx;
     let is_unix = socket == Listening::Unix;
-    // A proxy serves nobody itself.
-    let socket = if engine.config().is_proxy() { Listening::Primary { is_secure: false } } else { socket };
+    let socket = if engine.config().kind().runs_requests() { socket } else { Listening::Primary { is_secure: false } };
     engine.stats_mut().connections += 1;
     let (mut addr, laddr) = connections.addresses(id);
     if is_unix {

@@ -237,7 +237,7 @@ impl Encryption {
 
     /// Under a company's CA, a server of `rekindle init` checks that each member's certificate is for its host.
     fn new_connector(&self, config: &Config, settings: &Settings) -> Result<Connector, SettingsError> {
-        if config.is_proxy() {
+        if config.kind() == options::Kind::Proxy {
             let connector = settings.proxy_connector()?;
             return Ok(if settings.has_own_authority() { connector } else { connector.checking_names() });
         }

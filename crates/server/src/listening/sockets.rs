@@ -168,7 +168,7 @@ impl Sockets {
             self.listeners.push(Listener { id, kind: Listening::Unix, endpoint: None });
         }
         let is_primary_port = |listener: &Listener| matches!(listener.kind, Listening::Primary { .. });
-        if self.listeners.iter().all(|listener| is_primary_port(listener) && !config.is_proxy()) {
+        if self.listeners.iter().all(|listener| is_primary_port(listener) && config.kind().runs_requests()) {
             return Err("Configured to not listen anywhere, exiting: set `port`, `tls-port` or `unixsocket`.".into());
         }
         Ok(())
@@ -209,7 +209,8 @@ impl Sockets {
 
     /// Logs that the server is ready, once for each kind of socket.
     pub fn announce(&self, config: &Config) {
-        if config.is_proxy() {
+        // Without an ordinary port, no line below would say that the process is ready.
+        if !config.kind().runs_requests() {
             for (endpoint, _) in &self.open {
                 log!(Notice, "Ready to accept connections on {}", endpoint.addr);
             }

@@ -3,8 +3,8 @@
 //! A failure in any of them does not stop the server.
 
 use crate::os::log::log;
-use options::Config;
 use options::values::{OomScoreAdj, Supervised, SyslogFacility};
+use options::{Config, Kind};
 use rustix::process::WaitOptions;
 use rustix::thread::{CpuSet, sched_setaffinity};
 use std::ffi::OsStr;
@@ -248,10 +248,12 @@ fn title_variable(config: &Config, program: &str, name: &str) -> String {
         "tls-port" => config.tls_port.get().to_string(),
         "unixsocket" => config.unixsocket.get().to_owned(),
         "config-file" => config.file.clone().unwrap_or_default(),
-        "server-mode" if config.sentinel => "[sentinel]".to_owned(),
-        "server-mode" if config.is_proxy() => "[proxy]".to_owned(),
-        "server-mode" if config.is_cluster() => "[cluster]".to_owned(),
-        // `server-mode` is empty for a server outside a cluster.
+        "server-mode" => match config.kind() {
+            Kind::Sentinel => "[sentinel]".to_owned(),
+            Kind::Proxy => "[proxy]".to_owned(),
+            Kind::Server if config.is_cluster() => "[cluster]".to_owned(),
+            Kind::Server => String::new(),
+        },
         _ => String::new(),
     }
 }

@@ -42,7 +42,7 @@ impl Network<ConnId> for ServerNetwork<'_, '_> {
     }
 
     fn is_member(&self) -> bool {
-        self.0.membership.group().is_some() || self.0.engine.config().is_proxy()
+        self.0.engine.config().relays_to_quorum(self.0.membership.group().is_some())
     }
 }
 

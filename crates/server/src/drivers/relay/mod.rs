@@ -222,7 +222,7 @@ impl Relay {
 
         let is_new = |client: &Client| client.lacks_session() && now_ms - client.created_ms < HANDSHAKE_MS;
         let expects_clients = has_listener
-            && (cx.membership.is_replica() || cx.engine.config().is_proxy())
+            && (cx.membership.is_replica() || !cx.engine.config().kind().runs_requests())
             && (waited_ms < ACCEPT_MS || cx.engine.clients().iter().any(|(_, client)| is_new(client)));
 
         let has_sessions = self.core.has_sessions() || !cx.engine.sessions().moving.is_empty();
@@ -352,7 +352,7 @@ impl Relay {
             reads_locally: config.primary_port_reads == PrimaryPortReads::Local,
             is_repeatable: knows_commands.then_some(engine::engine::is_repeatable),
             kind_of: knows_commands.then_some(engine::engine::kind_of_unanswered),
-            is_proxy: config.is_proxy(),
+            is_proxy: config.kind() == options::Kind::Proxy,
             shorten_timeout: knows_commands.then_some(engine::engine::shorten_timeout),
             run_id: self.run_id.clone(),
             address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),

@@ -136,7 +136,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         "total_blocking_keys_on_nokey" => e.store().keys_awaited_for_changes(),
             Gauge "redis_total_blocking_keys_on_nokey": "Keys whose deletion unblocks a client.";
     );
-    if e.config().primary_port.get() > 0 || e.config().tls_primary_port.get() > 0 || e.config().is_proxy() {
+    if e.config().relays_clients() {
         let counts = source.services.relay.core().counts();
         rows!(out,
             "relayed_clients" => counts.sessions,
@@ -151,7 +151,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
                 Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed after primary-port-timeout.";
         );
         losses(counts, out);
-        if !e.config().is_proxy() {
+        if e.config().kind().runs_requests() {
             rows!(out,
                 "data_deviation" => engine::store::deviation::text(e.store().deviation.number());
             );
