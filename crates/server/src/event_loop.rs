@@ -231,7 +231,8 @@ impl EventLoop {
                 net::Event::Accepted { listener, conn } => match self.services.sockets.kind(listener) {
                     Listening::Bus => self.in_cluster(|driver, cx| driver.accepted(cx, conn)),
                     kind @ (Listening::Tcp | Listening::Tls | Listening::Unix | Listening::Primary { .. }) => {
-                        accept::accepted(context!(self), &mut self.services.sockets.reserve, conn, kind);
+                        let reserve = (&mut self.services.sockets.reserve, self.services.relay.links_in_reserve());
+                        accept::accepted(context!(self), reserve, conn, kind);
                     }
                 },
                 net::Event::AcceptFailed { .. } if hangs::has_closed_ports() => {}

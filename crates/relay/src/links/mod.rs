@@ -93,6 +93,12 @@ impl<C: Copy + PartialEq> Links<C> {
         if let Link::Open { conn, .. } = self.get(link) { Some(*conn) } else { None }
     }
 
+    /// How many connections a proxy has opened for all its sessions together: its trunks, and those to the machines.
+    pub fn connections_of_proxy(&self) -> usize {
+        let has_socket = |link: &&Link<C>| matches!(link, Link::Connecting(..) | Link::Open { .. });
+        self.trunks.count() + self.watches.iter().filter(has_socket).count()
+    }
+
     /// Whether a link waits for [`LinkEvent::Connected`].
     pub fn is_connecting(&self, link: LinkId) -> bool {
         matches!(self.get(link), Link::Connecting(..))

@@ -138,6 +138,11 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         self.all.iter_mut().find(|trunk| trunk.conn == conn)
     }
 
+    /// How many trunks are open, or being opened.
+    pub fn count(&self) -> usize {
+        self.all.len()
+    }
+
     /// Where a trunk leads.
     pub fn destination(&self, conn: C) -> Option<&D> {
         self.all.iter().find(|trunk| trunk.conn == conn).map(|trunk| &trunk.destination)

@@ -18,8 +18,8 @@ use tls::Priority;
 const FULL: &[u8] = b"-ERR max number of clients reached\r\n";
 const PROTECTED_MODE: &[u8] = b"-DENIED Redis is running in protected mode because protected mode is enabled and no password is set for the default user. In this mode connections are only accepted from the loopback interface. If you want to connect from external computers to Redis you may adopt one of the following solutions: 1) Just disable protected mode sending the command 'CONFIG SET protected-mode no' from the loopback interface by connecting to Redis from the same host the server is running, however MAKE SURE Redis is not publicly accessible from internet if you do so. Use CONFIG REWRITE to make this change permanent. 2) Alternatively you can just disable the protected mode by editing the Redis configuration file, and setting the protected mode option to 'no', and then restarting the server. 3) If you started the server manually just for testing, restart it with the '--protected-mode no' option. 4) Set up an authentication password for the default user. NOTE: You only need to do one of the above things in order for the server to start accepting connections from the outside.\r\n";
 
-/// A connection has come in.
-pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Listening) {
+/// A connection has come in. `own_links` of the open connections take no client's place.
+pub fn accepted(cx: &mut Context, (reserve, own_links): (&mut Reserve, usize), id: ConnId, socket: Listening) {
     let Context { engine, connections, membership, .. } = cx;
     let is_unix = socket == Listening::Unix;
     let socket = if engine.config().kind().runs_requests() { socket } else { Listening::Primary { is_secure: false } };
@@ -28,7 +28,7 @@ pub fn accepted(cx: &mut Context, reserve: &mut Reserve, id: ConnId, socket: Lis
     if is_unix {
         addr = format!("{}:0", as_word(engine.config().unixsocket.get()));
     }
-    let limits = Limits::of(engine.config(), membership.group().is_some());
+    let limits = Limits::of(engine.config(), membership.group().is_some()).besides(own_links);
     let is_in_reserve = connections.len() >= limits.shared;
     let is_refused = match socket {
         Listening::Primary { .. } => is_in_reserve,

@@ -5,6 +5,8 @@
 //! ```
 //! The link of a relayed client arrives at an ordinary port too, and shows what it is only after its login. So every connection may enter
 //! the reserve, but none becomes a relay's link there, and one that has not logged in gives way to a newer one.
+//!
+//! A proxy has no ordinary port. Its reserve is for its own links, without which no client would survive a failover.
 
 use crate::io::Connections;
 use crate::os::descriptors;
@@ -23,7 +25,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The limits of a server. `is_member` says that it is in a commit quorum, whatever its options are.
+    /// The limits of a server or a proxy. `is_member` says that it is in a commit quorum, whatever its options are.
     pub fn of(config: &Config, is_member: bool) -> Self {
         let maxclients = config.maxclients.get();
         let (shared, all) = match descriptors::group_reserve(config, is_member) {
@@ -31,6 +33,11 @@ impl Limits {
             reserve => divide(maxclients, reserve, descriptors::room_for(config, maxclients + reserve)),
         };
         Self { shared: shared as usize, all: all as usize }
+    }
+
+    /// Counts so many of the open connections as part of the reserve, so that they take no client's place.
+    pub fn besides(self, own_links: usize) -> Self {
+        Self { shared: self.all.min(self.shared + own_links), ..self }
     }
 }
 

@@ -16,6 +16,7 @@ const FILES_OF_IO_THREAD: i64 = 3;
 /// The part of [`OWN_FILES`] that is reserved for leases.
 const LEASES_RESERVED: i64 = 16;
 /// The connections that a member of a commit quorum keeps free of applications. Each other member needs about five, and a tool one or two.
+/// A proxy keeps as many for its trunks, and for its link to each machine.
 const GROUP_RESERVE: i64 = 64;
 
 /// How many connections the admin port serves at once.
@@ -34,8 +35,8 @@ pub fn reserved_files(config: &Config) -> i64 {
 /// How many connections the clients of `primary-port` cannot take. `is_member` says that the server is in a commit quorum, whatever its
 /// options are.
 pub fn group_reserve(config: &Config, is_member: bool) -> i64 {
-    let has_port = config.primary_port.get() > 0 || config.tls_primary_port.get() > 0;
-    if has_port && (is_member || config.quorum_voters.get() > 0) { GROUP_RESERVE } else { 0 }
+    let has_group = config.relays_to_quorum(is_member) || config.quorum_voters.get() > 0;
+    if config.relays_clients() && has_group { GROUP_RESERVE } else { 0 }
 }
 
 /// Raises the limit of open files for so many connections, and returns how many of them it allows.

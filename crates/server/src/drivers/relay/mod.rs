@@ -181,6 +181,11 @@ impl Relay {
         self.proxies.count(engine)
     }
 
+    /// The connections that take no client's place. A server counts its links for `maxclients`, as Redis does.
+    pub fn links_in_reserve(&self) -> usize {
+        if self.core.settings().is_proxy { self.links.core.connections_of_proxy() } else { 0 }
+    }
+
     /// The state machine.
     #[inline]
     pub fn core(&self) -> &relay::Relay {
