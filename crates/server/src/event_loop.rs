@@ -140,12 +140,7 @@ impl EventLoop {
             sockets.end_draining(self.engine.config());
             relay.cancel_stop();
         } else {
-            // A proxy's Unix socket is a `primary-port` too, and nothing cancels a proxy's stop.
-            let config = self.engine.config();
-            if !config.kind().runs_requests() && !config.unixsocket.get().is_empty() {
-                let _ = persist::Disk::remove(&datafiles::disk::RealDisk, config.unixsocket.get().as_ref());
-            }
-            sockets.begin_draining();
+            sockets.begin_draining(self.engine.config());
         }
         sockets.apply(&mut self.connections, encryption);
     }
@@ -156,7 +151,7 @@ impl EventLoop {
         drop(self.connections);
 
         if self.workers.try_iter().any(|report| matches!(report, WorkerEvent::Signal(_))) {
-            process::leave(self.engine.config());
+            process::leave(self.engine.config(), self.services.sockets.unix_file);
             return ExitCode::SUCCESS;
         }
 
@@ -578,7 +573,7 @@ impl EventLoop {
                 if let Some(driver) = mode.cluster() {
                     driver.leave(membership);
                 }
-                process::leave(engine.config());
+                process::leave(engine.config(), self.services.sockets.unix_file.take());
                 self.exit = Some(if is_success { ExitCode::SUCCESS } else { ExitCode::FAILURE });
             }
         }

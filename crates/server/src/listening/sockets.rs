@@ -16,6 +16,7 @@ use super::reserve::Reserve;
 use crate::config::cluster;
 use crate::io::Connections;
 use crate::os::log::log;
+use crate::os::process::SocketFile;
 use net::ListenerId;
 use options::Config;
 use std::io;
@@ -106,6 +107,8 @@ pub struct Sockets {
     is_draining: bool,
     /// The clients that the ordinary ports have accepted although the server was full.
     pub reserve: Reserve,
+    /// The file of `unixsocket`, until that is removed.
+    pub unix_file: Option<SocketFile>,
 }
 
 impl Sockets {
@@ -157,6 +160,7 @@ impl Sockets {
                     let advice = if is_file { ". There is a file of that name which is no socket: move it away, or choose another path with `unixsocket`" } else { "" };
                     format!("Failed opening Unix socket {socket}: bind: {e}{advice}")
                 })?;
+            self.unix_file = SocketFile::at(Path::new(&socket));
             let group = config.unixsocketgroup.get();
             if !group.is_empty() {
                 let id = crate::os::process::group_id(group)
@@ -289,8 +293,13 @@ impl Sockets {
     }
 
     /// Makes `primary-port` refuse new connections, so that their clients try another server. [`Sockets::apply`] must follow.
-    pub fn begin_draining(&mut self) {
+    pub fn begin_draining(&mut self, config: &Config) {
         self.is_draining = true;
+
+        // A proxy's Unix socket is a `primary-port` too, and nothing cancels a proxy's stop.
+        if let Some(file) = self.unix_file.take_if(|_| !config.kind().runs_requests()) {
+            file.remove();
+        }
 
         let mut sockets = self.open.iter().filter(|(endpoint, _)| endpoint.is_primary_port());
         if sockets.any(|(_, fd)| net::refuse_new_connections(fd).is_err()) {

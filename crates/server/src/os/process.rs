@@ -13,8 +13,10 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use std::time::SystemTime;
 
 /// A socket for syslog. Each line is addressed to the path, because a restarted daemon creates a new socket there.
 #[derive(Debug)]
@@ -113,18 +115,48 @@ fn notify(path: &OsStr, state: &str) -> io::Result<()> {
     UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &addr).map(|_| ())
 }
 
+/// The file of a Unix socket that this process has made.
+#[derive(Debug)]
+pub struct SocketFile {
+    path: PathBuf,
+    /// Its device and inode, and its time. A later file can get the same inode.
+    identity: ((u64, u64), SystemTime),
+}
+
+impl SocketFile {
+    /// The file that is at this path now.
+    pub fn at(path: &Path) -> Option<Self> {
+        let stat = persist::Disk::stat(&datafiles::disk::RealDisk, path).ok()?;
+        Some(Self { path: path.to_owned(), identity: (stat.identity, stat.modified) })
+    }
+
+    /// Removes the file, unless a successor of this process has put its own socket there.
+    pub fn remove(self) {
+        if Self::at(&self.path).is_some_and(|present| present.identity == self.identity) {
+            log!(Notice, "Removing the unix socket file.");
+            let _ = persist::Disk::remove(&datafiles::disk::RealDisk, &self.path);
+        }
+    }
+}
+
+/// Whether a successor of this process has written its own ID into the pid file.
+fn has_other_pid(pidfile: &Path) -> bool {
+    // Reading a pipe or a device could block.
+    let text = pidfile.is_file().then(|| datafiles::disk::read_text(pidfile).ok()).flatten();
+    let pid = text.and_then(|text| text.trim().parse::<u32>().ok());
+    pid.is_some_and(|pid| pid != std::process::id())
+}
+
 /// The last steps before the process ends.
-pub fn leave(config: &Config) {
+pub fn leave(config: &Config, socket_file: Option<SocketFile>) {
     notify_systemd(config, "STOPPING=1\n");
     let pidfile = config.pidfile.get();
-    if !pidfile.is_empty() {
+    if !pidfile.is_empty() && !has_other_pid(Path::new(pidfile)) {
         log!(Notice, "Removing the pid file.");
-        datafiles::disk::remove_written(std::path::Path::new(pidfile));
+        datafiles::disk::remove_written(Path::new(pidfile));
     }
-    let socket = config.unixsocket.get();
-    if !socket.is_empty() {
-        log!(Notice, "Removing the unix socket file.");
-        let _ = persist::Disk::remove(&datafiles::disk::RealDisk, socket.as_ref());
+    if let Some(file) = socket_file {
+        file.remove();
     }
     log!(Warning, "Redis is now ready to exit, bye bye...");
 }
