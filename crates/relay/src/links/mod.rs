@@ -132,6 +132,11 @@ impl<C: Copy + PartialEq> Links<C> {
         heard_ms.map_or(Carrier::Socket, Carrier::Trunk)
     }
 
+    /// Whether a trunk to this server has just brought bytes, so that the server still has that address.
+    pub fn hears(&self, now_ms: i64, target: &HostPort) -> bool {
+        self.trunks.hears(now_ms, |to| to.target == *target)
+    }
+
     fn trunk_of(&self, id: SessionId, network: &impl Network<C>) -> Option<C> {
         network.trunk_of(self.conn(LinkId::Session(id))?)
     }

@@ -228,6 +228,13 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         if let Phase::Open { heard, .. } = trunk.phase { Some(heard.at_ms) } else { None }
     }
 
+    /// Whether one of these trunks has had its last heartbeat in time.
+    pub fn hears(&self, now_ms: i64, is_meant: impl Fn(&D) -> bool) -> bool {
+        let is_heard =
+            |phase: &Phase| matches!(phase, Phase::Open { heard, .. } if now_ms - heard.at_ms < HEARTBEAT_DUE_MS);
+        self.all.iter().any(|trunk| is_meant(&trunk.destination) && is_heard(&trunk.phase))
+    }
+
     /// Makes each trunk owe its next heartbeat, so that no link takes a dead one. The caller does so once a second.
     pub fn expect_heartbeats(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
         for trunk in &mut self.all {

@@ -147,7 +147,10 @@ impl Links {
 
     fn find(&mut self, cx: &Context, link: LinkId, target: HostPort) {
         let is_encrypted = cx.engine.config().tls_replication;
-        let event = match self.names.find(cx.engine.steady_ms(), &target, ServerNetwork(cx).is_member()) {
+        let now_ms = cx.engine.steady_ms();
+        let is_heard = self.core.hears(now_ms, &target);
+
+        let event = match self.names.find(now_ms, &target, ServerNetwork(cx).is_member(), is_heard) {
             Some(Ok(address)) => LinkEvent::Found(link, Destination { target, address, is_encrypted }),
             Some(Err(why)) => LinkEvent::NotFound(link, why),
             None => LinkEvent::Resolving(link, target),

@@ -17,7 +17,7 @@ pub struct Resolved(HostPort, io::Result<Vec<SocketAddr>>);
 
 #[derive(Debug, Default)]
 struct Name {
-    /// The addresses of the last answer. They stay in use during the next lookup, so a slow resolver delays no session.
+    /// The addresses of the last answer. They can stay in use during the next lookup.
     addresses: Vec<SocketAddr>,
     /// Why the last answer has no address.
     error: Option<String>,
@@ -37,8 +37,14 @@ impl Names {
     }
 
     /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called. A member of a commit quorum verifies
-    /// which server it has reached, so it may use stale addresses.
-    pub fn find(&mut self, now_ms: i64, target: &HostPort, is_member: bool) -> Option<Result<SocketAddr, String>> {
+    /// which server it has reached, so it may use stale addresses. `is_heard` says that a trunk to the target works.
+    pub fn find(
+        &mut self,
+        now_ms: i64,
+        target: &HostPort,
+        is_member: bool,
+        is_heard: bool,
+    ) -> Option<Result<SocketAddr, String>> {
         if let Some(address) = dialer::literal(target) {
             return Some(Ok(address));
         }
@@ -52,6 +58,13 @@ impl Names {
             dialer::start(&self.threads, target.clone(), age, move |result| Resolved(asked, result));
         }
         name.answered_ms?;
+
+        // A connection to an address that its pod has left hangs for seconds, while a member's lookup takes at most
+        // 100 ms. Any other lookup can take long, and would then delay each new session.
+        if name.is_asked && is_member && !is_heard {
+            return None;
+        }
+
         let address = name.addresses.first().copied();
         Some(address.ok_or_else(|| name.error.clone().unwrap_or("the name has no address".into())))
     }
