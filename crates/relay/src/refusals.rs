@@ -1,9 +1,70 @@
 //! Why a session gets no link: the errors for its client, and the reasons for the log.
 
-pub const NO_PRIMARY: &str = "MASTERDOWN No primary was found within primary-port-timeout. The request did not run";
-pub const REFUSED_PROXY: &str = "MASTERDOWN The group refuses the proxy. The request did not run";
+use crate::reads::{Front, Parser};
+use alloc::format;
+use alloc::string::String;
+
 pub const FULL: &str = "ERR max number of clients reached";
 pub const LOOP: &str = "ERR This is a primary-port. A replica has to follow the ordinary port of its primary";
+pub const LOOP_AT_PROXY: &str = "ERR This is a proxy. A replica has to follow the ordinary port of its primary";
 pub const PROTECTED: &str =
     "DENIED The primary has no password, so in protected mode only local clients are relayed to it";
 pub const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be told the user that a certificate names";
+
+/// The commands with which libraries open a connection, or check one.
+const OPENING: [&str; 12] =
+    ["auth", "client", "cluster", "command", "config", "echo", "hello", "info", "ping", "readonly", "role", "select"];
+
+/// Why a session has waited in vain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    NoPrimary,
+    RefusedProxy,
+}
+
+impl Outage {
+    /// The error for the first of these requests. `why` is given in a proxy, whose users may never see its log.
+    ///
+    /// Libraries take `LOADING` for a reason to connect again. They take any other error for final if it answers one of
+    /// their own requests, and workers then exit.
+    pub fn error(self, requests: &[u8], why: Option<&str>) -> String {
+        let code = if begins_with_opening(requests) { "LOADING" } else { "MASTERDOWN" };
+        let cause = match self {
+            Self::NoPrimary if why.is_some() => "No primary was found in time",
+            Self::NoPrimary => "No primary was found within primary-port-timeout",
+            Self::RefusedProxy => "The group refuses the proxy",
+        };
+
+        match why {
+            Some(why) => format!("{code} {cause}. The request did not run. {why}"),
+            None => format!("{code} {cause}. The request did not run"),
+        }
+    }
+}
+
+fn begins_with_opening(requests: &[u8]) -> bool {
+    let mut parser = Parser::default();
+    let Front::Request(args, _) = parser.front(requests) else { return false };
+    OPENING.iter().any(|name| args[0].eq_ignore_ascii_case(name.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_request_chooses_the_code() {
+        let cases: [(&[u8], &str); 7] = [
+            (b"*2\r\n$5\r\nhello\r\n$1\r\n3\r\n", "LOADING "),
+            (b"AUTH app secret\r\nINCR n\r\n", "LOADING "),
+            (b"PING\r\n", "LOADING "),
+            (b"INCR n\r\nPING\r\n", "MASTERDOWN "),
+            (b"GET hello\r\n", "MASTERDOWN "),
+            (b"*2\r\n$3\r\nGET", "MASTERDOWN "),
+            (b"*0\r\n", "MASTERDOWN "),
+        ];
+        for (requests, code) in cases {
+            assert!(Outage::NoPrimary.error(requests, None).starts_with(code), "{}", requests.escape_ascii());
+        }
+    }
+}

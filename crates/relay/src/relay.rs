@@ -13,7 +13,7 @@ use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::proxy::{Finder, Finding, Keeper, Search, Step};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::{Resolution, Unproven};
-use crate::refusals::{CERTIFIED, FULL, LOOP, NO_PRIMARY, PROTECTED, REFUSED_PROXY};
+use crate::refusals::{CERTIFIED, FULL, LOOP, LOOP_AT_PROXY, Outage, PROTECTED};
 use crate::requests::Requests;
 use crate::retries::{self, Retries};
 use crate::route::Route;
@@ -267,7 +267,7 @@ impl Relay {
             Step::End => self.close(now_ms, id, None),
             Step::Cut(why) => self.cut(now_ms, id, Closure::State, why),
             Step::GiveUp => self.move_or_cut(now_ms, id, "its link has been silent for too long"),
-            Step::TimeOut => self.give_up(now_ms, id, NO_PRIMARY),
+            Step::TimeOut => self.give_up(now_ms, id, Outage::NoPrimary),
         }
     }
 
@@ -603,7 +603,7 @@ impl Relay {
             } else if matches!(session.phase, Phase::Framed(_)) {
                 self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
             } else {
-                self.give_up(now_ms, id, NO_PRIMARY);
+                self.give_up(now_ms, id, Outage::NoPrimary);
             }
         }
 
@@ -690,7 +690,7 @@ impl Relay {
 
     fn begin(&mut self, now_ms: i64, id: SessionId) {
         match self.sessions.get(id).is_relay() {
-            Some(true) => self.close(now_ms, id, Some(LOOP)),
+            Some(true) => self.close(now_ms, id, Some(if self.settings.is_proxy { LOOP_AT_PROXY } else { LOOP })),
             None if self.view.place != Place::Here => {}
             Some(false) | None => self.wait(now_ms, id),
         }
@@ -732,7 +732,7 @@ impl Relay {
                 None => self.run_here(now_ms, id),
             },
             (Phase::Waiting(_), ..) if session.origin == Origin::New && self.finder.is_refused() => {
-                self.give_up(now_ms, id, REFUSED_PROXY);
+                self.give_up(now_ms, id, Outage::RefusedProxy);
             }
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
                 Some(target) => {
@@ -932,14 +932,13 @@ impl Relay {
     }
 
     /// Closes a session that has found no primary.
-    fn give_up(&mut self, now_ms: i64, id: SessionId, error: &str) {
-        let session = self.sessions.get(id);
+    fn give_up(&mut self, now_ms: i64, id: SessionId, outage: Outage) {
+        let session = self.sessions.get_mut(id);
         let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
         let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
 
-        // The users of a proxy may never see its log.
-        let error = if self.settings.is_proxy { format!("{error}. {why}") } else { error.into() };
-        let error = (!session.requests.is_empty()).then_some(error);
+        let requests = session.requests.front();
+        let error = (!requests.is_empty()).then(|| outage.error(requests, self.settings.is_proxy.then_some(&why)));
         if !session.has_ended {
             self.tally.counts.timed_out += 1;
             if session.origin == Origin::Moved {
@@ -960,14 +959,10 @@ impl Relay {
         self.close(now_ms, id, None);
     }
 
-    /// Closes a session. An `error` says that its unanswered requests have not run, so a session in doubt gets none.
+    /// Closes a session, after the `error` if that is true of it.
     fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
-        if let Some(error) = error
-            && self.sessions.get(id).doubt().is_none()
-        {
-            let mut out = resp::Out::default();
-            out.error(error.as_bytes());
-            self.sessions.get_mut(id).replies.append(&mut out.buf);
+        if let Some(error) = error {
+            self.sessions.get_mut(id).refuse(error);
         }
 
         self.enter(now_ms, id, Phase::Closing);

@@ -294,6 +294,15 @@ impl Session {
         true
     }
 
+    /// Answers with an error. That says that the unanswered requests have not run, so a session in doubt gets none.
+    pub fn refuse(&mut self, error: &str) {
+        if self.doubt.is_none() {
+            let mut out = resp::Out::default();
+            out.error(error.as_bytes());
+            self.replies.append(&mut out.buf);
+        }
+    }
+
     pub fn has_link(&self) -> bool {
         match self.phase {
             Phase::Opening { .. } | Phase::Framed(_) | Phase::Plain => true,

@@ -498,7 +498,7 @@ fn one_session_tries_for_all_until_their_time_is_up() {
     }
     assert_eq!((now_ms, relay.counts().timed_out), (1000, 100));
     assert!((20..40).contains(&tries), "{tries}");
-    assert!((0..100).all(|id| relay.sessions_mut().take_replies(id, vec![]).starts_with(b"-MASTERDOWN")));
+    assert!((0..100).all(|id| relay.sessions_mut().take_replies(id, vec![]).starts_with(b"-LOADING")));
 }
 
 #[test]

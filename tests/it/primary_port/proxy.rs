@@ -96,10 +96,15 @@ impl Proxy {
     #[track_caller]
     pub fn assert_refused(&self, why: &str) {
         expect_log(|| self.log(), why);
-        let mut session = self.session();
-        let error = session.text(&["PING"]);
-        assert!(error.starts_with("MASTERDOWN The group refuses the proxy") && error.contains(why), "{error}");
-        assert_cut(&mut session);
+        for (request, code) in [(&["GET", "k"], "MASTERDOWN"), (&["HELLO", "3"], "LOADING")] {
+            let mut session = self.session();
+            let error = session.text(request);
+            assert!(
+                error.starts_with(&format!("{code} The group refuses the proxy")) && error.contains(why),
+                "{error}"
+            );
+            assert_cut(&mut session);
+        }
         assert!(!self.is_ready());
     }
 }

@@ -150,7 +150,7 @@ fn servers_that_follow_each_other_make_no_loop() {
         a.ok(&["REPLICAOF", "127.0.0.1", &to_b.to_string()]);
         b.ok(&["REPLICAOF", "127.0.0.1", &to_a.to_string()]);
         let mut session = a.session();
-        assert!(session.text(&["PING"]).starts_with("MASTERDOWN"));
+        assert!(session.text(&["GET", "k"]).starts_with("MASTERDOWN"));
         // The replication link of each is a client of the other.
         assert!(a.number("relayed_clients") + b.number("relayed_clients") < 8);
     }
