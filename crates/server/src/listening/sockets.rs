@@ -128,6 +128,8 @@ impl Sockets {
             match listen_patiently(addr, backlog) {
                 Ok(fd) => self.add(endpoint, fd).map_err(|e| e.to_string())?,
                 Err(error) => {
+                    // A proxy's operator knows its port by the option `port`.
+                    let kind = if config.kind().runs_requests() { kind } else { Listening::Tcp };
                     let (port, kind) = (addr.port(), kind.name());
                     log!(Warning, "Warning: Could not create server TCP listening socket {addr}: bind: {error}");
                     if !(optional && is_missing(&error)) {

@@ -135,7 +135,8 @@ impl Links {
                 LinkAction::EndContact => {
                     log!(
                         Warning,
-                        "primary-port: a trunk is silent although the primary answers. A firewall may have dropped it"
+                        "{}: a trunk is silent although the primary answers. A firewall may have dropped it",
+                        super::name_in_log(cx)
                     );
                     relay.end_contact(cx.engine.steady_ms());
                 }

@@ -447,17 +447,18 @@ impl Relay {
             return;
         }
         let address = cx.connections.addresses(self.sockets(id).client).0;
+        let relay = name_in_log(cx);
         match breach {
             Breach::OutputLimit => {
-                log!(Warning, "primary-port closes {address}: {breach}");
+                log!(Warning, "{relay} closes {address}: {breach}");
                 cx.engine.stats_mut().output_limit_closes += 1;
             }
             Breach::MaxMemory | Breach::MaxMemoryClients => {
-                log!(Notice, "primary-port closes {address}: {breach}");
+                log!(Notice, "{relay} closes {address}: {breach}");
                 cx.engine.stats_mut().evicted_clients += 1;
             }
             Breach::Timeout | Breach::NotLoggedIn | Breach::ClosedByPrimary => {
-                log!(Verbose, "primary-port closes {address}: {breach}");
+                log!(Verbose, "{relay} closes {address}: {breach}");
             }
         }
         self.close(cx, id);
@@ -623,7 +624,8 @@ impl Relay {
         match (self.side_of(cx, conn), error) {
             (None, error) if cx.connections.get(conn).is_some_and(|conn| conn.peer == Peer::Trunk) => {
                 if let Some(error) = error.as_ref().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
-                    log!(Warning, "primary-port drops its trunk with {}: {error}", cx.connections.addresses(conn).0);
+                    let peer = cx.connections.addresses(conn).0;
+                    log!(Warning, "{} drops its trunk with {peer}: {error}", name_in_log(cx));
                 }
                 self.tell_links(cx, LinkEvent::TrunkLost(conn, cause_of(error)));
                 self.continue_woken(cx);
@@ -725,14 +727,15 @@ impl Relay {
                     let host = base::text::as_word(&host);
                     log!(
                         Warning,
-                        "primary-port: the contact with the primary {host}:{port} has lapsed, so {links} links are dropped"
+                        "{}: the contact with the primary {host}:{port} has lapsed, so {links} links are dropped",
+                        name_in_log(cx)
                     );
                 }
                 Action::Moving(count) => log!(
                     Warning,
-                    "primary-port: a trunk is silent although the primary answers, so {count} clients move to a new one"
+                    "The proxy: a trunk is silent although the primary answers, so {count} clients move to a new one"
                 ),
-                Action::Note(text) => log!(Verbose, "primary-port closes {text}"),
+                Action::Note(text) => log!(Verbose, "{} closes {text}", name_in_log(cx)),
             }
         }
     }
@@ -873,6 +876,10 @@ impl Relay {
             self.close(cx, id);
         }
     }
+}
+
+fn name_in_log(cx: &Context) -> &'static str {
+    cx.engine.config().kind().relay_name()
 }
 
 /// Why a connection to a primary has ended.

@@ -140,15 +140,15 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         let counts = source.services.relay.core().counts();
         rows!(out,
             "relayed_clients" => counts.sessions,
-                Gauge "rekindle_relayed_clients": "Clients of primary-port that this server relays, or holds until there is a primary.";
+                Gauge "rekindle_relayed_clients": "Clients that this process relays, or holds until there is a primary.";
             "relay_waiting_clients" => counts.waiting,
                 Gauge "rekindle_relay_waiting_clients": "Those of them that wait for a primary.";
             "relay_moved_clients" => counts.moved,
-                Counter "rekindle_relay_moved_clients_total": "Clients of primary-port that were taken to a new primary.";
+                Counter "rekindle_relay_moved_clients_total": "Relayed clients that were taken to a new primary.";
             "relay_cut_clients" => counts.cut,
-                Counter "rekindle_relay_cut_clients_total": "Clients of primary-port that the relay closed because they could not continue.";
+                Counter "rekindle_relay_cut_clients_total": "Clients that the relay closed because they could not continue.";
             "relay_timed_out_clients" => counts.timed_out,
-                Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed after primary-port-timeout.";
+                Counter "rekindle_relay_timed_out_clients_total": "Clients that were closed because no primary was found in time.";
         );
         losses(counts, out);
         if e.config().kind().runs_requests() {
