@@ -53,6 +53,8 @@ pub enum Mutant {
     RunsBeforeFence,
     /// A relay keeps waiting for the answer to a handshake whose trunk is dead.
     AwaitsDeadHandshake,
+    /// Rule 27: a session that cannot move waits for the report of a silent primary.
+    AwaitsSilentPrimary,
 }
 
 base::mutant_switch!(Mutant);

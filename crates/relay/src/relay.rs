@@ -638,18 +638,14 @@ impl Relay {
     }
 
     /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's
-    /// report. With receipts it need not wait for a primary that is silent.
+    /// report, unless [`Session::expects_report`] denies that.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions.get_mut(id);
-        if session.hearing().is_some_and(|hearing| hearing.is_silent(now_ms)) {
-            return self.move_or_cut(now_ms, id, "its link is silent, and the group has another primary");
-        }
-
         let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
         let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
         link.leave = Some(self.contact.leave(now_ms, &link.run_id));
-        if is_silent && session.has_receipts() && session.leave_unreported(&self.settings, Loss::GivenUp).is_ok() {
-            return self.wait(now_ms, id);
+        if !session.expects_report(now_ms, is_silent) {
+            return self.move_or_cut(now_ms, id, "the group has another primary, and its former one sends no report");
         }
 
         self.sessions.note_deadline(id);

@@ -580,6 +580,25 @@ impl Session {
         }
     }
 
+    /// Rule 27: whether to wait for the report of a former primary. The other sessions continue on the next one meanwhile,
+    /// so a client that gets invalidations or messages would miss those of their writes.
+    pub fn expects_report(&mut self, now_ms: i64, is_primary_silent: bool) -> bool {
+        if self.hearing().is_some_and(|hearing| hearing.is_silent(now_ms)) {
+            return false;
+        }
+        if breaks(Mutant::AwaitsSilentPrimary) {
+            return !is_primary_silent || !self.has_receipts() || !self.is_at_rest();
+        }
+
+        // No report lets a session with tracking move, so it waits only for its replies.
+        if self.is_tracking() {
+            return !is_primary_silent && !self.is_answered();
+        }
+
+        // The link of a client that is behind is not read, so the report may have come already.
+        !is_primary_silent || self.replies.len() >= BUFFER_BYTES
+    }
+
     /// The link no longer leaves.
     pub fn stay(&mut self) {
         if let Phase::Framed(link) = &mut self.phase {
