@@ -85,7 +85,12 @@ impl Hearing {
 
     /// Whether a request may be stuck in the link.
     fn may_be_stuck(&self, now_ms: i64) -> bool {
-        self.is_suspect || now_ms - self.heard_ms >= SILENT_MS
+        self.is_suspect || self.has_missed_beats(now_ms)
+    }
+
+    /// Whether the link has been silent for longer than a running primary would leave it.
+    pub fn has_missed_beats(&self, now_ms: i64) -> bool {
+        now_ms - self.heard_ms >= SILENT_MS
     }
 
     /// Whether the link has missed so many heartbeats that no report can be expected over it.
