@@ -305,6 +305,28 @@ tests:
   - interval: 1m
     input_series:
       - *target
+      - {series: 'rekindle_proxies_cut_off{group="healthy",instance="healthy",machine="db3:6379"}', values: 0x17 1 0x20}
+      - {series: 'rekindle_proxies_cut_off{group="sick",instance="sick",machine="db3:6379"}', values: 2x40}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleProxyCutOff",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - *target
+      - {series: 'rekindle_proxies_closed_clients_total{group="healthy",instance="healthy",reason="state"}', values: 3x40}
+      - {series: 'rekindle_proxies_closed_clients_total{group="healthy",instance="healthy",reason="refused"}', values: 0+1x40}
+      - {series: 'rekindle_proxies_closed_clients_total{group="sick",instance="sick",reason="state"}', values: 0x15 1x25}
+      - {series: 'rekindle_relay_closed_clients_total{group="sick",instance="sick",reason="backlog"}', values: 0x15 1x25}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleSessionsClosed",group="sick"}', value: 2}]
+
+  - interval: 1m
+    input_series:
+      - *target
       - {series: 'rekindle_site_lag_seconds{group="healthy",instance="healthy",site="far"}', values: 0.6x18 30 0.6x20}
       - {series: 'rekindle_site_lag_seconds{group="sick",instance="sick",site="far"}', values: 0+60x40}
     promql_expr_test:

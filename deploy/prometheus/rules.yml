@@ -159,6 +159,23 @@ groups:
           summary: "The group {{ $labels.group }} would stop if one zone were lost"
           description: It needs running voters in three zones. `rekindle group` names the zone.
 
+      # Both come from the primary, so the proxies need no scrape job.
+      - alert: RekindleProxyCutOff
+        expr: rekindle_proxies_cut_off > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} proxies of the group {{ $labels.group }} cannot reach {{ $labels.machine }}"
+          description: Their applications would stop if that machine became the primary. `rekindle group` names the proxies. Open the machine's port to them.
+
+      # The reason `refused` includes the clients that `timeout` or `CLIENT KILL` has closed on purpose.
+      - alert: RekindleSessionsClosed
+        expr: sum by (group, reason) (increase(rekindle_proxies_closed_clients_total{reason!="refused"}[15m])) > 0 or sum by (group, reason) (increase(rekindle_relay_closed_clients_total{reason!="refused"}[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Connections to the group {{ $labels.group }} could not continue, for the reason {{ $labels.reason }}"
+          description: Their libraries may have sent a write twice, or missed messages. docs/reference/primary-port.md explains each reason. `rekindle group` shows whether the group is whole again.
+
       - alert: RekindleStandbyBehind
         expr: rekindle_site_lag_seconds > 10
         for: 2m

@@ -396,6 +396,11 @@ impl Member {
         self.quorum.role_state.local.affiliation.group().map(|group| group.0)
     }
 
+    /// The epoch of the last record of the server's commit quorum.
+    pub fn quorum_epoch(&self) -> Option<u64> {
+        self.quorum.role_state.local.affiliation.record().map(|record| record.epoch)
+    }
+
     /// The last record of a commit quorum, which a snapshot with a position must carry.
     pub fn quorum_record_text(&self) -> Option<String> {
         self.quorum.role_state.quorum_record_text()

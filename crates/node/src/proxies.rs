@@ -2,6 +2,7 @@
 
 use member::quorum::{Reach, SEEN_HOST};
 use member::{Member, Now};
+use relay::HostPort;
 use relay::proxy::{Part, Whereabouts};
 
 /// The answer to `CLIENT RELAY where`.
@@ -20,16 +21,17 @@ pub fn whereabouts(member: &Member, now: Now, group_name: String) -> Whereabouts
     let contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
     let spares = contacts.filter(|contact| contact.is_member).map(|contact| (contact.ip().to_owned(), contact.port));
 
-    let voters = report.voters.into_iter().map(|(_, address)| address);
-    let standbys = report.sites.into_iter().flat_map(|sites| sites.members).map(|(_, address)| address);
-    let mut machines = Vec::new();
-    for address in voters.chain(standbys).chain(spares) {
-        // After `FORCE`, a server that does not know its own host lists itself without one.
-        if address.0 != SEEN_HOST && !machines.contains(&address) {
-            machines.push(address);
+    let mut near = Vec::from_iter(report.voters.into_iter().map(|(_, address)| address).chain(spares));
+    let mut far = Vec::new();
+    if let Some(sites) = report.sites {
+        for (site, address) in sites.members {
+            let list = if site == sites.active { &mut near } else { &mut far };
+            list.push(address);
         }
     }
 
+    let machines = distinct(near, &[]);
+    let standbys = distinct(far, &machines);
     Whereabouts {
         group: member.group().map(|name| format!("{name:016x}")).unwrap_or_default(),
         group_name,
@@ -37,5 +39,25 @@ pub fn whereabouts(member: &Member, now: Now, group_name: String) -> Whereabouts
         part,
         history: member.history().id.to_string(),
         machines,
+        standbys,
     }
+}
+
+fn distinct(addresses: Vec<HostPort>, listed: &[HostPort]) -> Vec<HostPort> {
+    let mut distinct = Vec::new();
+    for address in addresses {
+        // After `FORCE`, a server that does not know its own host lists itself without one.
+        if address.0 != SEEN_HOST && !distinct.contains(&address) && !listed.contains(&address) {
+            distinct.push(address);
+        }
+    }
+    distinct
+}
+
+/// The voters and spares that replicate from this server now. A proxy that cannot reach one of them has a fault of its own.
+pub fn running_members(member: &Member) -> Vec<HostPort> {
+    let replicas = member.replicas();
+    let online = replicas.iter().filter(|(_, progress)| progress.is_online());
+    let members = online.filter_map(|(id, _)| replicas.contact(id)).filter(|contact| contact.is_member);
+    distinct(members.map(|contact| (contact.ip().to_owned(), contact.port)).collect(), &[])
 }

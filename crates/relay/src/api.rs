@@ -2,6 +2,7 @@
 
 use crate::carried::{Script, Subscription};
 use crate::closure::Closure;
+use crate::proxy::Epochs;
 use crate::receipts::{Doubt, RequestKind};
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -185,6 +186,10 @@ pub enum Action {
     Found(HostPort, u64),
     /// A proxy has learned that its group has these machines. Store them for its next start.
     Learned(Vec<HostPort>),
+    /// A proxy follows a later epoch than ever before. Store these for its next start.
+    Served(Epochs),
+    /// Tell the operator why a proxy cannot reach this machine of its group, or without a reason that it can again.
+    Reach(HostPort, Option<String>),
     /// Tell the operator why sessions do not reach a primary.
     Warn(String),
     /// Tell the operator that the contact with the primary at this address has lapsed, and that so many links were dropped.

@@ -1,8 +1,8 @@
 //! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with
-//! local reads, as the answers on the contact link and on a new trunk, as a doubt with its backlog, and as what
-//! machines tell a proxy.
+//! local reads, as the answers on the contact link and on a new trunk, as a doubt with its backlog, as what
+//! a proxy and its machines tell each other, and as a proxy's file of epochs.
 
-use crate::proxy::{MACHINES_MAX, Whereabouts, encode_question, parse_fences};
+use crate::proxy::{Epochs, MACHINES_MAX, Memory, Question, Whereabouts};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
 use crate::{Backlog, Counts, Doubt, Index, Inquiry, Owner, RequestKind, Resolution};
@@ -30,12 +30,18 @@ pub fn fuzz_relay(data: &[u8]) {
         }
     }
 
-    if let Some(tags) = parse_fences(data.split(|byte| *byte == b' ')) {
-        let mut question = Vec::new();
-        encode_question(&tags, &mut question);
-        let (words, _) = resp::parse_value(&question).expect("it is RESP").expect("it is whole");
-        assert_eq!(parse_fences(words.elements()[4..].iter().filter_map(resp::Value::as_bytes)), Some(tags));
+    if let Some(question) = Question::parse(data.split(|byte| *byte == b' ')) {
+        let mut request = Vec::new();
+        question.encode(&mut request);
+        let (words, _) = resp::parse_value(&request).expect("it is RESP").expect("it is whole");
+        assert_eq!(Question::parse(words.elements()[4..].iter().filter_map(resp::Value::as_bytes)), Some(question));
     }
+
+    if let Ok(epochs) = Epochs::parse(data) {
+        assert_eq!(Epochs::parse(epochs.encode().as_bytes()), Ok(epochs));
+    }
+    let error = crate::refusals::Outage::NoPrimary.error(data, None);
+    assert!(error.starts_with("LOADING ") || error.starts_with("MASTERDOWN "));
 
     let mut relay = Relay::default();
     relay.configure(Settings {
@@ -77,7 +83,11 @@ pub fn fuzz_relay(data: &[u8]) {
                 Action::Disconnect(_) => has_link = false,
                 Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) | Action::Poll(_) | Action::RunHere { .. } => {}
-                Action::AskHere(..) | Action::Found(..) | Action::Learned(_) => {}
+                Action::AskHere(..)
+                | Action::Found(..)
+                | Action::Learned(_)
+                | Action::Served(_)
+                | Action::Reach(..) => {}
                 Action::Bypass(_) | Action::BeatTrunks | Action::Moving(_) => {}
             }
         }
@@ -274,7 +284,7 @@ fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
 fn fuzz_watches(piece: usize, data: &[u8]) -> usize {
     let mut relay = Relay::default();
     relay.configure(Settings { is_proxy: true, group_name: Some("shop".into()), ..Settings::default() });
-    relay.find_primary(0, alloc::vec![("db0".into(), 1), ("db1".into(), 1)], Vec::new());
+    relay.find_primary(0, alloc::vec![("db0".into(), 1), ("db1".into(), 1)], Memory::default());
 
     let mut found = 0;
     for (turn, answer) in data.split(|byte| *byte == b'|').enumerate() {

@@ -3,7 +3,7 @@
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
 //!            [version 2] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
-//!            [once 1] [doubt DOUBT] [earlier TAG]
+//!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH]
 //! ```
 //! A [proxy](crate::proxy) sends `CLIENT RELAY session` and the same pairs.
 
@@ -32,6 +32,8 @@ pub struct Introduction {
     pub group: Option<String>,
     /// The relay's `group-name`.
     pub group_name: Option<String>,
+    /// The lowest epoch that the primary may have. Only a proxy names one.
+    pub epoch: Option<u64>,
     /// The relay carries scripts and subscriptions. One of an earlier release does not, and knows none of their frames.
     pub carries: bool,
     /// The contact that the link is to belong to, in a commit quorum.
@@ -64,6 +66,7 @@ impl Introduction {
             ("lost", self.lost.clone()),
             ("group", self.group.clone()),
             ("group-name", self.group_name.clone()),
+            ("epoch", self.epoch.map(|epoch| epoch.to_string())),
             ("once", self.wants_receipts.then(|| "1".into())),
             ("earlier", self.earlier.map(Tag::encode)),
         ];
@@ -117,6 +120,7 @@ impl Introduction {
             lost: text("lost"),
             group: text("group"),
             group_name: text("group-name"),
+            epoch: text("epoch").and_then(|epoch: String| epoch.parse().ok()),
             carries: value("version").and_then(parse_i64) >= Some(2),
             // A link with an unreadable tie works, and stays untied.
             tie: value("contact").and_then(Tie::parse),

@@ -55,6 +55,8 @@ pub enum Mutant {
     AwaitsDeadHandshake,
     /// Rule 27: a session that cannot move waits for the report of a silent primary.
     AwaitsSilentPrimary,
+    /// Rule 28: a proxy follows an earlier epoch when its primary stays silent.
+    ForgetsEpochs,
 }
 
 base::mutant_switch!(Mutant);

@@ -10,7 +10,7 @@ use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::links::Carrier;
 use crate::mutants::{Mutant, breaks, is_any_broken};
-use crate::proxy::{Finder, Finding, Keeper, Search, Step};
+use crate::proxy::{Finder, Finding, Keeper, Memory, Search, Step};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::{Resolution, Unproven};
 use crate::refusals::{CERTIFIED, FULL, LOOP, LOOP_AT_PROXY, Outage, PROTECTED};
@@ -226,8 +226,8 @@ impl Relay {
     // A proxy's search for the primary.
 
     /// Begins to ask these machines. A proxy's driver calls this once, and never [`Relay::set_view`].
-    pub fn find_primary(&mut self, now_ms: i64, seeds: Vec<HostPort>, learned: Vec<HostPort>) {
-        self.finder = Finder::new(now_ms, seeds, learned);
+    pub fn find_primary(&mut self, now_ms: i64, seeds: Vec<HostPort>, memory: Memory) {
+        self.finder = Finder::new(now_ms, seeds, memory);
     }
 
     /// See [`Search`].
@@ -588,6 +588,7 @@ impl Relay {
     pub fn tick(&mut self, now_ms: i64) {
         self.check_contact(now_ms);
         if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            self.finder.news.closed = self.tally.counts.closed;
             let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
             self.act_on(now_ms, finding);
         }
@@ -620,7 +621,7 @@ impl Relay {
 
         let reader = self.reads.new_reader(now_ms);
         let session = self.sessions.get_mut(id);
-        self.keeper.note_phase(now_ms, (id, session), &phase, &mut self.finder.fences);
+        self.keeper.note_phase(now_ms, (id, session), &phase, &mut self.finder.news.fences);
         session.phase = phase;
         session.reader = reader;
         self.sessions.note_deadline(id);
@@ -735,7 +736,7 @@ impl Relay {
                     let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
                     self.links += 1;
                     session.token.link_number = self.links;
-                    session.open(now_ms, &self.settings, target.clone(), quorum);
+                    session.open(now_ms, &self.settings, target.clone(), quorum, self.finder.epoch());
                     self.retries.note_handshake(now_ms);
                     self.actions.push_back(Action::Connect(LinkId::Session(id), target));
                 }
@@ -882,7 +883,7 @@ impl Relay {
         self.tally.counts.moved += u64::from(session.origin == Origin::Moved);
         session.deduct_move(now_ms, &self.settings);
         session.accept(now_ms, accepted);
-        self.keeper.note_link(now_ms, (id, session), &self.finder.fences);
+        self.keeper.note_link(now_ms, (id, session), &self.finder.news.fences);
         self.sessions.note_deadline(id);
     }
 

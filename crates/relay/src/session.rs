@@ -319,7 +319,15 @@ impl Session {
         }
     }
 
-    pub fn open(&mut self, now_ms: i64, settings: &Settings, target: HostPort, quorum: Option<(String, Tie)>) {
+    /// Begins a handshake. See [`Introduction::epoch`] for `epoch`.
+    pub fn open(
+        &mut self,
+        now_ms: i64,
+        settings: &Settings,
+        target: HostPort,
+        quorum: Option<(String, Tie)>,
+        epoch: Option<u64>,
+    ) {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
         let (group, tie) = quorum.unzip();
         let introduction = Introduction {
@@ -328,6 +336,7 @@ impl Session {
             lost: self.lost.clone(),
             group,
             group_name: settings.group_name.clone(),
+            epoch,
             carries: true,
             tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),

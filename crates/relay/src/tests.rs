@@ -124,7 +124,11 @@ impl World {
                 | Action::Disconnect(link @ (LinkId::Questions | LinkId::Contact | LinkId::Watch(_))) => {
                     unreachable!("no use for {link:?}")
                 }
-                Action::AskHere(..) | Action::Found(..) | Action::Learned(_) => unreachable!("no use for {action:?}"),
+                Action::AskHere(..)
+                | Action::Found(..)
+                | Action::Learned(_)
+                | Action::Served(_)
+                | Action::Reach(..) => unreachable!("no use for {action:?}"),
                 Action::Bypass(_) | Action::BeatTrunks | Action::Moving(_) => unreachable!("no use for {action:?}"),
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) => {}
                 Action::Disconnect(LinkId::Session(id)) => self.clients[id].link = None,

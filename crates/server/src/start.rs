@@ -76,7 +76,7 @@ Options, which may also stand in DIRECTORY/local.conf:
   --unixsocket PATH            Also listen on a Unix socket. See --unixsocketperm and --unixsocketgroup
   --admin-port PORT            The port for /readyz, /healthz and /metrics: the one below --port by default, or 0 for none
   --admin-bind ADDRESS...      Listen there for those, instead of on the loopback. See --admin-token
-  --dir PATH                   Where the proxy keeps the machines that it has learned: DIRECTORY by default
+  --dir PATH                   Where the proxy keeps what it has learned of the group: DIRECTORY by default
   --primary-port-timeout MS    How long a client waits for a primary: 10000 by default
   --masteruser USER            The user as which the proxy asks for the primary: app by default. See --masterauth-file
 
@@ -333,7 +333,7 @@ fn start(
     };
     if engine.config().kind() == Kind::Proxy {
         services.mode = Mode::Proxy;
-        services.relay.become_proxy(&engine);
+        services.relay.become_proxy(&engine)?;
     }
     let (config, mut connections) = (engine.config(), Connections::new(net));
     banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });

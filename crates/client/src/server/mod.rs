@@ -4,6 +4,7 @@
 //! No input makes the parser panic. Texts come from another machine: escape them for the place where they are shown.
 
 mod intake;
+mod proxies;
 mod quorum;
 mod replication;
 mod resources;
@@ -13,6 +14,7 @@ mod sighting;
 mod unshardable;
 
 pub use intake::{FileLoad, Intake, Pass};
+pub use proxies::CutOffProxies;
 pub use quorum::{Ailment, Denial, Doubt, Lead, ListedVoter, Miss, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
 pub use replication::{FullSync, LinkState, Replica, Replication};
 pub use resources::{ArchiveLag, Certificates, Disk, Eviction, Expiry, KeptCopies, Memory, Room};
@@ -98,6 +100,8 @@ pub struct Server {
     pub has_archiver: bool,
     /// How many proxies watch it. `None` for a release without `rekindle proxy`.
     pub proxies: Option<u64>,
+    /// The running machines that some of those say they cannot reach.
+    pub cut_off_proxies: Vec<CutOffProxies>,
     /// The option `archive-expected`.
     pub expects_archive: bool,
     /// The option `migration-lock`. `None` if the server does not have it.
@@ -207,6 +211,7 @@ impl Server {
             archive: ArchiveLag::of(info),
             has_archiver: info.count("connected_archivers") > 0,
             proxies: info.get("connected_proxies").parse().ok(),
+            cut_off_proxies: CutOffProxies::all_in(info),
             expects_archive: info.is_on("archive_expected"),
             has_migration_lock: info.flag("group_migration_lock"),
             unshardable: Unshardable::of(info),

@@ -51,6 +51,8 @@ impl<E: Engine> Admission<'_, E> {
         } else if !member.status(self.now_ms).takes_sessions() {
             let later = || Answer::Later("it does not serve as a primary now".into());
             Some(member.primary().cloned().map_or_else(later, Answer::Follows))
+        } else if member.quorum_epoch() < introduction.epoch {
+            Some(Answer::Later("it is a replaced primary, since a later epoch has served".into()))
         } else {
             None
         }

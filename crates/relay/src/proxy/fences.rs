@@ -1,18 +1,11 @@
 //! Rule 25: the links that a proxy has given up, and that its primary may still have. To *fence* a link is to close it
 //! on the primary by its tag. That works even if the link's own trunk delivers nothing.
-//!
-//! ```text
-//!   CLIENT RELAY where 1 fence TAG …       any answer confirms the fences
-//! ```
 
-use super::WHERE;
 use crate::mutants::{Mutant, breaks};
 use crate::receipts::Tag;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 use alloc::vec::Vec;
 
-const FENCE: &str = "fence";
 /// The most tags in one question.
 const TAGS_MAX: usize = 1024;
 /// The fence of a link whose trunk seems to work waits this long. It must not overtake the last requests of a client
@@ -102,27 +95,4 @@ impl Fences {
 
 fn due_in(fences: &BTreeMap<Tag, Fence>, now_ms: i64) -> impl Iterator<Item = Tag> {
     fences.iter().filter(move |(_, fence)| now_ms >= fence.due_ms).map(|(tag, _)| *tag)
-}
-
-/// Writes the question for a machine's whereabouts, with these fences.
-pub fn encode_question(tags: &[Tag], out: &mut Vec<u8>) {
-    let tags: Vec<String> = tags.iter().map(|tag| tag.encode()).collect();
-
-    let mut words = alloc::vec!["CLIENT", "RELAY", WHERE, "1"];
-    for tag in &tags {
-        words.extend([FENCE, tag]);
-    }
-    resp::encode_command(out, words.into_iter().map(str::as_bytes));
-}
-
-/// The tags among the arguments after `where 1`. Unknown pairs are skipped. `None` if a tag is malformed.
-pub fn parse_fences<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> Option<Vec<Tag>> {
-    let mut tags = Vec::new();
-    while let Some(name) = words.next() {
-        let value = words.next();
-        if name.eq_ignore_ascii_case(FENCE.as_bytes()) {
-            tags.push(Tag::parse(value?)?);
-        }
-    }
-    Some(tags)
 }

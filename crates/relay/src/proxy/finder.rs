@@ -1,11 +1,14 @@
 //! Rule 19: how a proxy finds the primary. It asks the primary that it follows twice a second. While that one does not
-//! answer as the primary, it asks all machines, and follows the latest epoch.
+//! answer as the primary, it asks all machines, and follows the latest epoch. Otherwise it tries them now and then.
 
-use super::fences::Fences;
+use super::epochs::{Epochs, Outdated};
+use super::machines::Machines;
+use super::news::News;
 use super::watch::{Watch, Word};
 use super::whereabouts::{Part, Whereabouts};
 use crate::api::{Action, Event, HostPort, Place, Settings, View};
 use crate::contact::{LAPSE_MS, SILENT_MS};
+use crate::mutants::{Mutant, breaks};
 use crate::tally::named;
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -25,6 +28,8 @@ const LINGER_MS: i64 = 5000;
 /// The links to a silent primary of an earlier release are given up after this time even if the other machines hear it. Until then it may be
 /// running a slow command.
 const VOUCHED_MS: i64 = 30_000;
+/// A starting proxy waits this long for the other machines after the first primary has answered. That one may have been replaced.
+const CHOICE_MS: i64 = 1000;
 /// How many machines an explanation names.
 const NAMED_MAX: usize = 3;
 
@@ -48,6 +53,19 @@ pub struct Search {
     pub is_ready: bool,
     /// The machines that the proxy knows.
     pub machines: usize,
+    /// The machines of the active site, and whether the proxy can reach each.
+    pub reach: Vec<(HostPort, bool)>,
+}
+
+/// What a proxy has stored in its earlier runs.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    /// The machines of [`Action::Learned`].
+    pub machines: Vec<HostPort>,
+    /// The epochs of [`Action::Served`].
+    pub epochs: Epochs,
+    /// Where those are stored, for the errors that say how to forget them.
+    pub epochs_file: String,
 }
 
 #[derive(Debug)]
@@ -74,10 +92,11 @@ enum Trouble {
 /// The machines of a proxy's group, and the primary among them.
 #[derive(Debug, Default)]
 pub struct Finder {
-    /// The machines of the configuration. They are asked in each search, since the learned ones may all be gone.
-    seeds: Vec<HostPort>,
-    /// The machines that the primary has last listed.
-    learned: Vec<HostPort>,
+    machines: Machines,
+    epochs: Epochs,
+    epochs_file: String,
+    /// When a primary first answered that the proxy might follow.
+    first_offer_ms: Option<i64>,
     /// By [`LinkId::Watch`](crate::LinkId::Watch).
     watches: Vec<Option<Watch>>,
     primary: Option<Primary>,
@@ -88,13 +107,15 @@ pub struct Finder {
     wake_ms: Option<i64>,
     /// What the operator was last warned of.
     trouble: Trouble,
-    /// The links that the primary is to close. Its questions carry them.
-    pub fences: Fences,
+    /// The questions for the primary carry them.
+    pub news: News,
 }
 
 impl Finder {
-    pub fn new(now_ms: i64, seeds: Vec<HostPort>, learned: Vec<HostPort>) -> Self {
-        let mut finder = Self { seeds, learned, checked_ms: now_ms, wake_ms: Some(now_ms), ..Self::default() };
+    pub fn new(now_ms: i64, seeds: Vec<HostPort>, Memory { machines, epochs, epochs_file }: Memory) -> Self {
+        let machines = Machines::new(seeds, machines);
+        let mut finder =
+            Self { machines, epochs, epochs_file, checked_ms: now_ms, wake_ms: Some(now_ms), ..Self::default() };
         finder.add_watches(now_ms);
         finder
     }
@@ -131,6 +152,11 @@ impl Finder {
         self.all().any(|watch| watch.address() == address && now_ms - watch.heard_ms() >= SILENT_MS)
     }
 
+    /// The epoch of the primary. A session must not run in a lower one, whatever answers at that primary's address.
+    pub fn epoch(&self) -> Option<u64> {
+        self.primary.as_ref().map(|primary| primary.epoch).filter(|_| !breaks(Mutant::ForgetsEpochs))
+    }
+
     /// When the primary last answered as such.
     pub fn served_ms(&self) -> Option<i64> {
         self.primary.as_ref().map(|primary| primary.served_ms)
@@ -144,7 +170,7 @@ impl Finder {
     /// Makes the next [`Finder::check`] due now if a fence cannot wait.
     pub fn review_fences(&mut self, now_ms: i64) {
         let is_free = |watch: &Watch| matches!(watch.word(), Word::Answer(_)) && watch.asking_since_ms().is_none();
-        if self.watch_of_primary().is_some_and(is_free) && self.fences.has_urgent(now_ms) {
+        if self.watch_of_primary().is_some_and(is_free) && self.news.fences.has_urgent(now_ms) {
             self.wake_ms = Some(now_ms);
         }
     }
@@ -168,10 +194,55 @@ impl Finder {
             return None;
         }
 
+        // What needs the operator comes first, and machines that have left the group come last.
         let mut watches: Vec<&Watch> = self.all().collect();
-        watches.sort_by_key(|watch| !matches!(watch.word(), Word::Refusal(_)));
-        let lines: Vec<String> = watches.into_iter().take(NAMED_MAX).map(explain).collect();
-        Some(lines.join("; "))
+        watches.sort_by_key(|watch| {
+            let needs_operator = matches!(watch.word(), Word::Refusal(_)) || self.objection_to(watch).is_some();
+            (!needs_operator, !self.machines.is_member(watch.address()))
+        });
+
+        let lines: Vec<String> = watches.iter().take(NAMED_MAX).map(|watch| self.explain(watch)).collect();
+        let mut text = lines.join("; ");
+        if watches.iter().any(|watch| self.objection_to(watch).is_some()) {
+            text += &format!(
+                ". If the group has gone back on purpose, as after a restore of old disks, stop the proxy, delete {} and start it again",
+                self.epochs_file
+            );
+        } else if self.may_have_old_list() {
+            text += ". The proxy's list of machines may be old: if they have been replaced, copy the application's directory again";
+        }
+        Some(text)
+    }
+
+    /// Whether no machine has shown since the proxy's start that it still belongs to the group.
+    fn may_have_old_list(&self) -> bool {
+        let is_in_group = |watch: &Watch| match watch.word() {
+            Word::Answer(answer) => answer.part != Part::Lost,
+            Word::Nothing | Word::Failure(_) | Word::Refusal(_) => false,
+        };
+        !self.machines.are_confirmed() && !self.is_refused() && !self.all().any(is_in_group)
+    }
+
+    /// Why the machine must not be followed, although it answers as the primary.
+    fn objection_to(&self, watch: &Watch) -> Option<Outdated> {
+        let Word::Answer(answer @ Whereabouts { part: Part::Primary, .. }) = watch.word() else { return None };
+        self.epochs.judge(&answer.group, answer.epoch)
+    }
+
+    fn explain(&self, watch: &Watch) -> String {
+        let why = match (watch.word(), self.objection_to(watch)) {
+            (Word::Answer(answer), Some(Outdated::Epoch(highest))) => {
+                &format!("it is a replaced primary, in epoch {} after epoch {highest} has served", answer.epoch)
+            }
+            (_, Some(_)) => "it is a replaced primary, from before the group was founded anew",
+            (Word::Failure(why) | Word::Refusal(why), None) => why,
+            (Word::Answer(answer), None) if answer.group.is_empty() => "it is in no commit quorum yet",
+            (Word::Answer(Whereabouts { part: Part::Follower, .. }), None) => "it is a replica",
+            (Word::Answer(Whereabouts { part: Part::Lost, .. }), None) => "it knows of no primary",
+            (Word::Answer(answer), None) if self.is_overtaken(answer) => "it is behind another machine's epoch",
+            (Word::Nothing | Word::Answer(Whereabouts { part: Part::Primary, .. }), None) => "it does not answer",
+        };
+        format!("{}: {why}", named(watch.address()))
     }
 
     pub fn search(&self, now_ms: i64) -> Search {
@@ -180,8 +251,13 @@ impl Finder {
             primary: address.zip(self.primary.as_ref().map(|primary| primary.epoch)),
             obstacle: self.obstacle(now_ms),
             is_ready: self.primary.as_ref().is_some_and(|primary| now_ms - primary.served_ms < LAPSE_MS),
-            machines: if self.learned.is_empty() { self.seeds.len() } else { self.learned.len() },
+            machines: self.machines.count(),
+            reach: self.active().map(|watch| (watch.address().clone(), !watch.is_lost())).collect(),
         }
+    }
+
+    fn active(&self) -> impl Iterator<Item = &Watch> {
+        self.all().filter(|watch| self.machines.is_active(watch.address()))
     }
 
     /// Handles an event of a watch's link.
@@ -198,41 +274,46 @@ impl Finder {
             return None;
         }
 
-        let fenced = self.watch_mut(index)?.take_fenced();
-        self.fences.confirm(&fenced);
+        let question = self.watch_mut(index)?.take_question();
+        self.news.confirm(&question);
         self.take_answer(now_ms, index, actions)
     }
 
     fn take_answer(&mut self, now_ms: i64, index: usize, actions: &mut VecDeque<Action>) -> Option<Finding> {
         let watch = self.watch(index)?;
         let Word::Answer(answer) = watch.word() else { return None };
+        let is_outdated = self.objection_to(watch).is_some();
         let address = watch.address().clone();
         let answer = answer.clone();
 
-        let is_served = self.is_served(now_ms);
-        if let Some(primary) = &mut self.primary {
-            let is_of_group = answer.group == primary.group;
-            if answer.part == Part::Follower && is_of_group && answer.epoch == primary.epoch {
-                primary.vouched_ms = now_ms;
-            }
-
-            // A former primary may answer as one for a moment. But a group that was restored may begin with any epoch.
-            let is_later = is_of_group && (answer.epoch > primary.epoch || answer.epoch == primary.epoch && !is_served);
-            if index != primary.index && !is_later && now_ms - primary.served_ms < LAPSE_MS {
-                return None;
-            }
+        if let Some(primary) = &mut self.primary
+            && (answer.part, &answer.group, answer.epoch) == (Part::Follower, &primary.group, primary.epoch)
+        {
+            primary.vouched_ms = now_ms;
         }
-        if answer.part != Part::Primary || answer.group.is_empty() {
-            return None;
-        }
-
-        let Whereabouts { group, epoch, history, machines, .. } = answer;
-        if machines != self.learned && !machines.is_empty() {
-            self.learned = machines;
-            actions.push_back(Action::Learned(self.learned.clone()));
+        if !self.is_served(now_ms) {
+            self.machines.hear_of(&answer);
             self.add_watches(now_ms);
         }
 
+        // Old disks can bring an earlier epoch back at the very address. A server of 0.10 would take the sessions there.
+        if is_outdated {
+            let former = self.primary.take_if(|primary| primary.index == index)?;
+            return Some(Finding::View(View { group: Some(former.group), ..View::default() }));
+        }
+        if !self.is_to_follow(now_ms, index, &answer) {
+            return None;
+        }
+
+        if let Some(machines) = self.machines.learn(&answer) {
+            actions.push_back(Action::Learned(machines));
+            self.add_watches(now_ms);
+        }
+        if self.epochs.note(&answer.group, answer.epoch) {
+            actions.push_back(Action::Served(self.epochs.clone()));
+        }
+
+        let Whereabouts { group, epoch, history, .. } = answer;
         let is_known = self.primary.as_ref().is_some_and(|known| known.index == index && known.history == history);
         let view = View {
             place: Place::Via(address.clone()),
@@ -250,8 +331,35 @@ impl Finder {
         Some(Finding::View(view))
     }
 
+    /// Whether the machine with this answer is the primary from now on.
+    fn is_to_follow(&mut self, now_ms: i64, index: usize, answer: &Whereabouts) -> bool {
+        if answer.part != Part::Primary || answer.group.is_empty() {
+            return false;
+        }
+
+        let Some(primary) = &self.primary else {
+            let waited_ms = now_ms - *self.first_offer_ms.get_or_insert(now_ms);
+            let have_all_answered = self.all().all(|watch| !matches!(watch.word(), Word::Nothing));
+            return (have_all_answered || waited_ms >= CHOICE_MS) && !self.is_overtaken(answer);
+        };
+        if index == primary.index {
+            return true;
+        }
+
+        // A former primary may answer as one for a moment. But a group that was founded anew begins with any epoch.
+        let is_later = answer.epoch > primary.epoch || answer.epoch == primary.epoch && !self.is_served(now_ms);
+        let has_stayed_away = now_ms - primary.served_ms >= LAPSE_MS;
+        (answer.group == primary.group && is_later || has_stayed_away) && !self.is_overtaken(answer)
+    }
+
+    /// Whether some machine has a record of a later epoch, so that this primary has been replaced.
+    fn is_overtaken(&self, primary: &Whereabouts) -> bool {
+        let is_later = |other: &Whereabouts| other.group == primary.group && other.epoch > primary.epoch;
+        self.all().any(|watch| matches!(watch.word(), Word::Answer(other) if is_later(other)))
+    }
+
     fn add_watches(&mut self, now_ms: i64) {
-        for address in [self.learned.clone(), self.seeds.clone()].concat() {
+        for address in self.machines.all().cloned().collect::<Vec<_>>() {
             if self.all().any(|watch| *watch.address() == address) {
                 continue;
             }
@@ -281,15 +389,20 @@ impl Finder {
             self.search_began_ms = None;
         }
 
+        self.review_reach(now_ms, actions);
+
         let followed = self.primary.as_ref().map(|primary| primary.index);
+        let lingers = now_ms - self.searched_ms < LINGER_MS;
         let mut wake_ms = now_ms + period_ms;
         for (index, slot) in self.watches.iter_mut().enumerate() {
             let Some(watch) = slot else { continue };
-            let is_listed = self.learned.contains(watch.address()) || self.seeds.contains(watch.address());
+            let is_listed = self.machines.has(watch.address());
             if Some(index) == followed || is_searching && is_listed {
-                let fences = (Some(index) == followed).then_some(&self.fences);
-                wake_ms = wake_ms.min(watch.ask((now_ms, period_ms), fences, settings, actions));
-            } else if !is_listed || now_ms - self.searched_ms >= LINGER_MS {
+                let news = (Some(index) == followed).then_some(&self.news);
+                wake_ms = wake_ms.min(watch.ask((now_ms, period_ms), news, settings, actions));
+            } else if self.machines.is_member(watch.address()) {
+                watch.try_now_and_then(now_ms, lingers, settings, actions);
+            } else if !is_listed || !lingers {
                 watch.end(Word::Nothing, actions);
                 slot.take_if(|_| !is_listed);
             }
@@ -304,6 +417,17 @@ impl Finder {
         self.wake_ms = Some(wake_ms);
 
         self.judge(now_ms, actions)
+    }
+
+    /// Rule 29: finds the machines that the proxy cannot reach, although it reaches the primary.
+    fn review_reach(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) {
+        let hears_primary = self.served_ms().is_some_and(|served_ms| now_ms - served_ms < 2 * CALM_MS);
+        for watch in self.watches.iter_mut().flatten() {
+            watch.review_reach(now_ms, hears_primary && self.machines.is_active(watch.address()), actions);
+        }
+
+        let lost = self.active().filter(|watch| watch.is_lost());
+        self.news.unreachable = lost.map(|watch| watch.address().clone()).collect();
     }
 
     fn judge(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) -> Option<Finding> {
@@ -329,15 +453,4 @@ impl Finder {
         }
         Some(Finding::Lapse)
     }
-}
-
-fn explain(watch: &Watch) -> String {
-    let why = match watch.word() {
-        Word::Failure(why) | Word::Refusal(why) => why,
-        Word::Answer(answer) if answer.group.is_empty() => "it is in no commit quorum yet",
-        Word::Answer(Whereabouts { part: Part::Follower, .. }) => "it is a replica",
-        Word::Answer(Whereabouts { part: Part::Lost, .. }) => "it knows of no primary",
-        Word::Nothing | Word::Answer(Whereabouts { part: Part::Primary, .. }) => "it does not answer",
-    };
-    format!("{}: {why}", named(watch.address()))
 }

@@ -298,7 +298,7 @@ impl Keeper {
             return steps;
         }
 
-        let confirmed_mark = finder.fences.confirmed_mark();
+        let confirmed_mark = finder.news.fences.confirmed_mark();
         let mut hurried_mark = None;
         self.held.retain(|&(id, since_ms)| {
             let session = sessions.get_mut(id);
@@ -310,7 +310,7 @@ impl Keeper {
 
             let hearing = session.hearing().expect("a held session has its link");
             if matches!(hearing.hold, Hold::Leavers(began_ms) if leavers_heard_ms >= began_ms) {
-                hearing.hold = Hold::Fences(*hurried_mark.get_or_insert_with(|| finder.fences.hurry(now_ms)));
+                hearing.hold = Hold::Fences(*hurried_mark.get_or_insert_with(|| finder.news.fences.hurry(now_ms)));
             }
 
             if matches!(hearing.hold, Hold::Fences(mark) if confirmed_mark >= mark) {

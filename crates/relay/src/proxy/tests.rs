@@ -25,6 +25,7 @@ fn whereabouts(part: Part, epoch: u64) -> Whereabouts {
         part,
         history: format!("history-{epoch}"),
         machines: addresses(&[0, 1, 2]),
+        standbys: Vec::new(),
     }
 }
 
@@ -58,6 +59,11 @@ struct World {
     questions: Vec<usize>,
     found: Vec<(HostPort, u64)>,
     learned: Vec<Vec<HostPort>>,
+    epochs: Epochs,
+    /// Each machine that has gone out of reach or come back, and whether it is out of reach.
+    reach: Vec<(HostPort, bool)>,
+    /// The closed sessions that the machines have been told of, and the machines of the last question to a primary.
+    told: Question,
     warnings: Vec<String>,
     lapses: usize,
 }
@@ -72,7 +78,7 @@ impl World {
             ..Settings::default()
         };
         Self {
-            finder: Finder::new(0, addresses(seeds), addresses(learned)),
+            finder: Finder::new(0, addresses(seeds), Memory { machines: addresses(learned), ..Memory::default() }),
             settings,
             now_ms: 0,
             questions: vec![0; machines.len()],
@@ -80,6 +86,9 @@ impl World {
             links: BTreeMap::new(),
             found: Vec::new(),
             learned: Vec::new(),
+            epochs: Epochs::default(),
+            reach: Vec::new(),
+            told: Question::default(),
             warnings: Vec::new(),
             lapses: 0,
         }
@@ -92,6 +101,14 @@ impl World {
         world.pass(10_000);
         assert_eq!(world.found, [(address(0), 5)]);
         world
+    }
+
+    /// The proxy starts again with the epochs that it has stored.
+    fn restart(&mut self) {
+        let epochs = Epochs::parse(self.epochs.encode().as_bytes()).unwrap();
+        let memory = Memory { epochs, epochs_file: "app/epochs".into(), ..Memory::default() };
+        self.finder = Finder::new(self.now_ms, addresses(&[0, 1, 2]), memory);
+        self.links.clear();
     }
 
     fn pass(&mut self, ms: i64) {
@@ -127,6 +144,11 @@ impl World {
             }
 
             self.questions[machine] += 1;
+            let question = Question::parse(request.elements()[4..].iter().filter_map(Value::as_bytes)).unwrap();
+            self.told.closed = core::array::from_fn(|at| self.told.closed[at] + question.closed[at]);
+            if self.finder.primary_at(index).is_some() {
+                self.told.unreachable = question.unreachable;
+            }
             for bytes in answer.chunks(50) {
                 self.handle(index, Event::FromPrimary(bytes));
             }
@@ -149,6 +171,8 @@ impl World {
                 Action::Poll(LinkId::Watch(_)) => {}
                 Action::Found(address, epoch) => self.found.push((address, epoch)),
                 Action::Learned(machines) => self.learned.push(machines),
+                Action::Served(epochs) => self.epochs = epochs,
+                Action::Reach(address, failure) => self.reach.push((address, failure.is_some())),
                 Action::Warn(text) => self.warnings.push(text),
                 other => panic!("{other:?}"),
             }
@@ -174,18 +198,24 @@ fn whereabouts_read_back_unless_a_word_could_spoil_a_log_or_a_file() {
     }
     assert_eq!(with(addresses(&[1, 0, 1])).unwrap().machines, addresses(&[0, 1]));
     assert_eq!(with((0..100).map(address).collect()).unwrap().machines.len(), MACHINES_MAX);
+    let with_sites = Whereabouts { standbys: addresses(&[3, 4]), ..whereabouts(Part::Primary, 1) };
+    assert_eq!(parse(&with_sites), Some(with_sites));
     assert_eq!(Whereabouts::parse(&Value::Simple(b"OK".into())), None);
 }
 
 #[test]
-fn a_calm_proxy_asks_only_its_primary_twice_a_second() {
+fn a_calm_proxy_asks_its_primary_twice_a_second_and_the_others_twice_a_minute() {
     let mut world = World::calm();
     world.questions.fill(0);
-    world.pass(10_000);
+    world.pass(60_000);
 
-    assert_eq!(world.questions, [20, 0, 0]);
+    assert_eq!(world.questions, [120, 2, 2]);
     assert_eq!(world.links.len(), 1);
-    assert_eq!(world.search(), Search { primary: Some((address(0), 5)), obstacle: None, is_ready: true, machines: 3 });
+    let reach = [0, 1, 2].map(|machine| (address(machine), true)).into();
+    assert_eq!(
+        world.search(),
+        Search { primary: Some((address(0), 5)), obstacle: None, is_ready: true, machines: 3, reach }
+    );
     assert_eq!((world.found.len(), world.learned.len(), world.warnings.len(), world.lapses), (1, 1, 0, 0));
 }
 
@@ -196,8 +226,7 @@ fn the_latest_epoch_wins_whichever_machine_answers_first() {
         world.pass(5000);
 
         let latest = epochs.iter().position(|epoch| *epoch == 6).unwrap();
-        assert_eq!(world.search().primary, Some((address(latest), 6)));
-        assert!(world.found.is_sorted_by_key(|(_, epoch)| *epoch), "{:?}", world.found);
+        assert_eq!(world.found, [(address(latest), 6)]);
     }
 }
 
@@ -214,17 +243,152 @@ fn a_successor_is_found_within_a_second_however_the_primary_goes() {
     }
 }
 
+fn founded_anew(epoch: u64) -> Machine {
+    Machine::Says(encoded(&Whereabouts { group: "anew".into(), ..whereabouts(Part::Primary, epoch) }))
+}
+
 #[test]
-fn an_earlier_epoch_or_another_quorum_is_followed_only_when_the_primary_stays_away() {
-    let restored = Whereabouts { group: "restored".into(), ..whereabouts(Part::Primary, 9) };
-    for (other, epoch) in [(says(Part::Primary, 4), 4), (Machine::Says(encoded(&restored)), 9)] {
+fn a_group_that_was_founded_anew_is_followed_when_the_primary_stays_away() {
+    for epoch in [1, 9] {
         let mut world = World::calm();
-        world.machines = vec![Machine::Down, other, Machine::Down];
+        world.machines = vec![Machine::Down, founded_anew(epoch), Machine::Down];
         world.pass(LAPSE_MS - 600);
         assert_eq!(world.found.len(), 1);
 
         world.pass(700);
         assert_eq!(world.found[1..], [(address(1), epoch)]);
+    }
+}
+
+#[test]
+fn a_replaced_primary_is_never_followed_at_any_address_and_the_error_says_how_to_forget() {
+    for (successor, why) in [(says(Part::Primary, 6), "in epoch 5 after epoch 6"), (founded_anew(1), "founded anew")] {
+        for (machine, restarts) in [(0, false), (1, false), (0, true), (1, true)] {
+            let mut world = World::calm();
+            world.restart();
+            world.machines = vec![Machine::Down, successor.clone(), Machine::Down];
+            world.pass(5000);
+            assert_eq!(world.found.len(), 2);
+
+            world.machines = vec![Machine::Silent; 3];
+            world.machines[machine] = says(Part::Primary, 5);
+            if restarts {
+                world.restart();
+            }
+            world.pass(60_000);
+            let obstacle = world.search().obstacle.unwrap();
+            assert_eq!((world.found.len(), world.search().is_ready), (2, false));
+            assert!(obstacle.starts_with(&format!("db{machine}:6379: it is a replaced primary")), "{obstacle}");
+            assert!(obstacle.contains(why) && obstacle.contains("delete app/epochs"), "{obstacle}");
+
+            world.epochs = Epochs::default();
+            world.restart();
+            world.pass(2000);
+            assert_eq!(world.found[2..], [(address(machine), 5)]);
+        }
+    }
+}
+
+#[test]
+fn a_starting_proxy_waits_a_second_for_slow_machines_and_believes_the_epoch_of_a_replica() {
+    for (late, found) in [(says(Part::Primary, 9), vec![(address(2), 9)]), (says(Part::Lost, 9), vec![])] {
+        // The configuration lacks the late machine.
+        let mut world = World::new(&[0], &[], vec![says(Part::Primary, 5), says(Part::Follower, 5), Machine::Silent]);
+        world.pass(900);
+        world.machines[2] = late;
+        world.pass(10_000);
+        assert_eq!(world.found, found);
+    }
+
+    let mut world = World::new(&[0], &[], vec![says(Part::Primary, 5), Machine::Down, Machine::Silent]);
+    world.pass(1100);
+    assert_eq!(world.found, [(address(0), 5)]);
+}
+
+#[test]
+fn a_replica_leads_to_a_primary_that_the_proxy_does_not_know() {
+    let mut world = World::new(&[0], &[], vec![says(Part::Follower, 5), Machine::Down, says(Part::Primary, 5)]);
+    world.pass(100);
+    assert_eq!(world.found, [(address(2), 5)]);
+}
+
+#[test]
+fn only_a_proxy_that_has_never_heard_of_its_group_suspects_its_list() {
+    let suspects = |world: &World| world.search().obstacle.unwrap().contains("list of machines may be old");
+    for (machine, expected) in [(Machine::Down, true), (says(Part::Lost, 5), true), (says(Part::Follower, 5), false)] {
+        let mut world = World::new(&[0], &[], vec![machine, Machine::Down, Machine::Down]);
+        world.pass(100);
+        assert_eq!(suspects(&world), expected);
+    }
+
+    let mut world = World::calm();
+    world.machines.fill(Machine::Down);
+    world.pass(1000);
+    assert!(!suspects(&world));
+}
+
+#[test]
+fn a_machine_of_the_active_site_that_stays_out_of_reach_is_reported_until_it_answers() {
+    let primary = Whereabouts { standbys: addresses(&[3]), ..whereabouts(Part::Primary, 5) };
+    for blocked in [Machine::Down, Machine::Silent, Machine::Says(b"-WRONGPASS\r\n".into())] {
+        let machines = vec![Machine::Says(encoded(&primary)), says(Part::Follower, 5), blocked.clone(), blocked];
+        let mut world = World::new(&[0, 1, 2, 3], &[], machines);
+        world.pass(15_000);
+        assert_eq!((&world.reach[..], &world.told.unreachable), (&[(address(2), true)][..], &addresses(&[2])));
+        assert_eq!(world.search().reach, [(address(0), true), (address(1), true), (address(2), false)]);
+
+        world.machines[2] = says(Part::Follower, 5);
+        world.pass(7000);
+        assert_eq!((&world.reach[1..], world.told.unreachable.len()), (&[(address(2), false)][..], 0));
+    }
+}
+
+#[test]
+fn neither_a_restart_of_a_machine_nor_a_cut_of_the_proxy_is_reported() {
+    for away in [Machine::Down, Machine::Silent] {
+        let mut world = World::calm();
+        for _ in 0..20 {
+            let whole = world.machines.clone();
+            world.machines[2] = away.clone();
+            world.pass(3000);
+            world.machines = whole.clone();
+            world.pass(11_300);
+
+            world.machines.fill(away.clone());
+            world.pass(20_000);
+            world.machines = whole;
+            world.pass(28_100);
+        }
+        assert_eq!(world.reach, []);
+    }
+}
+
+#[test]
+fn each_closed_session_is_told_to_one_primary() {
+    let state = crate::Closure::State as usize;
+    let mut world = World::calm();
+    world.finder.news.closed[state] = 2;
+    world.pass(2000);
+    assert_eq!(world.told.closed[state], 2);
+
+    world.machines[0] = Machine::Silent;
+    world.finder.news.closed[state] = 5;
+    world.pass(2000);
+    world.machines[1] = says(Part::Primary, 6);
+    world.pass(2000);
+    assert_eq!(world.told.closed.iter().sum::<u32>(), 5);
+}
+
+#[test]
+fn a_file_of_epochs_is_read_whole_or_refused() {
+    let text = "\u{FEFF}old 7 \r\n\r\nours\t5";
+    assert_eq!(Epochs::parse(text.as_bytes()).unwrap().encode(), "old 7\nours 5\n");
+    assert_eq!(Epochs::parse(b""), Ok(Epochs::default()));
+
+    for (bytes, line) in
+        [(&b"ours"[..], 1), (b"old 1\nours x", 2), (b"ours 5 6", 1), (b"ours 5\nours 4", 2), (b"\0\0 1", 1)]
+    {
+        assert_eq!(Epochs::parse(bytes), Err(BadLine(line)), "{}", bytes.escape_ascii());
     }
 }
 

@@ -1,10 +1,11 @@
 //! The link over which a proxy asks one machine for its [`Whereabouts`].
 
-use super::fences::{Fences, encode_question};
+use super::news::News;
+use super::question::Question;
+use super::reach::Reach;
 use super::whereabouts::{NO_PROXY, Whereabouts};
 use crate::api::{Action, Event, HostPort, LinkId, Settings};
 use crate::greeting::{ANSWER_BYTES_MAX, line_of, log_in, shown};
-use crate::receipts::Tag;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
@@ -50,8 +51,11 @@ pub struct Watch {
     asked_ms: Option<i64>,
     heard_ms: i64,
     word: Word,
-    /// The tags that the last question has asked to fence.
-    fenced: Vec<Tag>,
+    /// The last question.
+    question: Question,
+    reach: Reach,
+    /// A question has failed or was answered, and [`Watch::review_reach`] has not seen that.
+    has_outcome: bool,
 }
 
 impl Watch {
@@ -63,7 +67,9 @@ impl Watch {
             asked_ms: None,
             heard_ms: now_ms,
             word: Word::Nothing,
-            fenced: Vec::new(),
+            question: Question::default(),
+            reach: Reach::Fine,
+            has_outcome: false,
         }
     }
 
@@ -93,16 +99,54 @@ impl Watch {
         }
     }
 
-    /// The tags that the machine has fenced, once it has answered.
-    pub fn take_fenced(&mut self) -> Vec<Tag> {
-        core::mem::take(&mut self.fenced)
+    /// The question that the machine has just answered.
+    pub fn take_question(&mut self) -> Question {
+        core::mem::take(&mut self.question)
     }
 
-    /// Asks if the last question is `period_ms` old, or if one of the `fences` cannot wait. Returns when the next call is due.
+    /// Whether the operator has been told that the machine is out of reach.
+    pub fn is_lost(&self) -> bool {
+        self.reach == Reach::Lost
+    }
+
+    /// Counts the outcome of the last question, and tells the operator of a change. See [`Reach::after_failure`] for `counts`.
+    pub fn review_reach(&mut self, now_ms: i64, counts: bool, actions: &mut VecDeque<Action>) {
+        if !core::mem::take(&mut self.has_outcome) {
+            return;
+        }
+
+        let was_lost = self.is_lost();
+        let failure = if let Word::Failure(why) | Word::Refusal(why) = &self.word { Some(why) } else { None };
+        self.reach = if failure.is_some() { self.reach.after_failure(now_ms, counts) } else { Reach::Fine };
+        if self.is_lost() != was_lost {
+            actions.push_back(Action::Reach(self.address.clone(), failure.cloned()));
+        }
+    }
+
+    /// Rule 29: asks a machine that is not the primary, if its turn has come. In between it has no link, unless that `lingers`.
+    pub fn try_now_and_then(
+        &mut self,
+        now_ms: i64,
+        lingers: bool,
+        settings: &Settings,
+        actions: &mut VecDeque<Action>,
+    ) {
+        if let Some(since_ms) = self.asking_since_ms() {
+            if now_ms - since_ms >= DEAD_AT_FIRST_MS {
+                self.end(silence(), actions);
+            }
+        } else if self.asked_ms.is_none_or(|asked_ms| now_ms - asked_ms >= self.reach.period_ms()) {
+            self.send(now_ms, Question::default(), settings, actions);
+        } else if !lingers {
+            self.end(Word::Nothing, actions);
+        }
+    }
+
+    /// Asks if the last question is `period_ms` old, or if a fence of the `news` cannot wait. Returns when the next call is due.
     pub fn ask(
         &mut self,
         (now_ms, period_ms): (i64, i64),
-        fences: Option<&Fences>,
+        news: Option<&News>,
         settings: &Settings,
         actions: &mut VecDeque<Action>,
     ) -> i64 {
@@ -110,7 +154,7 @@ impl Watch {
         let pause_ms = match self.word {
             _ if self.asking_since_ms().is_some() && has_answered => DEAD_MS,
             _ if self.asking_since_ms().is_some() => DEAD_AT_FIRST_MS,
-            Word::Answer(_) if fences.is_some_and(|fences| fences.has_urgent(now_ms)) => 0,
+            Word::Answer(_) if news.is_some_and(|news| news.fences.has_urgent(now_ms)) => 0,
             Word::Refusal(_) => REFUSED_MS,
             Word::Nothing | Word::Answer(_) | Word::Failure(_) => period_ms,
         };
@@ -119,8 +163,13 @@ impl Watch {
         }
 
         if self.asking_since_ms().is_some() {
-            self.end(Word::Failure("it does not answer".into()), actions);
+            self.end(silence(), actions);
         }
+        self.send(now_ms, news.map(|news| news.question(now_ms)).unwrap_or_default(), settings, actions);
+        now_ms + period_ms
+    }
+
+    fn send(&mut self, now_ms: i64, question: Question, settings: &Settings, actions: &mut VecDeque<Action>) {
         if self.link.is_none() {
             self.link = Some(Link::default());
             actions.push_back(Action::Connect(self.id, self.address.clone()));
@@ -130,16 +179,16 @@ impl Watch {
         // does, so a password that was withdrawn shows at once.
         let link = self.link.as_mut().expect("it was just opened");
         link.logs_in = log_in(settings, &mut link.output);
-        self.fenced = fences.map(|fences| fences.due(now_ms)).unwrap_or_default();
-        encode_question(&self.fenced, &mut link.output);
+        question.encode(&mut link.output);
+        self.question = question;
         link.is_asking = true;
         self.asked_ms = Some(now_ms);
         actions.push_back(Action::Poll(self.id));
-        now_ms + period_ms
     }
 
     /// Closes the link, if there is one.
     pub fn end(&mut self, word: Word, actions: &mut VecDeque<Action>) {
+        self.has_outcome = !matches!(word, Word::Nothing);
         self.word = word;
         if self.link.take().is_some() {
             actions.push_back(Action::Disconnect(self.id));
@@ -174,6 +223,7 @@ impl Watch {
             Some(word @ Word::Answer(_)) => {
                 self.word = word;
                 self.heard_ms = now_ms;
+                self.has_outcome = true;
                 return true;
             }
             Some(word @ (Word::Nothing | Word::Failure(_) | Word::Refusal(_))) => self.end(word, actions),
@@ -206,6 +256,10 @@ impl Link {
             }
         }
     }
+}
+
+fn silence() -> Word {
+    Word::Failure("it does not answer".into())
 }
 
 fn answer(reply: &Value, settings: &Settings) -> Word {

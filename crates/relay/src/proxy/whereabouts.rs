@@ -1,8 +1,9 @@
 //! What a server tells a proxy of its group.
 //!
 //! ```text
-//!   GROUP-ID  GROUP-NAME  EPOCH  primary|follower|lost  REPLICATION-ID  [HOST PORT …]          an array of strings
+//!   GROUP-ID  GROUP-NAME  EPOCH  primary|follower|lost  REPLICATION-ID  [HOST PORT …]  ["" standby  HOST PORT …]
 //! ```
+//! The answer is an array of strings. A proxy of 0.10 skips the pair without a host.
 
 use crate::api::HostPort;
 use alloc::string::{String, ToString};
@@ -13,6 +14,8 @@ use resp::{Out, Value};
 pub const MACHINES_MAX: usize = 48;
 /// The code of the error with which a server says that its group will never serve a proxy.
 pub const NO_PROXY: &str = "NOPROXY";
+/// After this pair come the machines outside the active site.
+const STANDBYS: [&str; 2] = ["", "standby"];
 /// The longest word. A host name has at most this many bytes.
 const WORD_BYTES_MAX: usize = 255;
 
@@ -44,22 +47,33 @@ pub struct Whereabouts {
     pub history: String,
     /// The members that could become the primary.
     pub machines: Vec<HostPort>,
+    /// The members that could only after a switch or a disaster. A server of 0.10 has them among `machines`.
+    pub standbys: Vec<HostPort>,
 }
 
 impl Whereabouts {
     /// Writes the reply.
     pub fn encode(&self, out: &mut Out) {
         let (_, part) = PARTS.into_iter().find(|(part, _)| *part == self.part).expect("each part has a word");
-        let machines = &self.machines[..self.machines.len().min(MACHINES_MAX)];
+        let mut words: Vec<String> =
+            [&self.group, &self.group_name, &self.epoch.to_string(), part, &self.history].map(String::from).into();
 
-        out.array(5 + 2 * machines.len());
-        for word in [&self.group, &self.group_name, &self.epoch.to_string(), part, &self.history] {
+        for (at, (host, port)) in self.all_machines().take(MACHINES_MAX).enumerate() {
+            if at == self.machines.len() {
+                words.extend(STANDBYS.map(String::from));
+            }
+            words.extend([host.clone(), port.to_string()]);
+        }
+
+        out.array(words.len());
+        for word in words {
             out.bulk(word.as_bytes());
         }
-        for (host, port) in machines {
-            out.bulk(host.as_bytes());
-            out.bulk(port.to_string().as_bytes());
-        }
+    }
+
+    /// The members of all sites.
+    pub fn all_machines(&self) -> impl Iterator<Item = &HostPort> {
+        self.machines.iter().chain(&self.standbys)
     }
 
     pub(crate) fn parse(reply: &Value) -> Option<Self> {
@@ -67,13 +81,22 @@ impl Whereabouts {
         let ([group, group_name, epoch, part, history], addresses) = words.split_first_chunk()?;
 
         let mut machines = Vec::new();
-        for [host, port] in addresses.as_chunks().0.iter().take(MACHINES_MAX) {
-            if !host.is_empty() {
-                machines.push((host.to_string(), port.parse().ok()?));
+        let mut standbys = Vec::new();
+        let mut is_standby = false;
+        for pair @ [host, port] in addresses.as_chunks().0 {
+            is_standby |= *pair == STANDBYS;
+            if host.is_empty() || machines.len() + standbys.len() == MACHINES_MAX {
+                continue;
+            }
+
+            let address = (host.to_string(), port.parse().ok()?);
+            if !machines.contains(&address) && !standbys.contains(&address) {
+                let list = if is_standby { &mut standbys } else { &mut machines };
+                list.push(address);
             }
         }
         machines.sort();
-        machines.dedup();
+        standbys.sort();
 
         Some(Self {
             group: group.to_string(),
@@ -82,15 +105,17 @@ impl Whereabouts {
             part: PARTS.into_iter().find(|(_, word)| word == part)?.0,
             history: history.to_string(),
             machines,
+            standbys,
         })
     }
 }
 
-/// These words end up in logs and in a file, so they must be printable and have no space.
 fn word_of(value: &Value) -> Option<&str> {
-    let bytes = value.as_bytes()?;
-    if bytes.len() > WORD_BYTES_MAX || !bytes.iter().all(u8::is_ascii_graphic) {
-        return None;
-    }
+    let bytes = value.as_bytes().filter(|bytes| is_word(bytes))?;
     core::str::from_utf8(bytes).ok()
+}
+
+/// Words end up in logs and in files, so they must be printable and have no space.
+pub(super) fn is_word(bytes: &[u8]) -> bool {
+    bytes.len() <= WORD_BYTES_MAX && bytes.iter().all(u8::is_ascii_graphic)
 }

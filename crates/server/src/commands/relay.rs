@@ -38,8 +38,7 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     }
 
     if is(&a[2], proxy::WHERE) {
-        services.relay.note_proxy(e);
-        fence_links(services, e, a)?;
+        take_news(services, e, a)?;
 
         let group_name = e.config().group_name.to_string();
         node::proxies::whereabouts(&services.membership, membership::now(e), group_name).encode(e.out());
@@ -52,9 +51,11 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     }
 }
 
-/// Closes the links that a proxy names after `where 1`.
-fn fence_links(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    let tags = proxy::parse_fences(a.iter_from(4)).ok_or(error::SYNTAX)?;
+/// Notes what a proxy says after `where 1`, and closes the links that it names.
+fn take_news(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    let mut question = proxy::Question::parse(a.iter_from(4)).ok_or(error::SYNTAX)?;
+    let tags = std::mem::take(&mut question.fences);
+    services.relay.proxies.note(e, question);
 
     let now_ms = e.steady_ms();
     let host = &mut SessionHost::new(e, &mut services.membership);

@@ -7,6 +7,7 @@ pub mod member;
 pub mod next_start;
 pub mod ports;
 pub mod proxy;
+pub mod proxy_files;
 pub mod read;
 pub mod saved_users;
 

@@ -15,8 +15,8 @@ const PATIENCE: Duration = Duration::from_millis(200);
 pub static DATA: FileThread = FileThread::new("rk-room", PATIENCE, 0);
 /// Looks at password files and certificates, which may be on another disk than the data.
 pub static SECRETS: FileThread = FileThread::new("rk-secrets", PATIENCE, 0);
-/// Stores the machines that a proxy has learned. The last call counts, so a few may wait.
-pub static MACHINES: FileThread = FileThread::new("rk-machines", Duration::ZERO, 16);
+/// Stores what a proxy has learned of its group. The last call counts, so a few may wait.
+pub static PROXY: FileThread = FileThread::new("rk-machines", Duration::ZERO, 16);
 
 /// A thread for the calls to one disk. It starts with the first call.
 pub struct FileThread {

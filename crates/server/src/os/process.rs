@@ -153,6 +153,7 @@ pub fn leave(config: &Config, socket_file: Option<SocketFile>) {
         log!(Notice, "Removing the pid file.");
         datafiles::disk::remove_written(Path::new(pidfile));
     }
+    super::file_thread::PROXY.flush(Duration::from_secs(1));
     if let Some(file) = socket_file {
         file.remove();
     }

@@ -128,6 +128,8 @@ pub struct Counts {
     pub relayed_elements: u64,
     /// Times that a primary has held the links of a silent proxy back.
     pub silent_proxies: u64,
+    /// Times that the proxy has reached only a site that had been replaced.
+    tempted_proxies,
     /// Links that a primary has closed at a proxy's request.
     pub fenced_links: u64,
     /// Doubts that a primary has resolved.

@@ -471,7 +471,7 @@ impl World {
     }
 
     /// Stops the messages between the nodes of two masks.
-    fn cut(&mut self, inside: u32, outside: u32, way: Way, ms: u64) {
+    pub(super) fn cut(&mut self, inside: u32, outside: u32, way: Way, ms: u64) {
         for (from, to, other_way) in [(inside, outside, Way::In), (outside, inside, Way::Out)] {
             if way != other_way {
                 self.wire.net.cut(from, to, false);

@@ -7,7 +7,9 @@ use super::driver::Order;
 use super::faults::{Fault, FaultKind, Loss, Moment, Target, Way};
 use super::phases::SELF_FAILOVER_BOUND_MS;
 use super::plan::{Plan, Sentinels, ServerPlan, between, pick};
+use super::relays::{Proxy, Relaying};
 use super::standbys::UNIX_ORIGIN_MS;
+use super::wire::PROXY;
 use super::world::World;
 use crate::Time;
 use base::rng::Rng;
@@ -66,6 +68,12 @@ impl Plan {
             self.site_trial = Some(if rng.below(4) == 0 { second } else { trial });
         }
         self
+    }
+
+    /// Half of the plans get relays and a proxy, which reaches both sites.
+    pub fn perhaps_with_proxy(self) -> Self {
+        let has_proxy = Rng::new(self.seed ^ 0x9A0C5).below(2) == 0;
+        Self { relaying: has_proxy.then_some(Relaying::USUAL), ..self }
     }
 
     fn add_site_faults(&mut self, rng: &mut Rng, begin: Time) {
@@ -185,7 +193,10 @@ impl World {
             _ = match trial {
                 SiteTrial::Switch => self.switch_sites(),
                 SiteTrial::Disaster(after_ms, loss) => {
-                    self.promote_standby(after_ms, loss).and_then(|lost| self.return_to(&lost, loss))
+                    self.promote_standby(after_ms, loss).and_then(|lost| {
+                        let loss = self.tempt_proxy(&lost, loss)?;
+                        self.return_to(&lost, loss)
+                    })
                 }
                 SiteTrial::SecondDisaster(loss, back_ms) => {
                     self.promote_standby(0, Some(loss)).and_then(|lost| self.lose_promoted_site(&lost, back_ms))
@@ -263,6 +274,42 @@ impl World {
                 .fail_sites("the promoted site lacks writes that a member had, or from before the time that it named");
         }
         Some(lost)
+    }
+
+    /// After a promotion the old site runs again, and has not heard of it. The proxy, which has found the promoted site,
+    /// then loses that for some seconds. Returns the loss from which the old site has still to return.
+    fn tempt_proxy(&mut self, old: &[usize], loss: Option<Loss>) -> Option<Option<Loss>> {
+        if self.proxy.is_none() || loss == Some(Loss::Disk) {
+            return Some(loss);
+        }
+
+        let promoted = self.site_mates(self.check.last_winner);
+        let follows_promoted = |world: &mut Self| {
+            let host = world.proxy.as_ref().and_then(|proxy| proxy.primary(world.now()));
+            promoted.iter().any(|s| Some(world.wire.host_of(*s)) == host)
+        };
+        // Beside an old site that still serves, only the proxy's next try of the machines shows the promotion.
+        if !self.run_until(SETTLING_MS + SELF_FAILOVER_BOUND_MS, 50, follows_promoted) {
+            return self.fail_sites("the proxy does not find the promoted site");
+        }
+
+        for s in old {
+            self.start(*s);
+        }
+        self.run_for(3000);
+
+        let silent_ms = between(&mut self.wire.rng, 4000, 7000);
+        self.cut(1 << PROXY, promoted.iter().map(|s| 1 << s).sum(), Way::Both, silent_ms);
+        if self.wire.rng.below(2) == 0 {
+            self.with_proxy(Proxy::lose_power);
+        }
+        self.run_for(silent_ms);
+
+        if !self.run_until(SELF_FAILOVER_BOUND_MS, 50, follows_promoted) {
+            return self.fail_sites("the proxy does not find the promoted site again");
+        }
+        self.check.counts.tempted_proxies += 1;
+        Some(None)
     }
 
     /// The way back after a promotion.

@@ -42,7 +42,7 @@ pub struct World {
     pub(crate) servers: Vec<Server>,
     pub(crate) sentinels: Vec<Watcher>,
     pub(super) clients: Vec<Client>,
-    proxy: Option<Box<Proxy>>,
+    pub(super) proxy: Option<Box<Proxy>>,
     /// The faults that wait for their moments.
     pub(crate) lurking: Vec<usize>,
     /// Clients read each key that no call from this number on has read.

@@ -262,6 +262,12 @@ fn a_trunk_that_dies_in_the_first_handshake_makes_no_client_time_out() -> Verdic
 }
 
 #[test]
+fn a_tracking_client_is_closed_before_any_session_continues_without_its_silent_primary() -> Verdict {
+    let freeze = FaultKind::Freeze(Point::BetweenRounds, Clocks::All);
+    assert_met(Mutant::AwaitsSilentPrimary, sim::quorum::CACHE_MISSES_WRITES, |ms| meet(freeze, ms))
+}
+
+#[test]
 fn neither_end_keeps_a_silent_link_for_good() -> Verdict {
     for fault in [ProxyFault::CutOff, ProxyFault::LosesFlows, ProxyFault::Freezes, ProxyFault::Dies] {
         let counts = meet(FaultKind::Proxy(fault), 65_000)?;

@@ -5,7 +5,9 @@ use member::quorum::{CallOff, State};
 use repl::mutants::{self, Mutant};
 use sim::Violation;
 use sim::explore::{self, Explored, Outcome};
-use sim::quorum::{Command, Cost, Counts, FaultKind, Loss, Order, Persistence, Plan, SiteTrial, Way, World, run};
+use sim::quorum::{
+    Command, Cost, Counts, FaultKind, Loss, Order, PROXY_RETURNS, Persistence, Plan, SiteTrial, Way, World, run,
+};
 
 const SEEDS: u64 = 15;
 
@@ -18,7 +20,7 @@ impl Explored for TwoSites {
     const SIMPLER: &'static [fn(&mut Self)] = &[];
 
     fn from_seed(seed: u64) -> Self {
-        Self(Plan::in_one_site(seed).with_sites())
+        Self(Plan::in_one_site(seed).with_sites().perhaps_with_proxy())
     }
 
     fn seed(&self) -> u64 {
@@ -56,7 +58,7 @@ fn the_worlds_switch_promote_and_resume() {
         all += run(&TwoSites::from_seed(seed).0, false).expect("it holds").1;
     }
     assert!(all.switches >= 3 && all.disasters >= 2 && all.resumed_sites >= 1 && all.standby_claims >= 1000, "{all:?}");
-    assert!(all.second_disasters >= 1, "{all:?}");
+    assert!(all.second_disasters >= 1 && all.tempted_proxies >= 1, "{all:?}");
 }
 
 #[test]
@@ -66,6 +68,19 @@ fn the_worlds_find_a_site_that_stays_outside() {
     let finding = |plan: Plan| mutants::with(Mutant::QuorumLeavesEmptySite, || run(&plan, false).err());
     let plans = (1..5000).map(|seed| TwoSites::from_seed(seed).0).filter(returns_empty);
     assert!(plans.filter_map(finding).any(|violation| violation.what.contains("stays outside")));
+}
+
+#[test]
+fn the_worlds_find_a_proxy_that_returns_to_a_replaced_site() {
+    use relay::mutants::{Mutant, with};
+
+    let tempts = |plan: &Plan| plan.relaying.is_some() && matches!(plan.site_trial, Some(SiteTrial::Disaster(..)));
+    let returns = |plan: &Plan| {
+        with(Mutant::ForgetsEpochs, || run(plan, false)).is_err_and(|found| found.what.contains(PROXY_RETURNS))
+    };
+
+    let plan = (1..500).map(|seed| TwoSites::from_seed(seed).0).filter(tempts).find(returns).expect("a seed finds it");
+    assert_eq!(run(&plan, false).expect("it holds otherwise").1.tempted_proxies, 1);
 }
 
 const HOME: [usize; 3] = [0, 1, 2];

@@ -11,7 +11,7 @@ use client::group::{Picture, Place, Progress, ShardMap};
 use client::health::{Finding, Findings, Health, Severity, machine_name};
 use client::listing::Address;
 use client::reply::text;
-use client::server::QuorumState;
+use client::server::{QuorumState, Server};
 use client::tool::size;
 use client::topology::{Discovery, LinkState, Node, Role, Topology};
 use client::{Connection, Failure, KnownGroup, reason};
@@ -87,6 +87,7 @@ pub fn run(options: &Options) -> Result<u8, Error> {
 
     let mut found = Findings::from(health.findings.clone());
     try_ports(&machines, discovery.timeout, &mut found);
+    note_cut_off_proxies(&machines, &mut found);
     let found = found.into_sorted();
     findings::print(&if options.json {
         let mut own = vec![("machines", Value::Array(machines.iter().map(Machine::json).collect()))];
@@ -187,6 +188,31 @@ fn try_ports(machines: &[Machine], timeout: Duration, found: &mut Findings) {
             }
         }
     });
+}
+
+/// Any application can pose as a proxy, so what a proxy says is only a note, and no part of the verdict.
+fn note_cut_off_proxies(machines: &[Machine], found: &mut Findings) {
+    for proxies in primary(machines).into_iter().flat_map(|primary| &primary.cut_off_proxies) {
+        let is_meant = |Machine { node, .. }: &&Machine| {
+            node.aliases.iter().chain([&node.address]).any(|address| address.bracketed() == proxies.machine)
+        };
+        let Some(machine) = machines.iter().find(is_meant) else {
+            continue;
+        };
+
+        let addresses = as_line(&proxies.addresses.join(", ")).to_string();
+        let who = match proxies.count {
+            1 => format!("The proxy at {addresses} says that it"),
+            count => format!("{count} proxies, such as at {addresses}, say that they"),
+        };
+        let name = machine.name();
+        let reason = format!("{who} cannot reach {name}. Those applications would stop if {name} became the primary.");
+        let cure = format!(
+            "Open port {} of {name} to the applications' machines. The proxy's log has the cause.",
+            machine.node.address.port
+        );
+        found.add(Severity::Note, "proxy-cut-off", &[machine.at], &reason, &cure);
+    }
 }
 
 impl Machine<'_> {
@@ -291,9 +317,14 @@ impl Machine<'_> {
 
 /// How many proxies watch the primary. `None` unless a commit quorum without shards has a primary that counts them.
 fn proxies(machines: &[Machine]) -> Option<u64> {
+    primary(machines)?.proxies
+}
+
+/// The primary of a commit quorum without shards.
+fn primary<'a>(machines: &[Machine<'a>]) -> Option<&'a Server> {
     let servers = machines.iter().filter_map(|machine| machine.node.server());
     let leaders = servers.filter(|server| !server.is_clustered && server.led_epoch().is_some());
-    leaders.max_by_key(|server| server.led_epoch())?.proxies
+    leaders.max_by_key(|server| server.led_epoch())
 }
 
 /// A shard with its slots, and with the keys and the memory of its primary.

@@ -183,9 +183,21 @@ fn prometheus(group: &GroupFile) -> String {
          # Use it as the configuration, or copy its rule file and its job into yours.\n\
          rule_files: [{RULES}]\n\
          scrape_configs:\n  - job_name: rekindle-{name}\n    {}\n{tls}    authorization: {{credentials_file: {ADMIN_TOKEN}}}\n    \
-         static_configs:\n      - targets: {}\n        labels: {{group: \"{name}\"}}\n",
+         static_configs:\n      - targets: {}\n        labels: {{group: \"{name}\"}}\n{}",
         scrape_interval::LINE,
-        scrape_targets(group)
+        scrape_targets(group),
+        if group.has_shards() { String::new() } else { job_for_proxies(name) }
+    )
+}
+
+/// An example. Its name keeps it out of the alerts for servers, and `group add` rewrites only lines with `- targets: [`.
+fn job_for_proxies(name: &impl std::fmt::Display) -> String {
+    format!(
+        "  # The alerts need no job for the proxies. To graph them, give each the options admin-bind and admin-token.\n  \
+         # - job_name: proxies-{name}\n  \
+         #   authorization: {{credentials_file: proxies.token}}\n  \
+         #   static_configs: [{{targets: [\"app1:{port}\", \"app2:{port}\"], labels: {{group: \"{name}\"}}}}]\n",
+        port = base::machine::PROXY_PORT - 1
     )
 }
 

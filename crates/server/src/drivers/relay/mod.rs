@@ -18,7 +18,7 @@ mod trunks;
 
 pub use names::Resolved;
 
-use crate::config::proxy::MachinesFile;
+use crate::config::proxy_files::ProxyFiles;
 use crate::dispatch::sessions::SessionHost;
 use crate::dispatch::{self, Context, Membership};
 use crate::io::{Conn, Connections, Peer};
@@ -127,9 +127,10 @@ pub struct Relay {
     promised_trunks: Vec<u64>,
     /// The sessions that others relay to this server.
     pub primary: Primary,
-    proxies: Proxies,
-    /// In `rekindle proxy`, where it keeps the machines of its group.
-    machines_file: Option<MachinesFile>,
+    /// The proxies that ask this server for the primary.
+    pub proxies: Proxies,
+    /// In `rekindle proxy`, where it keeps what it has learned of its group.
+    files: Option<ProxyFiles>,
     run_id: String,
     /// The bytes that replication had brought at the last round.
     replicated_bytes: u64,
@@ -152,7 +153,7 @@ impl Relay {
             promised_trunks: Vec::new(),
             primary: Primary::new(run_id.clone()),
             proxies: Proxies::default(),
-            machines_file: None,
+            files: None,
             run_id,
             replicated_bytes: 0,
             view_inputs: None,
@@ -164,21 +165,15 @@ impl Relay {
     }
 
     /// The process is `rekindle proxy`, and begins to look for its group's primary.
-    pub fn become_proxy(&mut self, engine: &Engine) {
-        let (file, learned) = MachinesFile::open(engine.config());
-        self.machines_file = Some(file);
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub fn become_proxy(&mut self, engine: &Engine) -> Result<(), String> {
+        let (files, memory) = ProxyFiles::open(engine.config())?;
+        self.files = Some(files);
         self.core.configure(self.settings(engine));
-        self.core.find_primary(engine.steady_ms(), engine.config().proxy_seeds(), learned);
-    }
-
-    /// The running client is a proxy.
-    pub fn note_proxy(&mut self, engine: &mut Engine) {
-        self.proxies.note(engine);
-    }
-
-    /// How many proxies are connected.
-    pub fn proxies(&self, engine: &Engine) -> usize {
-        self.proxies.count(engine)
+        self.core.find_primary(engine.steady_ms(), engine.config().proxy_seeds(), memory);
+        Ok(())
     }
 
     /// The connections that take no client's place. A server counts its links for `maxclients`, as Redis does.
@@ -718,7 +713,9 @@ impl Relay {
                     log!(Notice, "The primary is {}:{port}, in epoch {epoch}", base::text::as_word(&host));
                     self.tell_links(cx, LinkEvent::Replication(Some(epoch)));
                 }
-                Action::Learned(machines) => self.machines_file.as_ref().expect("only a proxy learns").store(&machines),
+                Action::Learned(machines) => self.files.as_ref().expect("it is a proxy").store_machines(&machines),
+                Action::Served(epochs) => self.files.as_ref().expect("it is a proxy").store_epochs(&epochs),
+                Action::Reach(machine, failure) => log_reach(&machine, failure),
                 Action::Warn(why) if self.core.settings().is_proxy => {
                     log!(Warning, "The proxy finds no primary: {why}")
                 }
@@ -875,6 +872,18 @@ impl Relay {
         } else {
             self.close(cx, id);
         }
+    }
+}
+
+fn log_reach((host, port): &HostPort, failure: Option<String>) {
+    let host = base::text::as_word(host);
+    match failure {
+        Some(why) => log!(
+            Warning,
+            "The proxy cannot reach {host}:{port}: {why}. If that server runs, check the firewall: this proxy's clients \
+             would have no service while it is the primary"
+        ),
+        None => log!(Notice, "The proxy reaches {host}:{port} again"),
     }
 }
 

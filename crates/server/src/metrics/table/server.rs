@@ -159,10 +159,7 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         }
     }
     if source.services.membership.group().is_some() {
-        rows!(out,
-            "connected_proxies" => source.services.relay.proxies(e),
-                Gauge "rekindle_connected_proxies": "Processes of rekindle proxy that watch this server. Each watches the primary.";
-        );
+        super::proxy::on_member(source, out);
     }
 }
 

@@ -13,6 +13,7 @@
 //! | `session.rs` | the session of one such link, with its real [`relay::Framer`] |
 //! | `stayers.rs` | the proxy's subscriber, its tracking client, and a client that gives up early |
 //! | `fates.rs` | each link as seen from both ends; the checks of elements and of the backlog |
+//! | `reigns.rs` | the check that the proxy never returns to a replaced primary |
 //! | `plans.rs` | the faults that these worlds add to a plan |
 //! | this file | what a process has heard of whom, and the findings |
 //!
@@ -26,6 +27,7 @@ mod plans;
 mod primary;
 mod proxy;
 mod reader;
+mod reigns;
 mod replica;
 mod session;
 mod sockets;
@@ -82,6 +84,10 @@ pub const BACKLOG_SUFFICES: &str = "a session is closed for a backlog that is lo
 pub const SUBSCRIBER_IS_LOST: &str = "a short silence closes a proxy's subscriber";
 /// The proxy has heard no machine for more than 4 s.
 const CACHE_STAYS_STALE: &str = "a tracking client outlasts the silence of its link";
+/// The former primary has been silent for a second, so it will send no invalidation for the writes on the next one.
+pub const CACHE_MISSES_WRITES: &str = "a session continues on the next primary while a tracking client stays behind";
+/// It may be the primary of a site that an operator has replaced, whose writes the group will never have.
+pub const PROXY_RETURNS: &str = "the proxy returns to an earlier epoch";
 /// Nothing but the loss of trunks has happened.
 pub const HANDSHAKE_HANGS: &str = "a dead trunk makes a client time out";
 
@@ -146,6 +152,7 @@ pub struct RelayChecker {
     writes: BTreeSet<(String, Time)>,
     calls: calls::Calls,
     fates: fates::Fates,
+    reigns: reigns::Reigns,
     /// The rules that were broken. A run continues after one, so that it can show the consequences too.
     pub findings: BTreeSet<&'static str>,
 }

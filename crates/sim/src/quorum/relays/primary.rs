@@ -246,7 +246,7 @@ impl Primary {
 
     fn fence(&mut self, around: &mut Surroundings, hearing: &Hearing, words: &[&[u8]]) {
         let links = self.links.len();
-        for tag in relay::proxy::parse_fences(words.iter().copied()).expect("they are well-formed") {
+        for tag in relay::proxy::Question::parse(words.iter().copied()).expect("it is well-formed").fences {
             self.handle(around, hearing, Event::Fence(tag));
         }
         around.check.counts.fenced_links += (links - self.links.len()) as u64;

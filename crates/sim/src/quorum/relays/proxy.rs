@@ -7,6 +7,7 @@ use crate::Time;
 use crate::quorum::plan::Plan;
 use crate::quorum::wire::{Happening, PROXY, Parcel, Socket, Wire};
 use crate::replication::PORT;
+use relay::proxy::Memory;
 
 /// The longest sleep.
 const ROUND_MS: i64 = 50;
@@ -26,9 +27,14 @@ pub struct Proxy {
 
 impl Proxy {
     pub fn start(plan: &Plan, wire: &mut Wire) -> Self {
+        Self::start_with(Memory::default(), plan, wire)
+    }
+
+    fn start_with(memory: Memory, plan: &Plan, wire: &mut Wire) -> Self {
         let mut relay = Replica::new("proxy".into(), None);
         let seeds = (0..plan.servers.len().min(2)).map(|s| (wire.host_of(s), PORT)).collect();
-        relay.core.find_primary(wire.now as i64, seeds, Vec::new());
+        relay.core.find_primary(wire.now as i64, seeds, memory.clone());
+        relay.memory = memory;
 
         wire.has_proxy = true;
         wire.after(1, Happening::ProxyDue);
@@ -41,7 +47,13 @@ impl Proxy {
             around.check.relays.fates.note_left(socket, around.wire.now);
             around.wire.abort(socket);
         }
-        *self = Self::start(around.plan, around.wire);
+        *self = Self::start_with(std::mem::take(&mut self.relay.memory), around.plan, around.wire);
+    }
+
+    /// The host of the primary that the proxy hears.
+    pub fn primary(&self, now: Time) -> Option<String> {
+        let search = self.relay.core.search(now as i64);
+        search.primary.filter(|_| search.obstacle.is_none()).map(|((host, _), _)| host)
     }
 
     pub fn freeze(&mut self, around: &mut Surroundings, ms: u64) {

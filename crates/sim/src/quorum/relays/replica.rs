@@ -4,7 +4,7 @@ use super::callers::{Caller, Habit};
 use super::reader::Reader;
 use super::sockets::Sockets;
 use super::stayers::{HASTY, PATIENCE_MS, SUBSCRIBER, Stayers, TRACKER};
-use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, STALL_MS};
+use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, PROXY_RETURNS, STALL_MS};
 use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
@@ -40,6 +40,8 @@ pub struct Replica {
     callers: [Caller; HABITS.len()],
     /// Only the proxy has them.
     stayers: Option<Stayers>,
+    /// What the proxy has stored.
+    pub memory: relay::proxy::Memory,
     /// Since when the worker has waited for a job.
     working_ms: i64,
     /// The doubts that the relay's own server is to resolve.
@@ -77,6 +79,7 @@ impl Replica {
             reader: Reader::default(),
             callers: HABITS.map(Caller::new),
             stayers,
+            memory: Default::default(),
             working_ms: 0,
             questions: VecDeque::new(),
             has_clients: false,
@@ -141,8 +144,9 @@ impl Replica {
 
         if let Some((_, answer)) = String::from_utf8_lossy(bytes).split_once("+RELAYING ") {
             let words: Vec<&str> = answer.split(' ').collect();
-            conn.is_accepted = true;
+            conn.accepted_by = Some(process_named(words[0]));
             conn.covered_by = (words[2] != "-" && around.server.is_some()).then(|| process_named(words[0]));
+            self.judge_new_link(around, socket, words[1]);
         }
 
         self.sockets.count_received(around.now_ms, socket, bytes.len());
@@ -152,6 +156,21 @@ impl Replica {
 
         if let Some(primary) = self.core.primary_heard_over(link).cloned() {
             self.tell_links(around, LinkEvent::ContactHeard(&primary));
+        }
+    }
+
+    /// The primary with this replication ID has taken a link.
+    fn judge_new_link(&self, around: &mut Surroundings, link: Socket, history: &str) {
+        let Some(stayers) = &self.stayers else { return };
+        if around.check.relays.reigns.note_link(history, link, around.wire) {
+            around.find(PROXY_RETURNS);
+        }
+
+        let primary_of = |link: Socket| self.sockets.conns[&link.number()].accepted_by;
+        if let Some(tracker) = self.links.conn(LinkId::Session(TRACKER))
+            && primary_of(tracker) != primary_of(link)
+        {
+            stayers.judge_successor(around, self.sockets.silent_ms(around.now_ms, tracker));
         }
     }
 
@@ -188,6 +207,7 @@ impl Replica {
         self.tell_links(around, LinkEvent::Replication(member.is_linked().then_some(member.attempt())));
 
         let place = if member.status(around.now_ms).takes_sessions() {
+            around.check.relays.reigns.note_primary(member);
             Place::Here
         } else {
             member.primary().cloned().map_or(Place::Unknown, Place::Via)
@@ -258,7 +278,7 @@ impl Replica {
         }
 
         let links = (0..=*HASTY.end()).filter_map(|id| self.links.conn(LinkId::Session(id)));
-        let mut accepted = links.filter(|socket| self.sockets.conns[&socket.number()].is_accepted);
+        let mut accepted = links.filter(|socket| self.sockets.conns[&socket.number()].accepted_by.is_some());
         if accepted.any(|socket| self.sockets.silent_ms(now_ms, socket).min(now_ms - woke_ms) > KEEP_MS + LEAVE_MS) {
             around.find(RELAY_HANGS);
         }
@@ -338,7 +358,7 @@ impl Replica {
         }
 
         let socket = self.links.conn(LinkId::Session(WRITER));
-        if !self.is_writing && socket.is_some_and(|socket| self.sockets.get_mut(socket).is_accepted) {
+        if !self.is_writing && socket.is_some_and(|socket| self.sockets.get_mut(socket).accepted_by.is_some()) {
             self.is_writing = true;
             let write = request(&["WRITE", &around.wire.now.to_string()]);
             self.core.handle(around.now_ms, WRITER, Event::FromClient(&write));
@@ -436,7 +456,7 @@ impl Replica {
         {
             let mut output = Vec::new();
             self.core.take_output(link, &mut output);
-            if link == LinkId::Session(READER) && self.sockets.get_mut(socket).is_accepted {
+            if link == LinkId::Session(READER) && self.sockets.get_mut(socket).accepted_by.is_some() {
                 self.reader.note_forwarded();
             }
             around.wire.send(socket, Parcel::Relay(output));
@@ -495,9 +515,11 @@ impl Replica {
                 self.callers[id - FIRST_CALLER].receive(around, &replies);
                 self.callers[id - FIRST_CALLER].leave_world(around, &requests);
             }
+            Action::Learned(machines) => self.memory.machines = machines,
+            Action::Served(epochs) => self.memory.epochs = epochs,
             Action::Note(text) => around.wire.tell(|| format!("relay {}: closes {text}", around.s)),
             // A client of the primary itself is outside this world.
-            Action::RunHere { .. } | Action::Poll(_) | Action::Warn(_) | Action::Learned(_) => {}
+            Action::RunHere { .. } | Action::Poll(_) | Action::Warn(_) | Action::Reach(..) => {}
         }
     }
 }

@@ -25,8 +25,8 @@ pub struct Conn {
     heard_ms: i64,
     /// The relay has passed on the end of its client's input.
     pub is_shut: bool,
-    /// The primary has accepted the session.
-    pub is_accepted: bool,
+    /// The primary that has accepted the session.
+    pub accepted_by: Option<ProcessId>,
     /// That primary's process, if both servers were in a commit quorum then, so that the promise covers the link.
     pub covered_by: Option<ProcessId>,
 }
@@ -153,7 +153,7 @@ impl Sockets {
             has_heartbeats: false,
             heard_ms: around.now_ms,
             is_shut: false,
-            is_accepted: false,
+            accepted_by: None,
             covered_by: None,
         };
         self.conns.insert(socket.number(), conn);

@@ -1,6 +1,6 @@
 //! The clients that only the proxy has: those that depend on their links, and one that gives up early.
 
-use super::{CACHE_STAYS_STALE, KEEP_MS, PROMISE_MS, SUBSCRIBER_IS_LOST, Surroundings, request};
+use super::{CACHE_MISSES_WRITES, CACHE_STAYS_STALE, KEEP_MS, PROMISE_MS, SUBSCRIBER_IS_LOST, Surroundings, request};
 use relay::{Event, Relay, SessionId};
 use std::ops::RangeInclusive;
 
@@ -15,6 +15,8 @@ pub const HASTY: RangeInclusive<SessionId> = 9..=11;
 pub const PATIENCE_MS: i64 = 1200;
 /// The proxy checks its links this often, and its primary sends a heartbeat as often.
 const CHECK_MS: i64 = 250;
+/// A link that has missed three heartbeats is silent.
+const SILENT_MS: i64 = 3 * CHECK_MS;
 
 #[derive(Debug, Default)]
 pub struct Stayers {
@@ -79,6 +81,13 @@ impl Stayers {
         self.is_tracking &= id != TRACKER;
         if id == SUBSCRIBER && std::mem::take(&mut self.is_subscribed) && silent_ms < KEEP_MS - CHECK_MS {
             around.find(SUBSCRIBER_IS_LOST);
+        }
+    }
+
+    /// Another primary than the tracking client's has taken a session. That client's link has been silent for this long.
+    pub fn judge_successor(&self, around: &mut Surroundings, silent_ms: i64) {
+        if self.is_tracking && silent_ms > SILENT_MS {
+            around.find(CACHE_MISSES_WRITES);
         }
     }
 

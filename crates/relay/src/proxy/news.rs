@@ -1,0 +1,43 @@
+//! What a proxy has to tell its primary, until one has confirmed it.
+
+use super::fences::Fences;
+use super::question::Question;
+use crate::api::HostPort;
+use crate::closure::Closure;
+use alloc::vec::Vec;
+
+type Closed = [u64; Closure::ALL.len()];
+
+#[derive(Debug, Default)]
+pub struct News {
+    /// The links that the primary is to close.
+    pub fences: Fences,
+    /// The machines of the active site that the proxy cannot reach.
+    pub unreachable: Vec<HostPort>,
+    /// The proxy's [`Counts::closed`](crate::Counts::closed).
+    pub closed: Closed,
+    /// As much of that as primaries have confirmed.
+    confirmed: Closed,
+}
+
+impl News {
+    /// The next question for the primary.
+    pub fn question(&self, now_ms: i64) -> Question {
+        let untold = |at: usize| self.closed[at].saturating_sub(self.confirmed[at]).try_into().unwrap_or(u32::MAX);
+        Question {
+            fences: self.fences.due(now_ms),
+            unreachable: self.unreachable.clone(),
+            closed: core::array::from_fn(untold),
+        }
+    }
+
+    /// A machine has answered this question.
+    pub fn confirm(&mut self, question: &Question) {
+        self.fences.confirm(&question.fences);
+
+        // A former primary and its successor may both have been told.
+        for (at, count) in question.closed.into_iter().enumerate() {
+            self.confirmed[at] = self.closed[at].min(self.confirmed[at] + u64::from(count));
+        }
+    }
+}
