@@ -10,7 +10,9 @@ import time
 
 from celery import Celery
 
-URL = f"{os.environ['REDIS_URL']}?ssl_cert_reqs=required&ssl_ca_certs={os.environ['REDIS_CA']}"
+URL = os.environ["REDIS_URL"]
+if URL.startswith("rediss:"):
+    URL += f"?ssl_cert_reqs=required&ssl_ca_certs={os.environ['REDIS_CA']}"
 app = Celery("jobs", broker=URL, backend=URL)
 
 

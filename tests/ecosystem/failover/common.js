@@ -5,8 +5,9 @@ const Redis = require('ioredis');
 
 const report = (error) => console.error(new Date().toISOString(), error.message);
 
-const connect = (options = {}) =>
-  new Redis(process.env.REDIS_URL, { tls: { ca: readFileSync(process.env.REDIS_CA) }, ...options }).on('error', report);
+const url = process.env.REDIS_URL;
+const trust = url.startsWith('rediss:') ? { tls: { ca: readFileSync(process.env.REDIS_CA) } } : {};
+const connect = (options = {}) => new Redis(url, { ...trust, ...options }).on('error', report);
 
 async function produce(push) {
   for (let number = 0; ; number++) {

@@ -1,14 +1,16 @@
-//! Published job queues and socket.io behind HAProxy, through a planned failover, a restart, a kill and the loss of machines.
+//! Published job queues and socket.io behind HAProxy or the proxy, through a planned failover, a restart, a kill, the loss of
+//! machines and an outage.
 //!
 //! Each program (`tests/ecosystem/failover/`) has a producer, which pushes ten numbers a second and prints `pushed NUMBER UNIX_MS` for each
 //! that was accepted, and a worker, which prints `done NUMBER`. Nothing restarts them.
 //! The two programs of web requests count their errors instead.
 
 use super::balancer::{self, BALANCER, Balancer};
+use super::proxy::Proxy;
 use super::site::{CLIENT_HOSTS, Site, wait_for};
 use crate::ecosystem::Language;
 use crate::faults::net::ip;
-use crate::support::{Killed, have};
+use crate::support::{Killed, have, signals};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -24,6 +26,9 @@ const GRACE_MS: u64 = 5000;
 const RECOVERY_MS: u64 = 30_000;
 /// How long a job may take to be done. BullMQ needs up to a minute to find a job whose worker has lost the reply.
 const DONE_MS: u64 = 75_000;
+
+/// The whole group is away for so long, which is more than twice the time that a proxy waits for a primary.
+const OUTAGE: Duration = Duration::from_secs(25);
 
 fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap().as_millis() as u64
@@ -78,15 +83,29 @@ impl Drop for Process {
     }
 }
 
-fn environment(site: &Site) -> Option<[(&'static str, String); 4]> {
+type Environment = [(&'static str, String); 4];
+
+fn environment(site: &Site, url: String) -> Option<Environment> {
     let (node, python) = (Language::Js.packages()?, Language::Python.packages()?);
     Some([
-        ("REDIS_URL", site.secret("app.url")),
+        ("REDIS_URL", url),
         ("REDIS_CA", site.folder().file("shop/admin/ca.crt")),
         ("NODE_PATH", node.join("node_modules").display().to_string()),
         ("PYTHONPATH", python.display().to_string()),
     ])
 }
+
+/// A program's name, whether it is a queue, and the commands of its worker and its producer.
+type Recipe = (&'static str, bool, &'static str, &'static str);
+
+const RECIPES: [Recipe; 4] = [
+    ("Sidekiq", true, "sidekiq -r ./sidekiq_jobs.rb", "ruby sidekiq_jobs.rb"),
+    ("Celery", true, "python3 -B -m celery -A celery_jobs worker -c 2", "python3 -B celery_jobs.py"),
+    ("BullMQ", true, "node bullmq-jobs.js worker", "node bullmq-jobs.js producer"),
+    ("socket.io", false, "node socket-io-jobs.js worker", "node socket-io-jobs.js producer"),
+];
+/// Its worker exits if it loses its connection during a job, as behind a load balancer it does.
+const RQ: Recipe = ("RQ", true, "python3 -B rq_jobs.py worker", "python3 -B rq_jobs.py producer");
 
 struct Program {
     name: &'static str,
@@ -97,21 +116,21 @@ struct Program {
 }
 
 impl Program {
-    fn start_all(site: &Site) -> Option<Vec<Self>> {
-        let environment = environment(site)?;
-        let start = |(name, is_queue, worker, producer): (&'static str, bool, &str, &str)| {
-            let [worker, producer] = [("worker", worker), ("producer", producer)].map(|(role, line)| {
-                Process::start(site, &format!("{name}-{role}"), &line.split(' ').collect::<Vec<_>>(), &environment)
-            });
-            Self { name, is_queue, worker, producer }
-        };
-        let programs = [
-            ("Sidekiq", true, "sidekiq -r ./sidekiq_jobs.rb", "ruby sidekiq_jobs.rb"),
-            ("Celery", true, "python3 -B -m celery -A celery_jobs worker -c 2", "python3 -B celery_jobs.py"),
-            ("BullMQ", true, "node bullmq-jobs.js worker", "node bullmq-jobs.js producer"),
-            ("socket.io", false, "node socket-io-jobs.js worker", "node socket-io-jobs.js producer"),
-        ];
-        have("sidekiq").then(|| programs.map(start).into())
+    fn start(site: &Site, (name, is_queue, worker, producer): Recipe, environment: &Environment) -> Self {
+        let [worker, producer] = [("worker", worker), ("producer", producer)].map(|(role, line)| {
+            Process::start(site, &format!("{name}-{role}"), &line.split(' ').collect::<Vec<_>>(), environment)
+        });
+        Self { name, is_queue, worker, producer }
+    }
+
+    fn start_all(site: &Site, environment: &Environment) -> Option<Vec<Self>> {
+        have("sidekiq").then(|| RECIPES.map(|recipe| Self::start(site, recipe, environment)).into())
+    }
+
+    fn assert_running(&mut self) {
+        for (role, process) in [("worker", &mut self.worker), ("producer", &mut self.producer)] {
+            assert_eq!(process.child.0.try_wait().unwrap(), None, "the {role} of {} has ended", self.name);
+        }
     }
 
     /// The jobs whose push began in this time: those that are done, and the others.
@@ -179,7 +198,8 @@ fn job_queues_and_socket_io_survive_each_kind_of_failover_behind_haproxy() {
     site.net.cut(&[BALANCER], &others);
     let haproxy = Balancer::start(&site);
     wait_for("HAProxy's checks", || others.iter().all(|host| !haproxy.uses(*host)).then_some(()));
-    let Some(mut programs) = Program::start_all(&site) else { return };
+    let Some(environment) = environment(&site, site.secret("app.url")) else { return };
+    let Some(mut programs) = Program::start_all(&site, &environment) else { return };
     assert_work(&programs, "the start", now_ms(), now_ms() + 2 * RECOVERY_MS);
     site.net.heal();
     wait_for("HAProxy's checks", || others.iter().all(|host| haproxy.uses(*host)).then_some(()));
@@ -210,11 +230,60 @@ fn job_queues_and_socket_io_survive_each_kind_of_failover_behind_haproxy() {
             ip(host)
         );
     }
-    for program in &mut programs {
-        for process in [&mut program.worker, &mut program.producer] {
-            assert_eq!(process.child.0.try_wait().unwrap(), None, "a process of {} has ended", program.name);
-        }
+    programs.iter_mut().for_each(Program::assert_running);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn no_worker_exits_behind_the_proxy_in_failovers_or_in_an_outage_of_the_whole_group() {
+    let Some(site) = Site::found() else { return };
+    let _proxy = Proxy::start(&site, CLIENT_HOSTS[1]);
+    let url = fs::read_to_string(site.folder().file("shop/app/url")).unwrap();
+    let Some(environment) = environment(&site, url.trim().into()) else { return };
+    let Some(mut programs) = Program::start_all(&site, &environment) else { return };
+    programs.push(Program::start(&site, RQ, &environment));
+    assert_work(&programs, "the start", now_ms(), now_ms() + 2 * RECOVERY_MS);
+
+    let recover = |programs: &[Program], event: &str| {
+        site.net.heal();
+        site.machines().into_iter().for_each(|host| site.switch_on(host));
+        site.settle();
+        assert_work(programs, event, now_ms(), now_ms() + 2 * RECOVERY_MS);
+        println!("{event}");
+    };
+
+    let began_ms = now_ms();
+    site.run(&["group", "restart"]).unwrap();
+    recover(&programs, "a restart");
+    for (event, strike) in [("a kill", Site::switch_off as fn(&Site, usize)), ("the loss of a machine", Site::lose)] {
+        strike(&site, site.settle());
+        assert_work(&programs, event, now_ms() + GRACE_MS, now_ms() + RECOVERY_MS);
+        recover(&programs, event);
     }
+    for program in programs.iter().filter(|program| program.is_queue) {
+        assert_nothing_lost(program, "the failovers", &(began_ms..now_ms()));
+    }
+
+    for (event, strike) in [("an outage", Site::switch_off as fn(&Site, usize)), ("a silent outage", Site::lose)] {
+        // With any server, RQ outlasts an outage only between two jobs.
+        let rq = programs.last().unwrap();
+        signals::send(rq.producer.child.0.id(), "STOP");
+        wait_for("an idle RQ", || is_rq_idle(&site).then_some(()));
+
+        site.machines().into_iter().for_each(|host| strike(&site, host));
+        signals::send(rq.producer.child.0.id(), "CONT");
+        std::thread::sleep(OUTAGE);
+
+        programs.iter_mut().for_each(Program::assert_running);
+        recover(&programs, event);
+    }
+    programs.iter_mut().for_each(Program::assert_running);
+}
+
+/// Whether the worker of RQ has waited for a job for a second. Only RQ uses `BLMOVE` here.
+fn is_rq_idle(site: &Site) -> bool {
+    let clients = site.admin(site.settle()).text(&["CLIENT", "LIST"]);
+    clients.lines().any(|line| line.contains(" cmd=blmove ") && line.contains(" flags=b") && !line.contains(" idle=0 "))
 }
 
 /// Waits until each of the nine threads of each program has finished a further request.
@@ -230,7 +299,7 @@ fn await_requests(programs: &[Process]) {
 #[ignore = "runs in .ci/nightly"]
 fn planned_failovers_cause_no_error_and_restarts_fail_no_new_connection_and_double_no_write() {
     let Some(site) = balancer::found() else { return };
-    let Some(environment) = environment(&site) else { return };
+    let Some(environment) = environment(&site, site.secret("app.url")) else { return };
     let haproxy = Balancer::start(&site);
     let await_balancer = || wait_for("HAProxy's checks", || (0..3).all(|host| haproxy.uses(host)).then_some(()));
     await_balancer();

@@ -14,6 +14,7 @@ mod narrow_links;
 mod once;
 mod probes;
 mod proxy;
+mod proxy_names;
 mod site;
 
 use super::net::ip;

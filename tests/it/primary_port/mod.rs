@@ -2,6 +2,7 @@
 
 mod backups;
 mod big_reads;
+mod caches;
 mod contact;
 mod failovers;
 mod hasty_clients;
@@ -9,6 +10,7 @@ mod io_threads;
 mod local_reads;
 mod proxy;
 mod proxy_claims;
+mod proxy_limits;
 mod receipts;
 mod relaying;
 mod reliance;

@@ -2,7 +2,7 @@
 
 use super::receipts::RECEIPTS;
 use super::upgrades::hand_over;
-use super::{assert_cut, runs_on};
+use super::{Node, assert_cut, runs_on};
 use crate::it::quorum::Voters;
 use crate::support::client::{encoded, text, texts};
 use crate::support::groups::nodes;
@@ -10,7 +10,9 @@ use crate::support::groups::replicas::start_following;
 use crate::support::logs::expect_log;
 use crate::support::monitoring::get;
 use crate::support::waiting::Ending;
-use crate::support::{Client, Folder, Killed, PATIENCE, Product, Server, free_port, program, signals, wait_until};
+use crate::support::{
+    Client, Folder, Killed, PATIENCE, Product, Server, free_port, free_range, program, signals, wait_until,
+};
 use resp::Value;
 use std::fs;
 use std::io::Write;
@@ -50,7 +52,7 @@ impl Proxy {
         proxy
     }
 
-    fn before(group: &Voters, options: &[&str]) -> Self {
+    pub fn before(group: &Voters, options: &[&str]) -> Self {
         let proxy = Self::start(&group.0.iter().map(|server| server.port).collect::<Vec<_>>(), options);
         wait_until(PATIENCE, || proxy.is_ready());
         proxy
@@ -59,9 +61,16 @@ impl Proxy {
     /// Kills it if it runs, and starts it again.
     #[track_caller]
     fn restart(&mut self) {
+        self.restart_under("true");
+    }
+
+    /// The same after a command of the shell, which may set a limit.
+    #[track_caller]
+    pub fn restart_under(&mut self, limit: &str) {
         self.process = None;
         let log = fs::File::create(self.folder.file("log")).unwrap();
-        let mut command = Command::new(program());
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!(r#"{limit} && exec "$0" "$@""#), program()]);
         command.arg("proxy").arg(self.folder.path()).args(&self.options);
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
 
@@ -129,7 +138,7 @@ fn group_at(ports: [u16; 3], more: &[&str]) -> Voters {
     group
 }
 
-fn group(more: &[&str]) -> Voters {
+pub(super) fn group(more: &[&str]) -> Voters {
     group_at([(); 3].map(|()| free_port()), more)
 }
 
@@ -146,12 +155,141 @@ fn it_starts_while_the_group_is_away_and_serves_when_that_comes() {
     let error = refused.text(&["INCR", "n"]);
     assert!(error.starts_with("MASTERDOWN") && error.contains("did not run"), "{error}");
     assert!(error.contains(&format!("127.0.0.1:{}", ports[0])) && error.contains("refused"), "{error}");
+    assert!(error.contains("list of machines may be old") && !error.contains("primary-port"), "{error}");
     assert_cut(&mut refused);
 
     let group = group_at(ports, &[]);
     assert_eq!(waiting.reply(), Value::Int(1));
     wait_until(PATIENCE, || hasty.is_ready() && patient.is_ready());
     assert_eq!(runs_on(&mut waiting), group.0[0].port);
+}
+
+#[test]
+fn opening_requests_get_an_error_that_libraries_retry_on_either_kind_of_relay() {
+    let proxy = Proxy::start(&[free_port()], &["--primary-port-timeout", "50"]);
+    let server = Node::start(&["--replicaof", "127.0.0.1", &free_port().to_string(), "--primary-port-timeout", "50"]);
+
+    for port in [proxy.port, server.one] {
+        for (request, code) in [
+            ("HELLO 3 AUTH app app-secret", "LOADING"),
+            ("AUTH app app-secret", "LOADING"),
+            ("CLIENT SETINFO LIB-NAME test", "LOADING"),
+            ("SELECT 1", "LOADING"),
+            ("INFO", "LOADING"),
+            ("PING", "LOADING"),
+            ("GET k", "MASTERDOWN"),
+            ("BRPOP jobs 0", "MASTERDOWN"),
+        ] {
+            let mut session = Client::tcp(port).unwrap();
+            let error = session.text(&request.split(' ').collect::<Vec<_>>());
+            assert!(error.starts_with(&format!("{code} No primary was found")), "{request}: {error}");
+            assert_cut(&mut session);
+        }
+    }
+}
+
+#[test]
+fn the_next_primary_counts_the_sessions_that_a_proxy_has_closed() {
+    let mut group = group(&[]);
+    let proxy = Proxy::before(&group, &["--loglevel", "verbose"]);
+    let mut monitors = [(); 2].map(|()| proxy.session());
+    for monitor in &mut monitors {
+        monitor.ok(&["MONITOR"]);
+    }
+
+    group.0[0].kill();
+    group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+    let counts_both = || group.0[1].text(&["INFO", "clients"]).contains("proxies_closed_state:clients=2\r");
+    group.wait(counts_both);
+
+    // The proxy must not repeat its news with its next questions.
+    let questions = || {
+        let stats = group.0[1].text(&["INFO", "commandstats"]);
+        let calls = stats.split_once("cmdstat_client|relay:calls=").unwrap().1;
+        calls.split_once(',').unwrap().0.parse::<u64>().unwrap()
+    };
+    let before = questions();
+    wait_until(PATIENCE, || questions() >= before + 2);
+    assert!(counts_both());
+    assert!(proxy.log().contains("The proxy closes") && !proxy.log().contains("primary-port"), "{}", proxy.log());
+}
+
+#[test]
+fn a_proxy_or_a_server_that_stops_leaves_the_socket_and_the_pid_file_of_its_successor() {
+    let group = group(&[]);
+    let folder = Folder::new();
+    let [socket, pidfile] = ["sock", "pid"].map(|name| folder.file(name));
+    let options = ["--unixsocket", &socket, "--pidfile", &pidfile];
+    let assert_served_by = |pid: u32| {
+        assert!(Client::unix(&socket).unwrap().answers());
+        assert_eq!(fs::read_to_string(&pidfile).unwrap().trim(), pid.to_string());
+    };
+    let assert_gone = || assert!(!fs::exists(&socket).unwrap() && !fs::exists(&pidfile).unwrap());
+    let stop = |mut proxy: Proxy| {
+        signals::send(proxy.pid(), "TERM");
+        assert!(proxy.process.as_mut().unwrap().0.wait_for_end().success());
+    };
+
+    let [first, second] = [(); 2].map(|()| Proxy::before(&group, &options));
+    stop(first);
+    assert_served_by(second.pid());
+    stop(second);
+    assert_gone();
+
+    let [mut first, mut second] = [(); 2].map(|()| Server::start(Product::Ours, &options));
+    first.shutdown(&[]);
+    assert_served_by(second.pid());
+    second.shutdown(&[]);
+    assert_gone();
+}
+
+#[test]
+fn a_proxy_does_not_start_with_a_damaged_file_of_epochs() {
+    let proxy = Proxy::start(&[free_port()], &[]);
+    fs::write(proxy.folder.file("epochs"), "0123456789abcdef seven\n").unwrap();
+
+    let port = (free_range(2) + 1).to_string();
+    let output =
+        Command::new(program()).arg("proxy").arg(proxy.folder.path()).args(["--port", &port]).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains("epochs: line 1") && error.contains("delete it"), "{error}");
+}
+
+#[test]
+fn a_proxy_follows_a_group_that_was_founded_anew_but_not_old_disks() {
+    let ports = [(); 3].map(|()| free_port());
+    let first = group_at(ports, &[]);
+    let mut proxy = Proxy::before(&first, &["--primary-port-timeout", "600000"]);
+    hand_over(&first, &first.0[1]);
+    proxy.session().ok(&["SET", "k", "first"]);
+
+    drop(first);
+    let second = group_at(ports, &[]);
+    proxy.session().ok(&["SET", "k", "second"]);
+    assert_eq!(second.0[0].text(&["GET", "k"]), "second");
+
+    // To the proxy this looks as if the group had lost its last elections.
+    let file = proxy.folder.file("epochs");
+    wait_until(PATIENCE, || fs::read_to_string(&file).unwrap().lines().count() == 2);
+    fs::write(&file, format!("{}000\n", fs::read_to_string(&file).unwrap().trim_end())).unwrap();
+    proxy.restart();
+    expect_log(|| proxy.log(), "it is a replaced primary");
+    assert!(!proxy.is_ready());
+}
+
+#[test]
+fn a_primary_takes_no_session_that_names_a_later_epoch() {
+    let group = group(&[]);
+    let primary = &group.0[0];
+    let id = texts(&primary.call(&["CLIENT", "RELAY", "where", "1"]))[0].clone();
+    let epoch = primary.number("quorum_epoch");
+
+    for (named, answer) in [(epoch + 1, "TRYAGAIN it is a replaced primary"), (epoch, "RELAYING ")] {
+        let pairs =
+            ["state", "*0\r\n", "written", "0", "group", &id, "group-name", "shop", "epoch", &named.to_string()];
+        let reply = primary.client().text(&[&["CLIENT", "RELAY", "session"], &pairs[..]].concat());
+        assert!(reply.starts_with(answer), "{reply}");
+    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod empty_site;
 mod full_link;
 mod promotions;
+mod proxies;
 
 use crate::it::monitoring::get_with;
 use crate::support::client::{encoded, text};

@@ -242,7 +242,7 @@ impl Session {
             self.encoded = None;
         }
 
-        let is_tracking = self.is_proxy && (client.flags.any(ClientFlags::TRACKING) || self.is_pinned);
+        let is_tracking = client.flags.any(ClientFlags::TRACKING) || self.is_pinned;
         if std::mem::replace(&mut self.state.is_tracking, is_tracking) != is_tracking {
             self.encoded = None;
         }

@@ -129,7 +129,7 @@ pub struct Counts {
     /// Times that a primary has held the links of a silent proxy back.
     pub silent_proxies: u64,
     /// Times that the proxy has reached only a site that had been replaced.
-    tempted_proxies,
+    pub tempted_proxies: u64,
     /// Links that a primary has closed at a proxy's request.
     pub fenced_links: u64,
     /// Doubts that a primary has resolved.
@@ -231,6 +231,7 @@ impl std::ops::AddAssign for Counts {
         self.refused_calls += other.refused_calls;
         self.relayed_elements += other.relayed_elements;
         self.silent_proxies += other.silent_proxies;
+        self.tempted_proxies += other.tempted_proxies;
         self.fenced_links += other.fenced_links;
         self.resolutions += other.resolutions;
         self.restored_writes += other.restored_writes;

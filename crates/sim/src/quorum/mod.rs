@@ -63,7 +63,6 @@ mod zones;
 pub use bad_disks::{DamagedFile, DiskTrial, HUNG_DISK_COUNTS, SLOW_DISKS_FAIL};
 pub use check::Counts;
 pub use driver::{Order, Point};
-pub use relays::{CACHE_MISSES_WRITES, PROXY_RETURNS};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, ProxyFault, Target, Way};
 pub use illness::{
     ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS, WRONG_CLOCK_LEADS,
@@ -76,6 +75,7 @@ pub use procedures::{RETIREMENT_FAILS, Retirement};
 pub use recoveries::NEEDLESS_FULL_SYNC;
 pub use relays::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, CALLER_IS_OUT_OF_STEP, TRANSACTION_IS_LOST};
 pub use relays::{BACKLOG_SUFFICES, HANDSHAKE_HANGS, JOB_GOES_TO_DEAD_SESSION, LATE_WRITE_RUNS, SUBSCRIBER_IS_LOST};
+pub use relays::{CACHE_MISSES_WRITES, PROXY_RETURNS};
 pub use relays::{
     DEAD_RELAY_IS_SERVED, DEAD_TRUNK_IS_SERVED, IDLE_CLIENT_IS_LOST, OLD_WRITE_RUNS, RELAY_HANGS, Relaying,
     SLOW_WORK_LAPSES, WRITE_RUNS_TWICE,

@@ -192,12 +192,10 @@ impl World {
             self.plan.heal_at = Time::MAX;
             _ = match trial {
                 SiteTrial::Switch => self.switch_sites(),
-                SiteTrial::Disaster(after_ms, loss) => {
-                    self.promote_standby(after_ms, loss).and_then(|lost| {
-                        let loss = self.tempt_proxy(&lost, loss)?;
-                        self.return_to(&lost, loss)
-                    })
-                }
+                SiteTrial::Disaster(after_ms, loss) => self.promote_standby(after_ms, loss).and_then(|lost| {
+                    let loss = self.tempt_proxy(&lost, loss)?;
+                    self.return_to(&lost, loss)
+                }),
                 SiteTrial::SecondDisaster(loss, back_ms) => {
                     self.promote_standby(0, Some(loss)).and_then(|lost| self.lose_promoted_site(&lost, back_ms))
                 }

@@ -1,6 +1,7 @@
 //! What becomes of the clients of a proxy whose machine dies, is cut off, or loses its connections to the group.
 
 mod cuts;
+mod firewalls;
 mod workers;
 
 use super::site::CLIENT_HOSTS;
