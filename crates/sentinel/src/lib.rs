@@ -20,8 +20,8 @@
 //!
 //! Where it departs from Redis on purpose, without a difference on the wire:
 //!
-//! - *Epochs are saved before they are shown.* A vote, a hello or a request that reveals an epoch waits until the
-//!   configuration file with that epoch is on the disk. Redis writes it too, but goes on when the write fails.
+//! - *Epochs are saved before they are shown, while saves work.* A vote, a hello or a request that reveals an epoch waits until
+//!   the configuration file with that epoch is on the disk. After a failed save nothing waits, as in Redis (`saving.rs` says why).
 //! - *No 10 Hz timer.* Each instance has its next deadline; what arrives is acted upon at once. A fail-over then takes
 //!   a few round trips after the primary is found dead, not a few timer ticks. See [`Sentinel`] for the periods.
 //! - *A plain `SENTINEL FAILOVER` loses no acknowledged write*: a reachable primary is paused until the chosen replica has
