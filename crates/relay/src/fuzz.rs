@@ -346,7 +346,8 @@ mod tests {
         let (piece, data) = seed("receipts");
         assert_eq!(super::fuzz_index(piece, &data).unwrap().replies, b":1\r\n:2\r\n");
         let (piece, data) = seed("whereabouts");
-        assert_eq!(super::fuzz_watches(piece, &data), 2);
+        // The second primary answers while the starting proxy still waits for the first one's machines.
+        assert_eq!(super::fuzz_watches(piece, &data), 1);
         for name in ["resolution", "resolution-of-proxy"] {
             let (piece, data) = seed(name);
             assert_eq!(super::fuzz_lost_links(piece, &data).continued, 1, "{name}");

@@ -90,7 +90,7 @@ pub struct State {
     pub id: u64,
     /// The transaction with which the session has left its last primary.
     pub transaction: Transaction,
-    /// The session gets invalidations, so its cache goes stale while its link is silent. Only a proxy is told.
+    /// The session gets invalidations, so its cache goes stale while its link is silent.
     pub is_tracking: bool,
 }
 

@@ -128,7 +128,7 @@ impl World {
     }
 
     fn serve(&mut self, index: usize, machine: usize) {
-        let answer = match self.machines[machine].clone() {
+        let answer = match self.machines.get(machine).cloned().unwrap_or(Machine::Down) {
             Machine::Down => return self.handle(index, Event::LinkLost("Connection refused")),
             Machine::Silent => return,
             Machine::Says(answer) => answer,
