@@ -69,7 +69,8 @@ fn flags(row: &Value, container: Option<&Value>) -> String {
 
 /// Writes the fields of `Spec` that come from the object `dispatch`.
 fn dispatch(out: &mut String, facts: &Value) {
-    const ENUMS: [(&str, &str); 7] = [
+    const ENUMS: [(&str, &str); 8] = [
+        ("unanswered", "Unanswered"),
         ("shares", "Shares"),
         ("program", "NamedBy"),
         ("secrets", "Secrets"),

@@ -59,8 +59,6 @@ impl Flags {
     pub const AT_THE_BACK: Self = Self(1 << 48);
     /// Servers send the command to each other. `COMMAND DOCS` shows it as `syscmd`.
     pub const SYSTEM: Self = Self(1 << 49);
-    /// The command is not `readonly`, but changes nothing by itself. So a relay may repeat it on the next primary.
-    pub const REPEATABLE: Self = Self(1 << 50);
     /// The arguments `$` and `+` mean the present end of a stream, so a later run would skip entries.
     pub const NAMES_STREAM_END: Self = Self(1 << 51);
     /// The command caches a script without running it.
@@ -124,6 +122,21 @@ pub enum NamedBy {
     Sha,
     /// By the function's name.
     Name,
+}
+
+/// What a relay does with a request that has no reply when its primary is lost. Each command declares this, unless it
+/// reads or writes data, runs a program, or blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unanswered {
+    /// The request runs again. It changes nothing, or only the session's transaction.
+    Repeats,
+    /// The request changes only state that moves with its session. It runs again unless a write follows it.
+    /// For a container, this is also about the subcommands that no server knows.
+    SetsUp,
+    /// The relay asks the next primary first, as for a write.
+    Asks,
+    /// The session is closed, since the request may have changed something that no receipt shows.
+    Closes,
 }
 
 /// Which arguments the slow log and MONITOR must redact.

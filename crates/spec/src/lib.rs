@@ -11,7 +11,7 @@ pub mod docs;
 pub mod error;
 pub mod request_keys;
 
-pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb, TimeoutArg};
+pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb, TimeoutArg, Unanswered};
 
 use resp::Args;
 use std::iter::StepBy;
@@ -151,6 +151,8 @@ pub struct Spec {
     pub args: &'static [Arg],
     /// How it names the script or function that it runs, if it runs one.
     pub program: Option<NamedBy>,
+    /// What a relay does if the command's primary is lost before the reply. `None` if that follows from the other facts.
+    pub unanswered: Option<Unanswered>,
     /// Which of its arguments are secret.
     pub secrets: Option<Secrets>,
     /// Which of the users and options that a group shares it changes.
@@ -354,6 +356,19 @@ impl KeySpec {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_command_says_what_becomes_of_it_without_a_reply() {
+        for spec in SPECS {
+            let uses_data = spec.flags.any(Flags::WRITE | Flags::READONLY) || spec.program.is_some();
+            let is_implied = uses_data || spec.timeout.is_some();
+            assert!(spec.unanswered.is_some() != is_implied, "decide the dispatch fact `unanswered` of {}", spec.name);
+
+            let has_effect = spec.flags.any(Flags::MAY_REPLICATE | Flags::CHANGES_SERVER | Flags::STEERS_SERVER);
+            let runs_again = matches!(spec.unanswered, Some(Unanswered::Repeats | Unanswered::SetsUp));
+            assert!(!(has_effect && runs_again), "{} could take effect twice", spec.name);
+        }
+    }
 
     fn check(words: &str, keys: &[&str]) {
         let words: Vec<&[u8]> = words.split(' ').map(str::as_bytes).collect();

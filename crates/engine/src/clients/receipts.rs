@@ -5,7 +5,7 @@ use crate::table::Command;
 use acl::{UserId, Users};
 use relay::{Framer, Items, RequestKind, Tag};
 use resp::Args;
-use spec::Flags;
+use spec::{Flags, Unanswered};
 
 /// Rule 7 of the receipts.
 #[inline]
@@ -23,10 +23,11 @@ pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
         RequestKind::Read
     } else if command.spec.timeout.is_some() {
         RequestKind::Blocking
-    } else if command.program.is_some() || flags.any(Flags::WRITE | Flags::REPEATABLE | Flags::LOADS_SCRIPT) {
-        RequestKind::Data
     } else {
-        RequestKind::Other
+        match command.spec.unanswered {
+            None | Some(Unanswered::Repeats | Unanswered::Asks) => RequestKind::Data,
+            Some(Unanswered::SetsUp | Unanswered::Closes) => RequestKind::Other,
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::table::request::RequestFlags;
 use options::notify::Classes;
 use relay::{Login, REPLAY_BYTES_MAX, Script, SessionToken, State, Subscription, Unfit};
 use resp::{Args, Protocol};
-use spec::Flags;
+use spec::{Flags, Unanswered};
 use std::cmp::Ordering;
 
 /// Whether a request may run on the next primary too, if the last one was lost before its reply.
@@ -27,7 +27,7 @@ pub fn is_repeatable(args: &Args) -> bool {
         return false;
     }
 
-    command.flags.any(Flags::READONLY | Flags::REPEATABLE)
+    command.flags.has(Flags::READONLY) || command.spec.unanswered == Some(Unanswered::Repeats)
 }
 
 /// The same request with its timeout shortened by the time for which it has waited. `None` if it has no timeout.
