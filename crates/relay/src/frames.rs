@@ -38,8 +38,6 @@ pub struct Progress {
 /// What the primary tells a relay besides replies.
 #[derive(Clone, Copy, Debug)]
 pub enum Note<'a> {
-    /// The session's new state.
-    State(&'a [u8]),
     /// The session relies on this script too.
     Script(&'a Script),
     /// The session no longer relies on the scripts that were reported so far.
@@ -60,11 +58,13 @@ fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
 }
 
 /// The end of some replies that wait for a commit, and how far the session had come with them.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Checkpoint {
     /// It counts from the same point as `Framer::released`.
     output_end: u64,
     progress: Progress,
+    /// The session's state there, if it has changed since the checkpoint before.
+    state: Option<Vec<u8>>,
 }
 
 /// An offset that is settled once the replies up to this position have left.
@@ -96,6 +96,11 @@ pub struct Framer {
     executed: u64,
     /// While replies wait, a frame reports only the requests that it answers. The relay then knows which are left.
     checkpoints: VecDeque<Checkpoint>,
+    /// Rule 30: the present state, unless a checkpoint or the relay has it. It must not overtake the replies before it, or
+    /// the relay would run their requests again in a later database.
+    new_state: Option<Vec<u8>>,
+    /// The state that goes with the next frame.
+    due_state: Option<Vec<u8>>,
     /// The bytes of output that have left ahead of waiting replies.
     released: u64,
     /// The bytes of replies that have been framed.
@@ -115,6 +120,8 @@ impl Framer {
             handshake_bytes: received,
             executed: 0,
             checkpoints: VecDeque::new(),
+            new_state: None,
+            due_state: None,
             released: 0,
             replied: 0,
             journal: None,
@@ -125,7 +132,19 @@ impl Framer {
 
     /// Records how many bytes of the connection have been executed in total, including the handshake.
     pub fn note_executed(&mut self, bytes: u64) {
-        self.executed = bytes.saturating_sub(self.handshake_bytes);
+        self.executed = self.position_of(bytes);
+    }
+
+    /// The position among the link's requests after so many bytes of the connection.
+    #[inline]
+    pub fn position_of(&self, bytes: u64) -> u64 {
+        bytes.saturating_sub(self.handshake_bytes)
+    }
+
+    /// The session has this state now, after all its output so far.
+    pub fn note_state(&mut self, state: &[u8]) {
+        let slot = if breaks(Mutant::StateOvertakesReplies) { &mut self.due_state } else { &mut self.new_state };
+        *slot = Some(state.into());
     }
 
     /// Some of the `unsent` bytes of output have to wait. `progress` is that after all of them, and counts its bytes as
@@ -133,9 +152,16 @@ impl Framer {
     pub fn note_waiting(&mut self, unsent: usize, progress: Progress) {
         let output_end = self.released + unsent as u64;
         while self.checkpoints.back().is_some_and(|last| last.output_end >= output_end) {
-            self.checkpoints.pop_back();
+            self.forget_last_checkpoint();
         }
-        self.checkpoints.push_back(Checkpoint { output_end, progress });
+        self.checkpoints.push_back(Checkpoint { output_end, progress, state: self.new_state.take() });
+    }
+
+    fn forget_last_checkpoint(&mut self) {
+        let state = self.checkpoints.pop_back().and_then(|last| last.state);
+        if self.new_state.is_none() {
+            self.new_state = state;
+        }
     }
 
     /// The first `len` bytes of the output leave, and the rest waits. Returns the progress that was noted for exactly them.
@@ -143,21 +169,35 @@ impl Framer {
         self.released += len as u64;
 
         let mut reached = None;
-        while let Some(&checkpoint) = self.checkpoints.front().filter(|first| first.output_end <= self.released) {
-            self.checkpoints.pop_front();
+        while self.checkpoints.front().is_some_and(|first| first.output_end <= self.released) {
+            let checkpoint = self.checkpoints.pop_front().expect("it was just seen");
             self.note_executed(checkpoint.progress.executed);
+            if checkpoint.state.is_some() {
+                self.due_state = checkpoint.state;
+            }
             reached = (checkpoint.output_end == self.released).then_some(checkpoint.progress);
         }
         reached
     }
 
-    /// The replies that were waiting have all left, or some were replaced.
+    /// All output leaves, so the next frame has the present state.
     #[inline]
-    pub fn forget_waiting(&mut self) {
-        self.checkpoints.clear();
+    pub fn release_all(&mut self) {
+        self.forget_waiting();
+        if self.new_state.is_some() {
+            self.due_state = self.new_state.take();
+        }
     }
 
-    /// Wraps output that is about to be sent in frames. `inserts` are the output's long strings. The `notes` go first, so that the relay
+    /// Some of the replies that were waiting have been replaced, or taken out of the output.
+    #[inline]
+    pub fn forget_waiting(&mut self) {
+        while !self.checkpoints.is_empty() {
+            self.forget_last_checkpoint();
+        }
+    }
+
+    /// Wraps output that is about to be sent in frames. `inserts` are the output's long strings. A new state and the `notes` go first, so that the relay
     /// knows of a change before the client does.
     pub fn frame(
         &mut self,
@@ -176,11 +216,13 @@ impl Framer {
         let kind = if is_at_rest { b'I' } else { b'R' };
         let payload_len = replies_len + framed_inserts.len();
         output.splice(start..start, header(kind, payload_len, progress));
-        if !notes.is_empty() {
+        if !notes.is_empty() || self.due_state.is_some() {
             let mut frames = Vec::new();
+            if let Some(state) = self.due_state.take() {
+                push_frame(&mut frames, b'S', &state, progress);
+            }
             for note in notes {
                 match note {
-                    Note::State(state) => push_frame(&mut frames, b'S', state, progress),
                     Note::Script(script) => push_frame(&mut frames, b'L', &script.encode(true), progress),
                     Note::NoScripts => push_frame(&mut frames, b'L', &[], progress),
                 }
@@ -214,8 +256,8 @@ impl Framer {
     /// Frames the last output, and appends the `M` frame, which tells the relay to move the session. The token has only the scripts that
     /// were not reported yet. With `drops_scripts`, these replace the reported ones.
     pub fn finish(mut self, output: &mut Out, token: &SessionToken, drops_scripts: bool, replay: &[u8]) {
-        let mut notes = alloc::vec![Note::State(&token.state)];
-        notes.extend(drops_scripts.then_some(Note::NoScripts));
+        self.due_state = Some(token.state.clone());
+        let mut notes = Vec::from_iter(drops_scripts.then_some(Note::NoScripts));
         notes.extend(token.scripts.iter().map(Note::Script));
         self.frame(output.parts_mut(), &notes, token.written, false);
         let progress = Progress { executed: self.executed, written: token.written, is_at_rest: false };

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
-//!            [version 2] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
+//!            [version 2|3] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
 //!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH]
 //! ```
 //! A [proxy](crate::proxy) sends `CLIENT RELAY session` and the same pairs.
@@ -18,6 +18,9 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::num::parse_i64;
 use core::net::SocketAddr;
+
+/// The words of an answer that confirm [`Introduction::is_exact`].
+const EXACT: &str = " version 3";
 
 /// The request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +39,9 @@ pub struct Introduction {
     pub epoch: Option<u64>,
     /// The relay carries scripts and subscriptions. One of an earlier release does not, and knows none of their frames.
     pub carries: bool,
+    /// Rule 30: the relay keeps each state with its frame, so that it knows the state at each point from which requests
+    /// can run again. It then also continues after set-up requests, and in transactions. This implies `carries`.
+    pub is_exact: bool,
     /// The contact that the link is to belong to, in a commit quorum.
     pub tie: Option<Tie>,
     /// The relay knows receipts.
@@ -60,7 +66,7 @@ impl Introduction {
             ("written", self.token.written.to_string().into()),
         ];
         let optional = [
-            ("version", self.carries.then(|| "2".into())),
+            ("version", self.carries.then(|| if self.is_exact { "3" } else { "2" }.into())),
             ("link", (self.token.link_number > 0).then(|| self.token.link_number.to_string())),
             ("contact", self.tie.as_ref().map(Tie::encode)),
             ("lost", self.lost.clone()),
@@ -122,6 +128,7 @@ impl Introduction {
             group_name: text("group-name"),
             epoch: text("epoch").and_then(|epoch: String| epoch.parse().ok()),
             carries: value("version").and_then(parse_i64) >= Some(2),
+            is_exact: value("version").and_then(parse_i64) >= Some(3),
             // A link with an unreadable tie works, and stays untied.
             tie: value("contact").and_then(Tie::parse),
             wants_receipts: value("once") == Some(b"1"),
@@ -158,6 +165,8 @@ pub enum Answer {
         group: Option<String>,
         /// What else the primary does.
         support: Support,
+        /// Both ends follow [`Introduction::is_exact`].
+        is_exact: bool,
         /// The link's tag, if the relay has asked for receipts and the primary knows them.
         grant: Option<Grant>,
         /// The answer to the introduction's doubt. It follows the line as a frame.
@@ -181,7 +190,7 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history, group, support, grant, resolution } => {
+            Self::Relaying { run_id, history, group, support, is_exact, grant, resolution } => {
                 let rest = match (support, group.as_deref()) {
                     (Support::Basic, None) => String::new(),
                     (Support::Basic, Some(group)) => format!(" {group}"),
@@ -193,8 +202,9 @@ impl Answer {
                     Some(Grant { tag, settled: None }) => format!(" once {} -", tag.encode()),
                     None => String::new(),
                 };
+                let version = if *is_exact { EXACT } else { "" };
                 let heard = if *support == Support::Heard { " heard" } else { "" };
-                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{heard}"));
+                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{version}{heard}"));
                 if let Some(resolution) = resolution {
                     resolution.encode(&mut out.buf);
                 }
@@ -231,6 +241,7 @@ impl Answer {
                         Some(_) => Support::Carried,
                         None => Support::Basic,
                     },
+                    is_exact: rest.contains(EXACT),
                     grant: match words.next() {
                         Some("once") => Some(Grant {
                             tag: Tag::parse(words.next()?.as_bytes())?,

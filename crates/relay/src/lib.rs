@@ -36,6 +36,7 @@ mod leave;
 mod links;
 pub mod mutants;
 pub mod proxy;
+mod queued;
 mod reads;
 mod receipts;
 mod refusals;

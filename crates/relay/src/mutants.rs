@@ -57,6 +57,14 @@ pub enum Mutant {
     AwaitsSilentPrimary,
     /// Rule 28: a proxy follows an earlier epoch when its primary stays silent.
     ForgetsEpochs,
+    /// Rule 30: a frame reports the present state, although earlier replies still wait.
+    StateOvertakesReplies,
+    /// Rule 31: a request that sets a session up runs again although a write follows it.
+    SetsUpBeforeWrite,
+    /// Rule 33: a relay does not bring the queued requests to the next primary.
+    ForgetsQueued,
+    /// Rule 34: a transaction stays open although a receipt has ended it.
+    KeepsEndedTransaction,
 }
 
 base::mutant_switch!(Mutant);

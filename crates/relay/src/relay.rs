@@ -821,9 +821,12 @@ impl Relay {
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
             }
-            Outcome::Answered(Answer::Relaying { run_id, history, support, grant, resolution, .. }) => {
+            Outcome::Answered(Answer::Relaying { run_id, history, support, is_exact, grant, resolution, .. }) => {
+                // A primary of 0.10 would open the transaction again, although a receipt has ended it.
+                let resolution =
+                    resolution.filter(|found| is_exact || found.written == 0 || !session.is_in_transaction());
                 if self.resolve(now_ms, id, resolution.map(|resolution| *resolution)) {
-                    self.accept(now_ms, id, Accepted { target, run_id, history, support, grant });
+                    self.accept(now_ms, id, Accepted { target, run_id, history, support, is_exact, grant });
                     self.read(now_ms, id, &rest);
                 }
             }

@@ -18,11 +18,12 @@ use crate::introduction::{Introduction, Support};
 use crate::leave::Leave;
 use crate::mutants::{Mutant, breaks};
 use crate::proxy::{Hearing, Unfenced};
+use crate::queued::Queued;
 use crate::reads;
-use crate::receipts::{Doubt, Grant, Resolution, Survey, Tag};
+use crate::receipts::{Doubt, Grant, RequestKind, Resolution, Survey, Tag};
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
-use crate::state::{NO_EVICT_SWITCH, State};
+use crate::state::{NO_EVICT_SWITCH, State, Transaction};
 use crate::unreported::ScriptWatch;
 use alloc::boxed::Box;
 use alloc::string::String;
@@ -52,7 +53,12 @@ pub struct Link {
     reader: Reader,
     progress: Progress,
     grant: Option<Grant>,
-    /// The session has come with a transaction, and no frame has said that it is over.
+    /// See [`Introduction::is_exact`].
+    is_exact: bool,
+    /// Rule 30: the state that counts once its frame of replies is whole.
+    next_state: Option<Vec<u8>>,
+    queued: Queued,
+    /// The session has come with a transaction to a link that is not exact, and no frame has said that it is over.
     has_moved_transaction: bool,
     /// The last request that has run is `QUIT`.
     has_quit: bool,
@@ -65,6 +71,7 @@ pub struct Accepted {
     pub run_id: String,
     pub history: String,
     pub support: Support,
+    pub is_exact: bool,
     pub grant: Option<Grant>,
 }
 
@@ -116,6 +123,7 @@ struct Standing {
     is_logged_in: bool,
     is_protected: bool,
     is_tracking: bool,
+    transaction: Transaction,
 }
 
 impl Standing {
@@ -125,11 +133,27 @@ impl Standing {
                 is_logged_in: state.is_admitted,
                 is_protected: state.switches.contains(&NO_EVICT_SWITCH),
                 is_tracking: state.is_tracking,
+                transaction: state.transaction,
             },
             // The state cannot be decoded, because the primary runs a later release. That primary still applies its own limits.
-            None => Self { is_logged_in: true, is_protected: false, is_tracking: false },
+            None => Self {
+                is_logged_in: true,
+                is_protected: false,
+                is_tracking: false,
+                transaction: Transaction::default(),
+            },
         }
     }
+}
+
+/// What the next primary has to resolve before any request leaves.
+#[derive(Debug)]
+struct Open {
+    doubt: Doubt,
+    /// The session's requests begin with so many bytes that the lost primary had queued.
+    queued_len: usize,
+    /// So many bytes after those may have run.
+    unanswered_len: usize,
 }
 
 /// One relayed client: its phase, and the requests and replies in transit.
@@ -151,8 +175,7 @@ pub struct Session {
     /// The first requests were sent to a primary that was lost, and are still unanswered. They get no third try, so that
     /// a request which crashes its server does not take the whole group down.
     is_repeating: bool,
-    /// What the next primary has to resolve before any request leaves, and how many bytes of requests it is about.
-    doubt: Option<(Doubt, usize)>,
+    doubt: Option<Open>,
     /// The tag of the last link.
     tag: Option<Tag>,
     /// Rule 25: the last link, unless its primary is known to have ended it.
@@ -212,7 +235,11 @@ impl Session {
     }
 
     pub fn usage(&self) -> Usage {
-        let frame_bytes = if let Phase::Framed(link) = &self.phase { link.reader.memory_bytes() } else { 0 };
+        let frame_bytes = if let Phase::Framed(link) = &self.phase {
+            link.reader.memory_bytes() + link.queued.memory_bytes()
+        } else {
+            0
+        };
         Usage {
             reply_bytes: self.replies.len(),
             memory_bytes: self.requests.capacity() + self.replies.capacity() + self.reader.memory_bytes() + frame_bytes,
@@ -265,33 +292,50 @@ impl Session {
 
     /// What the next primary has to resolve, if the first requests may have run.
     pub fn doubt(&self) -> Option<&Doubt> {
-        self.doubt.as_ref().map(|(doubt, _)| doubt)
+        self.doubt.as_ref().map(|open| &open.doubt)
     }
 
     /// Rule 13: delivers the missing replies, and drops the requests that have run. Returns false if the resolution does
     /// not fit the doubt.
     pub fn resolve(&mut self, mut resolution: Resolution) -> bool {
-        let Some((doubt, forwarded)) = &self.doubt else { return false };
-        let Some(len) = resolution.executed.checked_sub(doubt.executed).filter(|len| *len <= *forwarded as u64) else {
+        let Some(Open { doubt, queued_len, unanswered_len }) = &self.doubt else { return false };
+        let Some(len) = resolution.executed.checked_sub(doubt.executed).filter(|len| *len <= *unanswered_len as u64)
+        else {
             return false;
         };
-        if resolution.replies.is_empty() && len > 0 {
+        if len > 0 && (resolution.replies.is_empty() || resolution.written == 0 && *queued_len > 0) {
             return false;
         }
 
-        self.is_repeating = len < *forwarded as u64;
-        self.requests.remove_front(len as usize);
+        self.is_repeating = len < *unanswered_len as u64;
         self.replies.append(&mut resolution.replies);
-        if resolution.written > 0 {
+        if resolution.written == 0 {
+            self.requests.remove_front(len as usize);
+        } else {
+            // Rule 34: a receipt at rest has no transaction.
+            self.requests.remove_front(queued_len + len as usize);
             self.token.written = resolution.written;
+
             // The state names an earlier history if the lost link has brought no frame.
             if let Some(state) = State::decode(&self.token.state) {
-                self.token.state = State { history: doubt.history.clone().into(), ..state }.encode();
-                self.reader.state = None;
+                let history = doubt.history.clone().into();
+                self.set_state(State { history, transaction: Transaction::default(), ..state }.encode());
             }
         }
         self.doubt = None;
         true
+    }
+
+    fn set_state(&mut self, state: Vec<u8>) {
+        self.standing = Standing::of(&state);
+        self.token.state = state;
+        self.reader.state = None;
+    }
+
+    /// Whether the last state has watched keys or an open `MULTI`.
+    #[inline]
+    pub fn is_in_transaction(&self) -> bool {
+        self.standing.transaction.is_open()
     }
 
     /// Answers with an error. That says that the unanswered requests have not run, so a session in doubt gets none.
@@ -338,6 +382,7 @@ impl Session {
             group_name: settings.group_name.clone(),
             epoch,
             carries: true,
+            is_exact: true,
             tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),
             doubt: self.doubt().cloned(),
@@ -364,7 +409,8 @@ impl Session {
         }
     }
 
-    pub fn accept(&mut self, now_ms: i64, Accepted { target, run_id, history, support, grant }: Accepted) {
+    pub fn accept(&mut self, now_ms: i64, accepted: Accepted) {
+        let Accepted { target, run_id, history, support, is_exact, grant } = accepted;
         let Phase::Opening { began_ms, .. } = self.phase else { unreachable!("only a handshake is accepted") };
         let hearing = (support == Support::Heard).then(|| Hearing::new(now_ms, began_ms));
         self.unfenced = grant.filter(|_| hearing.is_some()).map(|grant| Unfenced::new(grant.tag));
@@ -388,9 +434,14 @@ impl Session {
             reader,
             progress,
             grant,
-            has_moved_transaction: has_transaction(&self.token.state),
+            is_exact,
+            next_state: None,
+            queued: Queued::default(),
+            has_moved_transaction: !is_exact && self.is_in_transaction(),
             has_quit: false,
         };
+        // That position was one of the last link.
+        self.standing.transaction.queued_from = None;
         self.phase = Phase::Framed(link);
         self.tag = grant.map(|grant| grant.tag);
         self.unanswered_since_ms = now_ms;
@@ -457,10 +508,12 @@ impl Session {
         matches!(&self.phase, Phase::Framed(link) if link.progress.executed == self.requests.forwarded())
     }
 
-    /// Whether all forwarded requests have run, all their replies have arrived, and the session has no state that ties it to the primary.
+    /// Whether all forwarded requests have run, all their replies have arrived, and the session has neither a transaction nor
+    /// state that ties it to the primary.
     #[inline]
     pub fn is_at_rest(&self) -> bool {
         self.is_answered()
+            && !self.is_in_transaction()
             && matches!(&self.phase, Phase::Framed(link) if link.progress.is_at_rest && link.reader.is_between_frames())
     }
 
@@ -515,8 +568,7 @@ impl Session {
             let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
                 Ok(None) => break,
                 Ok(Some(Frame::State(state))) => {
-                    self.standing = Standing::of(&state);
-                    (self.token.state, self.reader.state) = (state, None);
+                    link.next_state = Some(state);
                     continue;
                 }
                 Ok(Some(Frame::Script(script))) => {
@@ -555,6 +607,10 @@ impl Session {
             if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
                 return News::Cut(Closure::Refused, "the primary has miscounted its requests");
             }
+            if let Some(state) = link.next_state.take() {
+                self.standing = Standing::of(&state);
+                (self.token.state, self.reader.state) = (state, None);
+            }
             if progress.executed > link.progress.executed {
                 self.is_repeating = false;
                 self.unanswered_since_ms = now_ms;
@@ -573,7 +629,10 @@ impl Session {
                     return News::Moves;
                 }
                 Some(false) => return News::Cut(Closure::Size, "more of its requests were waiting than a relay keeps"),
-                None => self.requests.forget(progress.executed),
+                None => {
+                    link.queued.follow(self.standing.transaction.queued_from, progress.executed, &mut self.requests);
+                    self.requests.forget(progress.executed);
+                }
             }
         }
         News::Nothing
@@ -677,16 +736,22 @@ impl Session {
         let unanswered = self.requests.in_flight(executed).ok_or(Closure::Size)?;
         let is_at_rest = link.progress.is_at_rest && link.reader.can_end_here();
 
+        // Away from a point of rest only a receipt lets the session continue, and that ends its transaction.
+        let mut queued = Vec::new();
+        if is_at_rest && !breaks(Mutant::ForgetsQueued) {
+            queued.extend_from_slice(link.queued.before(executed).ok_or(Closure::Size)?);
+        }
+
         if unanswered.is_empty() {
             if !is_at_rest {
                 return Err(Closure::State);
             }
         } else {
-            let is_repeatable = |test| reads::Parser::default().are_all(unanswered, test);
-            let may_repeat = settings.is_repeatable.is_some_and(is_repeatable) || breaks(Mutant::RepeatsWrites);
-            if !is_at_rest || !may_repeat {
-                let doubt = link.doubt(settings, unanswered, &self.token, self.is_repeating)?;
-                self.doubt = Some((doubt, unanswered.len()));
+            // An `EXEC` writes if the queued requests do.
+            let is_queueing = link.is_exact && self.standing.transaction.queued.is_some();
+            if !is_at_rest || is_queueing || !link.may_repeat(settings, unanswered) && !breaks(Mutant::RepeatsWrites) {
+                let doubt = link.doubt(settings, unanswered, self.standing.transaction, self.is_repeating)?;
+                self.doubt = Some(Open { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
             } else if self.is_repeating {
                 return Err(Closure::Repeated);
             }
@@ -697,7 +762,7 @@ impl Session {
         let may_be_closed = loss == Loss::Closed || loss == Loss::OfTrunk && link.grant.is_none();
         self.lost = may_be_closed.then(|| link.run_id.clone());
         self.note_open_request();
-        let is_kept = self.requests.rewind(executed, Vec::new());
+        let is_kept = self.requests.rewind(executed, queued);
         assert!(is_kept, "the unanswered requests were just seen");
         Ok(())
     }
@@ -709,23 +774,35 @@ impl Link {
         self.hearing.as_ref().is_some_and(Hearing::is_held)
     }
 
+    /// Whether these requests change nothing, or only state that the last frame of the link does not have yet.
+    fn may_repeat(&self, settings: &Settings, requests: &[u8]) -> bool {
+        let Some(is_repeatable) = settings.is_repeatable else { return false };
+        let sets_up = |args: &resp::Args| settings.kind_of.is_some_and(|kind_of| kind_of(args) == RequestKind::SetUp);
+        reads::Parser::default().are_all(requests, |args| is_repeatable(args) || self.is_exact && sets_up(args))
+    }
+
     /// Rules 7, 8 and 14: the question about these unanswered requests.
     fn doubt(
         &self,
         settings: &Settings,
         unanswered: &[u8],
-        token: &SessionToken,
+        transaction: Transaction,
         is_repeating: bool,
     ) -> Result<Doubt, Closure> {
         let (Some(Grant { tag, settled: Some(settled) }), Some(kind_of)) = (self.grant, settings.kind_of) else {
             return Err(if self.progress.is_at_rest { Closure::NoReceipts } else { Closure::State });
         };
         let survey = Survey::of(unanswered, kind_of).ok_or(Closure::Command)?;
+        // Rule 31: a receipt would not tell the state that its write has run in, nor be found under another user.
+        let is_set_up_last = survey.set_up_at.is_none_or(|at| self.may_repeat(settings, &unanswered[at..]));
+        if !is_set_up_last && !breaks(Mutant::SetsUpBeforeWrite) {
+            return Err(Closure::Command);
+        }
         if is_repeating && !survey.only_blocks {
             return Err(Closure::Repeated);
         }
-        // The next primary would open the transaction again, although a receipt may have ended it.
-        if has_transaction(&token.state) {
+        // Only an exact link tells whether the transaction is still open.
+        if transaction.is_open() && !self.is_exact {
             return Err(Closure::State);
         }
 
@@ -739,10 +816,6 @@ impl Link {
             requests: unanswered[..survey.reads_end].into(),
         })
     }
-}
-
-fn has_transaction(encoded_state: &[u8]) -> bool {
-    State::decode(encoded_state).is_some_and(|state| state.transaction.is_open())
 }
 
 /// Adds a script to those of a session, or notes that it is now kept. Returns false if the session has too many.

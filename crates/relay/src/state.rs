@@ -24,6 +24,8 @@ pub struct Transaction {
     pub queued: Option<usize>,
     /// A request could not be queued, so `EXEC` fails.
     pub has_failed: bool,
+    /// Where the queued requests begin among the bytes of the present link, if the relay is to keep them.
+    pub queued_from: Option<u64>,
 }
 
 impl Transaction {
@@ -99,13 +101,14 @@ impl State {
     pub fn encode(&self) -> Vec<u8> {
         let (db, cursor_mark, id) = (self.db.to_string(), self.cursor_mark.to_string(), self.id.to_string());
         let queued = self.transaction.queued.map(|count| count.to_string()).unwrap_or_default();
+        let queued_from = self.transaction.queued_from.map(|position| position.to_string()).unwrap_or_default();
         let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 15] = [
+        let others: [(&str, &[u8]); 16] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -119,6 +122,7 @@ impl State {
             ("id", id.as_bytes()),
             ("watched", if self.transaction.has_watched { b"1" } else { b"" }),
             ("queued", queued.as_bytes()),
+            ("queued-from", queued_from.as_bytes()),
             ("failed", if self.transaction.has_failed { b"1" } else { b"" }),
             ("tracking", if self.is_tracking { b"1" } else { b"" }),
         ];
@@ -163,6 +167,7 @@ impl State {
                 b"id" => state.id = parse_i64(&value)?.try_into().ok()?,
                 b"watched" => state.transaction.has_watched = value == b"1",
                 b"queued" => state.transaction.queued = Some(parse_i64(&value)?.try_into().ok()?),
+                b"queued-from" => state.transaction.queued_from = Some(parse_i64(&value)?.try_into().ok()?),
                 b"failed" => state.transaction.has_failed = value == b"1",
                 b"tracking" => state.is_tracking = value == b"1",
                 _ => {}

@@ -218,6 +218,7 @@ impl World {
                         history: self.epoch.to_string(),
                         group: None,
                         support: Support::Carried,
+                        is_exact: true,
                         grant: None,
                         resolution: None,
                     }
@@ -244,7 +245,9 @@ impl World {
         framer.note_executed(link.received - link.input.len() as u64);
         if is_primary {
             if !out.buf.is_empty() {
-                framer.frame(out.parts_mut(), &[Note::State(&state.encode())], 0, link.blocked.is_none());
+                framer.note_state(&state.encode());
+                framer.release_all();
+                framer.frame(out.parts_mut(), &[], 0, link.blocked.is_none());
             }
             link.session = Some((framer, state));
         } else {
@@ -610,7 +613,10 @@ fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_mid
     for (is_admitted, len, moves) in [cases(true, KEPT_BYTES_MAX), cases(false, crate::BUFFER_BYTES)].concat() {
         let mut relay = answered(Origin::New, ACCEPTED);
         let (mut first, state) = (resp::Out::default(), State { is_admitted, ..State::default() });
-        Framer::new(0, 0).frame(first.parts_mut(), &[Note::State(&state.encode())], 0, true);
+        let mut framer = Framer::new(0, 0);
+        framer.note_state(&state.encode());
+        framer.release_all();
+        framer.frame(first.parts_mut(), &[], 0, true);
         relay.handle(0, 0, Event::FromPrimary(&first.buf));
         relay.handle(0, 0, Event::FromClient(&vec![b'x'; len]));
         assert!(!relay.sessions().wants_input(0).0);

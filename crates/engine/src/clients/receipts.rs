@@ -3,7 +3,7 @@
 use crate::clients::{Client, ClientFlags};
 use crate::table::Command;
 use acl::{UserId, Users};
-use relay::{Framer, Items, RequestKind, Tag};
+use relay::{Framer, Items, REPLAY_BYTES_MAX, RequestKind, Tag};
 use resp::Args;
 use spec::{Flags, Unanswered};
 
@@ -26,7 +26,8 @@ pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
     } else {
         match command.spec.unanswered {
             None | Some(Unanswered::Repeats | Unanswered::Asks) => RequestKind::Data,
-            Some(Unanswered::SetsUp | Unanswered::Closes) => RequestKind::Other,
+            Some(Unanswered::SetsUp) => RequestKind::SetUp,
+            Some(Unanswered::Closes) => RequestKind::Other,
         }
     }
 }
@@ -47,11 +48,27 @@ pub(crate) struct Tagged {
     user: Option<UserId>,
     /// The open transaction has a request that closes its session, so its `EXEC` does too.
     has_queued_other: bool,
+    /// The bytes of the connection up to the end of the last request that has begun.
+    request_end: u64,
+    /// Set after `MULTI`.
+    queue: Option<Queue>,
+}
+
+/// Rule 33: where the requests of an open transaction are among the bytes of the connection.
+#[derive(Clone, Copy, Debug)]
+struct Queue {
+    start: u64,
+    requests: usize,
+    /// A next primary that queues these bytes has the same transaction.
+    can_move: bool,
 }
 
 impl Tagged {
-    pub fn new(tag: Tag) -> Self {
-        Self { tag, user: None, has_queued_other: false }
+    /// For a link whose handshake ends after so many bytes. `flags` are its client's.
+    pub fn new(tag: Tag, handshake_bytes: u64, flags: ClientFlags) -> Self {
+        let mut tagged = Self { tag, user: None, has_queued_other: false, request_end: handshake_bytes, queue: None };
+        tagged.end_request(flags, 0);
+        tagged
     }
 
     /// Rule 1: the link's receipts are for this user from now on.
@@ -62,11 +79,42 @@ impl Tagged {
         }
     }
 
-    /// The kind that the next request has after those before it. `flags` are its client's.
+    /// The request that ends after `bytes` of the connection begins. Returns the kind that it has after those before it.
     #[inline]
-    pub fn kind_in_transaction(&mut self, flags: ClientFlags, kind: RequestKind) -> RequestKind {
-        self.has_queued_other = flags.any(ClientFlags::MULTI) && (self.has_queued_other || kind == RequestKind::Other);
+    pub fn begin_request(&mut self, flags: ClientFlags, bytes: u64, kind: RequestKind) -> RequestKind {
+        self.request_end = bytes;
+        if !flags.any(ClientFlags::MULTI) {
+            self.has_queued_other = false;
+            self.queue = None;
+            return kind;
+        }
+
+        self.has_queued_other |= matches!(kind, RequestKind::Other | RequestKind::SetUp);
         if self.has_queued_other { RequestKind::Other } else { kind }
+    }
+
+    /// That request has its reply, and the client has so many `queued` ones.
+    #[inline]
+    pub fn end_request(&mut self, flags: ClientFlags, queued: usize) {
+        if !flags.any(ClientFlags::MULTI) {
+            self.queue = None;
+            return;
+        }
+
+        let is_sound = !self.has_queued_other && !flags.any(ClientFlags::DIRTY_EXEC);
+        match &mut self.queue {
+            Some(queue) => {
+                queue.requests += 1;
+                queue.can_move &=
+                    is_sound && queue.requests == queued && self.request_end - queue.start <= REPLAY_BYTES_MAX as u64;
+            }
+            None => self.queue = Some(Queue { start: self.request_end, requests: 0, can_move: is_sound }),
+        }
+    }
+
+    /// Where the queued requests begin among the bytes of the connection, if a next primary could queue them again.
+    pub fn queued_from(&self) -> Option<u64> {
+        self.queue.filter(|queue| queue.can_move).map(|queue| queue.start)
     }
 }
 

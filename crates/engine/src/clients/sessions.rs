@@ -145,6 +145,8 @@ pub struct Session {
     tagged: Option<Tagged>,
     /// Its relay is `rekindle proxy`.
     is_proxy: bool,
+    /// Rules 32 and 33: its relay can take it to the next primary in the middle of a transaction.
+    rests_in_transactions: bool,
     /// Its state is too long to move, so its relay has an earlier one.
     is_oversized: bool,
     /// Replies that were waiting have been dropped, so no frame may count their requests.
@@ -158,6 +160,8 @@ pub struct LinkTerms {
     pub carries: bool,
     /// The relay is `rekindle proxy`. The texts of scripts are none of its business, and the group keeps them anyway.
     pub is_proxy: bool,
+    /// See [`Introduction::is_exact`](relay::Introduction::is_exact).
+    pub is_exact: bool,
     /// The link's tag, and whether its writes get receipts.
     pub grant: Option<Grant>,
 }
@@ -194,6 +198,7 @@ impl Session {
             answered_requests: 0,
             tagged: None,
             is_proxy: false,
+            rests_in_transactions: false,
             is_oversized: false,
             has_dropped_replies: false,
         })
@@ -215,14 +220,34 @@ impl Session {
         is_answered
     }
 
-    /// Takes the client's transaction along, unless that is too long to move.
-    fn pack_transaction(&mut self, client: &Client) {
+    fn transaction_of(&self, client: &Client) -> Transaction {
         let is_queueing = client.flags.any(ClientFlags::MULTI);
-        self.state.transaction = Transaction {
+        Transaction {
             has_watched: client.flags.any(ClientFlags::DIRTY_CAS) || !client.watched.is_empty(),
             queued: is_queueing.then(|| client.queued.len().saturating_add(self.answered_requests)),
             has_failed: client.flags.any(ClientFlags::DIRTY_EXEC),
-        };
+            queued_from: None,
+        }
+    }
+
+    /// The client's open transaction, if the relay could bring that to the next primary after a crash.
+    fn movable_transaction(&self, client: &Client) -> Option<Transaction> {
+        if !self.rests_in_transactions {
+            return None;
+        }
+
+        let mut transaction = self.transaction_of(client);
+        if transaction.queued.is_some() {
+            let start = self.tagged.as_ref()?.queued_from()?;
+            transaction.queued_from = Some(self.framer.as_ref()?.position_of(start));
+        }
+        Some(transaction)
+    }
+
+    /// Takes the client's transaction along, unless that is too long to move.
+    fn pack_transaction(&mut self, client: &Client) {
+        self.rests_in_transactions = false;
+        self.state.transaction = self.transaction_of(client);
         self.encoded = None;
 
         for queued in client.queued.iter() {
@@ -237,8 +262,10 @@ impl Session {
 
     /// Takes over the client's present state, and returns whether that has changed.
     fn refresh(&mut self, client: &Client) -> bool {
-        if self.state.transaction.is_open() && !is_in_transaction(client) {
-            self.state.transaction = Transaction::default();
+        let transaction =
+            if is_in_transaction(client) { self.movable_transaction(client) } else { Some(Transaction::default()) };
+        if let Some(transaction) = transaction.filter(|transaction| *transaction != self.state.transaction) {
+            self.state.transaction = transaction;
             self.encoded = None;
         }
 
@@ -266,6 +293,16 @@ impl Session {
         true
     }
 
+    /// Rule 30: gives the framer the client's present state, if that has changed.
+    fn note_state(&mut self, client: &Client) {
+        if self.refresh(client)
+            && !self.is_oversized
+            && let Some((framer, state)) = self.framer.as_mut().zip(self.encoded.as_deref())
+        {
+            framer.note_state(state);
+        }
+    }
+
     /// The state as of the last refresh, unless it is too long to move.
     fn encoded(&self) -> Option<&[u8]> {
         self.encoded.as_deref().filter(|bytes| bytes.len() <= STATE_BYTES_MAX)
@@ -285,7 +322,7 @@ pub(crate) fn is_movable_subscriber(client: &Client) -> bool {
         && client.subscriptions.can_move()
 }
 
-/// Only this server knows such a client's transaction, so the session moves in a handover, and not after a crash.
+/// Whether a client watches keys or queues requests.
 fn is_in_transaction(client: &Client) -> bool {
     client.flags.any(ClientFlags::MULTI | ClientFlags::DIRTY_CAS) || !client.watched.is_empty()
 }
@@ -357,8 +394,13 @@ impl Client {
             is_at_rest: is_answered
                 && !self.flags.any(ClientFlags::MOVING)
                 && !is_bound(self)
-                && !is_in_transaction(self),
+                && (!is_in_transaction(self) || self.has_movable_transaction()),
         }
+    }
+
+    #[cold]
+    fn has_movable_transaction(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.movable_transaction(self).is_some())
     }
 
     /// Whether the session could have moved at an earlier point, as far as its present state tells. A later request that
@@ -374,11 +416,13 @@ impl Client {
     /// Some of the replies to the first `executed` bytes of the connection wait for a commit.
     #[inline(never)]
     pub fn note_waiting_replies(&mut self, executed: u64) {
-        let progress = self.progress(executed, self.out.len());
-        let unsent = self.out.buf.len();
-        if let Some(framer) = self.framer_mut() {
-            framer.note_waiting(unsent, progress);
-        }
+        let mut progress = self.progress(executed, self.out.len());
+        let Some(mut session) = self.session.take_if(|session| session.framer.is_some()) else { return };
+
+        session.note_state(self);
+        progress.is_at_rest &= !session.is_oversized;
+        session.framer.as_mut().expect("it is a link").note_waiting(self.out.buf.len(), progress);
+        self.session = Some(session);
     }
 
     /// The last replies have been dropped, since their writes may or may not survive. Only the next primary can tell.
@@ -398,7 +442,7 @@ impl Client {
             return;
         };
         tagged.follow_user(framer, self.user, users);
-        framer.begin_request(out, bytes, tagged.kind_in_transaction(self.flags, kind));
+        framer.begin_request(out, bytes, tagged.begin_request(self.flags, bytes, kind));
         self.hide_messages();
     }
 
@@ -414,8 +458,9 @@ impl Client {
     /// That request has its reply.
     #[inline]
     pub(crate) fn end_linked_request(&mut self, out: &Out) {
-        if let Some(framer) = self.framer_mut() {
+        if let Some(Session { framer: Some(framer), tagged: Some(tagged), .. }) = self.session.as_deref_mut() {
             framer.end_request(out);
+            tagged.end_request(self.flags, self.queued.len());
         }
     }
 
@@ -469,11 +514,11 @@ impl Client {
         let could_leave = self.could_leave_earlier();
 
         let mut session = self.session.take().expect("a link has a session");
+        session.note_state(self);
         let mut framer = session.framer.take().expect("a link has a framer");
         let has_begun = framer.has_begun_after(output.0.len());
-        let has_changed = has_begun && session.refresh(self);
         let progress = if is_all && !session.has_dropped_replies {
-            framer.forget_waiting();
+            framer.release_all();
             present.inspect(|progress| framer.note_executed(progress.executed))
         } else {
             framer.release(output.0.len())
@@ -485,7 +530,6 @@ impl Client {
             progress.is_some_and(|progress| progress.is_at_rest) && could_leave && session.encoded().is_some();
         let news = if has_begun { session.scripts.take_news() } else { News::default() };
         let mut notes = Vec::new();
-        notes.extend(session.encoded().filter(|_| has_changed).map(Note::State));
         notes.extend(news.drops_earlier.then_some(Note::NoScripts));
         notes.extend(news.added.iter().map(Note::Script));
         framer.frame(output, &notes, written, is_at_rest);
@@ -608,7 +652,7 @@ impl Clients {
         let session = client.session.as_mut().expect("the session has been restored");
         let framer = session.framer.insert(Framer::new(client.traffic.received_bytes, answer_end));
         if let Some(Grant { tag, settled }) = terms.grant {
-            let tagged = session.tagged.insert(Tagged::new(tag));
+            let tagged = session.tagged.insert(Tagged::new(tag, client.traffic.received_bytes, client.flags));
             if let Some(offset) = settled {
                 framer.note_settled(offset);
                 tagged.follow_user(framer, client.user, users);
@@ -616,6 +660,7 @@ impl Clients {
             self.sessions.tagged.insert(tag, self.current);
         }
 
+        session.rests_in_transactions = terms.is_exact && framer.has_receipts();
         session.is_proxy = terms.is_proxy;
         session.is_carried = terms.carries;
         if terms.carries {

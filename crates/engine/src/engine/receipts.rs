@@ -12,10 +12,16 @@ use crate::table::Command;
 use crate::table::request::Request;
 use relay::{Owner, RESOLUTION_BYTES_MAX, RequestKind, State, Tag};
 use resp::{Args, Out, Protocol};
+use spec::Unanswered;
 
 /// What becomes of a request if its link is lost before its reply.
 pub fn kind_of_unanswered(args: &Args) -> RequestKind {
-    Handlers::of_server().table.resolve(args).map_or(RequestKind::Other, |command| kind_of(command, args))
+    match Handlers::of_server().table.resolve(args) {
+        Ok(command) => kind_of(command, args),
+        // Libraries try subcommands of `CLIENT` that only some servers know.
+        Err((Some(command), _)) if command.spec.unanswered == Some(Unanswered::SetsUp) => RequestKind::SetUp,
+        Err(_) => RequestKind::Other,
+    }
 }
 
 impl Engine {

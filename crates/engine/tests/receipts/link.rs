@@ -4,6 +4,7 @@ use crate::support::{Nowhere, Server, values, words};
 use engine::clients::sessions::LinkTerms;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::{Engine, Flow};
+use relay::Transaction;
 use relay::{Answer, Backlog, Doubt, Grant, Index, Inquiry, Introduction, Resolution, State, Support, Tag, Unproven};
 use resp::{Args, Limits, RequestParser, Status, Value};
 
@@ -16,6 +17,13 @@ pub fn push_job(server: &mut Server, blocked: ClientKey) {
     server.run(&format!("SELECT {db}"));
     server.run(&format!("RPUSH {JOBS} job"));
     assert!(!server.engine.clients()[blocked].flags.any(ClientFlags::BLOCKED));
+}
+
+/// A server with a second user.
+pub fn new_server() -> Server {
+    let mut server = Server::new();
+    server.run("ACL SETUSER other on >secret ~* &* +@all");
+    server
 }
 
 pub fn encode(line: &str) -> Vec<u8> {
@@ -48,6 +56,10 @@ pub struct Primary {
     pub wire: Vec<u8>,
     /// For each send, the length of `wire` after it, and the length of the stream that had to be committed before.
     pub sends: Vec<(usize, usize)>,
+    /// The replies of a pipeline wait until all its requests have run, as for a commit.
+    pub holds_replies: bool,
+    /// For each part of the replies that waits, its length, and the length of the stream that it waits for.
+    held: Vec<(usize, usize)>,
     link: ClientKey,
     executed: u64,
 }
@@ -55,7 +67,7 @@ pub struct Primary {
 impl Primary {
     /// A server that has followed this stream, and has then been elected.
     pub fn after(stream: &[u8]) -> Self {
-        let mut server = Server::new();
+        let mut server = new_server();
         server.change_status(|status| status.is_replica = true);
         let source = server.client();
         server.engine.clients_mut()[source].flags.set(ClientFlags::PRIMARY, true);
@@ -68,15 +80,24 @@ impl Primary {
         server.change_status(|status| status.leads_quorum = true);
         server.engine.set_log_end(stream.len() as u64);
         let link = server.client();
-        Self { server, stream: stream.into(), wire: Vec::new(), sends: Vec::new(), link, executed: 0 }
+        Self {
+            server,
+            stream: stream.into(),
+            wire: Vec::new(),
+            sends: Vec::new(),
+            holds_replies: false,
+            held: Vec::new(),
+            link,
+            executed: 0,
+        }
     }
 
     /// Answers a relay's handshake. `number` tells this primary from the others.
     pub fn admit(&mut self, handshake: &[u8], number: u8) {
         let request = values(handshake).pop().expect("a handshake ends with the introduction");
         let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
-        let Introduction { token, doubt, .. } = Introduction::parse(&words[1..]).unwrap();
-        let state = State::decode(&token.state).unwrap();
+        let Introduction { token, doubt, is_exact, .. } = Introduction::parse(&words[1..]).unwrap();
+        let mut state = State::decode(&token.state).unwrap();
 
         let engine = &mut self.server.engine;
         engine.begin(self.link);
@@ -86,6 +107,9 @@ impl Primary {
 
         match doubt.map(|doubt| resolve(engine, &self.stream, &state, &doubt)).transpose() {
             Ok(resolution) => {
+                if resolution.as_ref().is_some_and(|found| found.written > 0) {
+                    state.transaction = Transaction::default();
+                }
                 engine.restore_session(state, &token, false).unwrap();
                 let grant = Some(Grant { tag: Tag::new([number; 16]), settled: Some(self.stream.len() as u64) });
                 let answer = Answer::Relaying {
@@ -93,11 +117,12 @@ impl Primary {
                     history: number.to_string(),
                     group: None,
                     support: Support::Carried,
+                    is_exact,
                     grant,
                     resolution: resolution.map(Box::new),
                 };
                 answer.encode(engine.out());
-                engine.begin_frames(LinkTerms { carries: true, is_proxy: true, grant });
+                engine.begin_frames(LinkTerms { carries: true, is_proxy: true, is_exact, grant });
             }
             Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.out()),
         }
@@ -127,15 +152,42 @@ impl Primary {
 
             if flow == Flow::Blocked {
                 if sends_now() {
-                    self.send();
+                    self.send_or_hold();
                 }
                 push_job(&mut self.server, self.link);
             }
             if sends_now() {
-                self.send();
+                self.send_or_hold();
             }
         }
+
+        self.release();
         self.send();
+    }
+
+    fn send_or_hold(&mut self) {
+        if !self.holds_replies {
+            return self.send();
+        }
+
+        self.stream.extend(self.server.take_stream());
+        let client = &mut self.server.engine.clients_mut()[self.link];
+        client.note_waiting_replies(self.executed);
+
+        let len = client.out.buf.len() - self.held.iter().map(|(len, _)| len).sum::<usize>();
+        if len > 0 {
+            self.held.push((len, self.stream.len()));
+        }
+    }
+
+    fn release(&mut self) {
+        for (len, committed) in std::mem::take(&mut self.held) {
+            let client = &mut self.server.engine.clients_mut()[self.link];
+            let (mut buf, mut inserts) = client.out.take_front(Some(len), Vec::new());
+            client.frame((&mut buf, &mut inserts), Some(self.executed), false);
+            self.wire.extend(inserts.to_flat(&buf));
+            self.sends.push((self.wire.len(), committed));
+        }
     }
 
     fn send(&mut self) {

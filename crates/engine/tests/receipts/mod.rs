@@ -10,7 +10,7 @@ mod link;
 use crate::support::{Server, show, sorted, values, words};
 use base::rng::Rng;
 use engine::engine::{Flow, is_repeatable, kind_of_unanswered};
-use link::{JOBS, Primary, encode, push_job};
+use link::{JOBS, Primary, encode, new_server, push_job};
 use relay::{Action, Arrival, Closure, Event, Origin, Place, Relay, SessionToken, Settings, State, View};
 use resp::Value;
 use std::collections::BTreeMap;
@@ -55,8 +55,31 @@ const OTHERS: &[&str] = &[
     "MULTI;GET n;EXEC",
 ];
 
-/// While one of these is unanswered, the session cannot continue.
-const CLOSERS: &[&str] = &["SELECT 1", "MULTI;SELECT 0;INCR n;EXEC", "WATCH n;MULTI;INCR n;EXEC", "PUBLISH news 1"];
+/// Transactions with a watch. The key of the last one changes, so its `EXEC` must return nil.
+const WATCHES: &[&str] = &[
+    "WATCH n;GET n;MULTI;INCR n;EXEC",
+    "WATCH n;UNWATCH",
+    "WATCH text;MULTI;INCR n;DISCARD",
+    "WATCH n;INCR n;MULTI;RPUSH list never;EXEC",
+];
+
+/// These run again unless a write follows them.
+const SET_UPS: &[&str] = &[
+    "SELECT 0;GET n",
+    "SELECT 1;GET n",
+    "HELLO 2;HGETALL hash",
+    "HELLO 3 SETNAME greeted;HGETALL hash",
+    "AUTH other secret;ACL WHOAMI",
+    "CLIENT SETNAME named;CLIENT GETNAME",
+    "CLIENT MAINT_NOTIFICATIONS ON;CLIENT SETINFO LIB-NAME test;PING",
+];
+
+/// While one of these is unanswered, the session may be unable to continue.
+const CLOSERS: &[&str] =
+    &["MULTI;SELECT 0;INCR n;EXEC", "MULTI;INCR n;NO-SUCH-COMMAND;EXEC", "PUBLISH news 1", "XREAD STREAMS log $"];
+
+/// These show the session's state at the end of each pipeline.
+const PROBES: [&str; 4] = ["ACL WHOAMI", "CLIENT GETNAME", "HGETALL hash", "MULTI;GET n;EXEC"];
 
 const DUMP: [&str; 10] = [
     "GET n",
@@ -112,13 +135,14 @@ fn dump(server: &mut Server) -> Vec<String> {
 /// Runs the program on one engine without a relay, and returns the data. It must give these replies, whose random
 /// choices it takes over.
 fn run_uninterrupted(program: &Program, replies: &[u8], case: &str) -> Vec<String> {
-    let mut server = Server::new();
+    let mut server = new_server();
     let client = server.client();
     for line in &program.prelude {
         server.run_as(client, line);
     }
 
     let mut rest = replies;
+    let mut is_watching = false;
     for line in &program.pipeline {
         let (reply, len) = resp::parse_value(rest).unwrap().unwrap_or_else(|| panic!("{line} has no reply: {case}"));
         let (bytes, later) = rest.split_at(len);
@@ -127,6 +151,15 @@ fn run_uninterrupted(program: &Program, replies: &[u8], case: &str) -> Vec<Strin
         let choice = String::from_utf8_lossy(reply.as_bytes().unwrap_or_default());
         if line == "SPOP set" && reply != Value::Null {
             assert_eq!(server.run_as(client, &format!("SREM set {choice}")), Value::Int(1), "{case}");
+            continue;
+        }
+
+        // A watch that has moved counts as broken. `HELLO` shows the client's ID.
+        let is_broken = line == "EXEC" && is_watching && [&b"*-1\r\n"[..], b"_\r\n"].contains(&bytes);
+        is_watching =
+            line.starts_with("WATCH") || is_watching && !["EXEC", "DISCARD", "UNWATCH"].contains(&line.as_str());
+        if is_broken || line.starts_with("HELLO") {
+            server.run_as(client, if is_broken { "DISCARD" } else { line });
             continue;
         }
 
@@ -214,11 +247,16 @@ struct Run {
 
 impl Run {
     fn new(program: Program, sends_now: impl FnMut() -> bool) -> Self {
+        Self::holding(false, program, sends_now)
+    }
+
+    fn holding(holds_replies: bool, program: Program, sends_now: impl FnMut() -> bool) -> Self {
         let mut first = Primary::after(&[]);
         first.admit(&new_relay().1, 1);
         first.run(&requests_of(&program.prelude), || false);
         let early_sends = first.sends.len();
 
+        first.holds_replies = holds_replies;
         first.run(&requests_of(&program.pipeline), sends_now);
         Self { program, first, early_sends, expected: BTreeMap::new() }
     }
@@ -292,13 +330,19 @@ fn a_random_pipeline_continues_as_one_run_or_its_session_is_closed() {
             let kind = [WRITES, OTHERS][rng.below(2) as usize];
             steps.push(pick(&mut rng, kind));
         }
-        let has_closer = rng.below(5) == 0;
+        steps[rng.below(10) as usize] = pick(&mut rng, WATCHES);
+        let has_closer = rng.below(3) == 0;
         if has_closer {
-            steps[rng.below(10) as usize] = pick(&mut rng, CLOSERS);
+            let kind = [CLOSERS, SET_UPS, SET_UPS][rng.below(3) as usize];
+            steps[rng.below(10) as usize] = pick(&mut rng, kind);
         }
+        if rng.below(2) == 0 {
+            steps.push(pick(&mut rng, SET_UPS));
+        }
+        steps.extend(PROBES);
 
         let program = Program::new(&mut rng, &steps);
-        let mut run = Run::new(program, || rng.below(5) == 0);
+        let mut run = Run::holding(rng.below(2) == 0, program, || rng.below(5) == 0);
         for (stream_end, wire) in run.cuts() {
             let anywhere = [(); 2].map(|()| wire.start + rng.below(wire.len() as u64) as usize);
             for wire_end in [wire.end - 1, anywhere[0], anywhere[1]] {
@@ -326,13 +370,44 @@ fn each_kind_of_write_continues_wherever_the_replies_are_cut() {
         let mut program = Program::new(&mut Rng::new(seed), &["INCR n", step]);
         program.prelude.truncate(4);
 
-        // The replies of a transaction leave together, as they do if it has arrived in one piece.
-        let mut run = Run::new(program, || !step.starts_with("MULTI"));
-        for (stream_end, wire) in run.cuts() {
-            for wire_end in wire {
-                assert_eq!(run.cut(stream_end, wire_end, seed), Ok(()), "{step}: stream {stream_end}, wire {wire_end}");
-            }
+        assert_continues_everywhere(Run::new(program, || true), seed);
+    }
+}
+
+#[track_caller]
+fn assert_continues_everywhere(mut run: Run, seed: u64) {
+    for (stream_end, wire) in run.cuts() {
+        for wire_end in wire {
+            let outcome = run.cut(stream_end, wire_end, seed);
+            assert_eq!(outcome, Ok(()), "{:?}: stream {stream_end}, wire {wire_end}", run.program.pipeline);
         }
+    }
+}
+
+#[test]
+fn a_set_up_after_writes_continues_although_its_state_is_ahead_of_their_replies() {
+    for (seed, step) in (0..).zip(SET_UPS) {
+        let mut program = Program::new(&mut Rng::new(seed), &["INCR n", "INCR n", step]);
+        program.prelude.truncate(4);
+        assert_continues_everywhere(Run::holding(true, program, || true), seed);
+    }
+}
+
+#[test]
+fn a_watched_transaction_runs_once_or_returns_nil_and_leaves_the_next_one_alone() {
+    for (seed, step) in (0..).zip(&WATCHES[..3]) {
+        let mut program = Program::new(&mut Rng::new(seed), &[step, "MULTI;INCR n;EXEC"]);
+        program.prelude.truncate(4);
+        assert_continues_everywhere(Run::new(program, || true), seed);
+    }
+}
+
+#[test]
+fn a_write_after_an_unanswered_set_up_closes_the_session() {
+    for step in SET_UPS {
+        let mut run = Run::new(Program::new(&mut Rng::new(0), &[step, "INCR n"]), || false);
+        let (stream_end, wire) = run.cuts().pop().unwrap();
+        assert_eq!(run.cut(stream_end, wire.start, 0), Err(Closure::Command), "{step}");
     }
 }
 

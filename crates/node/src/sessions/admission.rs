@@ -3,8 +3,9 @@
 use super::doubts::{self, Receipts};
 use super::liveness::{Liveness, Purpose, usable_tie};
 use super::server::{Bringer, Engine, LoginFailure};
+use relay::mutants::{Mutant, breaks};
 use relay::{Answer, Code, Doubt, Grant, Introduction, Resolution, Script, SessionToken, State, Support, Tie};
-use relay::{Unfit, Unproven};
+use relay::{Transaction, Unfit, Unproven};
 
 /// The reason with which a primary refuses a session whose link it has closed on purpose.
 pub const CLOSED_ON_PURPOSE: &str = "The primary has closed the session";
@@ -63,7 +64,7 @@ impl<E: Engine> Admission<'_, E> {
         // A lapse explains a lost link, so look at the tie first.
         let tie = self.admit_tie(&introduction)?;
 
-        let Introduction { address, mut token, lost, group, carries, wants_receipts, doubt, earlier, .. } =
+        let Introduction { address, mut token, lost, group, carries, is_exact, wants_receipts, doubt, earlier, .. } =
             introduction;
         let history = self.engine.member().history().id.to_string();
 
@@ -95,6 +96,10 @@ impl<E: Engine> Admission<'_, E> {
             if found.written > 0 {
                 token.written = found.written;
                 state.history = history.clone().into();
+                // Rule 34: a receipt at rest has no transaction.
+                if !breaks(Mutant::KeepsEndedTransaction) {
+                    state.transaction = Transaction::default();
+                }
             }
             resolution = Some(Box::new(found));
         }
@@ -116,7 +121,7 @@ impl<E: Engine> Admission<'_, E> {
         };
 
         let run_id = self.run_id.into();
-        Ok(Answer::Relaying { run_id, history, group, support, resolution: grant.and(resolution), grant })
+        Ok(Answer::Relaying { run_id, history, group, support, is_exact, resolution: grant.and(resolution), grant })
     }
 
     /// The tie of the link, if it gets one. A primary logs in at a tie's address, so a proxy gets none.

@@ -86,18 +86,24 @@ pub struct Survey {
     pub has_pop: bool,
     /// Where the last read ends that a [`Doubt`] has room for.
     pub reads_end: usize,
+    /// Where the first request begins that sets the session up, if one does.
+    pub set_up_at: Option<usize>,
 }
 
 impl Survey {
     /// `None` if a request closes its session. An incomplete request cannot have run.
     pub fn of(requests: &[u8], kind_of: fn(&Args) -> RequestKind) -> Option<Self> {
-        let mut survey = Self { only_blocks: true, has_pop: false, reads_end: 0 };
+        let mut survey = Self { only_blocks: true, has_pop: false, reads_end: 0, set_up_at: None };
         let mut parser = Parser::default();
         let mut end = 0;
         loop {
             match parser.any_front(&requests[end..]) {
                 Front::Request(args, len) => {
                     let kind = kind_of(&args);
+                    if kind == RequestKind::SetUp {
+                        survey.set_up_at.get_or_insert(end);
+                    }
+
                     end += len;
                     survey.only_blocks &= kind == RequestKind::Blocking;
                     survey.has_pop |= kind == RequestKind::Blocking && !waits_for_replicas(&args);

@@ -28,6 +28,8 @@ pub enum RequestKind {
     Blocking,
     /// Whatever it changes is in the stream.
     Data,
+    /// Rule 31: it changes only state that moves with the session.
+    SetUp,
     /// It may change the session or the server, or show more than data. It closes the session.
     Other,
 }
@@ -141,7 +143,7 @@ impl Journal {
 
         let is_cheap = len <= SHORT_BYTES || self.pieces.len() as u64 + len <= READ_COPY_BYTES_MAX;
         match open.kind {
-            RequestKind::Other => self.forget_all(),
+            RequestKind::SetUp | RequestKind::Other => self.forget_all(),
             RequestKind::Read if !is_cheap => {
                 let hash = hash::of_bytes(out, len as usize, self.owner);
                 Piece::push_hash(&mut self.pieces, len, request, hash);

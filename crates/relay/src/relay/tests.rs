@@ -222,8 +222,16 @@ fn winner_in_doubt() -> Relay {
     let mut answer = resp::Out::default();
     let grant = Some(crate::Grant { tag: crate::Tag::new([1; 16]), settled: Some(10) });
     let (run_id, history) = ("run".into(), "second".into());
-    Answer::Relaying { run_id, history, group: None, support: Support::Carried, grant, resolution: None }
-        .encode(&mut answer);
+    Answer::Relaying {
+        run_id,
+        history,
+        group: None,
+        support: Support::Carried,
+        is_exact: false,
+        grant,
+        resolution: None,
+    }
+    .encode(&mut answer);
     introduce(&mut relay, 0, String::from_utf8_lossy(&answer.buf).trim_end());
 
     relay.handle(0, 0, Event::FromClient(b"*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n"));

@@ -82,8 +82,8 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction:
     };
 
     answer.encode(e.out());
-    if let Answer::Relaying { support, grant, .. } = answer {
-        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, grant });
+    if let Answer::Relaying { support, is_exact, grant, .. } = answer {
+        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, is_exact, grant });
     }
     Ok(())
 }

@@ -146,6 +146,21 @@ fn each_broken_rule_of_the_receipts_is_found() {
     }
 }
 
+#[test]
+fn each_broken_rule_of_state_and_transactions_is_found() {
+    use sim::quorum::{STATE_IS_WRONG, TRANSACTION_IS_WRONG};
+
+    let faults = [
+        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 1),
+        (Mutant::SetsUpBeforeWrite, STATE_IS_WRONG, 1),
+        (Mutant::ForgetsQueued, TRANSACTION_IS_WRONG, 1),
+        (Mutant::KeepsEndedTransaction, TRANSACTION_IS_WRONG, 1),
+    ];
+    for (fault, finding, first) in faults {
+        assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
+    }
+}
+
 /// The primary's machine loses its power twice, and runs for `between_ms` in between. That run resets a relay's contact
 /// link, whose next attempt vanishes in the second outage. The relay's server then replicates from the third process.
 fn lose_power_twice(between_ms: u64) -> Verdict {

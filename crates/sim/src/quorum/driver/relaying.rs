@@ -66,7 +66,7 @@ impl Driver<'_> {
             self.session(slot).has_receipts = has_receipts;
 
             match request {
-                Request::Begin => self.reply_through_gate(slot, Parcel::Relay(Vec::new()), Access::Nothing),
+                Request::Plain => self.reply_through_gate(slot, Parcel::Relay(Vec::new()), Access::Nothing),
                 Request::Call { number, padding } => self.run_relayed_call(slot, number, padding),
             }
         }

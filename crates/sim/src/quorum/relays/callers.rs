@@ -14,11 +14,11 @@ const PAUSES_MS: [i64; 3] = [15, 300, 1500];
 /// What a caller sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Habit {
-    /// Pipelines of reads and writes, two at a time.
+    /// Pipelines of reads and writes, two at a time. Some also choose another database.
     Pipelines,
     /// A pop, sometimes after a write.
     Pops,
-    /// `BEGIN`, and after its reply `COMMIT`.
+    /// `BEGIN`, some `QUEUE` and `COMMIT`, each after the reply to the one before.
     Transactions,
 }
 
@@ -27,10 +27,12 @@ pub struct Caller {
     habit: Habit,
     /// The number of its first call.
     client: Option<u32>,
-    /// The requests without a reply, each with its call unless it is `BEGIN`.
+    /// The requests without a reply, each with its call if it is one.
     unanswered: VecDeque<(Option<u32>, Vec<u8>)>,
     input: Vec<u8>,
-    has_begun: bool,
+    /// How many requests its open transaction has queued.
+    queued: Option<usize>,
+    db: u64,
     acted_ms: i64,
 }
 
@@ -41,7 +43,8 @@ impl Caller {
             client: None,
             unanswered: VecDeque::new(),
             input: Vec::new(),
-            has_begun: false,
+            queued: None,
+            db: 0,
             acted_ms: i64::MIN / 2,
         }
     }
@@ -85,6 +88,12 @@ impl Caller {
                     let name = pick(&mut around.wire.rng, &["GET", "PUT", "PUT"]);
                     self.call(around, name);
                 }
+
+                // A client that resends would have to choose its database again.
+                if around.wire.rng.below(8) == 0 && !around.relaying().resends {
+                    self.db += 1;
+                    self.unanswered.push_back((None, request(&["USE", &self.db.to_string()])));
+                }
             }
             Habit::Pops => {
                 if around.wire.rng.below(3) == 0 {
@@ -92,13 +101,26 @@ impl Caller {
                 }
                 self.call(around, "POP");
             }
-            Habit::Transactions if std::mem::take(&mut self.has_begun) => self.call(around, "COMMIT"),
-            Habit::Transactions => {
-                self.has_begun = true;
-                self.unanswered.push_back((None, request(&["BEGIN"])));
-            }
+            Habit::Transactions => self.continue_transaction(around),
         }
         self.unanswered.range(first..).flat_map(|(_, request)| request.clone()).collect()
+    }
+
+    fn continue_transaction(&mut self, around: &mut Surroundings) {
+        match self.queued {
+            None => {
+                self.queued = Some(0);
+                self.unanswered.push_back((None, request(&["BEGIN", pick(&mut around.wire.rng, &["0", "1", "1"])])));
+            }
+            Some(queued) if around.wire.rng.below(3) == 0 => {
+                self.queued = Some(queued + 1);
+                self.unanswered.push_back((None, request(&["QUEUE"])));
+            }
+            Some(_) => {
+                self.call(around, "COMMIT");
+                self.queued = None;
+            }
+        }
     }
 
     fn call(&mut self, around: &mut Surroundings, name: &str) {
@@ -114,7 +136,9 @@ impl Caller {
         // A slow link would take the padding for a fault of its own.
         let is_padded = around.plan.backlog_bytes < 1 << 20 && around.wire.bandwidths.iter().all(Option::is_none);
         let padding = if is_padded && around.wire.now < around.plan.heal_at { PADDING_BYTES } else { 0 };
-        self.unanswered.push_back((Some(number), request(&[name, &number.to_string(), &padding.to_string()])));
+        let [call, padding, db, queued] =
+            [number.into(), padding as u64, self.db, self.queued.unwrap_or(0) as u64].map(|number| number.to_string());
+        self.unanswered.push_back((Some(number), request(&[name, &call, &padding, &db, &queued])));
     }
 
     pub fn receive(&mut self, around: &mut Surroundings, replies: &[u8]) {
@@ -141,7 +165,10 @@ impl Caller {
     /// The session continues on its relay's own server, outside this world. These are the requests that it would run.
     pub fn leave_world(&mut self, around: &mut Surroundings, requests: &[u8]) {
         let unanswered = std::mem::take(&mut self.unanswered);
-        if unanswered.iter().flat_map(|(_, request)| request).ne(requests) {
+        let own: Vec<u8> = unanswered.iter().flat_map(|(_, request)| request.clone()).collect();
+        let queue = request(&["QUEUE"]);
+        let are_queued = |front: &[u8]| front.chunks(queue.len()).all(|request| request == queue);
+        if !requests.strip_suffix(&own[..]).is_some_and(are_queued) {
             around.find(CALLER_IS_OUT_OF_STEP);
         }
         for call in unanswered.into_iter().filter_map(|(call, _)| call) {

@@ -1,10 +1,12 @@
 //! The calls of relayed clients on the wire, and the checks that each runs once and in its order.
 //!
 //! ```text
-//!   GET n | PUT n PADDING | POP n | BEGIN | COMMIT n         n is the call's number in the history
+//!   GET|PUT|POP|COMMIT n PADDING DB QUEUED                   n is the call's number in the history
+//!   USE DB | BEGIN 0|1 | QUEUE                               these get +OK
 //!   n TRY ANSWER|- [PADDING]\n                               TRY is the number of the run, or - for a read
 //! ```
-//! `POP` is a write that first blocks for a while. `COMMIT` is a write that needs the `BEGIN` before it.
+//! `POP` is a write that first blocks for a while. `COMMIT` is a write that needs the `BEGIN` before it, and so many
+//! `QUEUE` in between. After `BEGIN 0` the transaction cannot move. Each call names the database that its client has chosen.
 
 use super::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WRITE_IS_DENIED, WRITE_RUNS_TWICE};
 use crate::quorum::store::{Command, Value, Version};
@@ -19,19 +21,18 @@ const LONG_READ_BYTES: usize = 1100;
 /// What a link's request makes its server do.
 #[derive(Clone, Copy, Debug)]
 pub enum Request {
-    Begin,
+    /// It only gets `+OK`.
+    Plain,
     /// It runs this try of a call, whose effects get so many more bytes.
-    Call {
-        number: u32,
-        padding: usize,
-    },
+    Call { number: u32, padding: usize },
 }
 
 pub fn kind_of(args: &Args) -> RequestKind {
     match &args[0] {
         b"GET" | b"READ" => RequestKind::Read,
         b"POP" => RequestKind::Blocking,
-        b"PUT" | b"BEGIN" | b"COMMIT" | b"PING" => RequestKind::Data,
+        b"PUT" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"PING" => RequestKind::Data,
+        b"USE" => RequestKind::SetUp,
         _ => RequestKind::Other,
     }
 }

@@ -63,6 +63,10 @@ pub const ANSWERS_LOST_WRITE: &str = "a primary restores the reply to a write th
 pub const CALLER_IS_OUT_OF_STEP: &str = "a caller gets the reply to another request";
 /// A session has continued without the state that it had set up.
 pub const TRANSACTION_IS_LOST: &str = "the end of a transaction runs without its beginning";
+/// A session has continued with a transaction that had ended, or with other queued requests than its client has sent.
+pub const TRANSACTION_IS_WRONG: &str = "a request runs in the wrong transaction";
+/// A session has continued with a state from before or after that call.
+pub const STATE_IS_WRONG: &str = "a call runs in the wrong database";
 /// A relay has answered with an error.
 const WRITE_IS_DENIED: &str = "a client is told that a write has not run, although it may have";
 /// A reply is missing or doubled.
@@ -324,7 +328,7 @@ impl Relays {
         self.primary.adopt(socket, around.now_ms);
     }
 
-    /// Begins the next request of any link that is a call or `BEGIN`.
+    /// Begins the next request of any link that belongs to a caller.
     pub fn next_request(&mut self, around: &mut Surroundings) -> Option<(Socket, Request)> {
         self.primary.next_request(around, &self.hearing)
     }

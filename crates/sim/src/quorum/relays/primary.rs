@@ -174,7 +174,7 @@ impl Primary {
         while let Some((request, len)) = resp::parse_value(rest).expect("a relay sends whole requests") {
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
             match words[..] {
-                [b"GET" | b"PUT" | b"POP" | b"BEGIN" | b"COMMIT", ..] => {
+                [b"GET" | b"PUT" | b"POP" | b"USE" | b"BEGIN" | b"QUEUE" | b"COMMIT", ..] => {
                     let end = self.links[&socket.number()].received - (rest.len() - len) as u64;
                     self.session(socket).push_request(&rest[..len], end);
                     has_call = true;
@@ -252,7 +252,7 @@ impl Primary {
         around.check.counts.fenced_links += (links - self.links.len()) as u64;
     }
 
-    /// Begins the next request of any link that is a call or `BEGIN`.
+    /// Begins the next request of any link that belongs to a caller.
     pub(super) fn next_request(&mut self, around: &mut Surroundings, hearing: &Hearing) -> Option<(Socket, Request)> {
         let (socket, request, was_popping) = self.links.values_mut().find_map(|link| {
             let session = link.session.as_mut().filter(|_| around.wire.is_open(link.socket))?;
@@ -359,7 +359,8 @@ impl Primary {
         words: &[&[u8]],
         out: &mut Out,
     ) {
-        let introduction = Introduction::parse(words).expect("it is well-formed");
+        let mut introduction = Introduction::parse(words).expect("it is well-formed");
+        introduction.is_exact &= around.relaying().keeps_links;
         let Introduction { address, group, doubt, .. } = introduction.clone();
         let (mut answer, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
             let answer = sessions.introduce(now_ms, introduction, host).expect("these worlds have no passwords");
@@ -389,7 +390,7 @@ impl Primary {
             around.find(IDLE_CLIENT_IS_LOST);
         }
 
-        let Answer::Relaying { grant, .. } = answer else { return };
+        let Answer::Relaying { grant, is_exact, .. } = answer else { return };
         if let Some(session) = &dropped {
             around.check.counts.returned_sessions += u64::from(self.dropped.remove(session));
         }
@@ -397,7 +398,8 @@ impl Primary {
         let link = self.links.get_mut(&socket.number()).expect("the link is open");
         let framer = Framer::new(link.received, out.buf.len());
         let token = restored.expect("the link has become the session");
-        let session = link.session.insert(Session::new(framer, token, grant, around.wire.now, link.received));
+        let session =
+            link.session.insert(Session::new(framer, token, (grant, is_exact), around.wire.now, link.received));
         session.is_covered = group.is_some() && (address.is_some() || grant.is_some());
         session.address = address;
         if let Some(grant) = grant {

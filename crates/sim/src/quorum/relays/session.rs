@@ -1,10 +1,10 @@
 //! The session of one link on a primary: its requests that wait, and its replies that the commit gate holds.
 
 use super::calls::{Reply, Request, kind_of, number_in};
-use super::{Surroundings, TRANSACTION_IS_LOST};
+use super::{STATE_IS_WRONG, Surroundings, TRANSACTION_IS_LOST, TRANSACTION_IS_WRONG};
 use crate::Time;
 use crate::quorum::store::{Parser, Value};
-use relay::{Framer, Grant, Note, Progress, SessionToken, State, Tag, Written};
+use relay::{Framer, Grant, Progress, SessionToken, State, Tag, Transaction, Written};
 use resp::Out;
 use std::collections::VecDeque;
 
@@ -33,8 +33,12 @@ pub struct Session {
     waiting: VecDeque<(Vec<u8>, u64)>,
     /// The `POP` in which it is blocked, and the time of the last round that has not served it.
     pop: Option<(Vec<u8>, Time)>,
-    is_in_transaction: bool,
-    has_reported_state: bool,
+    state: State,
+    /// The state's transaction can move after a crash.
+    rests_in_transactions: bool,
+    /// How many requests the open transaction has queued here, and how many more the last primary has answered.
+    queued: Option<usize>,
+    answered_requests: usize,
     /// The call that runs.
     call: u32,
     /// The unsent replies, and the length of each.
@@ -43,13 +47,26 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(mut framer: Framer, token: SessionToken, grant: Option<Grant>, began_at: Time, executed: u64) -> Self {
+    pub fn new(
+        mut framer: Framer,
+        token: SessionToken,
+        (grant, is_exact): (Option<Grant>, bool),
+        began_at: Time,
+        executed: u64,
+    ) -> Self {
+        let mut state = State::decode(&token.state).expect("the primary has admitted it");
+        state.transaction.queued_from = state.transaction.queued.map(|_| 0);
+        framer.note_state(&state.encode());
         if let Some(Grant { tag, settled: Some(offset) }) = grant {
             framer.note_settled(offset);
             framer.keep_receipts(tag.owner(b""));
         }
 
         Self {
+            rests_in_transactions: is_exact && framer.has_receipts(),
+            queued: state.transaction.queued.map(|_| 0),
+            answered_requests: state.transaction.queued.unwrap_or(0),
+            state,
             framer,
             address: None,
             token,
@@ -62,8 +79,6 @@ impl Session {
             executed,
             waiting: VecDeque::new(),
             pop: None,
-            is_in_transaction: false,
-            has_reported_state: false,
             call: 0,
             out: Out::default(),
             lengths: VecDeque::new(),
@@ -76,10 +91,18 @@ impl Session {
 
     /// `SUBSCRIBE`, or with `is_tracking` `TRACK`.
     pub fn bind(&mut self, is_tracking: bool) {
-        let state = State::decode(&self.token.state).expect("the primary has admitted it");
-        self.token.state = State { is_tracking, ..state }.encode();
-        self.has_reported_state = false;
+        self.change_state(|state| state.is_tracking = is_tracking);
         self.is_bound = true;
+    }
+
+    fn change_state(&mut self, change: impl FnOnce(&mut State)) {
+        change(&mut self.state);
+        self.framer.note_state(&self.state.encode());
+    }
+
+    /// Whether it has no transaction that only this primary knows.
+    fn can_rest(&self) -> bool {
+        self.queued.is_none() || self.rests_in_transactions && self.state.transaction.is_open()
     }
 
     /// Whether it is blocked in a `POP`.
@@ -120,14 +143,30 @@ impl Session {
         };
 
         let args = parser.first(&request).expect("the request is whole");
-        let was_in_transaction = std::mem::replace(&mut self.is_in_transaction, &args[0] == b"BEGIN");
-        if self.is_in_transaction {
-            self.reply(Out::ok);
+        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE") {
+            self.run_plain(around, &args);
+            let is_answered = self.answered_requests > 0;
+            self.answered_requests -= usize::from(is_answered);
+            if !is_answered {
+                self.reply(Out::ok);
+            }
             self.framer.end_request(&self.out);
-            return Some(Request::Begin);
+            return if is_answered { self.next_request(around) } else { Some(Request::Plain) };
         }
-        if &args[0] == b"COMMIT" && !was_in_transaction {
-            around.find(TRANSACTION_IS_LOST);
+
+        let expected = (&args[0] == b"COMMIT").then(|| number_in(&args[4]).expect("it is a number"));
+        match self.queued.take() {
+            None if expected.is_some() => around.find(TRANSACTION_IS_LOST),
+            None => {}
+            queued => {
+                if queued != expected {
+                    around.find(TRANSACTION_IS_WRONG);
+                }
+                self.change_state(|state| state.transaction = Transaction::default());
+            }
+        }
+        if number_in(&args[3]) != Some(self.state.db) {
+            around.find(STATE_IS_WRONG);
         }
 
         self.call = number_in(&args[1]).expect("it is a number");
@@ -135,6 +174,28 @@ impl Session {
             number: around.try_call(self.call),
             padding: number_in(&args[2]).expect("it is a number"),
         })
+    }
+
+    fn run_plain(&mut self, around: &mut Surroundings, args: &resp::Args) {
+        match (&args[0], self.queued) {
+            (b"USE", _) => self.change_state(|state| state.db = number_in(&args[1]).expect("it is a number")),
+            (b"BEGIN", None) => {
+                self.queued = Some(0);
+                if self.rests_in_transactions && &args[1] == b"1" {
+                    let queued_from = Some(self.framer.position_of(self.executed));
+                    let transaction = Transaction { queued: Some(0), queued_from, ..Transaction::default() };
+                    self.change_state(|state| state.transaction = transaction);
+                }
+            }
+            (b"BEGIN", Some(_)) => around.find(TRANSACTION_IS_WRONG),
+            (_, None) => around.find(TRANSACTION_IS_LOST),
+            (_, Some(queued)) => {
+                self.queued = Some(queued + 1);
+                if self.answered_requests == 0 && self.state.transaction.is_open() {
+                    self.change_state(|state| state.transaction.queued = Some(queued + 1));
+                }
+            }
+        }
     }
 
     /// This try of the running call has its answer, and has changed nothing.
@@ -165,15 +226,14 @@ impl Session {
         write(&mut self.out);
         self.lengths.push_back(self.out.len() - start);
 
-        let progress = Progress { executed: self.executed, written: 0, is_at_rest: !self.is_in_transaction };
+        let progress = Progress { executed: self.executed, written: 0, is_at_rest: self.can_rest() };
         self.framer.note_waiting(self.out.len(), progress);
     }
 
     /// Frames output that passes no commit gate. A new state goes first.
     pub fn frame(&mut self, out: &mut Out) {
-        let has_news = !std::mem::replace(&mut self.has_reported_state, true);
-        let notes: &[Note] = if has_news { &[Note::State(&self.token.state)] } else { &[] };
-        self.framer.frame(out.parts_mut(), notes, 0, self.job_at.is_none() && !self.is_bound);
+        self.framer.release_all();
+        self.framer.frame(out.parts_mut(), &[], 0, self.job_at.is_none() && !self.is_bound && self.can_rest());
     }
 
     /// Frames the first `count` replies.
@@ -194,14 +254,14 @@ impl Session {
         frame
     }
 
-    /// The report for its relay. `None` if the session cannot move, since this world's states have no transaction.
+    /// The report for its relay. `None` if the session cannot move, since this world's reports have no transaction.
     pub fn finish(mut self) -> Option<Vec<u8>> {
         let blocked = self.job_at.map(|_| super::request(&["BRPOP"]));
         let replay = blocked.or(self.pop.map(|(request, _)| request)).unwrap_or_default();
 
         let mut out = Out::default();
         self.framer.note_executed(self.executed);
-        self.framer.finish(&mut out, &self.token, false, &replay);
-        (!self.is_in_transaction && !self.is_bound).then_some(out.buf)
+        self.framer.finish(&mut out, &SessionToken { state: self.state.encode(), ..self.token }, false, &replay);
+        (self.queued.is_none() && !self.is_bound).then_some(out.buf)
     }
 }
