@@ -99,7 +99,9 @@ impl World {
                 Action::Connect(LinkId::Session(id), (_, port)) => _ = self.links.insert(id, (port, false)),
                 Action::Disconnect(LinkId::Session(id)) => _ = self.links.remove(&id),
                 Action::RunHere { .. } | Action::AskHere(..) => unreachable!("the relay's server never leads"),
-                Action::Found(..) | Action::Learned(_) => unreachable!("the relay is no proxy"),
+                Action::Found(..) | Action::Learned(_) | Action::Served(_) | Action::Reach(..) => {
+                    unreachable!("the relay is no proxy")
+                }
                 Action::Connect(link @ (LinkId::Questions | LinkId::Contact | LinkId::Watch(_)), _)
                 | Action::Disconnect(link @ (LinkId::Questions | LinkId::Contact | LinkId::Watch(_))) => {
                     unreachable!("no use for {link:?}")

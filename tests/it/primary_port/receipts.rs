@@ -209,6 +209,75 @@ fn unanswered_writes_run_once_and_get_their_replies_on_the_winner_on_another_rel
     }
 }
 
+/// Sessions that are in the middle of something: what each has had replies for, what is unanswered in the crash, what
+/// it sends afterwards, and the replies to the last two. `#` stands for a key of its own.
+const UNFINISHED: [(&str, &str, &str, &str); 9] = [
+    ("MULTI, INCR #", "", "INCR #, EXEC", "QUEUED, 1 2"),
+    ("MULTI, INCR #", "INCR #", "EXEC", "QUEUED, 1 2"),
+    ("MULTI, INCR #", "INCR #, EXEC", "MULTI, INCR #, EXEC", "QUEUED, 1 2, OK, QUEUED, 3"),
+    ("WATCH #, GET #", "", "MULTI, INCR #, EXEC, INCR #", "OK, QUEUED, nil, 1"),
+    ("WATCH #, GET #", "MULTI, INCR #, EXEC", "MULTI, INCR #, EXEC", "OK, QUEUED, 1, OK, QUEUED, 2"),
+    ("PING", "WATCH #, GET #", "MULTI, INCR #, EXEC", "OK, nil, OK, QUEUED, 1"),
+    ("PING", "INCR #, SELECT 5", "INCR #, SELECT 0, GET #", "1, OK, 1, OK, 1"),
+    (
+        "PING",
+        "AUTH app app-secret, CLIENT SETNAME named, PING",
+        "ACL WHOAMI, CLIENT GETNAME",
+        "OK, OK, PONG, app, named",
+    ),
+    ("PING", "INCR #, COMMAND GETKEYS GET k, CONFIG GET databases", "GET #", "1, k, databases 16, 1"),
+];
+
+fn send_list(session: &mut Client, requests: &str, key: &str) -> usize {
+    let requests: Vec<&str> = requests.split(", ").filter(|request| !request.is_empty()).collect();
+    for request in &requests {
+        session.send(&words(&request.replace('#', key)));
+    }
+    requests.len()
+}
+
+fn shown(reply: &Value) -> String {
+    match reply {
+        Value::Array(items) => items.iter().map(shown).collect::<Vec<_>>().join(" "),
+        Value::Null => "nil".into(),
+        other => text(other),
+    }
+}
+
+#[test]
+fn transactions_watches_and_set_ups_continue_on_the_winner_on_another_relay_and_on_a_proxy() {
+    let mut crash = Crash::prepare();
+    let proxy = Proxy::start(&[crash.network.as_ref().unwrap().port], &["--primary-port-timeout", "60000"]);
+    let primary = &crash.group.0[0];
+
+    let mut sessions = Vec::new();
+    for port in [crash.ports[1].0, crash.ports[2].0, proxy.port] {
+        for (number, case) in UNFINISHED.into_iter().enumerate() {
+            let key = format!("key:{port}:{number}");
+            let mut session = Crash::session(port);
+            for _ in 0..send_list(&mut session, case.0, &key) {
+                session.reply();
+            }
+            sessions.push((session, key, case));
+        }
+    }
+
+    crash.hold_replies();
+    for (session, key, (_, unanswered, ..)) in &mut sessions {
+        send_list(session, unanswered, key);
+        if unanswered.starts_with("INCR #, ") || unanswered.ends_with("EXEC") {
+            wait_until(PATIENCE, || primary.int(&["EXISTS", key]) == 1);
+        }
+    }
+    crash.strike();
+
+    for (session, key, (_, _, later, expected)) in &mut sessions {
+        send_list(session, later, key);
+        let replies: Vec<String> = expected.split(", ").map(|_| shown(&session.reply())).collect();
+        assert_eq!(replies.join(", "), *expected, "{key}");
+    }
+}
+
 #[test]
 fn a_session_in_doubt_is_closed_and_counted_by_its_reason() {
     let mut crash = Crash::prepare();
@@ -225,6 +294,7 @@ fn a_session_in_doubt_is_closed_and_counted_by_its_reason() {
 
         let mut queueing = Crash::session(*port);
         queueing.ok(&["MULTI"]);
+        assert_eq!(queueing.text(&["SELECT", "1"]), "QUEUED");
         closed.push((queueing, String::new()));
 
         // The option applies to the links that are opened afterwards.

@@ -340,7 +340,11 @@ impl Finder {
         let Some(primary) = &self.primary else {
             let waited_ms = now_ms - *self.first_offer_ms.get_or_insert(now_ms);
             let have_all_answered = self.all().all(|watch| !matches!(watch.word(), Word::Nothing));
-            return (have_all_answered || waited_ms >= CHOICE_MS) && !self.is_overtaken(answer);
+
+            // Of two addresses of one primary the operator's comes first, since the other may be a detour.
+            let mut earlier = self.watches[..index].iter().flatten();
+            let is_alias = earlier.any(|watch| matches!(watch.word(), Word::Answer(other) if other == answer));
+            return (have_all_answered || waited_ms >= CHOICE_MS) && !is_alias && !self.is_overtaken(answer);
         };
         if index == primary.index {
             return true;
