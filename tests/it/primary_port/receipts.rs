@@ -40,6 +40,7 @@ impl Crash {
         let servers = start_following(3, |number, _| {
             let (one, admin) = ports[number];
             let mut own = format!("--primary-port {one} --admin-port {admin} --primary-port-timeout 60000 {APP}");
+            own += " --loglevel verbose";
             if let Some(network) = &network {
                 own += &format!(" --replicaof 127.0.0.1 {}", network.port);
             }
@@ -190,7 +191,10 @@ impl Cases {
 #[test]
 fn unanswered_writes_run_once_and_get_their_replies_on_the_winner_on_another_relay_and_on_a_proxy() {
     let mut crash = Crash::prepare();
-    let proxy = Proxy::start(&[crash.network.as_ref().unwrap().port], &["--primary-port-timeout", "60000"]);
+    let proxy = Proxy::start(
+        &[crash.network.as_ref().unwrap().port],
+        &words("--primary-port-timeout 60000 --loglevel verbose"),
+    );
     let relays = [crash.ports[1], crash.ports[2], (proxy.port, proxy.admin_port)];
     let mut all: Vec<Cases> = relays.iter().enumerate().map(|(db, (port, _))| Cases::connect(*port, db)).collect();
 
@@ -240,6 +244,7 @@ fn shown(reply: &Value) -> String {
     match reply {
         Value::Array(items) => items.iter().map(shown).collect::<Vec<_>>().join(" "),
         Value::Null => "nil".into(),
+        Value::Int(number) => number.to_string(),
         other => text(other),
     }
 }
@@ -247,7 +252,10 @@ fn shown(reply: &Value) -> String {
 #[test]
 fn transactions_watches_and_set_ups_continue_on_the_winner_on_another_relay_and_on_a_proxy() {
     let mut crash = Crash::prepare();
-    let proxy = Proxy::start(&[crash.network.as_ref().unwrap().port], &["--primary-port-timeout", "60000"]);
+    let proxy = Proxy::start(
+        &[crash.network.as_ref().unwrap().port],
+        &words("--primary-port-timeout 60000 --loglevel verbose"),
+    );
     let primary = &crash.group.0[0];
 
     let mut sessions = Vec::new();

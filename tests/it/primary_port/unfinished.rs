@@ -184,6 +184,8 @@ fn unanswered_reads_run_on_the_next_primary_and_anything_else_closes_the_connect
         "EVAL_RO return(7) 0",
         "XREAD STREAMS events 0",
         "MULTI, GET k, EXEC",
+        "WATCH k, MULTI, GET k, EXEC",
+        "SELECT 1, GET k",
     ];
     let others = [
         "GET k, INCR n",
@@ -191,8 +193,8 @@ fn unanswered_reads_run_on_the_next_primary_and_anything_else_closes_the_connect
         "EVAL return(7) 0",
         "XREAD BLOCK 0 STREAMS events $",
         "PUBLISH a b",
+        "SELECT 1, INCR n",
         "MULTI, GET k, INCR n, EXEC",
-        "WATCH k, MULTI, GET k, EXEC",
     ];
 
     for is_killed in [true, false] {
