@@ -10,9 +10,12 @@ use super::remote::{self, Remote, Timeout};
 use super::shard_error::ShardError;
 use super::words::{machine_of, name, names};
 use super::{bus, failover, restart, spread, unshardable, voters};
+use crate::init::conversion::{
+    OPTION, first_shard, has_other_shards, is_converted, next_shard, next_value, record_conversion, with_first_shard,
+};
 use crate::init::folders::{self, SERVER_FILE};
 use crate::init::shards::{self, OPEN_BUS, USUAL_PRIORITY};
-use crate::init::{self, updates};
+use crate::init::updates;
 use crate::wording::{confirm, list, progress, say, warn};
 use base::machine::Machine;
 use base::shard::{BUS_OFFSET, ShardNumber};
@@ -21,16 +24,12 @@ use base::text::as_line;
 use client::AdminFolder;
 use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
-use client::group::{Picture, with_running_shards};
+use client::group::Picture;
 use client::health::Release;
 use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
-use client::server::Server;
-use client::shard_line::ShardLine;
-use client::topology::Member;
 use std::time::Duration;
 
-const OPTION: &str = "group-shard";
 /// The record of a group lists at most so many removed machines.
 const REMOVED_MAX: usize = 256;
 const UNCHANGED: &str = "Nothing was changed.";
@@ -102,55 +101,6 @@ pub fn update_old_copy(admin: AdminFolder, access: &Access, patience: Duration) 
     updates::record_mode(&admin, file.shards[0].machines(), Some(ShardNumber::FIRST), None)?;
     record_conversion(&admin, &file, &group)?;
     Ok(AdminFolder::open(admin.path())?)
-}
-
-/// Whether the group runs as shard 1, and is neither on its way there nor on its way back.
-pub(super) fn is_converted(group: &Picture) -> bool {
-    let stays_in_shard = |member: Member| member.server.shard.is_some() && next_shard(member.server).is_some();
-    group.id().is_some()
-        && !group.topology().shards.is_empty()
-        && (has_other_shards(group) || group.members().all(stays_in_shard))
-}
-
-/// The folder's file with this group as shard 1, and with the shards that run beside it.
-fn with_first_shard(listed: &GroupFile, group: &Picture) -> Result<GroupFile, Error> {
-    // A removed machine may have come back while an interrupted `--undo` did not keep it out.
-    let mut machines: Vec<Machine> = group.machines().iter().filter_map(|server| machine_of(group, server)).collect();
-    machines.retain(|machine| !listed.removed.contains(machine));
-
-    let mut line = first_shard(listed)?.with_machines(machines).map_err(init::Error::from)?;
-    line.id = group.id().map(String::from);
-
-    let mut file = listed.clone();
-    file.set_shard(line);
-    Ok(with_running_shards(&file, group.topology()))
-}
-
-/// Gives the admin folder the shards of `file`.
-fn record_conversion(admin: &AdminFolder, file: &GroupFile, group: &Picture) -> Result<(), Error> {
-    let notes = updates::record_shards(admin, |own| {
-        if !own.has_shards() {
-            own.removed = group.removed().iter().filter_map(|server| machine_of(group, server)).collect();
-        }
-        for line in &file.shards {
-            own.set_shard(line.clone());
-        }
-    })?;
-
-    for note in notes {
-        say(note);
-    }
-    Ok(())
-}
-
-fn first_shard(file: &GroupFile) -> Result<ShardLine, Error> {
-    if let Some(line) = file.shards.first() {
-        return Ok(line.clone());
-    }
-
-    let mut line = ShardLine::new(ShardNumber::FIRST, file.machines.clone()).map_err(init::Error::from)?;
-    line.id.clone_from(&file.founded);
-    Ok(line)
 }
 
 fn convert(
@@ -308,19 +258,6 @@ fn successor(group: &Picture, replies: &Replies) -> Decision<Option<Address>> {
     Ok(None)
 }
 
-/// The value that a server's next start gives an option, if that is another than the present one.
-fn next_value<'a>(server: &'a Server, option: &str) -> Option<&'a str> {
-    server.settings.as_ref()?.listed.get(option)?.next.as_deref()
-}
-
-/// The option `group-shard` of a server's next start.
-fn next_shard(server: &Server) -> Wanted {
-    match next_value(server, OPTION) {
-        Some(next) => next.parse().ok(),
-        None => server.shard,
-    }
-}
-
 /// Waits until the next start of each running server would succeed, with the wanted option.
 pub(super) fn have_files(group: &Picture, wanted: Wanted) -> Decision<()> {
     let mut lacking = Vec::new();
@@ -372,13 +309,6 @@ fn keep_out(group: &Picture, removed: &[Machine]) -> Decision<()> {
 
     let request = Request::about(primary.node, "quorum", &["REMOVE"], &due, &[]);
     Err(Order::new(request, format!("the primary does not keep {} out yet", name(&due))).into())
-}
-
-/// Whether anything shows that the slots are split.
-fn has_other_shards(group: &Picture) -> bool {
-    let topology = group.topology();
-    topology.shards.iter().any(|shard| shard.slots.len() < SLOTS)
-        || topology.servers().any(|seen| seen.server.shard > Some(ShardNumber::FIRST))
 }
 
 /// Looks after a primary in cluster mode that has no slots, and so serves nobody.

@@ -1,6 +1,6 @@
 //! The sentences about one machine: how far it is from serving its group, and why it does not answer.
 
-use base::machine::Machine;
+pub use crate::init::conversion::machine_of;
 use base::text::as_line;
 use client::admin_folder::address_of;
 use client::group::{Picture, Stage};
@@ -17,15 +17,6 @@ pub fn names<'a>(machines: impl IntoIterator<Item = &'a Address>) -> String {
 /// The machines as the arguments of a command.
 pub fn arguments(machines: &[Address]) -> String {
     machines.iter().map(name).collect::<Vec<_>>().join(" ")
-}
-
-/// The machine on which a server runs. Without shards, the two have one name.
-pub fn machine_of(group: &Picture, server: &Address) -> Option<Machine> {
-    let server = Machine::new(&server.host, server.port).ok()?;
-    match group.shard() {
-        Some(shard) => shard.machine_of(&server),
-        None => Some(server),
-    }
 }
 
 /// The arguments by which a command names these servers, and no others on their machines.

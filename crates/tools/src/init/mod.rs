@@ -13,6 +13,7 @@
 //! | `folders.rs` | what each folder contains |
 //! | `app_folder.rs` | the folder of `rekindle proxy` |
 //! | `updates.rs` | how `rekindle group` updates the folders |
+//! | `conversion.rs` | how they follow a conversion to shards |
 //! | `balancer.rs` | the configuration of HAProxy |
 //! | `scrape_interval.rs` | the interval in the configuration of Prometheus |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
@@ -23,6 +24,7 @@ pub(crate) mod app_folder;
 mod balancer;
 mod certificates;
 mod chains;
+pub(crate) mod conversion;
 mod error;
 mod files;
 pub(crate) mod folders;
