@@ -149,3 +149,87 @@ fn a_group_with_shards_has_no_such_folder() {
     assert!(!sharded.init(3, "--shards 2").printed.contains("proxy shop"));
     assert!(sharded.folder.path().join("shop/admin").exists() && !sharded.folder.path().join("shop/app").exists());
 }
+
+#[test]
+fn the_proxies_of_two_groups_run_on_one_machine_without_an_edit() {
+    let Some(shell) = Shell::isolated() else { return };
+    replay(
+        &shell,
+        r#"
+```console
+$ rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3
+$ rekindle init cart 127.0.0.4 127.0.0.5 127.0.0.6 --proxy-port 6376
+$ for machine in */127*; do rekindle server $machine/rekindle.conf >$machine.log & done
+$ for group in shop cart; do REKINDLE_GROUP=$group/admin rekindle group found; rekindle proxy $group/app >$group.log & done
+$ for group in shop cart; do rekindle cli --no-auth-warning -u "$(cat $group/app/url)" set name $group; done | xargs
+OK OK
+$ for group in shop cart; do REKINDLE_GROUP=$group/admin rekindle cli get name; done | xargs
+shop cart
+$ rekindle init shop --renew --proxy-port 7000
+$ rekindle proxy shop/app >moved.log &
+$ grep -o ':7000$' shop/app/url; rekindle cli --no-auth-warning -u "$(cat shop/app/url)" get name
+:7000
+"shop"
+```"#,
+    );
+}
+
+#[test]
+fn the_proxy_s_port_outlasts_a_new_password_a_new_folder_and_a_new_machine() {
+    let mut shop = Shop::founded(3, &["--no-tls", "--proxy-port", "7000"]);
+    let has_port = |shop: &Shop| {
+        read(shop, "proxy.conf").contains("\nport 7000\n") && read(shop, "url").ends_with("@127.0.0.1:7000\n")
+    };
+    assert!(has_port(&shop));
+
+    let (machine, host) = shop.reserve();
+    let adding = shop.spawn(&["group", "add", &host]);
+    adding.wait_for("Prepared");
+    shop.start(&[machine]);
+    adding.finish().expect(0, &["shop/app/proxy.conf"]);
+    assert!(has_port(&shop));
+
+    fs::write(shop.admin_file("app.password"), "new\n").unwrap();
+    shop.run(&["init", "--renew"]).expect(0, &["shop/app has changed"]);
+    assert!(has_port(&shop) && read(&shop, "url").contains(":new@"));
+
+    fs::remove_dir_all(shop.folder.file("shop/app")).unwrap();
+    shop.run(&["init", "--renew"]).expect(0, &["rekindle proxy shop/app"]);
+    assert!(has_port(&shop));
+}
+
+#[test]
+fn a_new_password_keeps_what_the_operator_has_changed_in_the_url() {
+    let shop = Shop::init(3, &["--no-tls"]);
+    fs::write(shop.folder.file("shop/app/url"), "redis://app:old@proxy:7000/2\n").unwrap();
+    fs::write(shop.admin_file("app.password"), "n@w\n").unwrap();
+
+    shop.run(&["init", "--renew"]).expect(0, &["shop/app has changed"]);
+    assert_eq!(read(&shop, "url"), "redis://app:n%40w@proxy:7000/2\n");
+}
+
+#[test]
+fn a_port_that_would_not_serve_is_refused_with_the_cause() {
+    let shop = Shop::init(3, &["--no-tls"]);
+    let renew = |port: &str| shop.run(&["init", "--renew", "--proxy-port", port]);
+    let url = read(&shop, "url");
+
+    for port in ["0", "1", "65536", "many"] {
+        renew(port).expect(1, &["from 2 to 65535"]);
+    }
+    fs::write(shop.folder.file("shop/app/local.conf"), "port 7000\n").unwrap();
+    renew("7002").expect(1, &["shop/app/local.conf sets another port"]);
+    fs::write(shop.admin_file("proxy-port"), "many\n").unwrap();
+    shop.run(&["init", "--renew"]).expect(1, &["shop/admin/proxy-port names no port"]);
+    assert_eq!(read(&shop, "url"), url);
+
+    renew("7000").expect(0, &[]);
+    assert!(read(&shop, "url").ends_with(":7000\n"));
+    fs::remove_file(shop.folder.file("shop/app/local.conf")).unwrap();
+    renew("6377").expect(0, &["collides with a proxy at 6378"]);
+
+    let mut sharded = Shards::new();
+    sharded.init(3, "--no-tls --shards 2 --proxy-port 7000").expect(1, &["--shards", "--proxy-port"]);
+    sharded.init(3, "--no-tls --shards 2").expect(0, &[]);
+    sharded.run("init --renew --proxy-port 7000").expect(1, &["has no proxy"]);
+}

@@ -5,7 +5,8 @@
 use super::Error;
 use super::files::{self, Entry};
 use super::folders::{app_url, name_of, root_of, secret_file};
-use base::machine::PROXY_PORT;
+use super::proxy_port::ProxyPort;
+use base::config_file::Text;
 use base::machine::files::{APP_PASSWORD, AUTHORITY, PROXY_OPTIONS};
 use base::rights::Role;
 use client::AdminFolder;
@@ -22,10 +23,12 @@ const OTHER_NAME: &str = "app+proxy";
 pub const URL: &str = "url";
 /// The files that the tools write.
 const WRITTEN: [&str; 4] = [APP_PASSWORD, URL, AUTHORITY, PROXY_OPTIONS];
+/// The operator's own options, which the proxy reads last.
+const LOCAL_OPTIONS: &str = "local.conf";
 /// The files that the operator and the proxy add.
-const ADDED: [&str; 2] = ["local.conf", "machines"];
+const ADDED: [&str; 2] = [LOCAL_OPTIONS, "machines"];
 
-fn options(group: &GroupFile) -> Entry {
+fn options(group: &GroupFile, port: ProxyPort) -> Entry {
     let mut text = format!(
         "# For `rekindle proxy`. The tools rewrite this file. Put your own options into local.conf beside it.\n{}\n",
         group.group_line()
@@ -33,19 +36,31 @@ fn options(group: &GroupFile) -> Entry {
     if !group.has_tls {
         text += "group-tls no\n";
     }
+    if port != ProxyPort::DEFAULT {
+        text += &format!("port {port}\n");
+    }
     Entry::public(PROXY_OPTIONS, text)
 }
 
-/// The two files with the password.
-fn login(password: &str) -> [Entry; 2] {
+fn new_url(password: &str, port: ProxyPort) -> String {
     // Some libraries try only the first address of `localhost`, which is `::1` also on machines without IPv6.
-    let proxy = Address { host: "127.0.0.1".into(), port: PROXY_PORT };
-    [secret_file(URL, &app_url(false, password, &proxy)), secret_file(APP_PASSWORD, password)]
+    app_url(false, password, &Address { host: "127.0.0.1".into(), port: port.get() })
+}
+
+/// The URL with the login of `new`. The operator may have changed the rest of `old`, as for a port in `local.conf`.
+fn with_login_of(new: &str, old: &str) -> Option<String> {
+    let (scheme, rest) = old.trim().split_once("://")?;
+    let (_, place) = rest.rsplit_once('@')?;
+
+    let (_, rest) = new.split_once("://")?;
+    let (login, _) = rest.rsplit_once('@')?;
+    Some(format!("{scheme}://{login}@{place}"))
 }
 
 /// The files of a new folder. `roots` is the group's `ca.crt`, if it has TLS.
-pub(super) fn files_of(group: &GroupFile, password: &str, roots: Option<Entry>) -> Vec<Entry> {
-    login(password).into_iter().chain(roots).chain([options(group)]).collect()
+pub(super) fn files_of(group: &GroupFile, password: &str, port: ProxyPort, roots: Option<Entry>) -> Vec<Entry> {
+    let login = [secret_file(URL, &new_url(password, port)), secret_file(APP_PASSWORD, password)];
+    login.into_iter().chain(roots).chain([options(group, port)]).collect()
 }
 
 /// Whether a proxy can run from this folder.
@@ -93,7 +108,8 @@ pub(super) fn supply(admin: &AdminFolder, group: &GroupFile) -> Result<Option<St
     let root = root_of(admin);
     let name = free_name(&root, group);
     let folder = root.join(name);
-    let entries = files_of(group, &admin.login(Role::App)?.password, roots(admin)?);
+    let port = ProxyPort::of_folder(admin.path())?;
+    let entries = files_of(group, &admin.login(Role::App)?.password, port, roots(admin)?);
     if folder.exists() {
         entries.iter().try_for_each(|entry| entry.write_into(&folder))?;
     } else {
@@ -105,18 +121,22 @@ pub(super) fn supply(admin: &AdminFolder, group: &GroupFile) -> Result<Option<St
 /// Gives an existing folder the machines, the CA and the password of the admin folder. Returns a note if it has changed.
 pub(super) fn refresh(admin: &AdminFolder, group: &GroupFile) -> Result<Option<String>, Error> {
     let Some(folder) = find(admin) else { return Ok(None) };
+    let port = ProxyPort::of_folder(admin.path())?;
 
     let mut due = Vec::new();
-    for entry in roots(admin)?.into_iter().chain([options(group)]) {
+    for entry in roots(admin)?.into_iter().chain([options(group, port)]) {
         if !entry.is_in(&folder)? {
             due.push(entry);
         }
     }
 
-    // The operator may have put another port into the URL, so that is replaced only with the password.
-    let [url, password] = login(&admin.login(Role::App)?.password);
-    if !password.is_in(&folder)? || !url.exists_in(&folder) {
-        due.extend([url, password]);
+    let password = admin.login(Role::App)?.password;
+    let password_file = secret_file(APP_PASSWORD, &password);
+    let old_url = files::read(&folder.join(URL))?;
+    if !password_file.is_in(&folder)? || old_url.is_none() {
+        let url = new_url(&password, port);
+        let kept = old_url.and_then(|old| with_login_of(&url, &String::from_utf8_lossy(&old)));
+        due.extend([secret_file(URL, &kept.unwrap_or(url)), password_file]);
     }
 
     due.iter().try_for_each(|entry| entry.write_into(&folder))?;
@@ -127,8 +147,32 @@ pub(super) fn refresh(admin: &AdminFolder, group: &GroupFile) -> Result<Option<S
 pub(super) fn record_machines(admin: &AdminFolder, group: &GroupFile) -> Result<Option<PathBuf>, Error> {
     let Some(folder) = find(admin) else { return Ok(None) };
 
-    options(group).write_into(&folder)?;
+    options(group, ProxyPort::of_folder(admin.path())?).write_into(&folder)?;
     Ok(Some(folder.join(PROXY_OPTIONS)))
+}
+
+/// Checks that the group has a proxy, and that this port would take effect.
+pub(super) fn check_port(admin: &AdminFolder, port: ProxyPort) -> Result<(), Error> {
+    if admin.file().has_shards() {
+        return Err(Error::ProxyWithShards);
+    }
+
+    let Some(path) = find(admin).map(|folder| folder.join(LOCAL_OPTIONS)) else { return Ok(()) };
+    let bytes = files::read(&path)?.unwrap_or_default();
+    let text = Text::new(&bytes);
+    let last = text.lines().filter(|line| line.keyword(0) == b"port").last();
+    if last.is_some_and(|line| line.keyword(1) != port.to_string().as_bytes()) {
+        return Err(Error::OwnProxyPort(path));
+    }
+    Ok(())
+}
+
+/// Records a new port, and puts it into the URL. [`supply`] gives it to the proxy's options.
+pub(super) fn record_port(admin: &AdminFolder, port: ProxyPort) -> Result<(), Error> {
+    port.file().write_into(admin.path())?;
+
+    let Some(folder) = find(admin) else { return Ok(()) };
+    secret_file(URL, &new_url(&admin.login(Role::App)?.password, port)).write_into(&folder)
 }
 
 /// Deletes the files of a group that has got shards. Returns what the operator has to do.

@@ -80,6 +80,8 @@ pub enum Error {
     /// A site was named for a group with shards.
     #[error("a group with shards has no standby site. To survive the loss of a site, keep its archive elsewhere")]
     SiteWithShards,
+    #[error("a group with shards has no proxy, so --proxy-port does not apply. Its applications need a cluster client")]
+    ProxyWithShards,
     /// A site was named for a new group.
     #[error("a group begins in one site. Add a standby site later: rekindle group add --site NAME HOST HOST HOST")]
     SiteAtFounding,
@@ -166,6 +168,11 @@ pub enum Error {
     BadKey(PathBuf),
     #[error("{} names no type of key. Delete it, and run rekindle init --renew --key-type TYPE", .0.display())]
     BadKeyType(PathBuf),
+    #[error("{} names no port. Run rekindle init --renew --proxy-port PORT", .0.display())]
+    BadProxyPort(PathBuf),
+    /// This `local.conf` would override `--proxy-port`.
+    #[error("{} sets another port, which would win over --proxy-port. Delete that line", .0.display())]
+    OwnProxyPort(PathBuf),
     #[error("{} does not exist", .0.display())]
     Missing(PathBuf),
     #[error("the path {} is not in UTF-8", .0.display())]

@@ -5,7 +5,7 @@
 //!   shop/app/        proxy.conf     ca.crt                        app.password url
 //!   shop/archiver/   group.conf     ca.crt                        archiver.password
 //!   shop/admin/      group.conf     ca.crt ca.key                 USER.password admin.token  app.url haproxy.cfg
-//!                                                                 prometheus.yml rekindle-rules.yml key-type
+//!                                                                 prometheus.yml rekindle-rules.yml key-type proxy-port
 //! ```
 //!
 //! No tool writes a machine's `local.conf`.
@@ -16,6 +16,7 @@ use super::files::{self, Entry, Folder};
 use super::issuer::Issuer;
 use super::key_type::Keys;
 use super::kit::{Kit, Place, Refresh};
+use super::proxy_port::ProxyPort;
 use super::zones::Zones;
 use super::{Error, balancer, scrape_interval, shards};
 use crate::set_up::{SHARED_ROLES, hex};
@@ -101,6 +102,7 @@ pub(super) fn of_new_group(
     zones: Zones,
     issuer: Option<Issuer>,
     keys: Keys,
+    proxy_port: Option<ProxyPort>,
     root: &Path,
     days: u32,
 ) -> Result<Vec<Folder>, Error> {
@@ -132,6 +134,7 @@ pub(super) fn of_new_group(
         secret_file(ADMIN_TOKEN, &kit.admin_token),
     ];
     admin.extend(group.address.as_ref().map(|_| balancer::file(group, &app_address(group))));
+    admin.extend(proxy_port.map(ProxyPort::file));
     let of_archiver =
         GroupFile { address: None, data_dir: None, script_time_limit_ms: None, has_save_points: true, ..group.clone() };
     let mut archiver = vec![Entry::public(GROUP_FILE, of_archiver.to_string())];
@@ -141,7 +144,8 @@ pub(super) fn of_new_group(
         archiver.extend((role == Role::Archiver).then(|| secret_file(&name, &password)));
         if role == Role::App && !group.has_shards() {
             let roots = kit.issuer.as_ref().map(Issuer::roots_file).transpose()?;
-            folders.push((app_folder::name_in(group).to_owned(), app_folder::files_of(group, &password, roots)));
+            let entries = app_folder::files_of(group, &password, proxy_port.unwrap_or(ProxyPort::DEFAULT), roots);
+            folders.push((app_folder::name_in(group).to_owned(), entries));
         }
     }
     if let Some(issuer) = &kit.issuer {

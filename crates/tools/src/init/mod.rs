@@ -12,6 +12,7 @@
 //! | `kit.rs` | the files of one machine |
 //! | `folders.rs` | what each folder contains |
 //! | `app_folder.rs` | the folder of `rekindle proxy` |
+//! | `proxy_port.rs` | `--proxy-port` |
 //! | `updates.rs` | how `rekindle group` updates the folders |
 //! | `conversion.rs` | how they follow a conversion to shards |
 //! | `balancer.rs` | the configuration of HAProxy |
@@ -32,6 +33,7 @@ mod issuer;
 mod key_type;
 pub(crate) mod kit;
 pub(crate) mod machines;
+mod proxy_port;
 pub(crate) mod renew;
 mod scrape_interval;
 pub(crate) mod shards;
@@ -53,6 +55,7 @@ use folders::{ADMIN, ARCHIVER, SERVER_FILE};
 use issuer::Issuer;
 use key_type::{KeyType, Keys};
 use kit::{REQUEST, SIGNED};
+use proxy_port::ProxyPort;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -95,6 +98,10 @@ pub struct Options {
     /// and the admin directory gets a configuration for HAProxy.
     #[arg(long, value_name = "NAME[:PORT]")]
     address: Option<String>,
+    /// The port of the applications' proxies, and in their URL. The default is 6378. A proxy also takes the port below,
+    /// so give 6376 to a second group whose proxy runs on the same machines.
+    #[arg(long, value_name = "PORT", conflicts_with = "shards")]
+    proxy_port: Option<ProxyPort>,
     /// The zone of each host, in the same order, such as eu-1a,eu-1b,eu-1c. In three zones the group survives the loss of one.
     #[arg(long, value_name = "ZONE,…", value_delimiter = ',', conflicts_with = "renew")]
     zones: Vec<String>,
@@ -135,12 +142,17 @@ pub struct Options {
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
     tool::run(args, 1, |options: &Options| {
+        if let Some(warning) = options.proxy_port.and_then(ProxyPort::warning) {
+            warn(warning);
+        }
+
         if options.renew {
             let address = options.address.as_deref().map(checked_address).transpose()?;
+            let entrances = renew::Entrances { address, proxy_port: options.proxy_port };
             let named = machines::parse(&options.hosts)?;
             let patience = options.timeout.map_or(PATIENCE, Duration::from_secs);
             let issuer = named_issuer(options)?;
-            renew::run(options.name.as_deref(), &named, address, issuer, options.key_type, options.days, patience)?;
+            renew::run(options.name.as_deref(), &named, entrances, issuer, options.key_type, options.days, patience)?;
         } else {
             create(options)?;
         }
@@ -248,7 +260,8 @@ fn create(options: &Options) -> Result<(), Error> {
     let has_key = issuer.as_ref().is_some_and(Issuer::has_key);
     let days = issuer.as_ref().map_or(options.days, |issuer| valid_days(issuer, options.days));
 
-    files::create_folders(root, &folders::of_new_group(&group, zones, issuer, keys, root, days)?)?;
+    let folders = folders::of_new_group(&group, zones, issuer, keys, options.proxy_port, root, days)?;
+    files::create_folders(root, &folders)?;
     say(next_steps(&group, root, has_key));
     Ok(())
 }

@@ -5,6 +5,7 @@ use super::folders::{self, ADMIN, APP_URL, ARCHIVER, ServerFile};
 use super::issuer::Issuer;
 use super::key_type::{KeyType, Keys};
 use super::kit::{Kit, Place, Refresh, Site};
+use super::proxy_port::ProxyPort;
 use super::shards::{self, USUAL_PRIORITY};
 use super::{Error, app_folder, balancer, scrape_interval, updates};
 use crate::inquiry::{ANSWER_TIME, Inquiry};
@@ -23,6 +24,13 @@ use client::topology::{Discovery, Sessions, Topology};
 use client::{AdminFolder, Pipeline};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// The changes in how applications reach the group.
+pub(super) struct Entrances {
+    /// The new load balancer.
+    pub address: Option<String>,
+    pub proxy_port: Option<ProxyPort>,
+}
 
 /// The admin folder of the named group: the one below the present folder, or else the one in `REKINDLE_GROUP`.
 fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
@@ -318,7 +326,13 @@ fn mention_former_addresses(admin: &AdminFolder, kit: &Kit) {
 
 /// Adds what an earlier release has not written for HAProxy, Prometheus and the proxy, and passes a new password on to the
 /// proxy. Returns whether a file has changed.
-fn supplement(admin: &AdminFolder) -> Result<bool, Error> {
+fn supplement(admin: &AdminFolder, proxy_port: Option<ProxyPort>) -> Result<bool, Error> {
+    if let Some(port) = proxy_port {
+        app_folder::check_port(admin, port)?;
+        app_folder::record_port(admin, port)?;
+        say(format_args!("The proxies get the port {port}. Restart each with its application, from a new copy."));
+    }
+
     let mention = |file: &str, program: &str| {
         let path = admin.path().join(file);
         say(format_args!("Added missing settings to {}. Update its copy, and reload {program}.", path.display()));
@@ -338,14 +352,14 @@ fn supplement(admin: &AdminFolder) -> Result<bool, Error> {
     if let Some(note) = &app_note {
         say(note);
     }
-    Ok(has_changed_balancer || has_changed_job || app_note.is_some())
+    Ok(has_changed_balancer || has_changed_job || app_note.is_some() || proxy_port.is_some())
 }
 
 /// Renews the certificates. An `issuer` replaces the group's CA, and a `key_type` the keys of other types.
 pub(super) fn run(
     name: Option<&str>,
     named: &[Machine],
-    address: Option<String>,
+    Entrances { address, proxy_port }: Entrances,
     issuer: Option<Issuer>,
     key_type: Option<KeyType>,
     days: u32,
@@ -358,7 +372,7 @@ pub(super) fn run(
     if !admin.file().has_tls && (address.is_none() || needs_tls) {
         if !needs_tls {
             let _lock = files::lock(admin.path());
-            if supplement(&admin)? {
+            if supplement(&admin, proxy_port)? {
                 return Ok(());
             }
         }
@@ -389,7 +403,7 @@ pub(super) fn run(
     kit.group.address = address.clone().or(kit.group.address);
     kit.keys = key_type.map_or(kit.keys, Keys::Demanded);
     // This comes first, since a run that writes requests ends with them.
-    supplement(&admin)?;
+    supplement(&admin, proxy_port)?;
 
     let mut placed = plan(admin.file(), &running, named);
     if has_no_places(&admin) {
