@@ -43,7 +43,7 @@ app.password ca.crt proxy.conf url
 $ for machine in shop/127*; do rekindle server $machine/rekindle.conf >$machine.log & done
 $ rekindle group found >found.log
 $ cat found.log
-...rekindle proxy shop/app...shop/app/url...
+...shop/app/url...rekindle proxy shop/app
 $ rekindle proxy shop/app >proxy.log &
 $ REKINDLE_GROUP= rekindle cli --no-auth-warning -u "$(cat shop/app/url)" acl whoami
 "app"
@@ -232,4 +232,24 @@ fn a_port_that_would_not_serve_is_refused_with_the_cause() {
     sharded.init(3, "--no-tls --shards 2 --proxy-port 7000").expect(1, &["--shards", "--proxy-port"]);
     sharded.init(3, "--no-tls --shards 2").expect(0, &[]);
     sharded.run("init --renew --proxy-port 7000").expect(1, &["has no proxy"]);
+}
+
+#[test]
+fn init_and_found_name_one_file_as_the_application_s_url() {
+    for (flags, named, other) in [("", "app/url", "admin/app.url"), ("--address lb", "admin/app.url", "app/url")] {
+        let Some(shell) = Shell::isolated() else { return };
+        // The names of the first group resolve nowhere in this network.
+        let session = format!(
+            r#"
+```console
+$ rekindle init cart db1 db2 db3 {flags} >cart.log
+$ rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3 {flags} >init.log
+$ for machine in shop/127*; do rekindle server $machine/rekindle.conf >$machine.log & done
+$ REKINDLE_GROUP=shop/admin rekindle group found >found.log
+$ test "$(grep -lF {named} cart.log init.log found.log | xargs)" = 'cart.log init.log found.log'
+$ ! grep -F {other} cart.log init.log found.log
+```"#
+        );
+        replay(&shell, &session);
+    }
 }

@@ -205,7 +205,7 @@ fn the_founded_group_serves_the_application_through_each_machine_and_nobody_else
     let configuration = fs::read(shop.file(1, "rekindle.conf")).unwrap();
     shop.start(&[0, 1, 2]);
     let [one, two, three] = [0, 1, 2].map(|machine| shop.host(machine));
-    let line = format!("Founded shop with {one}, {two} and {three}. The application's URL is in shop/admin/app.url.\n");
+    let line = format!("Founded shop with {one}, {two} and {three}. The application's URL is in shop/app/url.\n");
     shop.run(&["group", "found"]).expect(0, &[&line]);
     assert_eq!(
         shop.read("app.url"),

@@ -123,16 +123,20 @@ fn record_shards(admin: &AdminFolder, Founded { lines, emptied }: Founded) -> Re
 /// Records the end of the founding. `parts` says what the group consists of.
 fn record(admin: &AdminFolder, id: &str, parts: &str) -> Result<(), Error> {
     updates::record_founding(admin, id)?;
-    let url = admin.path().join(APP_URL);
+
+    // An operator who has named a load balancer means the applications to use it.
+    let proxy = app_folder::find(admin).filter(|_| admin.file().address.is_none());
+    let url = match &proxy {
+        Some(folder) => folder.join(app_folder::URL),
+        None => admin.path().join(APP_URL),
+    };
     say(format_args!("Founded {} with {parts}. The application's URL is in {}.", admin.name(), url.display()));
 
-    if let Some(folder) = app_folder::find(admin) {
+    if let Some(folder) = proxy {
         say(format_args!(
-            "To hide failovers from an application, run this beside it:\n     rekindle proxy {}",
+            "It leads to the proxy, so run this beside each application:\n     rekindle proxy {}",
             folder.display()
         ));
-        let own_url = folder.join(app_folder::URL);
-        say(format_args!("It then takes the URL from {}, instead of {}.", own_url.display(), url.display()));
     }
     Ok(())
 }

@@ -333,9 +333,8 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
         );
     }
     if !group.has_shards() {
-        let folder = root.join(app_folder::name_in(group));
         let step = if group.archive.is_some() { 4 } else { 3 };
-        text += &format!("{step}. {}\n", app_folder::how_to_connect(&folder));
+        text += &format!("{step}. {}\n", how_to_connect(group, root));
     }
     if group.address.is_some() {
         text += &format!("\n{}\n", how_to_balance(&admin, group));
@@ -348,7 +347,7 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
     }
     let secrets = if has_key { "all passwords and the CA's key" } else { "all passwords" };
     text += &format!("\n{} has {secrets}. Back it up, and keep it off the servers.", admin.display());
-    if group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
+    if group.has_shards() && group.address.is_none() && !group.machines.iter().all(machines::is_loopback) {
         text += &format!(
             "\nWithout --address, the URL in {} names only {}, and fails while that machine is down.",
             admin.join(folders::APP_URL).display(),
@@ -356,6 +355,18 @@ fn next_steps(group: &GroupFile, root: &Path, has_key: bool) -> String {
         );
     }
     text
+}
+
+/// Names the one URL for the applications of a group without shards, as `rekindle group found` will.
+fn how_to_connect(group: &GroupFile, root: &Path) -> String {
+    let folder = root.join(app_folder::name_in(group));
+    let Some(address) = &group.address else { return app_folder::how_to_connect(&folder) };
+
+    format!(
+        "Connect the applications through {address}, with the URL in {}.\n   \
+         To use a proxy instead, see rekindle proxy --help.",
+        root.join(ADMIN).join(folders::APP_URL).display()
+    )
 }
 
 /// Tells the operator what the load balancer needs.
