@@ -9,6 +9,7 @@ mod known_group;
 mod load_balancers;
 mod options;
 mod progress;
+mod renewals;
 mod rights;
 mod slow_servers;
 mod tasks;

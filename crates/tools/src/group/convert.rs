@@ -11,7 +11,8 @@ use super::shard_error::ShardError;
 use super::words::{machine_of, name, names};
 use super::{bus, failover, restart, spread, unshardable, voters};
 use crate::init::conversion::{
-    OPTION, first_shard, has_other_shards, is_converted, next_shard, next_value, record_conversion, with_first_shard,
+    self, OPTION, first_shard, has_other_shards, is_converted, next_shard, next_value, record_conversion,
+    with_first_shard,
 };
 use crate::init::folders::{self, SERVER_FILE};
 use crate::init::shards::{self, OPEN_BUS, USUAL_PRIORITY};
@@ -95,12 +96,7 @@ pub fn update_old_copy(admin: AdminFolder, access: &Access, patience: Duration) 
         return Ok(admin);
     }
 
-    folders::check_writable(&admin)?;
-    let file = with_first_shard(admin.file(), &group)?;
-    say("This admin directory is from before the conversion to shards, and is brought up to date.");
-    updates::record_mode(&admin, file.shards[0].machines(), Some(ShardNumber::FIRST), None)?;
-    record_conversion(&admin, &file, &group)?;
-    Ok(AdminFolder::open(admin.path())?)
+    Ok(conversion::catch_up(&admin, &group)?)
 }
 
 fn convert(

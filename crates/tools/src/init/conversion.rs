@@ -1,6 +1,6 @@
 //! How an admin folder follows the conversion of its group to shards.
 
-use super::{Error, updates};
+use super::{Error, folders, updates};
 use crate::wording::say;
 use base::machine::Machine;
 use base::shard::ShardNumber;
@@ -93,4 +93,15 @@ pub fn record_conversion(admin: &AdminFolder, file: &GroupFile, group: &Picture)
         say(note);
     }
     Ok(())
+}
+
+/// Brings a copy of the admin folder up to date, whose `group` [has been converted](is_converted) since.
+pub fn catch_up(admin: &AdminFolder, group: &Picture) -> Result<AdminFolder, Error> {
+    folders::check_writable(admin)?;
+    let file = with_first_shard(admin.file(), group)?;
+
+    say("This admin directory is from before the conversion to shards, and is brought up to date.");
+    updates::record_mode(admin, file.shards[0].machines(), Some(ShardNumber::FIRST), None)?;
+    record_conversion(admin, &file, group)?;
+    Ok(AdminFolder::open(admin.path())?)
 }

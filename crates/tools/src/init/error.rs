@@ -8,6 +8,8 @@ use base::machine::{MACHINES_MAX, Machine};
 use base::shard::ShardNumber;
 use base::text::as_line;
 use client::admin_folder::{FolderError, VARIABLE, address_of};
+use client::health::name_of;
+use client::listing::Address;
 use client::reason;
 use client::shard_line::BadShard;
 use openssl::error::ErrorStack;
@@ -125,7 +127,7 @@ pub enum Error {
     /// The group refuses the `server.password` of the admin folder.
     #[error(
         "the group refuses the server.password of this admin directory, so a machine with a new directory could not join. \
-         Copy the present one from a machine into the admin directory. Nothing was changed"
+         Copy the present one from a machine into the admin directory. No certificate was changed"
     )]
     OldServerPassword,
     /// `--renew` has written everything but the configuration of these machines, whose servers have not answered.
@@ -135,6 +137,14 @@ pub enum Error {
         list(.0)
     )]
     UnknownPlaces(Vec<Machine>),
+    /// `--renew` has written everything but the files for these servers of the cluster.
+    #[error(
+        "the group also has {}, which this admin directory lacks and which did not answer, so no certificate was written \
+         for those. All other files are ready. Repeat the command when they answer, or name their machines: \
+         rekindle init {name} HOST… --renew",
+        list(servers.iter().map(name_of))
+    )]
+    LeftOut { name: String, servers: Vec<Address> },
     #[error("{0}")]
     Folder(#[from] FolderError),
     #[error("{} is no private key in PEM format, or needs its passphrase in {PASSPHRASE}", .0.display())]

@@ -7,7 +7,7 @@ use super::key_type::{KeyType, Keys};
 use super::kit::{Kit, Place, Refresh, Site};
 use super::proxy_port::ProxyPort;
 use super::shards::{self, USUAL_PRIORITY};
-use super::{Error, app_folder, balancer, scrape_interval, updates};
+use super::{Error, app_folder, balancer, conversion, scrape_interval, updates};
 use crate::inquiry::{ANSWER_TIME, Inquiry};
 use crate::set_up::{self, Passwords};
 use crate::wording::{Notes, count, list, say, warn};
@@ -15,9 +15,11 @@ use base::config_file::Text;
 use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
+use base::shard::ShardNumber;
 use client::admin_folder::{FORMER_ADDRESSES, GroupFile, address_of};
 use client::group::{Named, Picture, Tracker, with_running_shards};
 use client::health::name_of;
+use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
 use client::server::Server;
 use client::topology::{Discovery, Sessions, Topology};
@@ -88,10 +90,19 @@ fn quorums_in(file: &GroupFile, topology: &Topology) -> Vec<Picture<'static>> {
         .collect()
 }
 
-/// The running group or its shards. No server answers when the certificates have expired, and `--renew` has to work then.
-fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Result<Vec<Picture<'static>>, Error> {
+/// What the servers have said. None answers when the certificates have expired, and `--renew` has to work then.
+#[derive(Default)]
+struct Answers {
+    /// The running group or its shards.
+    running: Vec<Picture<'static>>,
+    /// The servers that the cluster lists for the shards that have slots, whether they answer or not.
+    in_cluster: Vec<Address>,
+}
+
+/// Asks the group. A copy of the admin folder from before its conversion is brought up to date.
+fn ask_group(admin: &mut AdminFolder, named: &[Machine], patience: Duration) -> Result<Answers, Error> {
     if !may_be_founded(admin) {
-        return Ok(Vec::new());
+        return Ok(Answers::default());
     }
 
     let discovery = Discovery {
@@ -106,11 +117,12 @@ fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Resu
     };
     let inquiry = Inquiry::new(discovery, patience);
 
-    // Without TLS, the command writes nothing into the machines' folders.
-    let is_incomplete = |machine: &Machine| {
-        admin.file().has_tls && (lacks_server_file(admin, machine) || lacks_password(admin, machine))
-    };
-    let topology = inquiry.hear_out(&[], |topology| awaited(admin.file(), topology, named, is_incomplete));
+    let mut topology = hear_out(admin, &inquiry, named);
+    if let Some(group) = converted_since(admin, &topology) {
+        *admin = conversion::catch_up(admin, &group)?;
+        topology = hear_out(admin, &inquiry, named);
+    }
+
     let silent = topology.silent();
     if !silent.is_empty() {
         warn(format_args!("no answer from {}", list(silent.iter().map(name_of))));
@@ -123,7 +135,43 @@ fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Resu
     if needs_password && is_password_withdrawn(admin, &inquiry, &running) {
         return Err(Error::OldServerPassword);
     }
-    Ok(running)
+    Ok(Answers { running, in_cluster: servers_with_slots(&topology) })
+}
+
+/// Looks at the group until each server has answered that could change a file.
+fn hear_out(admin: &AdminFolder, inquiry: &Inquiry, named: &[Machine]) -> Topology {
+    // Without TLS, the command writes nothing into the machines' folders.
+    let is_incomplete = |machine: &Machine| {
+        admin.file().has_tls && (lacks_server_file(admin, machine) || lacks_password(admin, machine))
+    };
+    inquiry.hear_out(admin.machines(), |topology| awaited(admin.file(), topology, named, is_incomplete))
+}
+
+/// The group as shard 1, if it has been converted and the admin folder does not know that.
+fn converted_since(admin: &AdminFolder, topology: &Topology) -> Option<Picture<'static>> {
+    if admin.file().has_shards() {
+        return None;
+    }
+
+    let quorum = ListedQuorum::of_shard(admin.name(), &conversion::first_shard(admin.file()).ok()?);
+    Tracker::new(Named::Listed(quorum)).picture(topology.clone()).ok().filter(conversion::is_converted)
+}
+
+fn servers_with_slots(topology: &Topology) -> Vec<Address> {
+    let mut servers = Vec::new();
+    for listed in topology.listed.iter().filter(|listed| !listed.is_displaced) {
+        if let Some(at) = listed.node
+            && topology.owns_slots(listed.primary.unwrap_or(at))
+        {
+            servers.push(topology.nodes[at].address.clone());
+        }
+    }
+    servers
+}
+
+/// Whether one of a machine's servers could have this address. Only a server that answers tells its shard.
+fn may_run_on(server: &Address, machine: &Machine) -> bool {
+    ShardNumber::all().filter_map(|shard| shard.server_on(machine)).any(|own| address_of(&own) == *server)
 }
 
 /// Whether a primary says that it refuses the `server.password` of the admin folder.
@@ -365,7 +413,7 @@ pub(super) fn run(
     days: u32,
     patience: Duration,
 ) -> Result<(), Error> {
-    let admin = find(name)?;
+    let mut admin = find(name)?;
     let is_issuer_new = issuer.is_some();
     folders::check_writable(&admin)?;
     let needs_tls = is_issuer_new || key_type.is_some();
@@ -383,7 +431,7 @@ pub(super) fn run(
         Kit::read(&admin, None)?;
     }
 
-    let running = ask_group(&admin, named, patience)?;
+    let Answers { running, in_cluster } = ask_group(&mut admin, named, patience)?;
     let mut notes = Notes::default();
     for group in &running {
         notes.add(updates::record_machines(&admin, group, &[])?);
@@ -393,6 +441,13 @@ pub(super) fn run(
         warn(format_args!(
             "no server of the group answers, so the list of machines in this directory is unchecked. \
              If the group has further ones: rekindle init {} HOST… --renew",
+            admin.name()
+        ));
+    }
+    if !may_be_founded(&admin) && admin.file().has_tls {
+        say(format_args!(
+            "This directory is from before the founding, so no server was asked. \
+             If the group runs and has further machines: rekindle init {} HOST… --renew",
             admin.name()
         ));
     }
@@ -423,6 +478,13 @@ pub(super) fn run(
             admin.path().join(APP_URL).display()
         ));
         say(super::how_to_balance(admin.path(), &kit.group));
+    }
+
+    // A shard that the admin folder lacks is in no plan while none of its servers answers.
+    let mut left_out = in_cluster;
+    left_out.retain(|server| !placed.iter().any(|(machine, _)| may_run_on(server, machine)));
+    if admin.file().has_tls && !left_out.is_empty() {
+        return Err(Error::LeftOut { name: admin.name().to_owned(), servers: left_out });
     }
 
     let mut unplaced: Vec<Machine> = placed.into_iter().map(|(machine, _)| machine).collect();
