@@ -18,6 +18,7 @@
 //!
 //! `group.conf` has the syntax of a configuration file. The archiver's folder has the same format, with only the archiver's password.
 //! A server's folder can stand in for it where the servers' login is enough: its `rekindle.conf` has the line `group`.
+//! So can the application's folder, by its `proxy.conf`.
 
 use crate::listed_quorum::ListedQuorum;
 use crate::listing::Address;
@@ -91,6 +92,8 @@ pub struct GroupFile {
 pub enum Problem {
     /// The folder has no `group.conf`.
     NoAdminFolder,
+    /// The folder is the application's, and the tool needs more rights.
+    AppFolder,
     /// The file cannot be read, for this reason.
     Unreadable(String),
     /// The line with this number is wrong, for this reason.
@@ -121,6 +124,11 @@ impl fmt::Display for FolderError {
             Problem::NoAdminFolder => write!(
                 f,
                 "{path} is no admin directory: it has no {GROUP_FILE}. Set {VARIABLE} to the directory NAME/admin that rekindle init has written"
+            ),
+            Problem::AppFolder => write!(
+                f,
+                "{path} is no admin directory: it has only the application's login, with which rekindle cli, \
+                 rekindle benchmark and rekindle group status work. Set {VARIABLE} to the directory NAME/admin"
             ),
             Problem::Unreadable(why) => write!(f, "cannot read {path}: {why}"),
             Problem::Line(number, why) => write!(f, "{path}, line {number}: {why}"),
@@ -453,7 +461,7 @@ fn is_absent(error: &io::Error) -> bool {
     [io::ErrorKind::NotFound, io::ErrorKind::NotADirectory].contains(&error.kind())
 }
 
-/// The group in one server's configuration file and the `local.conf` beside it. `None` if there is no such file.
+/// The group in the configuration file of a server or a proxy, and the `local.conf` beside it. `None` if there is no such file.
 fn read_server_file(folder: &Path, own_name: &str) -> Result<Option<GroupFile>, FolderError> {
     let mut file = GroupFile::new(String::new(), Vec::new());
     for name in [own_name, LOCAL_FILE] {
@@ -494,7 +502,9 @@ impl AdminFolder {
         let bytes = match read(&group_file) {
             Ok(bytes) => bytes,
             Err(error) if is_absent(&error) => {
-                return Err(FolderError { path, problem: Problem::NoAdminFolder });
+                let is_app_folder = path.join(files::PROXY_OPTIONS).exists();
+                let problem = if is_app_folder { Problem::AppFolder } else { Problem::NoAdminFolder };
+                return Err(FolderError { path, problem });
             }
             Err(error) => return Err(FolderError { path: group_file, problem: Problem::Unreadable(reason(&error)) }),
         };
@@ -521,6 +531,12 @@ impl AdminFolder {
         let folder = Self::with_file(path.to_owned(), file)?;
         folder.login(Role::Server)?;
         Ok(Some(folder))
+    }
+
+    /// Opens the folder that `rekindle init` has written for the application. `None` if `path` has no proxy's file.
+    pub(crate) fn of_app(path: &Path) -> Result<Option<Self>, FolderError> {
+        let Some(file) = read_server_file(path, files::PROXY_OPTIONS)? else { return Ok(None) };
+        Self::with_file(path.to_owned(), file).map(Some)
     }
 
     fn with_file(path: PathBuf, file: GroupFile) -> Result<Self, FolderError> {

@@ -4,12 +4,13 @@
 //! that it does not list counts if the group names it, or if it has a certificate of the group's own authority.
 //! Options take precedence.
 
-use crate::admin_folder::{FolderError, VARIABLE};
+use crate::admin_folder::{FolderError, Problem, VARIABLE};
 use crate::listing::{Address, Line};
 use crate::server::{QuorumState, Server};
 use crate::uri::Target;
 use crate::{AccessError, AdminFolder, Connection, Endpoint, Failure, Link, Login, Session, group};
 use base::machine::MACHINES_MAX;
+use base::machine::files::PROXY_URL;
 use base::rights::Role;
 use base::shard::{SHARDS_MAX, ShardNumber};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +51,21 @@ impl KnownGroup {
         Ok(AdminFolder::from_env()?.map(|folder| Self { folder, role, patience: Duration::ZERO }))
     }
 
+    /// Opens the folder of `REKINDLE_GROUP` for a tool that runs any command: as the operator, or from the application's
+    /// folder as the application.
+    pub fn for_commands() -> Result<Option<Self>, AccessError> {
+        match AdminFolder::from_env() {
+            Ok(folder) => Ok(folder.map(|folder| Self { folder, role: Role::Admin, patience: Duration::ZERO })),
+            Err(FolderError { path, problem: Problem::AppFolder }) => Ok(Self::of_app(&path)?),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Opens the application's folder, if `path` is one.
+    pub fn of_app(path: &Path) -> Result<Option<Self>, FolderError> {
+        Ok(AdminFolder::of_app(path)?.map(|folder| Self { folder, role: Role::App, patience: Duration::ZERO }))
+    }
+
     /// Opens a server's folder, if `path` is one. Its only login is that of the servers, which may run `INFO`.
     pub fn of_server(path: &Path) -> Result<Option<Self>, FolderError> {
         Ok(AdminFolder::of_server(path)?.map(|folder| Self { folder, role: Role::Server, patience: Duration::ZERO }))
@@ -77,19 +93,31 @@ impl KnownGroup {
         &self.folder
     }
 
-    /// Whether a target is the ordinary port or the `primary-port` of one of the machines.
+    /// Whether a target is the ordinary port or the `primary-port` of one of the machines, or the folder's proxy.
     pub fn contains(&self, target: &Target) -> bool {
         /// The answers for unlisted addresses, since each takes a question to the group.
         static KNOWN: Mutex<BTreeMap<Address, bool>> = Mutex::new(BTreeMap::new());
         if target.socket.is_some() {
             return false;
-        } else if self.folder.machines().iter().any(|machine| is_port_of(target, machine)) {
+        } else if self.folder.machines().iter().any(|machine| is_port_of(target, machine)) || self.is_proxy(target) {
             return true;
         }
         let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
         let file = self.folder.file();
         (file.founded.is_some() || file.has_shards())
             && *known.entry(target.address()).or_insert_with(|| self.has_unlisted(target))
+    }
+
+    /// Whether this is the application's folder, and its URL leads to the target.
+    fn is_proxy(&self, target: &Target) -> bool {
+        if self.role != Role::App {
+            return false;
+        }
+
+        let mut proxy = Target::default();
+        let has_url = self.folder.secret(PROXY_URL).is_ok_and(|url| proxy.apply_uri(&url).is_ok());
+        let is_same_host = target.host == proxy.host || (target.host == "localhost" && proxy.host == "127.0.0.1");
+        has_url && is_same_host && target.port == proxy.port
     }
 
     /// Asks the group whether it has this machine. Only if no member answers, as after a disaster, the machine itself gets a handshake.
@@ -132,7 +160,9 @@ impl KnownGroup {
         if !self.contains(&target) {
             return Ok(target);
         }
-        if let Some(tls) = self.folder.tls() {
+        if let Some(tls) = self.folder.tls()
+            && !self.is_proxy(&target)
+        {
             target.is_secure = true;
             if target.tls.authority == tls::Authority::default() {
                 target.tls.authority = tls.authority;

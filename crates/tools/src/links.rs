@@ -1,6 +1,5 @@
 //! `rekindle links`: symbolic links under which this program acts as Redis's and Valkey's programs.
 
-use base::rights::Role;
 use clap::Parser;
 use client::{AccessError, KnownGroup};
 use std::path::{Path, PathBuf};
@@ -29,7 +28,7 @@ impl Name {
         if self != Self::Own && !has_address {
             return Ok(None);
         }
-        KnownGroup::from_env(Role::Admin)
+        KnownGroup::for_commands()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The folder from which `rekindle proxy` runs.
 
+use crate::support::groups::deployment::PATIENT_TIMERS;
 use crate::support::groups::shards::Shards;
 use crate::support::groups::shop::{Running, Shop};
 use crate::support::session::replay;
@@ -248,6 +249,41 @@ $ for machine in shop/127*; do rekindle server $machine/rekindle.conf >$machine.
 $ REKINDLE_GROUP=shop/admin rekindle group found >found.log
 $ test "$(grep -lF {named} cart.log init.log found.log | xargs)" = 'cart.log init.log found.log'
 $ ! grep -F {other} cart.log init.log found.log
+```"#
+        );
+        replay(&shell, &session);
+    }
+}
+
+#[test]
+fn the_folder_leads_the_client_tools_to_the_group_as_the_application() {
+    for flags in ["", "--no-tls"] {
+        let Some(shell) = Shell::isolated() else { return };
+        let session = format!(
+            r#"
+```console
+$ rekindle init shop 127.0.0.1 127.0.0.2 127.0.0.3 {flags}; export REKINDLE_GROUP=shop/admin
+$ for machine in shop/127*; do rekindle server $machine/rekindle.conf {PATIENT_TIMERS} >$machine.log & done
+$ rekindle group found && rekindle group failover 127.0.0.2
+$ cp -R shop/app copy; export REKINDLE_GROUP=copy
+$ rekindle cli set k v; rekindle cli acl whoami
+OK
+"app"
+$ rekindle cli -h 127.0.0.3 role | head -n 1
+1) "slave"
+$ rekindle benchmark -n 20 -c 2 -q -t get
+...GET: ...
+$ rekindle group status
+shop is healthy...
+$ rekindle proxy copy >proxy.log &
+$ rekindle cli -p 6378 get k; rekindle cli -h localhost -p 6378 acl whoami
+"v"
+"app"
+$ rekindle server --port 7000 --save '' --user app on '>'$(cat copy/app.password) +@all >other.log &
+$ rekindle cli -p 7000 acl whoami
+"default"
+$ for tool in 'group failover' doctor 'backup saved.rdb'; do rekindle $tool; done 2>&1 | grep -c "only the application's login"
+3
 ```"#
         );
         replay(&shell, &session);

@@ -57,6 +57,7 @@ The server
 
   With REKINDLE_GROUP and no address, the server is the primary of that group. The group's machines get
   its TLS and its operator's login, or that of --user app, --user monitor or --user archiver.
+  The application's directory, such as shop/app, gives its own login, also to its proxy.
   Started as redis-cli or valkey-cli, the program ignores the variable unless it is given an address.
   With shards, each command goes to the shard of its keys. DBSIZE, KEYS,
   FLUSHALL, FLUSHDB, --scan and --bigkeys cover all shards.

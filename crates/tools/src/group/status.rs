@@ -3,6 +3,7 @@
 use super::error::Error;
 use crate::findings::{self, number, object, string};
 use crate::inquiry::ANSWER_TIME;
+use base::machine::files::PROXY_OPTIONS;
 use base::shard::ShardNumber;
 use base::text::as_line;
 use client::access::GroupAccess;
@@ -57,13 +58,16 @@ struct Machine<'a> {
     progress: Option<Progress>,
 }
 
-/// The group of a server's folder: the folder that `REKINDLE_GROUP` names, or this machine's if nothing names a group.
+/// The group of a server's or the application's folder: the one that `REKINDLE_GROUP` names, or this machine's if nothing names a group.
 fn group_of_server(access: &GroupAccess) -> Result<Option<KnownGroup>, Error> {
     let open = |path: &Path| KnownGroup::of_server(path).map_err(Error::ServerFolder);
 
     match std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from) {
         // A directory that cannot be searched is reported as an admin folder.
         Some(path) if path.join(GROUP_FILE).try_exists().unwrap_or(true) => Ok(None),
+        Some(path) if path.join(PROXY_OPTIONS).exists() => {
+            KnownGroup::of_app(&path).map_err(|error| Error::Access(error.into()))
+        }
         Some(path) => open(&path),
         None if access.node.is_some() => Ok(None),
         None => open(Path::new(SERVER_FOLDER))?.ok_or(Error::NothingToShow).map(Some),

@@ -7,7 +7,7 @@ use super::files::{self, Entry};
 use super::folders::{app_url, name_of, root_of, secret_file};
 use super::proxy_port::ProxyPort;
 use base::config_file::Text;
-use base::machine::files::{APP_PASSWORD, AUTHORITY, PROXY_OPTIONS};
+use base::machine::files::{APP_PASSWORD, AUTHORITY, PROXY_OPTIONS, PROXY_URL};
 use base::rights::Role;
 use client::AdminFolder;
 use client::admin_folder::GroupFile;
@@ -20,7 +20,7 @@ const APP: &str = "app";
 /// Its name where [`APP`] is taken, as by a machine of that name. No host has a `+`.
 const OTHER_NAME: &str = "app+proxy";
 /// The file with the proxy's URL.
-pub const URL: &str = "url";
+pub const URL: &str = PROXY_URL;
 /// The files that the tools write.
 const WRITTEN: [&str; 4] = [APP_PASSWORD, URL, AUTHORITY, PROXY_OPTIONS];
 /// The operator's own options, which the proxy reads last.
