@@ -29,11 +29,12 @@ fn needrestart_is_kept_from_the_server_and_the_proxy_of_a_group_alone() {
         "rekindle-group-archive.service",
         "redis-server.service",
         "rekindle-proxy.service",
+        "rekindle-proxy@cart.service",
     ];
     let output = Command::new("perl").args(["-e", script, &document("deploy/debian/needrestart")]).args(units).output();
     assert_eq!(
         String::from_utf8(output.unwrap().stdout).unwrap(),
-        "dbus.service rekindle.service rekindle@2.service rekindle-proxy.service "
+        "dbus.service rekindle.service rekindle@2.service rekindle-proxy.service rekindle-proxy@cart.service "
     );
 }
 
@@ -42,6 +43,18 @@ fn the_unit_may_write_the_archive_of_the_manual() {
     let unit = document("deploy/systemd/rekindle-group-archive.service");
     let folder = unit.lines().find_map(|line| line.strip_prefix("StateDirectory=")).unwrap();
     assert!(document("docs/production.md").contains(&format!("--archive /var/lib/{folder}/")));
+}
+
+#[test]
+fn the_unit_of_a_further_proxy_differs_only_in_its_directories() {
+    let settings = |unit: &str| -> Vec<String> {
+        let text = document(&format!("deploy/systemd/{unit}.service")).replace("-%i", "");
+        text.lines()
+            .filter(|line| !line.starts_with('#') && !line.starts_with("Description="))
+            .map(String::from)
+            .collect()
+    };
+    assert_eq!(settings("rekindle-proxy@"), settings("rekindle-proxy"));
 }
 
 /// As under systemd, only the unit's state directory can be written.
