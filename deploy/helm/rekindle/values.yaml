@@ -36,6 +36,8 @@ config: ""
 sharing: auto
 # Whether replicas answer the reads that come to them through the Service, without being stale. It needs sharing.
 localReads: false
+# The port of the sidecar for applications, which also takes the one below. In a pod that uses two releases, give one 6376.
+proxyPort: 6378
 
 auth:
   # A Secret with the passwords. Without one the chart makes them, and keeps them through upgrades. Tools that use `helm template`, such as

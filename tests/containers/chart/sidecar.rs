@@ -45,12 +45,13 @@ fn projection(pod: &Value, objects: &str) -> String {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_sidecar_serves_an_application_and_gets_no_secret_of_the_servers() {
-    for (values, user, files) in [
-        ("auth.existingSecret=login", "app", "app.password proxy.conf"),
-        ("auth.existingSecret=login", "default", "password proxy.conf"),
+    for (values, user, port, files) in [
+        ("auth.existingSecret=login", "app", 6378, "app.password proxy.conf"),
+        ("auth.existingSecret=login,proxyPort=6376", "default", 6376, "password proxy.conf"),
         (
             "auth.existingSecret=login,tls.existingSecret=certificate,tls.authClients=true",
             "app",
+            6378,
             "app.password ca.crt proxy.conf tls.crt tls.key",
         ),
     ] {
@@ -109,7 +110,7 @@ fn the_sidecar_serves_an_application_and_gets_no_secret_of_the_servers() {
             expect(&shell, &format!("busybox {}; echo $?", words(&sidecar["startupProbe"]["exec"]["command"])), "0");
         }
 
-        let login = format!("redis://{user}:$(cat /etc/rekindle-proxy/*password)@127.0.0.1:6378");
+        let login = format!("redis://{user}:$(cat /etc/rekindle-proxy/*password)@127.0.0.1:{port}");
         let ask = format!("REKINDLE_GROUP= rekindle cli --no-auth-warning -u {login} acl whoami");
         expect(&shell, &ask, &format!("\"{user}\""));
     }
@@ -122,5 +123,18 @@ fn only_a_quorum_offers_a_sidecar_and_a_url_for_it() {
     for layout in super::LAYOUTS {
         let text = tools.helm(&["template", "rekindle"], &format!("layout={layout}")).unwrap();
         assert_eq!(["sidecar.yaml:", "proxy.url:"].map(|key| text.contains(key)), [layout == "quorum"; 2], "{layout}");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_url_in_the_secret_has_the_sidecar_s_port() {
+    let Some(tools) = Tools::find() else { return };
+    let shell = Shell::start();
+    for (values, port) in [("layout=quorum", 6378), ("proxyPort=null", 6378), ("proxyPort=6376", 6376)] {
+        let objects = tools.render(values);
+        let secret = objects.iter().find(|object| object["kind"] == "Secret").unwrap();
+        let decode = format!("echo {} | base64 -d", secret["data"]["proxy.url"]);
+        expect(&shell, &decode, &format!("redis://app:...@127.0.0.1:{port}"));
     }
 }

@@ -247,3 +247,8 @@ lifecycle:
     exec: {command: [sleep, {{ .Values.drainSeconds | quote }}]}
 {{- end -}}
 {{- end -}}
+
+{{- /* An upgrade with --reuse-values lacks the values that are newer than its release. */}}
+{{- define "rekindle.proxyPort" -}}
+{{ .Values.proxyPort | default 6378 | int }}
+{{- end }}

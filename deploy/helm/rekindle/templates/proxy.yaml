@@ -2,6 +2,7 @@
 {{- if eq .Values.layout "quorum" -}}
 {{- $name := include "rekindle.name" . -}}
 {{- $tls := .Values.tls -}}
+{{- $port := include "rekindle.proxyPort" . -}}
 {{- $user := pick (include "rekindle.podSecurityContext" . | fromYaml) "runAsNonRoot" "runAsUser" "runAsGroup" "seccompProfile" -}}
 apiVersion: v1
 kind: ConfigMap
@@ -34,6 +35,9 @@ data:
                   fi
                   exec rekindle proxy /etc/rekindle-proxy --dir /var/lib/rekindle-proxy "$@"
                 - sh
+                {{- /* The port must change together with the probe, so it is not in the ConfigMap. */}}
+                - --port
+                - {{ quote $port }}
                 {{- if $tls.authClients }}
                 - --tls-cert-file
                 - /etc/rekindle-proxy/tls.crt
@@ -42,7 +46,7 @@ data:
                 {{- end }}
               {{- /* The kubelet's own requests do not reach the loopback. */}}
               startupProbe:
-                exec: {command: [wget, "-Y", "off", -qO, /dev/null, "http://127.0.0.1:6377/healthz"]}
+                exec: {command: [wget, "-Y", "off", -qO, /dev/null, "http://127.0.0.1:{{ sub $port 1 }}/healthz"]}
                 periodSeconds: 1
                 failureThreshold: 60
               resources:

@@ -17,7 +17,7 @@ data:
   {{- $escaped := b64dec $password | replace "\n" "" | replace "\r" "" | urlquery | replace "+" "%20" }}
   {{- $scheme := ternary "redis" "rediss" (empty $.Values.tls.existingSecret) }}
   app.url: {{ printf "%s://app:%s@%s.%s.svc:6379" $scheme $escaped (include "rekindle.name" $) $.Release.Namespace | b64enc | quote }}
-  proxy.url: {{ printf "redis://app:%s@127.0.0.1:6378" $escaped | b64enc | quote }}
+  proxy.url: {{ printf "redis://app:%s@127.0.0.1:%s" $escaped (include "rekindle.proxyPort" $) | b64enc | quote }}
   {{- end }}
   {{- end }}
   {{- else }}
