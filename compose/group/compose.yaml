@@ -27,24 +27,33 @@ services:
     hostname: db3
     volumes: ["./shop/db3:/machine:ro", "db3:/data"]
 
-  # Makes the group look like one server that never fails. It listens only on the loopback, which it shares with the application.
+  # Makes the group look like one server that never fails. It shares no network stack with the application, because a restart of
+  # the container that owns one would cut the other off. Publish no port of it: the way to the proxy is not encrypted.
   proxy:
     image: rekindle
     container_name: proxy
-    command: sh -c 'cp -R /app/. /etc/rekindle && chown -R redis /etc/rekindle /data && exec gosu redis rekindle proxy /etc/rekindle --dir /data'
+    # Each start gives the application its URL, with this service as the host.
+    command: >-
+      sh -c 'sed "s/@.*/@proxy:6378/" /app/url >/proxy/new && chmod a+r /proxy/new && mv /proxy/new /proxy/url
+      && cp -R /app/. /etc/rekindle && chown -R redis /etc/rekindle /data
+      && exec gosu redis rekindle proxy /etc/rekindle --dir /data --bind 0.0.0.0 --port 6378'
     restart: always
-    healthcheck: {test: [CMD, wget, "-Y", "off", -qO, /dev/null, "http://127.0.0.1:6377/readyz"], interval: 5s}
-    volumes: ["./shop/app:/app:ro", "proxy:/data"]
+    # /readyz would hold the application back until the group is founded.
+    healthcheck: {test: [CMD, wget, "-Y", "off", -qO, /dev/null, "http://127.0.0.1:6377/healthz"], interval: 2s}
+    depends_on: [db1, db2, db3]
+    volumes: ["./shop/app:/app:ro", "proxy:/data", "url:/proxy"]
 
-  # Stands in for your application, which needs nothing but its URL.
+  # Stands in for your application, which needs nothing but the URL in /proxy/url.
   app:
     image: rekindle
     container_name: app
+    user: "1000"
     command: tail -f /dev/null
     stop_signal: SIGKILL
     healthcheck: {disable: true}
-    network_mode: service:proxy
-    volumes: ["./shop/app/url:/url:ro"]
+    # Compose starts it after the proxy, and stops it first. So a worker can still put its jobs back.
+    depends_on: {proxy: {condition: service_healthy}}
+    volumes: ["url:/proxy:ro"]
 
   # The operator's machine. Only this container has the admin directory.
   admin:
@@ -61,3 +70,4 @@ volumes:
   db2:
   db3:
   proxy:
+  url:

@@ -44,6 +44,14 @@ fn a_group_from_init_outlives_a_machine_and_restarts() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn an_application_in_compose_outlives_its_proxy_and_stops_before_it() {
+    let Some(mut engine) = Engine::start() else { return };
+    engine.enter("compose/group");
+    engine.replay("tests/containers/sessions/compose-proxy.md");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_cluster_hands_over_and_outlives_its_containers() {
     follow_readme("compose/cluster");
 }
