@@ -150,6 +150,14 @@ fn the_package_runs_a_group_from_init_under_systemd() {
 
 #[test]
 #[ignore = "needs what .ci/packages builds"]
+fn the_package_s_proxy_serves_ordinary_services_from_boot_to_shutdown() {
+    let Some(mut engine) = Engine::start() else { return };
+    engine.enter("compose/group");
+    engine.replay("tests/containers/sessions/package-proxy.md");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
 fn the_release_image_is_small_and_reproducible() {
     replay("tests/containers/sessions/release.md");
 }
