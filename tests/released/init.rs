@@ -128,6 +128,22 @@ fn a_new_key_has_the_type_that_the_folder_records() {
 }
 
 #[test]
+fn a_new_application_s_folder_has_the_port_that_the_admin_folder_records() {
+    for file in fixtures("proxy-port") {
+        let folder = Folder::new();
+        for name in ["admin", "127.0.0.1", "127.0.0.2", "127.0.0.3"] {
+            copy_folder(&fixtures("init")[0].join(name), &folder.path().join(name));
+        }
+        fs::copy(file, folder.file("admin/proxy-port")).unwrap();
+
+        let mut command = Command::new(program());
+        command.args(["init", "--renew"]).env("REKINDLE_GROUP", folder.file("admin"));
+        Running::start(&mut command, &folder).finish().expect(0, &[]);
+        assert!(fs::read_to_string(folder.file("app/url")).unwrap().ends_with("@127.0.0.1:6376\n"));
+    }
+}
+
+#[test]
 fn the_intermediate_ca_of_a_folder_signs_and_follows_each_certificate() {
     for authority in fixtures("company-ca") {
         let folder = Folder::new();
