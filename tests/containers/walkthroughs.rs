@@ -44,6 +44,14 @@ fn a_group_from_init_outlives_a_machine_and_restarts() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn an_application_in_compose_outlives_its_proxy_and_stops_before_it() {
+    let Some(mut engine) = Engine::start() else { return };
+    engine.enter("compose/group");
+    engine.replay("tests/containers/sessions/compose-proxy.md");
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn a_cluster_hands_over_and_outlives_its_containers() {
     follow_readme("compose/cluster");
 }
@@ -138,6 +146,14 @@ fn the_package_replaces_debian_s_redis_under_systemd() {
 #[ignore = "needs what .ci/packages builds"]
 fn the_package_runs_a_group_from_init_under_systemd() {
     replay("tests/containers/sessions/package-group.md");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_s_proxy_serves_ordinary_services_from_boot_to_shutdown() {
+    let Some(mut engine) = Engine::start() else { return };
+    engine.enter("compose/group");
+    engine.replay("tests/containers/sessions/package-proxy.md");
 }
 
 #[test]

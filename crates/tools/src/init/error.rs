@@ -8,6 +8,8 @@ use base::machine::{MACHINES_MAX, Machine};
 use base::shard::ShardNumber;
 use base::text::as_line;
 use client::admin_folder::{FolderError, VARIABLE, address_of};
+use client::health::name_of;
+use client::listing::Address;
 use client::reason;
 use client::shard_line::BadShard;
 use openssl::error::ErrorStack;
@@ -80,6 +82,8 @@ pub enum Error {
     /// A site was named for a group with shards.
     #[error("a group with shards has no standby site. To survive the loss of a site, keep its archive elsewhere")]
     SiteWithShards,
+    #[error("a group with shards has no proxy, so --proxy-port does not apply. Its applications need a cluster client")]
+    ProxyWithShards,
     /// A site was named for a new group.
     #[error("a group begins in one site. Add a standby site later: rekindle group add --site NAME HOST HOST HOST")]
     SiteAtFounding,
@@ -123,7 +127,7 @@ pub enum Error {
     /// The group refuses the `server.password` of the admin folder.
     #[error(
         "the group refuses the server.password of this admin directory, so a machine with a new directory could not join. \
-         Copy the present one from a machine into the admin directory. Nothing was changed"
+         Copy the present one from a machine into the admin directory. No certificate was changed"
     )]
     OldServerPassword,
     /// `--renew` has written everything but the configuration of these machines, whose servers have not answered.
@@ -133,6 +137,14 @@ pub enum Error {
         list(.0)
     )]
     UnknownPlaces(Vec<Machine>),
+    /// `--renew` has written everything but the files for these servers of the cluster.
+    #[error(
+        "the group also has {}, which this admin directory lacks and which did not answer, so no certificate was written \
+         for those. All other files are ready. Repeat the command when they answer, or name their machines: \
+         rekindle init {name} HOST… --renew",
+        list(servers.iter().map(name_of))
+    )]
+    LeftOut { name: String, servers: Vec<Address> },
     #[error("{0}")]
     Folder(#[from] FolderError),
     #[error("{} is no private key in PEM format, or needs its passphrase in {PASSPHRASE}", .0.display())]
@@ -166,6 +178,11 @@ pub enum Error {
     BadKey(PathBuf),
     #[error("{} names no type of key. Delete it, and run rekindle init --renew --key-type TYPE", .0.display())]
     BadKeyType(PathBuf),
+    #[error("{} names no port. Run rekindle init --renew --proxy-port PORT", .0.display())]
+    BadProxyPort(PathBuf),
+    /// This `local.conf` would override `--proxy-port`.
+    #[error("{} sets another port, which would win over --proxy-port. Delete that line", .0.display())]
+    OwnProxyPort(PathBuf),
     #[error("{} does not exist", .0.display())]
     Missing(PathBuf),
     #[error("the path {} is not in UTF-8", .0.display())]

@@ -5,8 +5,9 @@ use super::folders::{self, ADMIN, APP_URL, ARCHIVER, ServerFile};
 use super::issuer::Issuer;
 use super::key_type::{KeyType, Keys};
 use super::kit::{Kit, Place, Refresh, Site};
+use super::proxy_port::ProxyPort;
 use super::shards::{self, USUAL_PRIORITY};
-use super::{Error, app_folder, balancer, scrape_interval, updates};
+use super::{Error, app_folder, balancer, conversion, scrape_interval, updates};
 use crate::inquiry::{ANSWER_TIME, Inquiry};
 use crate::set_up::{self, Passwords};
 use crate::wording::{Notes, count, list, say, warn};
@@ -14,15 +15,24 @@ use base::config_file::Text;
 use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY, SERVER_PASSWORD};
 use base::rights::Role;
+use base::shard::ShardNumber;
 use client::admin_folder::{FORMER_ADDRESSES, GroupFile, address_of};
 use client::group::{Named, Picture, Tracker, with_running_shards};
 use client::health::name_of;
+use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
 use client::server::Server;
 use client::topology::{Discovery, Sessions, Topology};
 use client::{AdminFolder, Pipeline};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+
+/// The changes in how applications reach the group.
+pub(super) struct Entrances {
+    /// The new load balancer.
+    pub address: Option<String>,
+    pub proxy_port: Option<ProxyPort>,
+}
 
 /// The admin folder of the named group: the one below the present folder, or else the one in `REKINDLE_GROUP`.
 fn find(name: Option<&str>) -> Result<AdminFolder, Error> {
@@ -80,10 +90,19 @@ fn quorums_in(file: &GroupFile, topology: &Topology) -> Vec<Picture<'static>> {
         .collect()
 }
 
-/// The running group or its shards. No server answers when the certificates have expired, and `--renew` has to work then.
-fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Result<Vec<Picture<'static>>, Error> {
+/// What the servers have said. None answers when the certificates have expired, and `--renew` has to work then.
+#[derive(Default)]
+struct Answers {
+    /// The running group or its shards.
+    running: Vec<Picture<'static>>,
+    /// The servers that the cluster lists for the shards that have slots, whether they answer or not.
+    in_cluster: Vec<Address>,
+}
+
+/// Asks the group. A copy of the admin folder from before its conversion is brought up to date.
+fn ask_group(admin: &mut AdminFolder, named: &[Machine], patience: Duration) -> Result<Answers, Error> {
     if !may_be_founded(admin) {
-        return Ok(Vec::new());
+        return Ok(Answers::default());
     }
 
     let discovery = Discovery {
@@ -98,11 +117,12 @@ fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Resu
     };
     let inquiry = Inquiry::new(discovery, patience);
 
-    // Without TLS, the command writes nothing into the machines' folders.
-    let is_incomplete = |machine: &Machine| {
-        admin.file().has_tls && (lacks_server_file(admin, machine) || lacks_password(admin, machine))
-    };
-    let topology = inquiry.hear_out(&[], |topology| awaited(admin.file(), topology, named, is_incomplete));
+    let mut topology = hear_out(admin, &inquiry, named);
+    if let Some(group) = converted_since(admin, &topology) {
+        *admin = conversion::catch_up(admin, &group)?;
+        topology = hear_out(admin, &inquiry, named);
+    }
+
     let silent = topology.silent();
     if !silent.is_empty() {
         warn(format_args!("no answer from {}", list(silent.iter().map(name_of))));
@@ -115,7 +135,43 @@ fn ask_group(admin: &AdminFolder, named: &[Machine], patience: Duration) -> Resu
     if needs_password && is_password_withdrawn(admin, &inquiry, &running) {
         return Err(Error::OldServerPassword);
     }
-    Ok(running)
+    Ok(Answers { running, in_cluster: servers_with_slots(&topology) })
+}
+
+/// Looks at the group until each server has answered that could change a file.
+fn hear_out(admin: &AdminFolder, inquiry: &Inquiry, named: &[Machine]) -> Topology {
+    // Without TLS, the command writes nothing into the machines' folders.
+    let is_incomplete = |machine: &Machine| {
+        admin.file().has_tls && (lacks_server_file(admin, machine) || lacks_password(admin, machine))
+    };
+    inquiry.hear_out(admin.machines(), |topology| awaited(admin.file(), topology, named, is_incomplete))
+}
+
+/// The group as shard 1, if it has been converted and the admin folder does not know that.
+fn converted_since(admin: &AdminFolder, topology: &Topology) -> Option<Picture<'static>> {
+    if admin.file().has_shards() {
+        return None;
+    }
+
+    let quorum = ListedQuorum::of_shard(admin.name(), &conversion::first_shard(admin.file()).ok()?);
+    Tracker::new(Named::Listed(quorum)).picture(topology.clone()).ok().filter(conversion::is_converted)
+}
+
+fn servers_with_slots(topology: &Topology) -> Vec<Address> {
+    let mut servers = Vec::new();
+    for listed in topology.listed.iter().filter(|listed| !listed.is_displaced) {
+        if let Some(at) = listed.node
+            && topology.owns_slots(listed.primary.unwrap_or(at))
+        {
+            servers.push(topology.nodes[at].address.clone());
+        }
+    }
+    servers
+}
+
+/// Whether one of a machine's servers could have this address. Only a server that answers tells its shard.
+fn may_run_on(server: &Address, machine: &Machine) -> bool {
+    ShardNumber::all().filter_map(|shard| shard.server_on(machine)).any(|own| address_of(&own) == *server)
 }
 
 /// Whether a primary says that it refuses the `server.password` of the admin folder.
@@ -318,7 +374,13 @@ fn mention_former_addresses(admin: &AdminFolder, kit: &Kit) {
 
 /// Adds what an earlier release has not written for HAProxy, Prometheus and the proxy, and passes a new password on to the
 /// proxy. Returns whether a file has changed.
-fn supplement(admin: &AdminFolder) -> Result<bool, Error> {
+fn supplement(admin: &AdminFolder, proxy_port: Option<ProxyPort>) -> Result<bool, Error> {
+    if let Some(port) = proxy_port {
+        app_folder::check_port(admin, port)?;
+        app_folder::record_port(admin, port)?;
+        say(format_args!("The proxies get the port {port}. Restart each with its application, from a new copy."));
+    }
+
     let mention = |file: &str, program: &str| {
         let path = admin.path().join(file);
         say(format_args!("Added missing settings to {}. Update its copy, and reload {program}.", path.display()));
@@ -338,27 +400,27 @@ fn supplement(admin: &AdminFolder) -> Result<bool, Error> {
     if let Some(note) = &app_note {
         say(note);
     }
-    Ok(has_changed_balancer || has_changed_job || app_note.is_some())
+    Ok(has_changed_balancer || has_changed_job || app_note.is_some() || proxy_port.is_some())
 }
 
 /// Renews the certificates. An `issuer` replaces the group's CA, and a `key_type` the keys of other types.
 pub(super) fn run(
     name: Option<&str>,
     named: &[Machine],
-    address: Option<String>,
+    Entrances { address, proxy_port }: Entrances,
     issuer: Option<Issuer>,
     key_type: Option<KeyType>,
     days: u32,
     patience: Duration,
 ) -> Result<(), Error> {
-    let admin = find(name)?;
+    let mut admin = find(name)?;
     let is_issuer_new = issuer.is_some();
     folders::check_writable(&admin)?;
     let needs_tls = is_issuer_new || key_type.is_some();
     if !admin.file().has_tls && (address.is_none() || needs_tls) {
         if !needs_tls {
             let _lock = files::lock(admin.path());
-            if supplement(&admin)? {
+            if supplement(&admin, proxy_port)? {
                 return Ok(());
             }
         }
@@ -369,7 +431,7 @@ pub(super) fn run(
         Kit::read(&admin, None)?;
     }
 
-    let running = ask_group(&admin, named, patience)?;
+    let Answers { running, in_cluster } = ask_group(&mut admin, named, patience)?;
     let mut notes = Notes::default();
     for group in &running {
         notes.add(updates::record_machines(&admin, group, &[])?);
@@ -382,6 +444,13 @@ pub(super) fn run(
             admin.name()
         ));
     }
+    if !may_be_founded(&admin) && admin.file().has_tls {
+        say(format_args!(
+            "This directory is from before the founding, so no server was asked. \
+             If the group runs and has further machines: rekindle init {} HOST… --renew",
+            admin.name()
+        ));
+    }
 
     let _lock = files::lock(admin.path());
     let admin = AdminFolder::open(admin.path())?;
@@ -389,7 +458,7 @@ pub(super) fn run(
     kit.group.address = address.clone().or(kit.group.address);
     kit.keys = key_type.map_or(kit.keys, Keys::Demanded);
     // This comes first, since a run that writes requests ends with them.
-    supplement(&admin)?;
+    supplement(&admin, proxy_port)?;
 
     let mut placed = plan(admin.file(), &running, named);
     if has_no_places(&admin) {
@@ -409,6 +478,13 @@ pub(super) fn run(
             admin.path().join(APP_URL).display()
         ));
         say(super::how_to_balance(admin.path(), &kit.group));
+    }
+
+    // A shard that the admin folder lacks is in no plan while none of its servers answers.
+    let mut left_out = in_cluster;
+    left_out.retain(|server| !placed.iter().any(|(machine, _)| may_run_on(server, machine)));
+    if admin.file().has_tls && !left_out.is_empty() {
+        return Err(Error::LeftOut { name: admin.name().to_owned(), servers: left_out });
     }
 
     let mut unplaced: Vec<Machine> = placed.into_iter().map(|(machine, _)| machine).collect();
