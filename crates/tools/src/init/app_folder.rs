@@ -26,7 +26,7 @@ const WRITTEN: [&str; 4] = [APP_PASSWORD, URL, AUTHORITY, PROXY_OPTIONS];
 /// The operator's own options, which the proxy reads last.
 const LOCAL_OPTIONS: &str = "local.conf";
 /// The files that the operator and the proxy add.
-const ADDED: [&str; 2] = [LOCAL_OPTIONS, "machines"];
+const ADDED: [&str; 3] = [LOCAL_OPTIONS, "machines", "epochs"];
 
 fn options(group: &GroupFile, port: ProxyPort) -> Entry {
     let mut text = format!(
