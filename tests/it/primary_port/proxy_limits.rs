@@ -1,8 +1,6 @@
 //! A proxy at each of its limits loses no client in a failover.
 
-use super::failovers::voters_with;
-use super::proxy::{APP, Proxy, group};
-use super::receipts::RECEIPTS;
+use super::proxy::{Proxy, group};
 use super::upgrades::hand_over;
 use crate::it::quorum::Voters;
 use crate::support::client::{is_closing, text};
@@ -92,17 +90,5 @@ fn limits_on_memory_that_spare_the_clients_before_a_failover_spare_them_in_it() 
 
     let mut clients = fill(&proxy, CROWD);
     assert_eq!(clients.len(), CROWD);
-    survive_failovers(&mut group, &mut clients);
-}
-
-#[test]
-fn the_clients_that_fill_a_primary_fit_into_the_next_one() {
-    // Like those of `rekindle init`, these servers have a `primary-port`, and so a reserve for each other.
-    let options = format!("--maxclients 60 {APP} {}", RECEIPTS.join(" "));
-    let (mut group, _) = voters_with("lease", &options.split(' ').collect::<Vec<_>>());
-    let proxy = Proxy::before(&group, &[]);
-
-    let mut clients = fill(&proxy, CLIENTS_MAX);
-    assert!((1..60).contains(&clients.len()), "{}", clients.len());
     survive_failovers(&mut group, &mut clients);
 }

@@ -233,10 +233,9 @@ const UNFINISHED: [(&str, &str, &str, &str); 9] = [
 ];
 
 fn send_list(session: &mut Client, requests: &str, key: &str) -> usize {
-    let requests: Vec<&str> = requests.split(", ").filter(|request| !request.is_empty()).collect();
-    for request in &requests {
-        session.send(&words(&request.replace('#', key)));
-    }
+    let requests = requests.replace('#', key);
+    let requests: Vec<Vec<&str>> = requests.split(", ").filter(|request| !request.is_empty()).map(words).collect();
+    send_together(session, &requests.iter().map(Vec::as_slice).collect::<Vec<_>>());
     requests.len()
 }
 

@@ -272,6 +272,16 @@ impl Run {
         cuts
     }
 
+    /// Those cuts that a client can meet which waits for each reply: a write has run only after the replies before it arrived.
+    fn cuts_in_turn(&self) -> Vec<(usize, Range<usize>)> {
+        let mut cuts = self.cuts();
+        for (stream_end, wire) in &mut cuts {
+            let before = self.first.sends.iter().rfind(|(_, committed)| *committed < *stream_end);
+            wire.start = wire.start.max(before.map_or(0, |(wire_end, _)| *wire_end));
+        }
+        cuts
+    }
+
     /// Loses the first primary, and checks the outcome. The error is the reason for which the session was closed.
     fn cut(&mut self, stream_end: usize, wire_end: usize, seed: u64) -> Result<(), Closure> {
         let Self { program, first, early_sends, expected } = self;
@@ -370,13 +380,15 @@ fn each_kind_of_write_continues_wherever_the_replies_are_cut() {
         let mut program = Program::new(&mut Rng::new(seed), &["INCR n", step]);
         program.prelude.truncate(4);
 
-        assert_continues_everywhere(Run::new(program, || true), seed);
+        // The replies of a transaction leave together, as they do if it has arrived in one piece.
+        let run = Run::new(program, || !step.starts_with("MULTI"));
+        assert_continues(run.cuts(), run, seed);
     }
 }
 
 #[track_caller]
-fn assert_continues_everywhere(mut run: Run, seed: u64) {
-    for (stream_end, wire) in run.cuts() {
+fn assert_continues(cuts: Vec<(usize, Range<usize>)>, mut run: Run, seed: u64) {
+    for (stream_end, wire) in cuts {
         for wire_end in wire {
             let outcome = run.cut(stream_end, wire_end, seed);
             assert_eq!(outcome, Ok(()), "{:?}: stream {stream_end}, wire {wire_end}", run.program.pipeline);
@@ -389,16 +401,19 @@ fn a_set_up_after_writes_continues_although_its_state_is_ahead_of_their_replies(
     for (seed, step) in (0..).zip(SET_UPS) {
         let mut program = Program::new(&mut Rng::new(seed), &["INCR n", "INCR n", step]);
         program.prelude.truncate(4);
-        assert_continues_everywhere(Run::holding(true, program, || true), seed);
+        let run = Run::holding(true, program, || true);
+        assert_continues(run.cuts(), run, seed);
     }
 }
 
 #[test]
-fn a_watched_transaction_runs_once_or_returns_nil_and_leaves_the_next_one_alone() {
-    for (seed, step) in (0..).zip(&WATCHES[..3]) {
+fn a_transaction_that_is_sent_request_by_request_runs_once_or_returns_nil_after_a_watch() {
+    let transactions = WRITES.iter().filter(|step| step.starts_with("MULTI")).chain(&WATCHES[..3]);
+    for (seed, step) in (0..).zip(transactions) {
         let mut program = Program::new(&mut Rng::new(seed), &[step, "MULTI;INCR n;EXEC"]);
         program.prelude.truncate(4);
-        assert_continues_everywhere(Run::new(program, || true), seed);
+        let run = Run::new(program, || true);
+        assert_continues(run.cuts_in_turn(), run, seed);
     }
 }
 

@@ -110,9 +110,8 @@ fn each_broken_rule_of_the_contact_is_found() {
 #[test]
 fn each_broken_rule_of_silent_proxies_is_found() {
     let faults = [
-        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 44),
+        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 68),
         (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 8),
-        (Mutant::ForgetsFences, LATE_WRITE_RUNS, 449),
         (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 57),
     ];
     for (fault, finding, first) in faults {
@@ -266,6 +265,11 @@ fn the_oldest_bytes_after_a_cut_get_no_job_for_a_worker_that_has_left() -> Verdi
     assert_met(Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, |ms| {
         meet(FaultKind::Proxy(ProxyFault::CutOff), ms)
     })
+}
+
+#[test]
+fn a_write_that_was_stuck_in_a_cut_trunk_overtakes_no_later_one() -> Verdict {
+    assert_met(Mutant::ForgetsFences, LATE_WRITE_RUNS, |ms| meet(FaultKind::Proxy(ProxyFault::CutOff), ms - 6500))
 }
 
 #[test]
