@@ -153,9 +153,10 @@ impl Cases {
 
         let pipeline = ["INCR p", "GET p", "GET long", "SPOP set", "ZINCRBY z 1.5 m", "INCR p", "GET p"].map(words);
         send_together(&mut self.pipeline, &pipeline.each_ref().map(Vec::as_slice));
+        send_together(&mut self.transaction, &[&["MULTI"], &["INCR", "t"], &["INCR", "t"], &["EXEC"]]);
+        // On a busy machine a script is suspended. A later `EXEC` would wait for it, and the replies before that would leave alone.
         self.script.send(&["EVAL", "redis.call('INCR', 's') return {redis.call('INCR', 's'), 'done'}", "0"]);
         self.failing_script.send(&["EVAL", "redis.call('INCR', 'f') return redis.call('INCR', 'set')", "0"]);
-        send_together(&mut self.transaction, &[&["MULTI"], &["INCR", "t"], &["INCR", "t"], &["EXEC"]]);
 
         let mut client = self.client(primary);
         client.call(&["LPUSH", "jobs", "first", "second"]);
