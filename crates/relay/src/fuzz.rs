@@ -41,7 +41,7 @@ pub fn fuzz_relay(data: &[u8]) {
         assert_eq!(Epochs::parse(epochs.encode().as_bytes()), Ok(epochs));
     }
     let error = crate::refusals::Outage::NoPrimary.error(data, None);
-    assert!(error.starts_with("LOADING ") || error.starts_with("MASTERDOWN "));
+    assert!(error.is_none_or(|error| error.starts_with("LOADING ") || error.starts_with("MASTERDOWN ")));
 
     let mut relay = Relay::default();
     relay.configure(Settings {

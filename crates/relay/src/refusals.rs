@@ -15,6 +15,10 @@ pub const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be t
 const OPENING: [&str; 12] =
     ["auth", "client", "cluster", "command", "config", "echo", "hello", "info", "ping", "readonly", "role", "select"];
 
+/// The commands whose replies programs often ignore. In Node.js, an error for such a request ends the process.
+const MESSAGING: [&str; 8] =
+    ["psubscribe", "publish", "punsubscribe", "spublish", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe"];
+
 /// Why a session has waited in vain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
@@ -23,29 +27,33 @@ pub enum Outage {
 }
 
 impl Outage {
-    /// The error for the first of these requests. `why` is given in a proxy, whose users may never see its log.
+    /// The error for the first of these requests, if it gets one. `why` is given in a proxy, whose users may never see its log.
     ///
     /// Libraries take `LOADING` for a reason to connect again. They take any other error for final if it answers one of
     /// their own requests, and workers then exit.
-    pub fn error(self, requests: &[u8], why: Option<&str>) -> String {
-        let code = if begins_with_opening(requests) { "LOADING" } else { "MASTERDOWN" };
+    pub fn error(self, requests: &[u8], why: Option<&str>) -> Option<String> {
+        if requests.is_empty() || begins_with(requests, &MESSAGING) {
+            return None;
+        }
+
+        let code = if begins_with(requests, &OPENING) { "LOADING" } else { "MASTERDOWN" };
         let cause = match self {
             Self::NoPrimary if why.is_some() => "No primary was found in time",
             Self::NoPrimary => "No primary was found within primary-port-timeout",
             Self::RefusedProxy => "The group refuses the proxy",
         };
 
-        match why {
+        Some(match why {
             Some(why) => format!("{code} {cause}. The request did not run. {why}"),
             None => format!("{code} {cause}. The request did not run"),
-        }
+        })
     }
 }
 
-fn begins_with_opening(requests: &[u8]) -> bool {
+fn begins_with(requests: &[u8], names: &[&str]) -> bool {
     let mut parser = Parser::default();
     let Front::Request(args, _) = parser.front(requests) else { return false };
-    OPENING.iter().any(|name| args[0].eq_ignore_ascii_case(name.as_bytes()))
+    names.iter().any(|name| args[0].eq_ignore_ascii_case(name.as_bytes()))
 }
 
 #[cfg(test)]
@@ -64,7 +72,8 @@ mod tests {
             (b"*0\r\n", "MASTERDOWN "),
         ];
         for (requests, code) in cases {
-            assert!(Outage::NoPrimary.error(requests, None).starts_with(code), "{}", requests.escape_ascii());
+            assert!(Outage::NoPrimary.error(requests, None).unwrap().starts_with(code), "{}", requests.escape_ascii());
         }
+        assert_eq!(Outage::NoPrimary.error(b"PUBLISH news 1\r\nGET k\r\n", None), None);
     }
 }

@@ -937,8 +937,7 @@ impl Relay {
         let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
         let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
 
-        let requests = session.requests.front();
-        let error = (!requests.is_empty()).then(|| outage.error(requests, self.settings.is_proxy.then_some(&why)));
+        let error = outage.error(session.requests.front(), self.settings.is_proxy.then_some(&why));
         if !session.has_ended {
             self.tally.counts.timed_out += 1;
             if session.origin == Origin::Moved {

@@ -71,7 +71,7 @@ Runs beside an application, and makes a group from `rekindle init` look like one
 the one named `app` that `rekindle init` has written. Its file `url` has the address for the application.
 
 Options, which may also stand in DIRECTORY/local.conf:
-  --port PORT                  The port for the application: 6378 by default, or 0 for none
+  --port PORT                  The port for the application: 6378 by default, or 0 for none. See `rekindle init --proxy-port`
   --bind ADDRESS...            Listen there instead of on the loopback. The application's connections are not encrypted
   --unixsocket PATH            Also listen on a Unix socket. See --unixsocketperm and --unixsocketgroup
   --admin-port PORT            The port for /readyz, /healthz and /metrics: the one below --port by default, or 0 for none

@@ -185,6 +185,10 @@ fn opening_requests_get_an_error_that_libraries_retry_on_either_kind_of_relay() 
             assert!(error.starts_with(&format!("{code} No primary was found")), "{request}: {error}");
             assert_cut(&mut session);
         }
+
+        let mut publisher = Client::tcp(port).unwrap();
+        publisher.send(&["PUBLISH", "news", "1"]);
+        assert_cut(&mut publisher);
     }
 }
 

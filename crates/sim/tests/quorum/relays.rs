@@ -112,7 +112,7 @@ fn each_broken_rule_of_silent_proxies_is_found() {
     let faults = [
         (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 68),
         (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 8),
-        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 57),
+        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 226),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));

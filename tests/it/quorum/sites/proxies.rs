@@ -82,7 +82,7 @@ fn a_new_proxy_chooses_the_promoted_site_and_each_proxy_follows_the_switch_back(
     assert_eq!(second.process.printed().matches("The primary is").count(), 1);
 
     sites.link.state.is_cut.store(false, Relaxed);
-    sites.shop.run_until(&["group"], 0, &["A disaster would cost"]);
+    sites.shop.run_until(&["group"], 1, &["only in a kept copy", "A disaster would cost"]);
     sites.shop.run(&["group", "switch", "main"]).expect(0, &["main is the active site now"]);
     for (proxy, value) in [(first, "first"), (second, "second")] {
         assert_eq!(proxy.write(value), "OK");
