@@ -59,8 +59,6 @@ pub enum Mutant {
     ForgetsEpochs,
     /// Rule 30: a frame reports the present state, although earlier replies still wait.
     StateOvertakesReplies,
-    /// Rule 31: a request that sets a session up runs again although a write follows it.
-    SetsUpBeforeWrite,
     /// Rule 33: a relay does not bring the queued requests to the next primary.
     ForgetsQueued,
     /// Rule 34: a transaction stays open although a receipt has ended it.

@@ -36,7 +36,7 @@ impl Outage {
             return None;
         }
 
-        let code = if begins_with(requests, &OPENING) { "LOADING" } else { "MASTERDOWN" };
+        let code = if begins_with_opening(requests) { "LOADING" } else { "MASTERDOWN" };
         let cause = match self {
             Self::NoPrimary if why.is_some() => "No primary was found in time",
             Self::NoPrimary => "No primary was found within primary-port-timeout",
@@ -48,6 +48,11 @@ impl Outage {
             None => format!("{code} {cause}. The request did not run"),
         })
     }
+}
+
+/// Whether the first of these requests is one with which libraries open or check a connection.
+pub fn begins_with_opening(requests: &[u8]) -> bool {
+    begins_with(requests, &OPENING)
 }
 
 fn begins_with(requests: &[u8], names: &[&str]) -> bool {

@@ -392,6 +392,19 @@ impl Relay {
         self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
     }
 
+    /// Rule 27: another primary has taken a session of the proxy. A redirect can lead there before the finder knows that
+    /// primary, and the links that get no report or can use none must not outlast the new session's first write.
+    fn leave_former_primaries(&mut self, now_ms: i64, run_id: &str) {
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
+            let stays = matches!(&session.phase, Phase::Framed(link) if link.leave.is_none() && link.run_id != run_id);
+            let is_silent = session.hearing().is_some_and(|hearing| hearing.has_missed_beats(now_ms));
+            if stays && (is_silent || session.is_tracking()) {
+                self.leave_soon(now_ms, id);
+            }
+        }
+    }
+
     // Events.
 
     /// Takes a session over.
@@ -598,7 +611,7 @@ impl Relay {
             let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
             if now_ms < deadline_ms {
                 self.sessions.wake_by(deadline_ms);
-                self.try_link(now_ms, id);
+                self.go_on_waiting(now_ms, id);
             } else if let Some(deadline_ms) = session.extend_leave(now_ms) {
                 self.sessions.wake_by(deadline_ms);
             } else if matches!(session.phase, Phase::Framed(_)) {
@@ -709,6 +722,16 @@ impl Relay {
 
         self.sessions.get_mut(id).hold_requests(now_ms);
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
+        self.go_on_waiting(now_ms, id);
+    }
+
+    /// Tries for a link, unless the client's login has waited long enough for a primary that no machine hears.
+    fn go_on_waiting(&mut self, now_ms: i64, id: SessionId) {
+        match self.sessions.get_mut(id).login_deadline_ms(&self.settings) {
+            Some(deadline_ms) if now_ms < deadline_ms => self.sessions.wake_by(deadline_ms),
+            Some(_) if !self.finder.is_vouched(now_ms) => return self.give_up(now_ms, id, Outage::NoPrimary),
+            Some(_) | None => {}
+        }
         self.try_link(now_ms, id);
     }
 
@@ -880,6 +903,9 @@ impl Relay {
     fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted) {
         if accepted.support == Support::Tied {
             self.note_tie(now_ms, &accepted.target, &accepted.run_id);
+        }
+        if self.settings.is_proxy && self.keeper.note_primary(&accepted.run_id) {
+            self.leave_former_primaries(now_ms, &accepted.run_id);
         }
 
         let session = self.sessions.get_mut(id);

@@ -21,6 +21,7 @@ use crate::proxy::{Hearing, Unfenced};
 use crate::queued::Queued;
 use crate::reads;
 use crate::receipts::{Doubt, Grant, RequestKind, Resolution, Survey, Tag};
+use crate::refusals::begins_with_opening;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
 use crate::state::{NO_EVICT_SWITCH, State, Transaction};
@@ -33,6 +34,8 @@ use alloc::vec::Vec;
 pub const BUFFER_BYTES: usize = 256 << 10;
 /// A client that leaves after its request has waited this long for a link has given up.
 pub const GIVEN_UP_MS: i64 = 500;
+/// The default timeout of redis-py is 5 s. RQ stops listening for commands at that timeout, while it retries after `LOADING`.
+const LOGIN_WAIT_MS: i64 = 4000;
 
 /// A link to a Rekindle primary.
 #[derive(Debug)]
@@ -361,6 +364,15 @@ impl Session {
             Phase::Framed(link) => link.leave.map(Leave::deadline_ms),
             Phase::Fresh | Phase::Plain | Phase::Closing => None,
         }
+    }
+
+    /// When a proxy's new client stops waiting in an outage, if it has begun with an opening request.
+    pub fn login_deadline_ms(&mut self, settings: &Settings) -> Option<i64> {
+        let is_waiting = matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. });
+        let is_new = settings.is_proxy && self.origin == Origin::New && is_waiting;
+        let wait_ms = LOGIN_WAIT_MS.max(settings.timeout_ms / 5 * 2);
+
+        (is_new && begins_with_opening(self.requests.front())).then_some(self.asked_ms + wait_ms)
     }
 
     /// Begins a handshake. See [`Introduction::epoch`] for `epoch`.
@@ -795,7 +807,7 @@ impl Link {
         let survey = Survey::of(unanswered, kind_of).ok_or(Closure::Command)?;
         // Rule 31: a receipt would not tell the state that its write has run in, nor be found under another user.
         let is_set_up_last = survey.set_up_at.is_none_or(|at| self.may_repeat(settings, &unanswered[at..]));
-        if !is_set_up_last && !breaks(Mutant::SetsUpBeforeWrite) {
+        if !is_set_up_last {
             return Err(Closure::Command);
         }
         if is_repeating && !survey.only_blocks {

@@ -20,6 +20,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::session::{BUFFER_BYTES, GIVEN_UP_MS, Link, Loss, Phase, Session};
 use crate::table::SessionTable;
 use alloc::collections::{BTreeSet, VecDeque};
+use alloc::string::String;
 use alloc::vec::Vec;
 
 /// A link is passed over when the primary answers a question although the link has missed the heartbeats of this time.
@@ -125,6 +126,8 @@ pub enum Step {
 pub struct Keeper {
     /// The primary that has last taken a session sends heartbeats and takes fences.
     keeps_links: bool,
+    /// The run ID of that primary.
+    primary: String,
     /// When all links are next checked. `None` while the proxy has no session.
     due_ms: Option<i64>,
     /// The last check was left out, because the proxy had stalled.
@@ -152,6 +155,15 @@ impl Keeper {
     #[inline]
     pub fn is_due(&self, now_ms: i64) -> bool {
         !self.held.is_empty() || self.due_ms.is_some_and(|due_ms| now_ms >= due_ms)
+    }
+
+    /// The primary with this run ID takes a session. Returns whether another one took the last session.
+    pub fn note_primary(&mut self, run_id: &str) -> bool {
+        let is_other = self.primary != run_id;
+        if is_other {
+            self.primary = run_id.into();
+        }
+        is_other
     }
 
     /// A primary has just taken this session.

@@ -26,7 +26,9 @@ impl Explored for RelayPlan {
     const SIMPLER: &'static [fn(&mut Self)] = &[];
 
     fn from_seed(seed: u64) -> Self {
-        Self(Plan::from_seed(seed).with_relays())
+        let mut plan = Plan::from_seed(seed).with_relays();
+        plan.relaying = plan.relaying.map(|usual| Relaying { sets_up_between: seed.is_multiple_of(8), ..usual });
+        Self(plan)
     }
 
     fn seed(&self) -> u64 {
@@ -132,13 +134,13 @@ fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
         (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 1),
         (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 208),
-        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 105),
-        (Mutant::AnswersBeforeCommit, "with data that no majority has", 93),
+        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 358),
+        (Mutant::AnswersBeforeCommit, "with data that no majority has", 96),
         (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
         (Mutant::TrustsShortBacklog, CALL_IS_OUT_OF_ORDER, 1),
         (Mutant::CountsCutReceipt, ANSWERS_LOST_WRITE, 77),
-        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 7),
-        (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 9),
+        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 30),
+        (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 11),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -150,10 +152,9 @@ fn each_broken_rule_of_state_and_transactions_is_found() {
     use sim::quorum::{STATE_IS_WRONG, TRANSACTION_IS_WRONG};
 
     let faults = [
-        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 1),
-        (Mutant::SetsUpBeforeWrite, STATE_IS_WRONG, 1),
-        (Mutant::ForgetsQueued, TRANSACTION_IS_WRONG, 1),
-        (Mutant::KeepsEndedTransaction, TRANSACTION_IS_WRONG, 1),
+        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 56),
+        (Mutant::ForgetsQueued, TRANSACTION_IS_WRONG, 4),
+        (Mutant::KeepsEndedTransaction, TRANSACTION_IS_WRONG, 3),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -268,8 +269,12 @@ fn the_oldest_bytes_after_a_cut_get_no_job_for_a_worker_that_has_left() -> Verdi
 }
 
 #[test]
-fn a_write_that_was_stuck_in_a_cut_trunk_overtakes_no_later_one() -> Verdict {
-    assert_met(Mutant::ForgetsFences, LATE_WRITE_RUNS, |ms| meet(FaultKind::Proxy(ProxyFault::CutOff), ms - 6500))
+fn a_session_that_its_proxy_has_closed_ends_at_the_primary_although_its_trunk_is_dead() -> Verdict {
+    let lose_flows = || meet(FaultKind::Proxy(ProxyFault::LosesFlows), 8000);
+
+    assert!(lose_flows()?.fenced_links > 0);
+    assert_eq!(with(Mutant::ForgetsFences, lose_flows)?.fenced_links, 0);
+    Ok(())
 }
 
 #[test]

@@ -84,15 +84,18 @@ impl Caller {
         let first = self.unanswered.len();
         match self.habit {
             Habit::Pipelines => {
-                for _ in 0..=around.wire.rng.below(3) {
+                for earlier_calls in 0..=around.wire.rng.below(3) {
+                    if earlier_calls > 0 && around.relaying().sets_up_between {
+                        self.choose_database();
+                    }
+
                     let name = pick(&mut around.wire.rng, &["GET", "PUT", "PUT"]);
                     self.call(around, name);
                 }
 
                 // A client that resends would have to choose its database again.
                 if around.wire.rng.below(8) == 0 && !around.relaying().resends {
-                    self.db += 1;
-                    self.unanswered.push_back((None, request(&["USE", &self.db.to_string()])));
+                    self.choose_database();
                 }
             }
             Habit::Pops => {
@@ -104,6 +107,11 @@ impl Caller {
             Habit::Transactions => self.continue_transaction(around),
         }
         self.unanswered.range(first..).flat_map(|(_, request)| request.clone()).collect()
+    }
+
+    fn choose_database(&mut self) {
+        self.db += 1;
+        self.unanswered.push_back((None, request(&["USE", &self.db.to_string()])));
     }
 
     fn continue_transaction(&mut self, around: &mut Surroundings) {

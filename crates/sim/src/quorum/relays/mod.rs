@@ -124,6 +124,8 @@ pub struct Relaying {
     pub keeps_links: bool,
     /// While the faults last, a router sometimes resets a trunk of the proxy.
     pub resets_trunks: bool,
+    /// Each pipeline chooses another database between its calls.
+    pub sets_up_between: bool,
 }
 
 impl Relaying {
@@ -135,6 +137,7 @@ impl Relaying {
         resends: false,
         keeps_links: true,
         resets_trunks: true,
+        sets_up_between: false,
     };
 }
 

@@ -142,10 +142,12 @@ impl Replica {
         }
         let Some(link) = conn.link else { return self.tell_links(around, LinkEvent::TrunkReceived(socket, bytes)) };
 
+        let mut successor = None;
         if let Some((_, answer)) = String::from_utf8_lossy(bytes).split_once("+RELAYING ") {
             let words: Vec<&str> = answer.split(' ').collect();
             conn.accepted_by = Some(process_named(words[0]));
             conn.covered_by = (words[2] != "-" && around.server.is_some()).then(|| process_named(words[0]));
+            successor = conn.accepted_by;
             self.judge_new_link(around, socket, words[1]);
         }
 
@@ -154,23 +156,28 @@ impl Replica {
         self.core.handle_link(around.now_ms, link, Event::FromPrimary(bytes));
         self.run_actions(around);
 
+        if let (Some(stayers), Some(tracker)) = (&self.stayers, self.links.conn(LinkId::Session(TRACKER)))
+            && successor.is_some()
+            && self.sockets.conns[&tracker.number()].accepted_by != successor
+        {
+            stayers.judge_successor(around, self.sockets.silent_ms(around.now_ms, tracker));
+        }
+
         if let Some(primary) = self.core.primary_heard_over(link).cloned() {
             self.tell_links(around, LinkEvent::ContactHeard(&primary));
         }
     }
 
     /// The primary with this replication ID has taken a link.
-    fn judge_new_link(&self, around: &mut Surroundings, link: Socket, history: &str) {
-        let Some(stayers) = &self.stayers else { return };
+    fn judge_new_link(&mut self, around: &mut Surroundings, link: Socket, history: &str) {
+        let Some(stayers) = &mut self.stayers else { return };
         if around.check.relays.reigns.note_link(history, link, around.wire) {
             around.find(PROXY_RETURNS);
         }
 
         let primary_of = |link: Socket| self.sockets.conns[&link.number()].accepted_by;
-        if let Some(tracker) = self.links.conn(LinkId::Session(TRACKER))
-            && primary_of(tracker) != primary_of(link)
-        {
-            stayers.judge_successor(around, self.sockets.silent_ms(around.now_ms, tracker));
+        if self.links.conn(LinkId::Session(SUBSCRIBER)).is_some_and(|other| primary_of(other) != primary_of(link)) {
+            stayers.excuse_subscriber();
         }
     }
 
