@@ -33,6 +33,9 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
 
+/// With fewer connections, a proxy's links to three machines would leave no place for a client.
+const PROXY_CONNECTIONS_MIN: i64 = 16;
+
 /// What `server --help` prints.
 pub const USAGE: &str = "Usage: rekindle server [/path/to/rekindle.conf] [options] [-]
        rekindle server - (read config from stdin)
@@ -262,11 +265,21 @@ fn start(
     }
     let wanted = config.maxclients.get() + descriptors::reserved_files(&config);
     if let Err(descriptors::Shortage { files, clients }) = descriptors::make_room_for_clients(&config) {
+        if config.kind() == options::Kind::Proxy && clients < PROXY_CONNECTIONS_MIN {
+            return Err(format!(
+                "Only {files} files may be open, which is too few for a proxy. Raise the limit (ulimit -n {wanted})"
+            ));
+        }
+
+        config.maxclients.0 = clients;
+        let reserve = match clients as usize - crate::listening::reserve::Limits::of(&config, false).shared {
+            0 => String::new(),
+            kept => format!(", of which {kept} are kept for the group"),
+        };
         log!(
             Warning,
-            "Only {files} files may be open: maxclients is lowered to {clients}. Raise the limit (ulimit -n {wanted}) to serve more."
+            "Only {files} files may be open: maxclients is lowered to {clients}{reserve}. Raise the limit (ulimit -n {wanted}) to serve more."
         );
-        config.maxclients.0 = clients;
     }
     let choice = match config.io_backend {
         IoBackend::Auto => Choice::Auto,

@@ -193,6 +193,30 @@ fn opening_requests_get_an_error_that_libraries_retry_on_either_kind_of_relay() 
 }
 
 #[test]
+fn in_an_outage_a_login_gets_its_error_before_a_request_for_data_does() {
+    let proxy = Proxy::start(&[free_port()], &[]);
+    let mut reader = Client::tcp(proxy.port).unwrap();
+    reader.send(&["GET", "k"]);
+
+    let error = Client::tcp(proxy.port).unwrap().text(&["HELLO", "3"]);
+    assert!(error.starts_with("LOADING No primary was found"), "{error}");
+
+    // The reader still waits.
+    wait_until(PATIENCE, || get(proxy.admin_port, "/metrics").1.contains("relayed_clients 1\n"));
+}
+
+#[test]
+fn a_proxy_does_not_start_with_too_few_files_for_any_client() {
+    let proxy = Proxy::start(&[free_port()], &[]);
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"ulimit -n 200 && exec "$0" proxy "$1""#, program()]).arg(proxy.folder.path());
+
+    let output = command.output().unwrap();
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("too few for a proxy"));
+}
+
+#[test]
 fn the_next_primary_counts_the_sessions_that_a_proxy_has_closed() {
     let mut group = group(&[]);
     let proxy = Proxy::before(&group, &["--loglevel", "verbose"]);

@@ -880,8 +880,8 @@ fn log_reach((host, port): &HostPort, failure: Option<String>) {
     match failure {
         Some(why) => log!(
             Warning,
-            "The proxy cannot reach {host}:{port}: {why}. If that server runs, check the firewall: this proxy's clients \
-             would have no service while it is the primary"
+            "The proxy cannot reach {host}:{port}: {why}. If that server runs and does not answer, check the firewall: \
+             this proxy's clients would have no service while it is the primary"
         ),
         None => log!(Notice, "The proxy reaches {host}:{port} again"),
     }
