@@ -182,11 +182,12 @@ fn a_proxy_finds_its_group_by_the_application_s_folder_and_by_its_stored_machine
         let password = |folder: &Path| fs::read(folder.join("app.password")).unwrap();
         let init = fixtures("init").into_iter().find(|init| password(&init.join("admin")) == password(&app)).unwrap();
 
-        // The second proxy is told only of a machine that does not exist.
+        // The second proxy is told only of a machine that does not exist. Its epochs are of an earlier founding, which
+        // it must go on remembering.
         let session = format!(
             r#"
 ```console
-$ cp -R {init} shop; cp -R {app} app; mkdir state; cp {machines} state; export REKINDLE_GROUP=shop/admin
+$ cp -R {init} shop; cp -R {app} app; mkdir state; cp {machines} {epochs} state; export REKINDLE_GROUP=shop/admin
 $ for host in shop/127*; do rekindle server $host/rekindle.conf --dir $PWD/$host {PATIENT_TIMERS} >$host.log & done
 $ rekindle group found; unset REKINDLE_GROUP
 $ rekindle proxy app >first.log &
@@ -195,7 +196,9 @@ $ rekindle cli --no-auth-warning -u "$(cat app/url)" set k v
 OK
 $ rekindle cli --no-auth-warning -u "$(sed s/:6378/:7378/ app/url)" get k
 "v"
+$ until test $(wc -l <state/epochs) = 2; do sleep 0.1; done; head -1 state/epochs | cmp - {epochs}
 ```"#,
+            epochs = fixtures("epochs")[0].display(),
             init = init.display(),
             app = app.display(),
             machines = machines.display()
