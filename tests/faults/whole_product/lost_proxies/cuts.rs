@@ -28,6 +28,13 @@ fn watcher(proxy: &Proxy) -> Client {
     session
 }
 
+/// A session that has moved cannot know whether its watched key has changed meanwhile.
+fn assert_has_lost_watch(watcher: &mut Client) {
+    watcher.ok(&["MULTI"]);
+    watcher.call(&["INCR", "watched"]);
+    assert_eq!(watcher.call(&["EXEC"]), Value::Null);
+}
+
 /// Increments a counter. Each reply must be the next number, so each write runs once.
 fn writer(proxy: &Proxy, key: &'static str) -> Load {
     let mut session = proxy.session();
@@ -120,7 +127,8 @@ fn after_half_a_minute_on_a_forgotten_flow_subscribers_are_closed_and_workers_mo
     let mut primary = site.admin(site.settle());
     let proxy = calm_proxy(&site);
     let mut workers = ["early", "late"].map(|queue| (queue, proxy.worker(queue)));
-    let mut immovable = [subscriber(&proxy, "news"), watcher(&proxy)];
+    let mut subscriber = subscriber(&proxy, "news");
+    let mut watcher = watcher(&proxy);
 
     // The early job is popped into the dead trunk, and the late one waits in its queue.
     let forgotten = Instant::now();
@@ -130,10 +138,9 @@ fn after_half_a_minute_on_a_forgotten_flow_subscribers_are_closed_and_workers_mo
     primary.call(&["LPUSH", "late", "job"]);
 
     std::thread::sleep((KEPT - Duration::from_secs(5)).saturating_sub(forgotten.elapsed()));
-    assert!(!immovable.iter().any(Client::has_been_closed), "a silent link is given up early");
-    for session in &mut immovable {
-        await_closure(session, PATIENCE);
-    }
+    assert!(!subscriber.has_been_closed(), "a silent link is given up early");
+    await_closure(&mut subscriber, PATIENCE);
+    assert_has_lost_watch(&mut watcher);
 
     for (queue, worker) in &mut workers {
         assert_gets_job(worker, queue);
@@ -148,7 +155,8 @@ fn a_later_primary_moves_or_closes_the_sessions_of_a_silent_trunk_at_once() {
     let Some(site) = Site::found() else { return };
     let proxy = Proxy::start(&site, HOST);
     let mut worker = proxy.worker("jobs");
-    let mut immovable = [subscriber(&proxy, "news"), watcher(&proxy)];
+    let mut subscriber = subscriber(&proxy, "news");
+    let mut watcher = watcher(&proxy);
     let writer = writer(&proxy, "n");
 
     let old = site.settle();
@@ -163,9 +171,8 @@ fn a_later_primary_moves_or_closes_the_sessions_of_a_silent_trunk_at_once() {
 
     // This limit ends before the links would be given up for their silence.
     let limit = KEPT / 2;
-    for session in &mut immovable {
-        await_closure(session, limit);
-    }
+    await_closure(&mut subscriber, limit);
+    assert_has_lost_watch(&mut watcher);
     worker.set_limit(limit);
     assert_gets_job(&mut worker, "jobs");
     writer.wait_for_more(5);
