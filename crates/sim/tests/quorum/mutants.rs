@@ -402,6 +402,10 @@ fn scenarios_find_broken_rules() {
     assert!(missed.is_empty(), "{missed:#?}");
 }
 
+/// The rules whose breach only refuses or closes relayed clients. The tests of full disks in `relays.rs` count those.
+const BY_RELAYED_CALLS: &[Mutant] =
+    &[Mutant::QuorumClosesAtFailedSync, Mutant::QuorumRefusesBeforeSuccessor, Mutant::QuorumMissesNewVoters];
+
 #[test]
 fn no_broken_rule_is_left_out() {
     let all = include_str!("../../../repl/src/mutants.rs").lines().filter_map(|line| line.trim().strip_suffix(','));
@@ -412,7 +416,8 @@ fn no_broken_rule_is_left_out() {
         .chain(BY_ILLNESS)
         .chain(BY_WRONG_CLOCK)
         .map(|(rule, _)| rule)
-        .chain(BY_SCENARIO.iter().map(|(rule, ..)| rule));
+        .chain(BY_SCENARIO.iter().map(|(rule, ..)| rule))
+        .chain(BY_RELAYED_CALLS);
     let mut found: Vec<String> =
         rules.map(|rule| format!("{rule:?}")).filter(|name| name.starts_with("Quorum")).collect();
     let mut all: Vec<&str> = all.filter(|name| name.starts_with("Quorum")).collect();
