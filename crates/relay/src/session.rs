@@ -341,6 +341,11 @@ impl Session {
         self.standing.transaction.is_open()
     }
 
+    /// Whether the last state has watched keys.
+    pub fn has_watched(&self) -> bool {
+        self.standing.transaction.has_watched
+    }
+
     /// Answers with an error. That says that the unanswered requests have not run, so a session in doubt gets none.
     pub fn refuse(&mut self, error: &str) {
         if self.doubt.is_none() {

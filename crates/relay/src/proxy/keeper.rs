@@ -375,7 +375,8 @@ fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Setting
         Some(Step::End)
     } else if is_broken && session.is_tracking() && silent_ms >= LAPSE_MS {
         Some(Step::Cut("its link is silent, so its cache may be stale"))
-    } else if before == Silence::Overtaken && !session.is_popping(settings) {
+    } else if before == Silence::Overtaken && !session.is_popping(settings) && !session.has_watched() {
+        // A move could lose a pop's reply, and would fail the `EXEC` after a `WATCH`.
         session.leave_unreported(settings, Loss::GivenUp).is_ok().then_some(Step::Move)
     } else {
         None
