@@ -183,7 +183,7 @@ fn a_proxy_finds_its_group_by_the_application_s_folder_and_by_its_stored_machine
         let init = fixtures("init").into_iter().find(|init| password(&init.join("admin")) == password(&app)).unwrap();
 
         // The second proxy is told only of a machine that does not exist. Its epochs are of an earlier founding, which
-        // it must go on remembering.
+        // it must still remember.
         let session = format!(
             r#"
 ```console
