@@ -3,6 +3,9 @@
 //! A command that got an error did not run, so it is left out. One whose outcome is unknown may take effect at any later time, or never.
 //! Trying both for each would take exponential time, so it is kept only if the group's data holds it in the end. Leaving out more can
 //! only make a history fail, never pass. For the same reason those that are kept must take effect in the order in which they ran.
+//!
+//! The search is exponential in the calls that overlap, too, and a frozen relay makes dozens overlap. So the order of the
+//! data's versions is tried first. If that order is right, it is the proof that the search would look for.
 
 use super::store::{Command, KEYS, Value, value_of};
 use porcupine_rs::{Model, Operation};
@@ -25,6 +28,8 @@ pub struct Call {
     began: i64,
     /// When a server ran it.
     ran: Option<i64>,
+    /// How many changes that server's data had then.
+    changes_before: u32,
     pub end: End,
     /// The group whose promise covers it, as the checker numbers them.
     pub group: Option<usize>,
@@ -90,7 +95,14 @@ impl History {
     /// A call begins. Returns its number.
     pub fn begin(&mut self, command: Command) -> u32 {
         self.instant += 1;
-        self.calls.push(Call { command, began: self.instant, ran: None, end: End::Unknown, group: None });
+        self.calls.push(Call {
+            command,
+            began: self.instant,
+            ran: None,
+            changes_before: 0,
+            end: End::Unknown,
+            group: None,
+        });
         self.calls.len() as u32 - 1
     }
 
@@ -107,10 +119,11 @@ impl History {
         self.calls[number as usize].began = self.instant;
     }
 
-    /// A server runs it.
-    pub fn run(&mut self, number: u32) {
+    /// A server runs it, on data that has had so many changes.
+    pub fn run(&mut self, number: u32, changes_before: u32) {
         self.instant += 1;
         self.calls[number as usize].ran = Some(self.instant);
+        self.calls[number as usize].changes_before = changes_before;
     }
 
     /// Its client gets an answer, or an error.
@@ -151,8 +164,32 @@ impl History {
             for (turn, (number, call)) in unanswered.into_iter().enumerate() {
                 operations.push(operation(Step::Unanswered(call.command, number, turn), call.began, i64::MAX));
             }
-            !porcupine_rs::check_operations(&operations)
+            !self.is_right_in_order_of_data(&operations, is_kept) && !porcupine_rs::check_operations(&operations)
         })
+    }
+
+    fn is_right_in_order_of_data(&self, operations: &[Operation<Register>], is_kept: &[bool]) -> bool {
+        let place = |operation: &&Operation<Register>| match operation.op {
+            Step::Inherited(_) => None,
+            Step::Answered(_, number, _) | Step::Unanswered(_, number, _) => {
+                let call = &self.calls[number as usize];
+                Some((call.changes_before, is_kept[number as usize], call.began))
+            }
+        };
+        let mut ordered: Vec<_> = operations.iter().collect();
+        ordered.sort_by_key(place);
+
+        let mut state = Register::init();
+        let mut last_began = i64::MIN;
+        for operation in ordered {
+            let (is_legal, next) = Register::step(&state, &operation.op);
+            last_began = last_began.max(operation.call_time);
+            if !is_legal || operation.return_time < last_began {
+                return false;
+            }
+            state = next;
+        }
+        true
     }
 }
 
@@ -170,6 +207,34 @@ mod tests {
             }
         }
         history.first_wrong_key(|_| true, [7; KEYS], &vec![true; calls.len()]).is_none()
+    }
+
+    #[test]
+    fn a_stale_read_is_wrong_although_it_fits_the_version_that_it_has_read() {
+        let mut history = History::default();
+        for (command, answer) in [(Command::Set(1), 0), (Command::Get(1), 7)] {
+            let number = history.begin(command);
+            history.run(number, 0);
+            history.end(number, Some(answer));
+        }
+        assert_eq!(history.first_wrong_key(|_| true, [7; KEYS], &[true, false]), Some(1));
+    }
+
+    #[test]
+    fn many_overlapping_calls_need_no_search() {
+        let mut history = History::default();
+        let sets: Vec<u32> = (0..60).map(|_| history.begin(Command::Set(1))).collect();
+        for (changes, number) in (0..).zip(sets.iter().rev()) {
+            history.run(*number, changes);
+        }
+        for number in sets {
+            history.end(number, Some(0));
+        }
+
+        let get = history.begin(Command::Get(1));
+        history.run(get, 60);
+        history.end(get, Some(value_of(0)));
+        assert_eq!(history.first_wrong_key(|_| true, [7; KEYS], &[true; 61]), None);
     }
 
     #[test]

@@ -146,6 +146,7 @@ impl Driver<'_> {
         };
         let group = self.group().filter(|_| permit.needs_commit());
         self.check.history.calls[number as usize].group = group;
+        self.check.history.run(number, self.check.tree.len(self.p.store.version));
         let shows = group.and(self.p.store.record).map(|record| (record, self.p.store.changed[key]));
         let reply = Reply { value: self.p.store.values[key], shows };
         let gate = &mut self.p.local_reads.gate;

@@ -295,7 +295,7 @@ impl Driver<'_> {
 
     pub(super) fn run(&mut self, command: Command, number: u32, is_covered: bool) -> u64 {
         self.check.history.calls[number as usize].group = self.group().filter(|_| is_covered);
-        self.check.history.run(number);
+        self.check.history.run(number, self.check.tree.len(self.p.store.version));
         let before = self.p.store.version;
         let answer = self.p.store.run(&mut self.check.tree, command, number);
         if self.p.store.version != before {
