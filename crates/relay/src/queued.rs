@@ -23,7 +23,9 @@ impl Queued {
 
         let Some(end) = from.map(|from| from.saturating_add(self.bytes.len() as u64)) else { return };
         let Some(len) = executed.checked_sub(end).map(|len| len as usize) else { return };
-        if let Some(bytes) = requests.in_flight(end).filter(|_| self.bytes.len() + len <= REPLAY_BYTES_MAX) {
+        if let Some(bytes) = requests.in_flight(end)
+            && self.bytes.len() + len <= REPLAY_BYTES_MAX
+        {
             self.bytes.extend_from_slice(&bytes[..len]);
         }
     }

@@ -611,7 +611,7 @@ impl Relay {
             let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
             if now_ms < deadline_ms {
                 self.sessions.wake_by(deadline_ms);
-                self.go_on_waiting(now_ms, id);
+                self.try_link_or_give_up(now_ms, id);
             } else if let Some(deadline_ms) = session.extend_leave(now_ms) {
                 self.sessions.wake_by(deadline_ms);
             } else if matches!(session.phase, Phase::Framed(_)) {
@@ -722,11 +722,11 @@ impl Relay {
 
         self.sessions.get_mut(id).hold_requests(now_ms);
         self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
-        self.go_on_waiting(now_ms, id);
+        self.try_link_or_give_up(now_ms, id);
     }
 
     /// Tries for a link, unless the client's login has waited long enough for a primary that no machine hears.
-    fn go_on_waiting(&mut self, now_ms: i64, id: SessionId) {
+    fn try_link_or_give_up(&mut self, now_ms: i64, id: SessionId) {
         match self.sessions.get_mut(id).login_deadline_ms(&self.settings) {
             Some(deadline_ms) if now_ms < deadline_ms => self.sessions.wake_by(deadline_ms),
             Some(_) if !self.finder.is_vouched(now_ms) => return self.give_up(now_ms, id, Outage::NoPrimary),

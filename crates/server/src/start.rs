@@ -346,7 +346,7 @@ fn start(
     };
     if engine.config().kind() == Kind::Proxy {
         services.mode = Mode::Proxy;
-        services.relay.become_proxy(&engine)?;
+        services.relay.become_proxy(&engine).map_err(|error| error.to_string())?;
     }
     let (config, mut connections) = (engine.config(), Connections::new(net));
     banner(config, if config.is_cluster() { "cluster" } else { services.mode.name() });

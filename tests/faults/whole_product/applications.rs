@@ -230,7 +230,9 @@ fn job_queues_and_socket_io_survive_each_kind_of_failover_behind_haproxy() {
             ip(host)
         );
     }
-    programs.iter_mut().for_each(Program::assert_running);
+    for program in &mut programs {
+        program.assert_running();
+    }
 }
 
 #[test]
@@ -246,7 +248,9 @@ fn no_worker_exits_behind_the_proxy_in_failovers_or_in_an_outage_of_the_whole_gr
 
     let recover = |programs: &[Program], event: &str| {
         site.net.heal();
-        site.machines().into_iter().for_each(|host| site.switch_on(host));
+        for host in site.machines() {
+            site.switch_on(host);
+        }
         site.settle();
         assert_work(programs, event, now_ms(), now_ms() + 2 * RECOVERY_MS);
         println!("{event}");
@@ -270,14 +274,20 @@ fn no_worker_exits_behind_the_proxy_in_failovers_or_in_an_outage_of_the_whole_gr
         signals::send(rq.producer.child.0.id(), "STOP");
         wait_for("an idle RQ", || is_rq_idle(&site).then_some(()));
 
-        site.machines().into_iter().for_each(|host| strike(&site, host));
+        for host in site.machines() {
+            strike(&site, host);
+        }
         signals::send(rq.producer.child.0.id(), "CONT");
         std::thread::sleep(OUTAGE);
 
-        programs.iter_mut().for_each(Program::assert_running);
+        for program in &mut programs {
+            program.assert_running();
+        }
         recover(&programs, event);
     }
-    programs.iter_mut().for_each(Program::assert_running);
+    for program in &mut programs {
+        program.assert_running();
+    }
 }
 
 /// Whether the worker of RQ has waited for a job for a second. Only RQ uses `BLMOVE` here.

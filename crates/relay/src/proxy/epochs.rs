@@ -69,7 +69,11 @@ impl Epochs {
 
     /// Whether a primary of this commit quorum and this epoch has been replaced.
     pub(super) fn judge(&self, group: &str, epoch: u64) -> Option<Outdated> {
-        let ((present, highest), former) = self.0.split_last().filter(|_| !breaks(Mutant::ForgetsEpochs))?;
+        if breaks(Mutant::ForgetsEpochs) {
+            return None;
+        }
+
+        let ((present, highest), former) = self.0.split_last()?;
         if present == group {
             (epoch < *highest).then_some(Outdated::Epoch(*highest))
         } else {

@@ -154,7 +154,10 @@ impl Finder {
 
     /// The epoch of the primary. A session must not run in a lower one, whatever answers at that primary's address.
     pub fn epoch(&self) -> Option<u64> {
-        self.primary.as_ref().map(|primary| primary.epoch).filter(|_| !breaks(Mutant::ForgetsEpochs))
+        if breaks(Mutant::ForgetsEpochs) {
+            return None;
+        }
+        self.primary.as_ref().map(|primary| primary.epoch)
     }
 
     /// When the primary last answered as such.

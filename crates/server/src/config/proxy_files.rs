@@ -7,7 +7,8 @@ use base::machine::Machine;
 use datafiles::disk::RealDisk;
 use options::Config;
 use persist::Disk;
-use relay::proxy::{Epochs, Memory};
+use relay::proxy::{BadLine, Epochs, Memory};
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// The machines that the primary has last listed: the group's name, and then one `HOST:PORT` on each line. They let a
@@ -15,6 +16,32 @@ use std::path::{Path, PathBuf};
 const MACHINES_FILE: &str = "machines";
 /// See [`Epochs`].
 const EPOCHS_FILE: &str = "epochs";
+
+/// Why one of the files cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum Unreadable {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Epoch(BadLine),
+    #[error("it is not text")]
+    NotText,
+    #[error("it belongs to another group")]
+    OtherGroup,
+    #[error("'{}' is no machine: {why}", .line.escape_debug())]
+    Machine { line: String, why: String },
+}
+
+/// The file of the epochs cannot be used, so the proxy does not start.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Can't read {file}: {why}. That file keeps the proxy away from a site that has been replaced. If no such site runs, \
+     delete it"
+)]
+pub struct NoEpochs {
+    file: String,
+    why: Unreadable,
+}
 
 /// Where a proxy stores its [`Memory`].
 pub struct ProxyFiles {
@@ -28,7 +55,7 @@ impl ProxyFiles {
     ///
     /// # Errors
     /// If the epochs are unreadable. The proxy could lose writes without them.
-    pub fn open(config: &Config) -> Result<(Self, Memory), String> {
+    pub fn open(config: &Config) -> Result<(Self, Memory), NoEpochs> {
         let dir = Path::new(config.dir.get());
         let group_name = config.group_name.to_string();
         let files = Self { machines: dir.join(MACHINES_FILE), epochs: dir.join(EPOCHS_FILE), group_name };
@@ -40,13 +67,8 @@ impl ProxyFiles {
         });
 
         let epochs_file = base::text::as_line(&files.epochs.to_string_lossy()).to_string();
-        let epochs = read(&files.epochs, |bytes| Epochs::parse(bytes).map_err(|error| error.to_string()));
-        let epochs = epochs.map_err(|why| {
-            format!(
-                "Can't read {epochs_file}: {why}. That file keeps the proxy away from a site that has been replaced. \
-                 If no such site runs, delete it"
-            )
-        })?;
+        let epochs = read(&files.epochs, |bytes| Epochs::parse(bytes).map_err(Unreadable::Epoch));
+        let epochs = epochs.map_err(|why| NoEpochs { file: epochs_file.clone(), why })?;
 
         Ok((files, Memory { machines, epochs, epochs_file }))
     }
@@ -64,11 +86,10 @@ impl ProxyFiles {
 }
 
 /// A missing file counts as empty.
-fn read<T: Default>(path: &Path, parse: impl Fn(&[u8]) -> Result<T, String>) -> Result<T, String> {
-    match persist::disk::found(RealDisk.read(path)) {
-        Ok(Some(bytes)) => parse(&bytes),
-        Ok(None) => Ok(T::default()),
-        Err(error) => Err(error.to_string()),
+fn read<T: Default>(path: &Path, parse: impl Fn(&[u8]) -> Result<T, Unreadable>) -> Result<T, Unreadable> {
+    match persist::disk::found(RealDisk.read(path))? {
+        Some(bytes) => parse(&bytes),
+        None => Ok(T::default()),
     }
 }
 
@@ -97,16 +118,17 @@ fn encode(group_name: &str, machines: &[HostPort]) -> String {
     text
 }
 
-fn parse(bytes: &[u8], group_name: &str) -> Result<Vec<HostPort>, String> {
-    let text = str::from_utf8(bytes).map_err(|_| "it is not text")?;
+fn parse(bytes: &[u8], group_name: &str) -> Result<Vec<HostPort>, Unreadable> {
+    let text = str::from_utf8(bytes).map_err(|_| Unreadable::NotText)?;
     let mut lines = text.trim_start_matches('\u{FEFF}').lines().map(str::trim).filter(|line| !line.is_empty());
     if lines.next() != Some(group_name) {
-        return Err("it belongs to another group".into());
+        return Err(Unreadable::OtherGroup);
     }
 
     let mut machines = Vec::new();
     for line in lines.take(relay::proxy::MACHINES_MAX) {
-        let machine: Machine = line.parse().map_err(|why| format!("'{}' is no machine: {why}", line.escape_debug()))?;
+        let machine =
+            line.parse::<Machine>().map_err(|why| Unreadable::Machine { line: line.into(), why: why.to_string() })?;
         machines.push((machine.host().to_owned(), machine.port()));
     }
     machines.sort();
@@ -127,7 +149,7 @@ mod tests {
         for (bytes, why) in
             [(&b"cart\ndb1\n"[..], "another group"), (b"shop\nd b\n", "no machine"), (b"\xff", "not text")]
         {
-            assert!(parse(bytes, "shop").unwrap_err().contains(why), "{why}");
+            assert!(parse(bytes, "shop").unwrap_err().to_string().contains(why), "{why}");
         }
     }
 }

@@ -125,7 +125,7 @@ fn record(admin: &AdminFolder, id: &str, parts: &str) -> Result<(), Error> {
     updates::record_founding(admin, id)?;
 
     // An operator who has named a load balancer means the applications to use it.
-    let proxy = app_folder::find(admin).filter(|_| admin.file().address.is_none());
+    let proxy = if admin.file().address.is_none() { app_folder::find(admin) } else { None };
     let url = match &proxy {
         Some(folder) => folder.join(app_folder::URL),
         None => admin.path().join(APP_URL),

@@ -1,7 +1,7 @@
 //! The sockets, trunks and channels from this relay to primaries. `relay::Links` has the rules.
 
 use super::QUIETLY;
-use super::names::{Names, Resolved};
+use super::names::{Lookup, Names, Resolved};
 use crate::dispatch::Context;
 use crate::io::{Connections, Peer};
 use crate::listening::reserve::Limits;
@@ -152,9 +152,9 @@ impl Links {
         let is_heard = self.core.hears(now_ms, &target);
 
         let event = match self.names.find(now_ms, &target, ServerNetwork(cx).is_member(), is_heard) {
-            Some(Ok(address)) => LinkEvent::Found(link, Destination { target, address, is_encrypted }),
-            Some(Err(why)) => LinkEvent::NotFound(link, why),
-            None => LinkEvent::Resolving(link, target),
+            Lookup::Found(address) => LinkEvent::Found(link, Destination { target, address, is_encrypted }),
+            Lookup::Failed(why) => LinkEvent::NotFound(link, why),
+            Lookup::Pending => LinkEvent::Resolving(link, target),
         };
         self.handle(cx, event);
     }

@@ -18,7 +18,7 @@ mod trunks;
 
 pub use names::Resolved;
 
-use crate::config::proxy_files::ProxyFiles;
+use crate::config::proxy_files::{NoEpochs, ProxyFiles};
 use crate::dispatch::sessions::SessionHost;
 use crate::dispatch::{self, Context, Membership};
 use crate::io::{Conn, Connections, Peer};
@@ -167,8 +167,8 @@ impl Relay {
     /// The process is `rekindle proxy`, and begins to look for its group's primary.
     ///
     /// # Errors
-    /// A message for the operator.
-    pub fn become_proxy(&mut self, engine: &Engine) -> Result<(), String> {
+    /// If the stored epochs are unreadable.
+    pub fn become_proxy(&mut self, engine: &Engine) -> Result<(), NoEpochs> {
         let (files, memory) = ProxyFiles::open(engine.config())?;
         self.files = Some(files);
         self.core.configure(self.settings(engine));

@@ -15,6 +15,15 @@ const NAMES_MAX: usize = 64;
 /// A name has been resolved.
 pub struct Resolved(HostPort, io::Result<Vec<SocketAddr>>);
 
+/// What is known of a target's address.
+pub enum Lookup {
+    Found(SocketAddr),
+    /// The name has no address, for this reason.
+    Failed(String),
+    /// [`Names::resolved`] is still to be called.
+    Pending,
+}
+
 #[derive(Debug, Default)]
 struct Name {
     /// The addresses of the last answer. They can stay in use during the next lookup.
@@ -36,17 +45,11 @@ impl Names {
         Self { threads, all: BTreeMap::new() }
     }
 
-    /// The address to try, or why there is none. `None` until [`Names::resolved`] has been called. A member of a commit quorum verifies
+    /// The address to try. A member of a commit quorum verifies
     /// which server it has reached, so it may use stale addresses. `is_heard` says that a trunk to the target works.
-    pub fn find(
-        &mut self,
-        now_ms: i64,
-        target: &HostPort,
-        is_member: bool,
-        is_heard: bool,
-    ) -> Option<Result<SocketAddr, String>> {
+    pub fn find(&mut self, now_ms: i64, target: &HostPort, is_member: bool, is_heard: bool) -> Lookup {
         if let Some(address) = dialer::literal(target) {
-            return Some(Ok(address));
+            return Lookup::Found(address);
         }
         if self.all.len() >= NAMES_MAX {
             self.all.retain(|_, name| name.is_asked);
@@ -57,16 +60,17 @@ impl Names {
             let (asked, age) = (target.clone(), if is_member { Age::Any } else { Age::Fresh });
             dialer::start(&self.threads, target.clone(), age, move |result| Resolved(asked, result));
         }
-        name.answered_ms?;
 
         // A connection to an address that its pod has left hangs for seconds, while a member's lookup takes at most
         // 100 ms. Any other lookup can take long, and would then delay each new session.
-        if name.is_asked && is_member && !is_heard {
-            return None;
+        if name.answered_ms.is_none() || name.is_asked && is_member && !is_heard {
+            return Lookup::Pending;
         }
 
-        let address = name.addresses.first().copied();
-        Some(address.ok_or_else(|| name.error.clone().unwrap_or("the name has no address".into())))
+        match name.addresses.first() {
+            Some(address) => Lookup::Found(*address),
+            None => Lookup::Failed(name.error.clone().unwrap_or("the name has no address".into())),
+        }
     }
 
     /// Stores the result of a lookup, and returns the name that was looked up.

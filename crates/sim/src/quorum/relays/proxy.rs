@@ -53,7 +53,10 @@ impl Proxy {
     /// The host of the primary that the proxy hears.
     pub fn primary(&self, now: Time) -> Option<String> {
         let search = self.relay.core.search(now as i64);
-        search.primary.filter(|_| search.obstacle.is_none()).map(|((host, _), _)| host)
+        if search.obstacle.is_some() {
+            return None;
+        }
+        search.primary.map(|((host, _), _)| host)
     }
 
     pub fn freeze(&mut self, around: &mut Surroundings, ms: u64) {
