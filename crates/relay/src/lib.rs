@@ -21,6 +21,7 @@
 extern crate alloc;
 
 mod api;
+mod backlog;
 mod carried;
 mod closure;
 mod codes;
@@ -58,6 +59,7 @@ mod view_change;
 pub use api::{
     Action, Arrival, Counts, Event, HostPort, LinkId, Origin, Place, SessionId, SessionToken, Settings, Usage, View,
 };
+pub use backlog::Backlog;
 pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, Subscription, SubscriptionKind};
 pub use closure::{Closure, Refusal};
 pub use codes::Code;
@@ -68,9 +70,7 @@ pub use links::{Carrier, Destination, Failure, LinkAction, LinkEvent, Links, Net
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};
-pub use receipts::{
-    Backlog, Doubt, Grant, Index, Inquiry, Items, Owner, RequestKind, Resolution, Tag, Unproven, Written,
-};
+pub use receipts::{Doubt, Grant, Index, Inquiry, Items, Owner, RequestKind, Resolution, Tag, Unproven, Written};
 pub use receipts::{RESOLUTION_BYTES_MAX, is_receipt};
 pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;

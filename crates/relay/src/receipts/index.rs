@@ -4,24 +4,12 @@ use super::doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
 use super::format::{MAGIC, Piece, Receipt};
 use super::hash::{self, Items};
 use super::tag::Owner;
+use crate::backlog::{Backlog, Cursor};
 use crate::mutants::{Mutant, breaks};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::ops::Range;
 use resp::{Args, Out};
-
-/// The end of a replication stream.
-pub trait Backlog {
-    /// The offset after its last byte.
-    fn end(&self) -> u64;
-
-    /// The last offset up to `offset` that is kept, and at which a command is known to begin. An offset from a relay
-    /// is no such proof: it could point into a value that imitates commands (rule 20).
-    fn boundary_before(&self, offset: u64) -> Option<u64>;
-
-    /// Some bytes from `offset` on. Empty if that offset is not kept.
-    fn read(&self, offset: u64) -> &[u8];
-}
 
 /// A doubt, and what the primary knows about it.
 pub struct Inquiry<'a> {
@@ -80,18 +68,18 @@ impl Index {
         let mut argument = Vec::new();
         for offset in offsets {
             let mut cursor = Cursor::new(backlog, offset);
-            cursor.read_receipt(&mut argument).ok_or(Unproven::Backlog)?;
+            read_receipt(&mut cursor, &mut argument).ok_or(Unproven::Backlog)?;
             let receipt = Receipt::parse(&argument).ok_or(Unproven::Backlog)?;
             if receipt.replied <= received {
                 continue;
             }
 
             // The link has outlasted the replication ID that the relay knows, so that ID cannot tell what has run.
-            if !holds(cursor.offset) {
+            if !holds(cursor.offset()) {
                 return Err(Unproven::Backlog);
             }
             // Rule 11: the stream may be cut between a receipt and its effects.
-            let written = cursor.offset.saturating_add(receipt.effect_bytes);
+            let written = cursor.offset().saturating_add(receipt.effect_bytes);
             if !holds(written) && !breaks(Mutant::CountsCutReceipt) {
                 break;
             }
@@ -134,15 +122,15 @@ impl Index {
 
     fn parse(&mut self, backlog: &impl Backlog, range: Range<u64>) -> Option<()> {
         let mut cursor = Cursor::new(backlog, range.start);
-        while cursor.offset < range.end {
-            let offset = cursor.offset;
-            if let Some(name) = cursor.skip_command()? {
+        while cursor.offset() < range.end {
+            let offset = cursor.offset();
+            if let Some(name) = skip_command(&mut cursor)? {
                 self.receipts.entry(name).or_default().push(offset);
                 self.count += 1;
             }
         }
 
-        (range.is_empty() || cursor.offset == range.end).then_some(())
+        (range.is_empty() || cursor.offset() == range.end).then_some(())
     }
 }
 
@@ -200,100 +188,35 @@ fn may_complete(reply: &Out, missing: usize, owner: Owner, hash: u64) -> bool {
     missing == reply.len() && (has_items(Items::Words) || has_items(Items::Pairs))
 }
 
-/// Reads commands across the blocks of a backlog. Each method returns `None` if the bytes are not what it expects.
-struct Cursor<'a, B> {
-    backlog: &'a B,
-    offset: u64,
-    /// The bytes from `offset` on that are at hand.
-    bytes: &'a [u8],
+/// Passes a command, and returns its name if it is a receipt.
+fn skip_command(cursor: &mut Cursor<impl Backlog>) -> Option<Option<u64>> {
+    let words = cursor.header(b'*')?;
+    let mut is_ping = false;
+    let mut name = None;
+
+    for index in 0..words {
+        let (len, end) = cursor.word()?;
+        if words == 2 && index == 0 && len == 4 {
+            is_ping = cursor.array()? == *b"PING";
+        } else if is_ping && len >= MAGIC.len() as u64 + 8 && cursor.array::<4>()? == MAGIC {
+            name = Some(u64::from_le_bytes(cursor.array()?));
+        }
+        cursor.seek(end);
+    }
+    Some(name)
 }
 
-impl<'a, B: Backlog> Cursor<'a, B> {
-    fn new(backlog: &'a B, offset: u64) -> Self {
-        Self { backlog, offset, bytes: &[] }
+/// Passes a command that is known to be a receipt, and copies its argument.
+fn read_receipt(cursor: &mut Cursor<impl Backlog>, argument: &mut Vec<u8>) -> Option<()> {
+    cursor.header(b'*')?;
+    let (_, name_end) = cursor.word()?;
+    cursor.seek(name_end);
+
+    let (len, end) = cursor.word()?;
+    argument.clear();
+    for _ in 0..len {
+        argument.push(cursor.byte()?);
     }
-
-    #[inline]
-    fn byte(&mut self) -> Option<u8> {
-        if self.bytes.is_empty() {
-            self.bytes = self.backlog.read(self.offset);
-        }
-
-        let (byte, rest) = self.bytes.split_first()?;
-        self.bytes = rest;
-        self.offset += 1;
-        Some(*byte)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        let mut array = [0; N];
-        for byte in &mut array {
-            *byte = self.byte()?;
-        }
-        Some(array)
-    }
-
-    /// Continues at a later offset.
-    #[inline]
-    fn seek(&mut self, offset: u64) {
-        self.bytes = self.bytes.get((offset - self.offset) as usize..).unwrap_or_default();
-        self.offset = offset;
-    }
-
-    /// Reads a line such as `$12`.
-    #[inline]
-    fn header(&mut self, kind: u8) -> Option<u64> {
-        if self.byte()? != kind {
-            return None;
-        }
-
-        let mut number: u64 = 0;
-        loop {
-            match self.byte()? {
-                digit @ b'0'..=b'9' => number = number.checked_mul(10)?.checked_add((digit - b'0').into())?,
-                b'\r' if self.byte()? == b'\n' => return Some(number),
-                _ => return None,
-            }
-        }
-    }
-
-    /// Reads the header of a word. Returns the word's length, and the offset after its line break.
-    #[inline]
-    fn word(&mut self) -> Option<(u64, u64)> {
-        let len = self.header(b'$')?;
-        Some((len, self.offset.checked_add(len)?.checked_add(2)?))
-    }
-
-    /// Passes a command, and returns its name if it is a receipt.
-    fn skip_command(&mut self) -> Option<Option<u64>> {
-        let words = self.header(b'*')?;
-        let mut is_ping = false;
-        let mut name = None;
-
-        for index in 0..words {
-            let (len, end) = self.word()?;
-            if words == 2 && index == 0 && len == 4 {
-                is_ping = self.array()? == *b"PING";
-            } else if is_ping && len >= MAGIC.len() as u64 + 8 && self.array::<4>()? == MAGIC {
-                name = Some(u64::from_le_bytes(self.array()?));
-            }
-            self.seek(end);
-        }
-        Some(name)
-    }
-
-    /// Passes a command that is known to be a receipt, and copies its argument.
-    fn read_receipt(&mut self, argument: &mut Vec<u8>) -> Option<()> {
-        self.header(b'*')?;
-        let (_, name_end) = self.word()?;
-        self.seek(name_end);
-
-        let (len, end) = self.word()?;
-        argument.clear();
-        for _ in 0..len {
-            argument.push(self.byte()?);
-        }
-        self.seek(end);
-        Some(())
-    }
+    cursor.seek(end);
+    Some(())
 }

@@ -21,7 +21,7 @@ pub(crate) use doubt::Survey;
 pub use doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
 pub use format::is_receipt;
 pub use hash::Items;
-pub use index::{Backlog, Index, Inquiry};
+pub use index::{Index, Inquiry};
 pub(crate) use journal::Journal;
 pub use journal::{RequestKind, Written};
 pub use tag::{Grant, Owner, Tag};
