@@ -213,3 +213,72 @@ fn deferred_messages_are_bounded_and_wait_out_a_pause() {
         assert_eq!(s.effects().len(), propagated, "{line}");
     }
 }
+
+/// The primary of a commit quorum with `quorum-commit-messages yes`.
+fn committing_messages() -> Server {
+    let mut s = Server::new();
+    s.configure(|config| config.quorum_commit_messages = true);
+    s.change_status(|status| status.leads_quorum = true);
+    s.engine.allow_deferred_messages(true);
+    s
+}
+
+#[test]
+fn a_committed_message_enters_the_stream_at_once_and_leaves_no_footprint_that_a_read_waits_for() {
+    use engine::store::footprints::Footprint;
+
+    let script = "EVAL redis.call('PUBLISH','c','1') 0";
+    for (lines, is_committed) in [
+        ("PUBLISH c 1", true),
+        ("SPUBLISH c 1", true),
+        ("MULTI; PUBLISH c 1; EXEC", true),
+        (script, true),
+        ("PUBLISH __sentinel__:hello 1", false),
+    ] {
+        let mut s = committing_messages();
+        s.engine.store_mut().footprints.clear();
+        for line in lines.split("; ") {
+            s.run(line);
+        }
+
+        assert!(s.effects().last().is_some_and(|effect| effect.contains("PUBLISH ")), "{lines}");
+        let footprints = s.engine.store().footprints.all_known().unwrap();
+        assert_eq!(footprints.contains(&Footprint::Message), is_committed, "{lines}");
+        assert!(
+            footprints.iter().all(|footprint| matches!(footprint, Footprint::Message | Footprint::NoKey)),
+            "{lines}"
+        );
+    }
+}
+
+#[test]
+fn a_message_that_could_not_be_committed_is_refused_like_a_write() {
+    let script = "EVAL return(redis.call('PUBLISH','c','1')) 0";
+    for condition in [Conditions::NO_QUORUM, Conditions::FEW_REPLICAS | Conditions::NO_STORAGE, Conditions::MISCONF] {
+        let mut s = committing_messages();
+        s.change_status(|status| status.conditions.set(condition, true));
+
+        let refusal = show(&s.run("SET k v"));
+        for line in ["PUBLISH c 1", "SPUBLISH c 1", script] {
+            assert!(refusal.starts_with('-') && show(&s.run(line)).starts_with(&refusal), "{condition:?}: {line}");
+        }
+        assert_eq!(s.effects(), [""; 0]);
+        assert_eq!(show(&s.run("PUBLISH __sentinel__:hello 1")), "0", "{condition:?}");
+    }
+}
+
+#[test]
+fn a_committed_message_keeps_its_behaviour_at_maxmemory_and_on_a_replica() {
+    let mut full = committing_messages();
+    full.run("SET k v");
+    full.configure(|config| config.maxmemory.0 = 1);
+    assert_eq!(show(&full.run("PUBLISH c 1")), "0");
+
+    let mut replica = committing_messages();
+    replica.change_status(|status| {
+        status.leads_quorum = false;
+        status.is_replica = true;
+        status.conditions.set(Conditions::READ_ONLY | Conditions::NO_QUORUM, true);
+    });
+    assert_eq!(show(&replica.run("PUBLISH c 1")), "0");
+}

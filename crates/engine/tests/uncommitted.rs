@@ -267,7 +267,7 @@ impl Trial {
     fn waits_for(&self, command: &Command, change: &str) -> bool {
         let is_general = !names_keys(command_of(change));
         let covers = |footprint: &Footprint| match footprint {
-            Footprint::ReadAll | Footprint::Changed(_) | Footprint::Unknown => true,
+            Footprint::ReadAll | Footprint::Changed(_) | Footprint::Message | Footprint::Unknown => true,
             Footprint::Read(hash) => is_general || *hash == self.key,
             Footprint::NoKey => is_general,
             Footprint::Part(_) => false,

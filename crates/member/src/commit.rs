@@ -3,6 +3,7 @@
 //! | the request | its reply waits for |
 //! |---|---|
 //! | has written, or may have | all changes so far |
+//! | has published, where messages are committed | all changes so far; no later request waits for that message |
 //! | has only read some keys, or none | the last change of those keys, of all keys, of functions or of users |
 //! | reads the whole keyspace | the last write, expiry or eviction |
 //! | asks for the commit offset | no change |
@@ -19,7 +20,7 @@
 //!                        ▲ everything from the first segment on stays
 //! ```
 //! The gate knows output only by its boundaries, and never reads it. The append-only file reports what is synced, and the commit quorum
-//! reports what a majority has. In a quorum, each reply in the first four rows also waits for a probe, and is never replaced by an error.
+//! reports what a majority has. In a quorum, each reply in the first five rows also waits for a probe, and is never replaced by an error.
 
 mod bus;
 mod script;
@@ -42,6 +43,8 @@ use std::hash::BuildHasherDefault;
 pub enum Access {
     /// It may write.
     Write(Option<u64>),
+    /// It has put a message into the stream, which changes no key.
+    Message,
     /// It only reads.
     Read(Option<u64>),
     /// It could have used keys, as a script can, and depends on functions and users.
@@ -504,6 +507,8 @@ impl Gate<'_> {
                 state.last_change = latest;
                 latest
             }
+            Access::Message if breaks(Mutant::GateLetsPublishersPass) => Change::default(),
+            Access::Message => latest,
             Access::Read(_) if breaks(Mutant::GateLetsReadsPass) => Change::default(),
             Access::Read(Some(key)) => state.keys.get(&key).map_or(state.any_key, |change| state.any_key.max(*change)),
             Access::Read(None) => state.last_change,

@@ -717,6 +717,9 @@ options! {
     /// How a primary knows that no other has replaced it when it answers a read. `lease` trusts the rates of clocks for half a second;
     /// `confirm` trusts no clock and costs a round trip to the voters.
     quorum_reads: QuorumReads = QuorumReads::Lease, "quorum-reads", Live, Works(Quorum), marks [Own];
+    /// Whether a commit quorum commits each `PUBLISH` like a write, so that the publishers and subscribers of `rekindle proxy` continue
+    /// through a crash. A change applies to the connections that open or move afterwards; `no` takes full effect at the next failover.
+    quorum_commit_messages: bool = false, "quorum-commit-messages", Live, Works(Quorum), marks [Own, Shared];
     /// Whether this server offers to be a voter. Use `no` for a distant replica, which would slow commits down.
     replica_votes: bool = true, "replica-votes", Live, Works(Quorum), marks [Own];
     /// How long the primary may be silent before the voters replace it themselves; 0 leaves that to sentinels, and in a cluster means

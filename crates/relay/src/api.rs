@@ -2,6 +2,7 @@
 
 use crate::carried::{Script, Subscription};
 use crate::closure::Closure;
+use crate::messages::Heard;
 use crate::proxy::Epochs;
 use crate::receipts::{Doubt, RequestKind};
 use alloc::boxed::Box;
@@ -93,6 +94,8 @@ pub struct SessionToken {
     pub scripts: Vec<Script>,
     /// The session's subscriptions, while it is between two primaries.
     pub subscriptions: Vec<Subscription>,
+    /// From where those can resume, if the last primary has said so.
+    pub heard: Option<Heard>,
     /// Rises with each link that the relay opens. The introduction of a link that the relay has given up may arrive after that of the next.
     pub link_number: u64,
 }

@@ -1,5 +1,7 @@
 //! Reads the commands in a primary's backlog, where a successor finds what its predecessor has done.
 
+use alloc::vec::Vec;
+
 /// The end of a replication stream.
 pub trait Backlog {
     /// The offset after its last byte.
@@ -49,6 +51,24 @@ impl<'a, B: Backlog> Cursor<'a, B> {
             *byte = self.byte()?;
         }
         Some(array)
+    }
+
+    /// Appends the next `len` bytes to `out`.
+    pub fn copy(&mut self, len: u64, out: &mut Vec<u8>) -> Option<()> {
+        let end = self.offset.checked_add(len)?;
+        while self.offset < end {
+            if self.bytes.is_empty() {
+                self.bytes = self.backlog.read(self.offset);
+            }
+            if self.bytes.is_empty() {
+                return None;
+            }
+
+            let taken = (end - self.offset).min(self.bytes.len() as u64);
+            out.extend_from_slice(&self.bytes[..taken as usize]);
+            self.seek(self.offset + taken);
+        }
+        Some(())
     }
 
     /// Continues at a later offset.

@@ -51,7 +51,7 @@ impl Script {
 }
 
 /// The three name spaces of Pub/Sub.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SubscriptionKind {
     /// `SUBSCRIBE`.
     Channel = b'c' as isize,
@@ -62,7 +62,7 @@ pub enum SubscriptionKind {
 }
 
 /// One subscription of a session that is between two primaries.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Subscription {
     /// Its name space.
     pub kind: SubscriptionKind,

@@ -13,9 +13,9 @@ pub enum Closure {
     Command,
     /// Rule 13: the session had a transaction, subscriptions or other state that only the lost primary knew.
     State,
-    /// Rules 5 and 12: its writes have run, and one of its replies cannot be restored.
+    /// Rules 5, 12 and 40: one of its replies cannot be restored, or it has missed too many messages.
     Reply,
-    /// Rule 10: the next primary's backlog does not show what has run.
+    /// Rules 10 and 39: the next primary's backlog does not show what has run, or what it has missed.
     Backlog,
     /// Rule 14: its unanswered requests have already lost another primary.
     Repeated,
@@ -70,8 +70,8 @@ impl Refusal {
     /// Reads the text of `-GONE`.
     pub(crate) fn parse(text: &str) -> Self {
         match Code::of(text) {
-            Some(Code::Backlog) => Self::Unproven(Unproven::Backlog),
-            Some(Code::Reply) => Self::Unproven(Unproven::Reply),
+            Some(Code::Backlog | Code::OldMessages) => Self::Unproven(Unproven::Backlog),
+            Some(Code::Reply | Code::ManyMessages) => Self::Unproven(Unproven::Reply),
             Some(Code::State) => Self::Unproven(Unproven::State),
             Some(Code::Stranger | Code::OtherName) | None => Self::Session,
         }

@@ -12,16 +12,22 @@ pub enum Code {
     Reply,
     /// Rule 13: the session was not at rest.
     State,
+    /// Rule 39: the backlog does not reach back to a subscriber's offset.
+    OldMessages,
+    /// Rule 40: a subscriber has missed more than a replay holds.
+    ManyMessages,
     /// The server at the primary's address is outside the relay's commit quorum.
     Stranger,
     /// The server has another `group-name`, which follows this text.
     OtherName,
 }
 
-const CODES: [(Code, &str); 5] = [
+const CODES: [(Code, &str); 7] = [
     (Code::Backlog, "The primary's backlog does not show whether the session's last writes have run"),
     (Code::Reply, "The session's last writes have run, and one of its replies is lost"),
     (Code::State, "The session has a transaction or other state that was lost with its primary"),
+    (Code::OldMessages, "The primary's backlog lacks the messages that the session has missed, or they are too old"),
+    (Code::ManyMessages, "The session has missed more messages than the primary replays"),
     (Code::Stranger, "it is not a member of the relay's commit quorum"),
     (Code::OtherName, "it belongs to another group, whose group-name is"),
 ];

@@ -5,12 +5,14 @@
 //!
 //!   R  replies      I  replies, after which the session is at rest
 //!   S  its state    M  the session has to move; the payload is a request that was blocked, and runs again first
-//!   L  a script that it relies on, or nothing if it no longer relies on any      C  a subscription, before `M`
+//!   L  a script that it relies on, or nothing if it no longer relies on any
+//!   C  a subscription begins      U  one ends, or without a payload all      H  it has its messages up to `written`
 //!   P  `written` is a later settled offset      A  the resolution of a doubt, as the first frame of a link
 //! ```
 
 use crate::api::SessionToken;
-use crate::carried::{Script, Subscription};
+use crate::carried::{Script, Subscription, SubscriptionKind};
+use crate::messages::{Report, Reporter};
 use crate::mutants::{Mutant, breaks};
 use crate::receipts::{Journal, Owner, RESOLUTION_BYTES_MAX, RequestKind, Resolution, Written};
 use crate::state::STATE_BYTES_MAX;
@@ -57,14 +59,40 @@ fn header(kind: u8, len: usize, progress: Progress) -> [u8; HEADER_BYTES] {
     header
 }
 
+fn heard_frame(offset: u64) -> [u8; HEADER_BYTES] {
+    header(b'H', 0, Progress { written: offset, ..Progress::default() })
+}
+
+/// Rule 30: what has changed in a session besides its replies. It must not overtake the replies before it, or the relay
+/// would run their requests again in a later database, or skip their messages.
+#[derive(Debug, Default)]
+struct Changes {
+    state: Option<Vec<u8>>,
+    /// The frames `C` and `U`.
+    subscriptions: Vec<u8>,
+    /// The offset for the frame `H`.
+    heard: Option<u64>,
+}
+
+impl Changes {
+    #[inline]
+    fn add(&mut self, mut later: Self) {
+        if later.state.is_some() {
+            self.state = later.state;
+        }
+        self.subscriptions.append(&mut later.subscriptions);
+        self.heard = later.heard.or(self.heard);
+    }
+}
+
 /// The end of some replies that wait for a commit, and how far the session had come with them.
 #[derive(Debug)]
 struct Checkpoint {
     /// It counts from the same point as `Framer::released`.
     output_end: u64,
     progress: Progress,
-    /// The session's state there, if it has changed since the checkpoint before.
-    state: Option<Vec<u8>>,
+    /// What has changed since the checkpoint before.
+    changes: Changes,
 }
 
 /// An offset that is settled once the replies up to this position have left.
@@ -96,11 +124,12 @@ pub struct Framer {
     executed: u64,
     /// While replies wait, a frame reports only the requests that it answers. The relay then knows which are left.
     checkpoints: VecDeque<Checkpoint>,
-    /// Rule 30: the present state, unless a checkpoint or the relay has it. It must not overtake the replies before it, or
-    /// the relay would run their requests again in a later database.
-    new_state: Option<Vec<u8>>,
-    /// The state that goes with the next frame.
-    due_state: Option<Vec<u8>>,
+    /// The changes since the last checkpoint.
+    new: Changes,
+    /// The changes that go with the next frame.
+    due: Changes,
+    /// It is there if the link's subscriber can resume.
+    reporter: Option<Reporter>,
     /// The bytes of output that have left ahead of waiting replies.
     released: u64,
     /// The bytes of replies that have been framed.
@@ -120,8 +149,9 @@ impl Framer {
             handshake_bytes: received,
             executed: 0,
             checkpoints: VecDeque::new(),
-            new_state: None,
-            due_state: None,
+            new: Changes::default(),
+            due: Changes::default(),
+            reporter: None,
             released: 0,
             replied: 0,
             journal: None,
@@ -143,8 +173,8 @@ impl Framer {
 
     /// The session has this state now, after all its output so far.
     pub fn note_state(&mut self, state: &[u8]) {
-        let slot = if breaks(Mutant::StateOvertakesReplies) { &mut self.due_state } else { &mut self.new_state };
-        *slot = Some(state.into());
+        let changes = if breaks(Mutant::StateOvertakesReplies) { &mut self.due } else { &mut self.new };
+        changes.state = Some(state.into());
     }
 
     /// Some of the `unsent` bytes of output have to wait. `progress` is that after all of them, and counts its bytes as
@@ -154,13 +184,13 @@ impl Framer {
         while self.checkpoints.back().is_some_and(|last| last.output_end >= output_end) {
             self.forget_last_checkpoint();
         }
-        self.checkpoints.push_back(Checkpoint { output_end, progress, state: self.new_state.take() });
+        self.checkpoints.push_back(Checkpoint { output_end, progress, changes: core::mem::take(&mut self.new) });
     }
 
     fn forget_last_checkpoint(&mut self) {
-        let state = self.checkpoints.pop_back().and_then(|last| last.state);
-        if self.new_state.is_none() {
-            self.new_state = state;
+        if let Some(Checkpoint { mut changes, .. }) = self.checkpoints.pop_back() {
+            changes.add(core::mem::take(&mut self.new));
+            self.new = changes;
         }
     }
 
@@ -172,9 +202,7 @@ impl Framer {
         while self.checkpoints.front().is_some_and(|first| first.output_end <= self.released) {
             let checkpoint = self.checkpoints.pop_front().expect("it was just seen");
             self.note_executed(checkpoint.progress.executed);
-            if checkpoint.state.is_some() {
-                self.due_state = checkpoint.state;
-            }
+            self.due.add(checkpoint.changes);
             reached = (checkpoint.output_end == self.released).then_some(checkpoint.progress);
         }
         reached
@@ -183,15 +211,20 @@ impl Framer {
     /// All output leaves, so the next frame has the present state.
     #[inline]
     pub fn release_all(&mut self) {
-        self.forget_waiting();
-        if self.new_state.is_some() {
-            self.due_state = self.new_state.take();
-        }
+        self.forget_checkpoints();
+        self.due.add(core::mem::take(&mut self.new));
     }
 
     /// Some of the replies that were waiting have been replaced, or taken out of the output.
-    #[inline]
     pub fn forget_waiting(&mut self) {
+        self.forget_checkpoints();
+        if let Some(reporter) = &mut self.reporter {
+            reporter.forget_output();
+        }
+    }
+
+    #[inline]
+    fn forget_checkpoints(&mut self) {
         while !self.checkpoints.is_empty() {
             self.forget_last_checkpoint();
         }
@@ -215,10 +248,16 @@ impl Framer {
         let (framed_inserts, replies_len) = (inserts.split_off(start), output.len() - start);
         let kind = if is_at_rest { b'I' } else { b'R' };
         let payload_len = replies_len + framed_inserts.len();
-        output.splice(start..start, header(kind, payload_len, progress));
-        if !notes.is_empty() || self.due_state.is_some() {
-            let mut frames = Vec::new();
-            if let Some(state) = self.due_state.take() {
+        let own_header = header(kind, payload_len, progress);
+        match self.due.heard.take() {
+            Some(offset) if is_at_rest => {
+                _ = output.splice(start..start, heard_frame(offset).into_iter().chain(own_header))
+            }
+            Some(_) | None => _ = output.splice(start..start, own_header),
+        }
+        if !notes.is_empty() || self.due.state.is_some() || !self.due.subscriptions.is_empty() {
+            let mut frames = core::mem::take(&mut self.due.subscriptions);
+            if let Some(state) = self.due.state.take() {
                 push_frame(&mut frames, b'S', &state, progress);
             }
             for note in notes {
@@ -256,7 +295,10 @@ impl Framer {
     /// Frames the last output, and appends the `M` frame, which tells the relay to move the session. The token has only the scripts that
     /// were not reported yet. With `drops_scripts`, these replace the reported ones.
     pub fn finish(mut self, output: &mut Out, token: &SessionToken, drops_scripts: bool, replay: &[u8]) {
-        self.due_state = Some(token.state.clone());
+        let heard = self.reporter.as_ref().and_then(|reporter| reporter.heard_at(self.end_of(output)));
+        self.release_all();
+        self.due.state = Some(token.state.clone());
+
         let mut notes = Vec::from_iter(drops_scripts.then_some(Note::NoScripts));
         notes.extend(token.scripts.iter().map(Note::Script));
         self.frame(output.parts_mut(), &notes, token.written, false);
@@ -264,7 +306,67 @@ impl Framer {
         for subscription in &token.subscriptions {
             push_frame(&mut output.buf, b'C', &subscription.encode(), progress);
         }
+        if let Some(offset) = heard {
+            output.buf.extend(heard_frame(offset));
+        }
         push_frame(&mut output.buf, b'M', replay, progress);
+    }
+
+    // Subscriptions.
+
+    /// Rule 37: from now on the relay is told of each subscription, so that a subscriber can resume.
+    pub fn report_subscriptions(&mut self) {
+        self.reporter = Some(Reporter::default());
+    }
+
+    /// Whether [`Framer::report_subscriptions`] was called.
+    #[inline]
+    pub fn reports_subscriptions(&self) -> bool {
+        self.reporter.is_some()
+    }
+
+    /// The session has got a subscription that it lacked, or has lost one that it had.
+    pub fn note_subscription(&mut self, kind: SubscriptionKind, name: &[u8], begins: bool) {
+        let Some(reporter) = &mut self.reporter else { return };
+        let report = if begins { reporter.add(kind, name) } else { reporter.remove(name) };
+
+        let frames = &mut self.new.subscriptions;
+        match report {
+            Report::Nothing => {}
+            Report::Change => {
+                let subscription = Subscription { kind, name: name.into() };
+                push_frame(frames, if begins { b'C' } else { b'U' }, &subscription.encode(), Progress::default());
+            }
+            Report::Reset => push_frame(frames, b'U', &[], Progress::default()),
+        }
+    }
+
+    /// The session has lost all its subscriptions.
+    pub fn note_no_subscriptions(&mut self) {
+        if self.reporter.as_mut().is_some_and(|reporter| reporter.clear() == Report::Reset) {
+            push_frame(&mut self.new.subscriptions, b'U', &[], Progress::default());
+        }
+    }
+
+    /// The link has `unsent` bytes of output. `stream_end` is the end of the stream, unless that may lack a message of
+    /// this output. Returns whether the reported subscriptions let the session rest after that output.
+    #[inline]
+    pub fn note_heard(&mut self, unsent: usize, stream_end: Option<u64>) -> bool {
+        let replied = self.replied + unsent.saturating_sub(self.unframed) as u64;
+        let Some(reporter) = &mut self.reporter else { return true };
+        reporter.observe(replied, stream_end);
+        if reporter.is_plain() {
+            return true;
+        }
+
+        let heard = reporter.heard_at(replied);
+        self.new.heard = heard;
+        if breaks(Mutant::HeardOvertakesMessages) {
+            for checkpoint in &mut self.checkpoints {
+                checkpoint.changes.heard = heard;
+            }
+        }
+        heard.is_some()
     }
 
     // Receipts. `out` is always the link's unsent output.
@@ -370,6 +472,9 @@ pub enum Frame {
     Script(Script),
     NoScripts,
     Subscription(Subscription),
+    /// Without a subscription, all end.
+    Unsubscription(Option<Subscription>),
+    Heard(u64),
     Move(Progress, Vec<u8>),
     Settled(u64),
     Resolution(Resolution),
@@ -433,10 +538,10 @@ impl Reader {
         let payload = match kind {
             b'R' | b'I' if is_passed_on => &mut *replies,
             b'R' | b'I' => &mut self.note,
-            b'P' if len == 0 => &mut self.note,
+            b'P' | b'H' if len == 0 => &mut self.note,
             b'A' if len <= RESOLUTION_BYTES_MAX as u64 => &mut self.note,
             b'S' if len <= STATE_BYTES_MAX as u64 => &mut self.note,
-            b'M' | b'L' | b'C' if len <= REPLAY_BYTES_MAX as u64 => &mut self.note,
+            b'M' | b'L' | b'C' | b'U' if len <= REPLAY_BYTES_MAX as u64 => &mut self.note,
             _ => return Err(NoFrame),
         };
         let (part, rest) = bytes.split_at((len - self.payload_len).min(bytes.len() as u64) as usize);
@@ -456,6 +561,9 @@ impl Reader {
             b'L' if len == 0 => Frame::NoScripts,
             b'L' => Frame::Script(Script::decode(&note()).filter(|script| script.text.is_some()).ok_or(NoFrame)?),
             b'C' => Frame::Subscription(Subscription::decode(&note()).ok_or(NoFrame)?),
+            b'U' if len == 0 => Frame::Unsubscription(None),
+            b'U' => Frame::Unsubscription(Some(Subscription::decode(&note()).ok_or(NoFrame)?)),
+            b'H' => Frame::Heard(progress.written),
             b'M' => Frame::Move(progress, note()),
             b'P' => Frame::Settled(progress.written),
             b'A' => Frame::Resolution(Resolution {

@@ -1,11 +1,12 @@
 //! The fuzz target. It feeds arbitrary bytes in as a primary's output, as a relay's introduction, as requests with
-//! local reads, as the answers on the contact link and on a new trunk, as a doubt with its backlog, as what
+//! local reads, as the answers on the contact link and on a new trunk, as a doubt or a subscriber with a backlog, as what
 //! a proxy and its machines tell each other, and as a proxy's file of epochs.
 
 use crate::proxy::{Epochs, MACHINES_MAX, Memory, Question, Whereabouts};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
 use crate::{Backlog, Counts, Doubt, Index, Inquiry, Owner, RequestKind, Resolution};
+use crate::{Heard, Horizon, Messages, Missed, Subscription};
 use alloc::vec::Vec;
 
 /// Runs one input. The first byte sets the size of the chunks in which the rest arrives. If that byte is even, the relay has a
@@ -101,6 +102,7 @@ pub fn fuzz_relay(data: &[u8]) {
     assert!(replies_len <= 3 * data.len() + 200);
     fuzz_local_reads(usize::from(*piece) + 1, data);
     fuzz_index(usize::from(*piece) + 1, data);
+    fuzz_replay(usize::from(*piece) + 1, data);
     fuzz_lost_links(usize::from(*piece) + 1, data);
     fuzz_watches(usize::from(*piece) + 1, data);
 
@@ -230,6 +232,34 @@ fn fuzz_index(piece: usize, data: &[u8]) -> Option<Resolution> {
     Some(resolution)
 }
 
+/// The parts between the first three `|` are `heard` and two subscriptions, and the rest is the backlog. The replay must
+/// be whole messages, and depend neither on the size of the blocks nor on earlier questions.
+fn fuzz_replay(piece: usize, data: &[u8]) -> Option<usize> {
+    let mut parts = data.splitn(4, |byte| *byte == b'|');
+    let heard = Heard::parse(parts.next()?)?;
+    assert_eq!(Heard::parse(heard.encode().as_bytes()).as_ref(), Some(&heard));
+    let subscriptions = [Subscription::decode(parts.next()?)?, Subscription::decode(parts.next()?)?];
+    let stream = parts.next()?;
+
+    let end = stream.len() as u64;
+    let horizon = Horizon { first: 0, oldest_unix_ms: 1_000_000_000_000, live_from: end / 8, own_from: end / 2 };
+    let missed = Missed { heard: heard.offset, subscriptions: &subscriptions, protocol: resp::Protocol::V2 };
+    let mut messages = Messages::new(horizon);
+    let answer = messages.replay(&Blocks(stream, piece), missed, usize::MAX);
+    assert_eq!(messages.replay(&Blocks(stream, piece), missed, usize::MAX), answer);
+    assert_eq!(Messages::new(horizon).replay(&Blocks(stream, usize::MAX), missed, usize::MAX), answer);
+
+    let replay = answer.ok()?;
+    let mut rest = &replay[..];
+    let mut count = 0;
+    while !rest.is_empty() {
+        let (_, len) = resp::parse_value(rest).expect("it is RESP").expect("it is whole");
+        rest = &rest[len..];
+        count += 1;
+    }
+    Some(count)
+}
+
 /// A session with unanswered writes loses its link at each `|`, and the bytes between arrive over one link. With an
 /// even size of the pieces, the relay is a proxy.
 fn fuzz_lost_links(piece: usize, data: &[u8]) -> Counts {
@@ -345,6 +375,10 @@ mod tests {
 
         let (piece, data) = seed("receipts");
         assert_eq!(super::fuzz_index(piece, &data).unwrap().replies, b":1\r\n:2\r\n");
+        let (piece, data) = seed("messages");
+        assert_eq!(super::fuzz_replay(piece, &data), Some(3));
+        let (piece, data) = seed("subscriber");
+        assert_eq!(super::fuzz_lost_links(piece, &data).moved, 2);
         let (piece, data) = seed("whereabouts");
         // The second primary answers while the starting proxy still waits for the first one's machines.
         assert_eq!(super::fuzz_watches(piece, &data), 1);

@@ -3,13 +3,14 @@
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
 //!            [version 2|3] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
-//!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH]
+//!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH] [messages 1] [heard HEARD]
 //! ```
 //! A [proxy](crate::proxy) sends `CLIENT RELAY session` and the same pairs.
 
 use crate::api::{HostPort, SessionToken};
 use crate::carried::{SCRIPTS_MAX, Script, Subscription};
 use crate::contact::Tie;
+use crate::messages::Heard;
 use crate::proxy::SESSION;
 use crate::receipts::{Doubt, Grant, Resolution, Tag};
 use alloc::boxed::Box;
@@ -21,6 +22,8 @@ use core::net::SocketAddr;
 
 /// The words of an answer that confirm [`Introduction::is_exact`].
 const EXACT: &str = " version 3";
+/// The word after those that confirms [`Introduction::wants_messages`].
+const MESSAGES: &str = " messages";
 
 /// The request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +49,8 @@ pub struct Introduction {
     pub tie: Option<Tie>,
     /// The relay knows receipts.
     pub wants_receipts: bool,
+    /// Rule 35: the relay also knows the receipts of messages. A proxy then knows the frames `U` and `H` too.
+    pub wants_messages: bool,
     /// The session's last link was lost with unanswered writes.
     pub doubt: Option<Doubt>,
     /// The tag of the session's last link, by which a proxy proves that the session is its own.
@@ -74,6 +79,8 @@ impl Introduction {
             ("group-name", self.group_name.clone()),
             ("epoch", self.epoch.map(|epoch| epoch.to_string())),
             ("once", self.wants_receipts.then(|| "1".into())),
+            ("messages", self.wants_messages.then(|| "1".into())),
+            ("heard", self.token.heard.as_ref().map(Heard::encode)),
             ("earlier", self.earlier.map(Tag::encode)),
         ];
         for (name, value) in optional {
@@ -107,7 +114,13 @@ impl Introduction {
         if values("script").count() > SCRIPTS_MAX {
             return None;
         }
+        // Skipping this would let a subscriber continue without its replay.
+        let heard = match value("heard") {
+            Some(bytes) => Some(Heard::parse(bytes)?),
+            None => None,
+        };
         let token = SessionToken {
+            heard,
             state: value("state")?.to_vec(),
             written: parse_i64(value("written")?)?.try_into().ok()?,
             scripts: values("script").map(Script::decode).collect::<Option<_>>()?,
@@ -132,6 +145,7 @@ impl Introduction {
             // A link with an unreadable tie works, and stays untied.
             tie: value("contact").and_then(Tie::parse),
             wants_receipts: value("once") == Some(b"1"),
+            wants_messages: value("messages") == Some(b"1"),
             doubt,
             earlier: value("earlier").and_then(Tag::parse),
         })
@@ -167,6 +181,8 @@ pub enum Answer {
         support: Support,
         /// Both ends follow [`Introduction::is_exact`].
         is_exact: bool,
+        /// The primary commits each message. If the introduction had `heard`, the missed messages follow.
+        has_messages: bool,
         /// The link's tag, if the relay has asked for receipts and the primary knows them.
         grant: Option<Grant>,
         /// The answer to the introduction's doubt. It follows the line as a frame.
@@ -190,7 +206,7 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history, group, support, is_exact, grant, resolution } => {
+            Self::Relaying { run_id, history, group, support, is_exact, has_messages, grant, resolution } => {
                 let rest = match (support, group.as_deref()) {
                     (Support::Basic, None) => String::new(),
                     (Support::Basic, Some(group)) => format!(" {group}"),
@@ -203,8 +219,9 @@ impl Answer {
                     None => String::new(),
                 };
                 let version = if *is_exact { EXACT } else { "" };
+                let messages = if *has_messages { MESSAGES } else { "" };
                 let heard = if *support == Support::Heard { " heard" } else { "" };
-                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{version}{heard}"));
+                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{version}{messages}{heard}"));
                 if let Some(resolution) = resolution {
                     resolution.encode(&mut out.buf);
                 }
@@ -242,6 +259,7 @@ impl Answer {
                         None => Support::Basic,
                     },
                     is_exact: rest.contains(EXACT),
+                    has_messages: rest.split_once(EXACT).is_some_and(|(_, later)| later.starts_with(MESSAGES)),
                     grant: match words.next() {
                         Some("once") => Some(Grant {
                             tag: Tag::parse(words.next()?.as_bytes())?,

@@ -6,7 +6,8 @@
 //! ```
 //! The relay forwards requests and replies without parsing them. The primary reports how many bytes of requests it has executed, and the session's state.
 //! After a handover, the relay takes that state and the remaining bytes to the next primary, so no request runs twice.
-//! After a crash it repeats unanswered reads. In a commit quorum, `receipts/` also tells it which writes have run.
+//! After a crash it repeats unanswered reads. In a commit quorum, `receipts/` also tells it which writes have run,
+//! and `messages/` lets a proxy's subscribers resume.
 //!
 //! `reads/` lets the replica answer some reads itself. `contact/` ends the links between two members of a commit quorum that lose each other.
 //! `links/` opens and closes the links that [`Relay`] asks for, and `trunks/` lets them share a few connections.
@@ -35,6 +36,7 @@ mod handshake;
 mod introduction;
 mod leave;
 mod links;
+mod messages;
 pub mod mutants;
 pub mod proxy;
 mod queued;
@@ -67,6 +69,7 @@ pub use contact::{BEAT, BEAT_MS, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LA
 pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
 pub use links::{Carrier, Destination, Failure, LinkAction, LinkEvent, Links, Network, Room, Woken};
+pub use messages::{HELLO_CHANNEL, Heard, Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESSAGES_BYTES_MAX};
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};

@@ -63,6 +63,12 @@ pub enum Mutant {
     ForgetsQueued,
     /// Rule 34: a transaction stays open although a receipt has ended it.
     KeepsEndedTransaction,
+    /// Rule 37: a frame names the present end of the stream, although earlier messages still wait.
+    HeardOvertakesMessages,
+    /// Rule 39: a replay starts at the subscriber's offset, although its history has ended before that.
+    ResumesBeyondHistory,
+    /// Rule 40: a replay leaves out the messages that the new primary has published itself.
+    ReplaysOnlyInherited,
 }
 
 base::mutant_switch!(Mutant);

@@ -836,22 +836,23 @@ impl Relay {
         }
 
         match outcome {
-            Outcome::Answered(Answer::Relaying { support: Support::Basic, .. }) if session.carries_something() => {
-                self.cut(now_ms, id, Closure::State, "the new primary cannot restore its scripts or subscriptions");
-            }
             // The term has ended since the introduction, so the primary is about to close this link.
             Outcome::Answered(Answer::Relaying { support: Support::Tied, .. }) if !is_of_term => {
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
             }
-            Outcome::Answered(Answer::Relaying { run_id, history, support, is_exact, grant, resolution, .. }) => {
-                // A primary of 0.10 would open the transaction again, although a receipt has ended it.
-                let resolution =
-                    resolution.filter(|found| is_exact || found.written == 0 || !session.is_in_transaction());
-                if self.resolve(now_ms, id, resolution.map(|resolution| *resolution)) {
-                    self.accept(now_ms, id, Accepted { target, run_id, history, support, is_exact, grant });
-                    self.read(now_ms, id, &rest);
-                }
+            Outcome::Answered(Answer::Relaying {
+                run_id,
+                history,
+                support,
+                is_exact,
+                has_messages,
+                grant,
+                resolution,
+                ..
+            }) => {
+                let accepted = Accepted { target, run_id, history, support, is_exact, has_messages, grant };
+                self.accept(now_ms, id, accepted, resolution.map(|resolution| *resolution), &rest);
             }
             Outcome::Answered(Answer::Lapsed) => {
                 route.fail(now_ms, id, &target);
@@ -900,7 +901,19 @@ impl Relay {
         }
     }
 
-    fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted) {
+    /// A primary has taken the session. `frames` have come with its answer.
+    fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted, found: Option<Resolution>, frames: &[u8]) {
+        let session = self.sessions.get(id);
+        if let Some(why) = session.misfit(accepted.support, accepted.has_messages) {
+            return self.cut(now_ms, id, Closure::State, why);
+        }
+
+        // A primary of 0.10 would open the transaction again, although a receipt has ended it.
+        let found = found.filter(|found| accepted.is_exact || found.written == 0 || !session.is_in_transaction());
+        if !self.resolve(now_ms, id, found) {
+            return;
+        }
+
         if accepted.support == Support::Tied {
             self.note_tie(now_ms, &accepted.target, &accepted.run_id);
         }
@@ -914,6 +927,7 @@ impl Relay {
         session.accept(now_ms, accepted);
         self.keeper.note_link(now_ms, (id, session), &self.finder.news.fences);
         self.sessions.note_deadline(id);
+        self.read(now_ms, id, frames);
     }
 
     /// The primary has no relay support, so it can take only a new client.

@@ -74,11 +74,10 @@ impl Retries {
     }
 }
 
-/// The sessions whose handshakes can begin again. The primary may have taken a subscriber already, and have published to
-/// it, which another link would miss. A client that has left may have sent a later write elsewhere.
+/// The sessions whose handshakes can begin again. A client that has left may have sent a later write elsewhere.
 pub fn repeatable(sessions: &SessionTable) -> impl Iterator<Item = SessionId> {
     sessions.pending().iter().copied().filter(|id| {
         let session = sessions.get(*id);
-        matches!(session.phase, Phase::Opening { .. }) && session.token.subscriptions.is_empty() && !session.has_ended
+        matches!(session.phase, Phase::Opening { .. }) && session.can_repeat_handshake() && !session.has_ended
     })
 }

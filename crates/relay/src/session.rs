@@ -7,7 +7,7 @@
 //! ```
 
 use crate::api::{Arrival, HostPort, Origin, SessionToken, Settings, Usage};
-use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts, Subscription};
+use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts};
 use crate::closure::Closure;
 use crate::contact::Tie;
 use crate::drain::Drain;
@@ -16,6 +16,7 @@ use crate::greeting::GREETING;
 use crate::handshake::Handshake;
 use crate::introduction::{Introduction, Support};
 use crate::leave::Leave;
+use crate::messages::{Listening, TooMany};
 use crate::mutants::{Mutant, breaks};
 use crate::proxy::{Hearing, Unfenced};
 use crate::queued::Queued;
@@ -49,8 +50,9 @@ pub struct Link {
     pub is_tied: bool,
     /// Rules 23 and 26: set on a proxy's link if the primary sends heartbeats and takes fences.
     pub hearing: Option<Hearing>,
-    /// The size of the subscriptions that have arrived for the coming move.
-    subscription_bytes: usize,
+    listening: Listening,
+    /// Rule 35: a message gets a receipt.
+    has_messages: bool,
     /// Only if the primary does not report the session's scripts.
     script_watch: Option<ScriptWatch>,
     reader: Reader,
@@ -75,6 +77,7 @@ pub struct Accepted {
     pub history: String,
     pub support: Support,
     pub is_exact: bool,
+    pub has_messages: bool,
     pub grant: Option<Grant>,
 }
 
@@ -119,6 +122,8 @@ pub enum News {
     /// The session cannot continue, for this reason.
     Cut(Closure, &'static str),
 }
+
+const TOO_MANY: News = News::Cut(Closure::Refused, "the primary has reported more subscriptions than a relay keeps");
 
 /// The parts of a session's state that the relay itself acts on.
 #[derive(Clone, Copy, Debug)]
@@ -179,6 +184,8 @@ pub struct Session {
     /// a request which crashes its server does not take the whole group down.
     is_repeating: bool,
     doubt: Option<Open>,
+    /// The session is a subscriber that has left its primary without a report, so it may have missed any message.
+    needs_replay: bool,
     /// The tag of the last link.
     tag: Option<Tag>,
     /// Rule 25: the last link, unless its primary is known to have ended it.
@@ -214,6 +221,7 @@ impl Session {
             is_stopped: false,
             is_repeating: false,
             doubt: None,
+            needs_replay: false,
             tag: None,
             unfenced: None,
             silent_handshakes: 0,
@@ -239,7 +247,7 @@ impl Session {
 
     pub fn usage(&self) -> Usage {
         let frame_bytes = if let Phase::Framed(link) = &self.phase {
-            link.reader.memory_bytes() + link.queued.memory_bytes()
+            link.reader.memory_bytes() + link.queued.memory_bytes() + link.listening.memory_bytes()
         } else {
             0
         };
@@ -402,6 +410,7 @@ impl Session {
             is_exact: true,
             tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),
+            wants_messages: settings.kind_of.is_some(),
             doubt: self.doubt().cloned(),
             earlier: if settings.is_proxy { self.tag } else { None },
         };
@@ -427,13 +436,15 @@ impl Session {
     }
 
     pub fn accept(&mut self, now_ms: i64, accepted: Accepted) {
-        let Accepted { target, run_id, history, support, is_exact, grant } = accepted;
+        let Accepted { target, run_id, history, support, is_exact, has_messages, grant } = accepted;
         let Phase::Opening { began_ms, .. } = self.phase else { unreachable!("only a handshake is accepted") };
         let hearing = (support == Support::Heard).then(|| Hearing::new(now_ms, began_ms));
         self.unfenced = grant.filter(|_| hearing.is_some()).map(|grant| Unfenced::new(grant.tag));
         self.silent_handshakes = 0;
 
-        // From now on the subscriptions exist only on the primary, so they bind the session to it.
+        // The subscriptions bind the session to the primary, unless that reports them anew.
+        self.token.heard = None;
+        self.needs_replay = false;
         let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
         let progress = Progress { executed: 0, written: self.token.written, is_at_rest };
         let has_receipts = grant.is_some_and(|grant| grant.settled.is_some());
@@ -446,7 +457,8 @@ impl Session {
             leave: None,
             is_tied,
             hearing,
-            subscription_bytes: 0,
+            listening: Listening::default(),
+            has_messages,
             script_watch,
             reader,
             progress,
@@ -465,9 +477,27 @@ impl Session {
         (self.origin, self.lost) = (Origin::Moved, None);
     }
 
-    /// Whether the session relies on something that a primary of an earlier release would drop.
-    pub fn carries_something(&self) -> bool {
-        !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty()
+    /// Why the session cannot continue on a primary that has taken it on these terms.
+    pub fn misfit(&self, support: Support, has_messages: bool) -> Option<&'static str> {
+        let carries_something = !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty();
+        if support == Support::Basic && carries_something {
+            Some("the new primary cannot restore its scripts or subscriptions")
+        } else if self.needs_replay && !has_messages {
+            Some("the new primary does not replay the messages that it has missed")
+        } else {
+            None
+        }
+    }
+
+    /// Whether a handshake can be given up for another. The primary may have taken a subscriber already, and have
+    /// published to it. Only a replay makes up for that.
+    pub fn can_repeat_handshake(&self) -> bool {
+        self.token.subscriptions.is_empty() || self.needs_replay
+    }
+
+    /// Whether the link has reported subscriptions.
+    pub fn is_subscribed(&self) -> bool {
+        matches!(&self.phase, Phase::Framed(link) if link.listening.is_subscribed())
     }
 
     /// Whether the session may rely on scripts that its primary, of an earlier release, has not reported.
@@ -525,12 +555,13 @@ impl Session {
         matches!(&self.phase, Phase::Framed(link) if link.progress.executed == self.requests.forwarded())
     }
 
-    /// Whether all forwarded requests have run, all their replies have arrived, and the session has neither a transaction nor
-    /// state that ties it to the primary.
+    /// Whether all forwarded requests have run, all their replies have arrived, and the session has no transaction, no
+    /// subscription and no state that ties it to the primary.
     #[inline]
     pub fn is_at_rest(&self) -> bool {
         self.is_answered()
             && !self.is_in_transaction()
+            && !self.is_subscribed()
             && matches!(&self.phase, Phase::Framed(link) if link.progress.is_at_rest && link.reader.is_between_frames())
     }
 
@@ -598,20 +629,22 @@ impl Session {
                     texts.release(&core::mem::take(&mut self.token.scripts));
                     continue;
                 }
-                Ok(Some(Frame::Subscription(subscription))) => {
-                    link.subscription_bytes += Subscription::size_of(&subscription.name);
-                    if link.subscription_bytes > CARRIED_BYTES_MAX {
-                        return News::Cut(
-                            Closure::Refused,
-                            "the primary has reported more subscriptions than a relay keeps",
-                        );
-                    }
-                    self.token.subscriptions.push(subscription);
+                Ok(Some(Frame::Subscription(subscription))) => match link.listening.begin(subscription) {
+                    Ok(()) => continue,
+                    Err(TooMany) => return TOO_MANY,
+                },
+                Ok(Some(Frame::Unsubscription(subscription))) => match link.listening.end(subscription) {
+                    Ok(()) => continue,
+                    Err(TooMany) => return TOO_MANY,
+                },
+                Ok(Some(Frame::Heard(offset))) => {
+                    link.listening.hear(offset);
                     continue;
                 }
                 Ok(Some(Frame::Settled(offset))) => {
                     if let Some(Grant { settled: Some(settled), .. }) = &mut link.grant {
                         *settled = offset;
+                        link.listening.settle(offset);
                     }
                     continue;
                 }
@@ -623,6 +656,9 @@ impl Session {
             };
             if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
                 return News::Cut(Closure::Refused, "the primary has miscounted its requests");
+            }
+            if link.listening.end_frame().is_err() {
+                return TOO_MANY;
             }
             if let Some(state) = link.next_state.take() {
                 self.standing = Standing::of(&state);
@@ -643,6 +679,8 @@ impl Session {
             match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
                 Some(true) => {
                     self.unfenced = None;
+                    self.token.subscriptions = link.listening.subscriptions();
+                    self.token.heard = link.listening.heard(&link.history);
                     return News::Moves;
                 }
                 Some(false) => return News::Cut(Closure::Size, "more of its requests were waiting than a relay keeps"),
@@ -753,6 +791,12 @@ impl Session {
         let unanswered = self.requests.in_flight(executed).ok_or(Closure::Size)?;
         let is_at_rest = link.progress.is_at_rest && link.reader.can_end_here();
 
+        // Rule 38: no receipt tells which messages a subscriber has got.
+        let heard = link.listening.heard(&link.history);
+        if link.listening.is_subscribed() && (!is_at_rest || heard.is_none()) {
+            return Err(Closure::State);
+        }
+
         // Away from a point of rest only a receipt lets the session continue, and that ends its transaction.
         let mut queued = Vec::new();
         if is_at_rest && !breaks(Mutant::ForgetsQueued) {
@@ -778,6 +822,10 @@ impl Session {
         // Only a tag lets the same primary end a link whose trunk has broken.
         let may_be_closed = loss == Loss::Closed || loss == Loss::OfTrunk && link.grant.is_none();
         self.lost = may_be_closed.then(|| link.run_id.clone());
+        self.needs_replay = heard.is_some();
+        self.token.heard = heard;
+        self.token.subscriptions = link.listening.subscriptions();
+
         self.note_open_request();
         let is_kept = self.requests.rewind(executed, queued);
         assert!(is_kept, "the unanswered requests were just seen");
@@ -812,7 +860,7 @@ impl Link {
         let survey = Survey::of(unanswered, kind_of).ok_or(Closure::Command)?;
         // Rule 31: a receipt would not tell the state that its write has run in, nor be found under another user.
         let is_set_up_last = survey.set_up_at.is_none_or(|at| self.may_repeat(settings, &unanswered[at..]));
-        if !is_set_up_last {
+        if !is_set_up_last || survey.has_message && !self.has_messages {
             return Err(Closure::Command);
         }
         if is_repeating && !survey.only_blocks {

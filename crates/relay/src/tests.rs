@@ -219,6 +219,7 @@ impl World {
                         group: None,
                         support: Support::Carried,
                         is_exact: true,
+                        has_messages: false,
                         grant: None,
                         resolution: None,
                     }

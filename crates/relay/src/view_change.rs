@@ -64,8 +64,7 @@ impl ViewChange {
         let is_here = self.new.place == Place::Here;
         match &session.phase {
             Phase::Fresh if is_here => Reaction::Begin,
-            // The new primary may have taken this subscriber already, and have published to it. Another link would miss that.
-            Phase::Opening { is_connected: true, .. } if !is_here && !session.token.subscriptions.is_empty() => {
+            Phase::Opening { is_connected: true, .. } if !is_here && !session.can_repeat_handshake() => {
                 Reaction::Nothing
             }
             // The handshake's target may never answer.

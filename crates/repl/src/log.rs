@@ -155,6 +155,11 @@ impl Log {
         Some(self.boundaries[count.checked_sub(1)?])
     }
 
+    /// The first noted boundary in memory that is not before `position`.
+    pub fn boundary_from(&self, position: u64) -> Option<u64> {
+        self.boundaries.get(self.boundaries.partition_point(|boundary| *boundary < position)).copied()
+    }
+
     /// What the log has in memory now. The copy shares all full blocks.
     pub fn copy(&self) -> Self {
         let mut blocks = self.blocks.clone();

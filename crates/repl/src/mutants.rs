@@ -138,6 +138,8 @@ pub enum Mutant {
     AofAdoptionSkipsStream,
     /// The commit gate lets a read see a write that is not committed.
     GateLetsReadsPass,
+    /// The commit gate answers a publisher before its message is committed.
+    GateLetsPublishersPass,
     /// The commit gate does not count expiry and eviction as changes.
     GateIgnoresRemovals,
     /// The commit gate omits one of the keys that a request has read.

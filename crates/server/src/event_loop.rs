@@ -343,7 +343,7 @@ impl EventLoop {
         let Services { membership, sockets, .. } = &self.services;
         dispatch::sessions::choose_cursors(&mut self.engine, membership, sockets.has_primary_port());
 
-        let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(gate::HELLO_CHANNEL);
+        let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(relay::HELLO_CHANNEL);
         round::tick(self, has_sentinel_subscriber);
         if self.engine.has_overdue_script() && self.launch.can_repeat() {
             round::input(self, |this| this.handle(Event::Stop(StopEvent::ScriptOverdue)));

@@ -96,6 +96,12 @@ impl Flags {
 const _: () = assert!(1 << Flags::NAMES.len() == Flags::IN_MULTI.0, "dispatch flags must follow Redis's flags");
 
 impl Spec {
+    /// Whether the command publishes a message.
+    #[inline]
+    pub fn publishes(&self) -> bool {
+        self.unanswered == Some(Unanswered::Publishes)
+    }
+
     /// The declared flags and the dispatch flags that they imply.
     pub fn dispatch_flags(&self) -> Flags {
         let mut flags = self.flags;
@@ -135,6 +141,8 @@ pub enum Unanswered {
     SetsUp,
     /// The relay asks the next primary first, as for a write.
     Asks,
+    /// The request publishes a message. The relay asks if the primary has committed messages, and else closes the session.
+    Publishes,
     /// The session is closed, since the request may have changed something that no receipt shows.
     Closes,
 }

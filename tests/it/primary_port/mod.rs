@@ -8,6 +8,7 @@ mod failovers;
 mod hasty_clients;
 mod io_threads;
 mod local_reads;
+mod messages;
 mod proxy;
 mod proxy_claims;
 mod proxy_limits;

@@ -30,6 +30,7 @@ pub(super) struct Proxy {
     pub admin_port: u16,
     folder: Folder,
     options: Vec<String>,
+    program: String,
     process: Option<Killed>,
 }
 
@@ -37,6 +38,12 @@ impl Proxy {
     /// Starts one that is told of the servers with these ports.
     #[track_caller]
     pub fn start(machines: &[u16], options: &[&str]) -> Self {
+        Self::start_program(program(), machines, options)
+    }
+
+    /// The same for the proxy of another build.
+    #[track_caller]
+    pub fn start_program(program: &str, machines: &[u16], options: &[&str]) -> Self {
         let folder = Folder::new();
         let hosts: Vec<String> = machines.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         fs::write(folder.file("proxy.conf"), format!("group shop {}\ngroup-tls no\n", hosts.join(" "))).unwrap();
@@ -47,7 +54,7 @@ impl Proxy {
         fs::write(folder.file("local.conf"), format!("port {port}\nadmin-port {admin_port}\n")).unwrap();
 
         let options = options.iter().map(|word| (*word).to_owned()).collect();
-        let mut proxy = Self { port, admin_port, folder, options, process: None };
+        let mut proxy = Self { port, admin_port, folder, options, program: program.into(), process: None };
         proxy.restart();
         proxy
     }
@@ -70,7 +77,7 @@ impl Proxy {
         self.process = None;
         let log = fs::File::create(self.folder.file("log")).unwrap();
         let mut command = Command::new("sh");
-        command.args(["-c", &format!(r#"{limit} && exec "$0" "$@""#), program()]);
+        command.args(["-c", &format!(r#"{limit} && exec "$0" "$@""#), &self.program]);
         command.arg("proxy").arg(self.folder.path()).args(&self.options);
         command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
 

@@ -1,6 +1,7 @@
 //! What a commit quorum does only once all its members are upgraded.
 
 use super::failovers::{count_through, voters, voters_with};
+use super::messages::{assert_hears, publish, session_after};
 use super::proxy::{APP, Proxy};
 use super::receipts::{RECEIPTS, receipts_in_files, write_with_receipts};
 use super::{assert_cut, runs_on};
@@ -169,4 +170,77 @@ fn a_release_without_receipts_refuses_a_proxy_which_says_what_to_do() {
 
     let ports: Vec<u16> = group.0.iter().map(|server| server.port).collect();
     Proxy::start(&ports, &[]).assert_refused("upgrade the group first");
+}
+
+/// Upgrades the servers of 22f73d74 one by one under the clients of a proxy, which is of either release.
+fn upgrade_behind(proxy_program: &str) -> (Voters, Proxy) {
+    let own = format!("{APP} --appendonly yes --replicate-config yes");
+    let options = [&own.split(' ').collect::<Vec<_>>(), &RECEIPTS[..]].concat();
+    let mut group = Voters(start_following(3, |_, role| {
+        let mut server = Server::prepare(Product::Ours, &Voters::options(&[&options, role].concat()));
+        // That release may have the same version as this one.
+        let link = server.folder.path().join("redis-server");
+        std::os::unix::fs::symlink(released_program(), &link).unwrap();
+        server.program = Some(link);
+        server.restart();
+        server
+    }));
+    assert_eq!(group.settle(3), 0);
+    assert_eq!(texts(&group.0[0].call(&["CONFIG", "GET", "quorum-commit-messages"])), [""; 0]);
+
+    let ports: Vec<u16> = group.0.iter().map(|server| server.port).collect();
+    let proxy = Proxy::start_program(proxy_program, &ports, &[]);
+    let mut subscriber = session_after(&proxy, "SUBSCRIBE news");
+    let mut writer = proxy.session();
+    let mut count = 0;
+
+    // After each step, both releases lead the others once, while there are both.
+    for (number, successors) in [(2, [2, 0]), (1, [0, 1]), (0, [0, 2])] {
+        let server = &mut group.0[number];
+        server.shutdown(&[]);
+        server.program = None;
+        server.restart();
+
+        for successor in successors {
+            if group.settle(3) != successor {
+                hand_over(&group, &group.0[successor]);
+            }
+            assert_eq!(writer.call(&["INCR", "n"]), Value::Int(i64::from(count) + 1));
+            publish(&mut writer, count..count + 1);
+            assert_hears(&mut subscriber, count..count + 1);
+            count += 1;
+        }
+    }
+
+    assert_eq!(texts(&group.0[2].call(&["CONFIG", "GET", "quorum-commit-messages"]))[1], "no");
+    group.0[2].ok(&["CONFIG", "SET", "quorum-commit-messages", "yes"]);
+    hand_over(&group, &group.0[0]);
+    publish(&mut writer, count..count + 1);
+    assert_hears(&mut subscriber, count..count + 1);
+    (group, proxy)
+}
+
+fn released_program() -> String {
+    std::env::var("RELEASED_PROGRAM").expect("RELEASED_PROGRAM")
+}
+
+#[test]
+#[ignore = "needs the build of 22f73d74, which .ci/nightly makes"]
+fn a_release_without_replays_is_upgraded_with_its_proxies_first_or_last() {
+    for (program, is_upgraded) in [(crate::support::program().to_owned(), true), (released_program(), false)] {
+        let (mut group, proxy) = upgrade_behind(&program);
+        let last = Proxy::before(&group, &[]);
+        let mut subscribers = [&proxy, &last].map(|proxy| session_after(proxy, "SUBSCRIBE news"));
+
+        group.0[0].kill();
+        group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+        publish(&mut last.session(), 0..1);
+
+        assert_hears(&mut subscribers[1], 0..1);
+        if is_upgraded {
+            assert_hears(&mut subscribers[0], 0..1);
+        } else {
+            assert_cut(&mut subscribers[0]);
+        }
+    }
 }

@@ -56,7 +56,7 @@ impl Subscriptions {
         self.channels.is_empty() && self.patterns.is_empty() && self.shard.is_empty()
     }
 
-    fn iter(&self) -> impl Iterator<Item = (Kind, &[u8])> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Kind, &[u8])> {
         let kinds = [(Kind::Channel, &self.channels), (Kind::Pattern, &self.patterns), (Kind::Shard, &self.shard)];
         kinds.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, &**name)))
     }
@@ -136,6 +136,7 @@ impl PubSub {
         let client = &mut clients[key];
         if client.subscriptions.of(kind).insert(name.into()) {
             self.of(kind).entry(name.into()).or_default().insert(key);
+            client.report_subscription(kind, name, true);
         }
         client.flags.set(ClientFlags::PUBSUB, true);
     }
@@ -146,6 +147,7 @@ impl PubSub {
         let client = &mut clients[key];
         if client.subscriptions.of(kind).swap_remove(name) {
             self.remove(kind, name, key);
+            client.report_subscription(kind, name, false);
         }
         let count = client.subscriptions.count(kind);
         if client.subscriptions.is_empty() {
@@ -171,6 +173,7 @@ impl PubSub {
     pub fn forget(&mut self, clients: &mut Clients, key: ClientKey) {
         let Some(client) = clients.get_mut(key) else { return };
         let mut gone = std::mem::take(&mut client.subscriptions);
+        client.report_no_subscriptions();
         client.flags.set(ClientFlags::PUBSUB, false);
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in gone.of(kind).drain(..) {

@@ -26,6 +26,7 @@ pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
     } else {
         match command.spec.unanswered {
             None | Some(Unanswered::Repeats | Unanswered::Asks) => RequestKind::Data,
+            Some(Unanswered::Publishes) => RequestKind::Message,
             Some(Unanswered::SetsUp) => RequestKind::SetUp,
             Some(Unanswered::Closes) => RequestKind::Other,
         }
@@ -33,7 +34,7 @@ pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
 }
 
 /// Whether a command gets a receipt if it puts anything into the stream. The effects of the others are expired keys,
-/// messages and notes (rule 4).
+/// notes, and messages, which get one only where they are committed (rules 4 and 35).
 #[inline]
 pub(crate) fn may_change_data(command: &Command) -> bool {
     !command.flags.has(Flags::READONLY)

@@ -17,7 +17,7 @@ use crate::store::effects::{Mark, Stream};
 use acl::Users;
 use relay::{
     Framer, Grant, Login, NO_EVICT_SWITCH, Note, Origin, Progress, REPLAY_BYTES_MAX, RequestKind, STATE_BYTES_MAX,
-    SessionToken, State, Subscription, Tag, Transaction, Written,
+    SessionToken, State, Subscription, SubscriptionKind, Tag, Transaction, Written,
 };
 use resp::{Inserts, Out, Protocol};
 use std::collections::BTreeMap;
@@ -147,6 +147,8 @@ pub struct Session {
     is_proxy: bool,
     /// Rules 32 and 33: its relay can take it to the next primary in the middle of a transaction.
     rests_in_transactions: bool,
+    /// See [`LinkTerms::has_messages`].
+    has_messages: bool,
     /// Its state is too long to move, so its relay has an earlier one.
     is_oversized: bool,
     /// Replies that were waiting have been dropped, so no frame may count their requests.
@@ -162,6 +164,8 @@ pub struct LinkTerms {
     pub is_proxy: bool,
     /// See [`Introduction::is_exact`](relay::Introduction::is_exact).
     pub is_exact: bool,
+    /// The link's messages get receipts, and a proxy is told of its subscriptions.
+    pub has_messages: bool,
     /// The link's tag, and whether its writes get receipts.
     pub grant: Option<Grant>,
 }
@@ -199,6 +203,7 @@ impl Session {
             tagged: None,
             is_proxy: false,
             rests_in_transactions: false,
+            has_messages: false,
             is_oversized: false,
             has_dropped_replies: false,
         })
@@ -361,6 +366,43 @@ impl Client {
         self.framer().is_some_and(Framer::has_receipts)
     }
 
+    /// Whether its messages get receipts too.
+    #[inline]
+    pub(crate) fn has_receipts_for_messages(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| session.has_messages)
+    }
+
+    /// Whether the client has subscriptions of which no relay knows.
+    #[inline]
+    fn has_unreported_subscriptions(&self) -> bool {
+        self.flags.any(ClientFlags::PUBSUB) && !self.framer().is_some_and(Framer::reports_subscriptions)
+    }
+
+    /// The client has got a subscription that it lacked, or has lost one that it had.
+    pub(crate) fn report_subscription(&mut self, kind: SubscriptionKind, name: &[u8], begins: bool) {
+        if let Some(framer) = self.framer_mut() {
+            framer.note_subscription(kind, name, begins);
+        }
+    }
+
+    /// The client has lost all its subscriptions. A moving session takes them along, and so does the relay of one that is closed.
+    pub(crate) fn report_no_subscriptions(&mut self) {
+        let leaves = self.flags.any(ClientFlags::MOVING | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
+        if !leaves && let Some(framer) = self.framer_mut() {
+            framer.note_no_subscriptions();
+        }
+    }
+
+    /// Whether the client is a subscriber that could resume from this end of the stream, after all its output.
+    pub(crate) fn can_resume_at(&mut self, stream_end: Option<u64>) -> bool {
+        let unsent = self.out.len();
+        self.flags.any(ClientFlags::PUBSUB)
+            && !is_bound_besides_subscriptions(self)
+            && self
+                .framer_mut()
+                .is_some_and(|framer| framer.reports_subscriptions() && framer.note_heard(unsent, stream_end))
+    }
+
     pub(crate) fn tag(&self) -> Option<Tag> {
         Some(self.session.as_ref()?.tagged.as_ref()?.tag)
     }
@@ -393,7 +435,8 @@ impl Client {
             written: self.write_offset,
             is_at_rest: is_answered
                 && !self.flags.any(ClientFlags::MOVING)
-                && !is_bound(self)
+                && !is_bound_besides_subscriptions(self)
+                && !self.has_unreported_subscriptions()
                 && (!is_in_transaction(self) || self.has_movable_transaction()),
         }
     }
@@ -408,20 +451,23 @@ impl Client {
     #[inline]
     fn could_leave_earlier(&self) -> bool {
         if self.has_receipts() {
-            return !self.flags.any(ClientFlags::PUBSUB) && !has_local_state(self);
+            return !self.has_unreported_subscriptions() && !has_local_state(self);
         }
         !self.flags.any(ClientFlags::BLOCKED | ClientFlags::MOVING) && !is_bound(self) && !is_in_transaction(self)
     }
 
-    /// Some of the replies to the first `executed` bytes of the connection wait for a commit.
+    /// Some of the replies to the first `executed` bytes of the connection wait for a commit. See
+    /// [`Engine::end_of_messages`](crate::engine::Engine::end_of_messages) for `stream_end`.
     #[inline(never)]
-    pub fn note_waiting_replies(&mut self, executed: u64) {
+    pub fn note_waiting_replies(&mut self, executed: u64, stream_end: Option<u64>) {
         let mut progress = self.progress(executed, self.out.len());
         let Some(mut session) = self.session.take_if(|session| session.framer.is_some()) else { return };
 
         session.note_state(self);
-        progress.is_at_rest &= !session.is_oversized;
-        session.framer.as_mut().expect("it is a link").note_waiting(self.out.buf.len(), progress);
+        let framer = session.framer.as_mut().expect("it is a link");
+        let can_resume = framer.note_heard(self.out.len(), stream_end);
+        progress.is_at_rest &= can_resume && !session.is_oversized;
+        framer.note_waiting(self.out.buf.len(), progress);
         self.session = Some(session);
     }
 
@@ -467,7 +513,7 @@ impl Client {
     /// Rule 2: that request has its reply, and gets a receipt if the stream has grown since `mark`.
     #[inline]
     pub(crate) fn write_receipt(&mut self, out: &Out, stream: &mut Stream, mark: Mark) {
-        let is_at_rest = self.could_leave_earlier() && !is_in_transaction(self);
+        let is_at_rest = self.could_leave_earlier() && !is_in_transaction(self) && !self.flags.any(ClientFlags::PUBSUB);
         let Some(Session { framer: Some(framer), is_oversized, .. }) = self.session.as_deref_mut() else { return };
 
         let is_at_rest = is_at_rest && !*is_oversized;
@@ -482,6 +528,11 @@ impl Client {
     /// sent past the output, so that it waits for no commit and counts as no activity.
     pub fn settle(&mut self, offset: u64, is_idle: bool) -> Vec<u8> {
         let mut frame = Vec::new();
+        // The output of a client that is being closed may lack replies and messages.
+        if self.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY | ClientFlags::MOVING) {
+            return frame;
+        }
+
         if let Some(framer) = self.session.as_mut().and_then(|session| session.framer.as_mut()) {
             framer.settle(&self.out, offset);
             if is_idle && self.out.is_empty() {
@@ -504,13 +555,20 @@ impl Client {
     }
 
     /// Turns output that is about to leave into frames, if a relay reads it. `executed` counts the bytes of the connection that have run,
-    /// where that is known, and `is_all` says that no output stays behind.
+    /// where that is known, and `is_all` says that no output stays behind. `stream_end` is as in [`Client::note_waiting_replies`].
     #[inline(never)]
-    pub fn frame(&mut self, output: (&mut Vec<u8>, &mut Inserts), executed: Option<u64>, is_all: bool) {
+    pub fn frame(
+        &mut self,
+        output: (&mut Vec<u8>, &mut Inserts),
+        executed: Option<u64>,
+        stream_end: Option<u64>,
+        is_all: bool,
+    ) {
         if !self.is_relay_link() {
             return;
         }
-        let present = executed.map(|bytes| self.progress(bytes, output.0.len() + output.1.len()));
+        let len = output.0.len() + output.1.len();
+        let present = executed.map(|bytes| self.progress(bytes, len));
         let could_leave = self.could_leave_earlier();
 
         let mut session = self.session.take().expect("a link has a session");
@@ -518,8 +576,12 @@ impl Client {
         let mut framer = session.framer.take().expect("a link has a framer");
         let has_begun = framer.has_begun_after(output.0.len());
         let progress = if is_all && !session.has_dropped_replies {
+            let can_resume = framer.note_heard(len, stream_end);
             framer.release_all();
-            present.inspect(|progress| framer.note_executed(progress.executed))
+            if let Some(progress) = present {
+                framer.note_executed(progress.executed);
+            }
+            present.map(|progress| Progress { is_at_rest: progress.is_at_rest && can_resume, ..progress })
         } else {
             framer.release(output.0.len())
         };
@@ -660,6 +722,14 @@ impl Clients {
             self.sessions.tagged.insert(tag, self.current);
         }
 
+        if terms.has_messages && terms.is_proxy {
+            framer.report_subscriptions();
+            for (kind, name) in client.subscriptions.iter() {
+                framer.note_subscription(kind, name, true);
+            }
+        }
+
+        session.has_messages = terms.has_messages;
         session.rests_in_transactions = terms.is_exact && framer.has_receipts();
         session.is_proxy = terms.is_proxy;
         session.is_carried = terms.carries;
@@ -684,7 +754,13 @@ impl Clients {
         };
         let Session { origin, replay, framer, scripts: relied, subscriptions, .. } = *session;
         let News { drops_earlier, added } = relied.into_news(scripts);
-        let token = SessionToken { state, written: client.write_offset, scripts: added, subscriptions, link_number: 0 };
+        let token = SessionToken {
+            state,
+            written: client.write_offset,
+            scripts: added,
+            subscriptions,
+            ..SessionToken::default()
+        };
         Some(Leaving { token, drops_scripts: drops_earlier, origin, replay, framer })
     }
 

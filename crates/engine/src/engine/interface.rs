@@ -264,6 +264,7 @@ impl Engine {
     /// Says whether messages may wait for the next write before they enter the stream (rule 64).
     #[inline]
     pub fn allow_deferred_messages(&mut self, is_allowed: bool) {
+        let is_allowed = is_allowed && !self.commits_messages();
         self.store.propagation.allow_deferring(is_allowed);
         if !is_allowed {
             self.propagate_deferred_messages();

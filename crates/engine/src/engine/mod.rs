@@ -33,6 +33,7 @@ mod interface;
 mod local_reads;
 mod long_values;
 pub mod memory;
+mod messages;
 mod migration_lock;
 mod monitor;
 mod notes;
@@ -75,6 +76,7 @@ use handlers::{Handlers, Run};
 pub use handlers::{sentinel_commands, server_commands};
 pub use long_values::may_leave_out;
 use memory::Memory;
+use messages::MessageLog;
 use options::Config;
 pub use receipts::kind_of_unanswered;
 use resp::{Args, Out};
@@ -124,6 +126,7 @@ pub struct Engine {
     routing: Routing,
     cluster: Cluster,
     pubsub: PubSub,
+    message_log: MessageLog,
     blocking: Blocking,
     workers: big_reads::Workers,
     pause: Pause,
@@ -166,6 +169,7 @@ impl Engine {
             routing: Routing::default(),
             cluster: Cluster::default(),
             pubsub: PubSub::default(),
+            message_log: MessageLog::default(),
             blocking: Blocking::default(),
             workers: big_reads::Workers::default(),
             pause: Pause::default(),
@@ -207,6 +211,9 @@ impl Engine {
         }
         self.apply_timeout_to_sessions();
         self.apply_users_config();
+        if self.commits_messages() {
+            self.allow_deferred_messages(false);
+        }
     }
 
     /// Sets the time of the following commands on both clocks, Unix milliseconds.
@@ -453,7 +460,7 @@ impl Engine {
             RequestFlags::of(command.flags).and(self.clients.client().queued.request_flags())
         } else if command.program.is_some() {
             RequestFlags::of(self.flags_of_program(command, args))
-        } else if self.changes_shared(command, args) {
+        } else if self.changes_shared(command, args) || self.is_committed_message(command, args) {
             RequestFlags::of(command.flags | Flags::WRITE | Flags::USES_DATA)
         } else if let Some(gained) = self.flags_for_notes(command) {
             RequestFlags::of(command.flags | gained)

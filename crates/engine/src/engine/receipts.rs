@@ -35,10 +35,13 @@ impl Engine {
         execute: impl FnOnce(&mut Self) -> Flow,
     ) -> Flow {
         let command = plain.or_else(|| self.resolve(args).ok());
-        let kind = command.map_or(RequestKind::Other, |command| kind_of(command, args));
+        let mut kind = command.map_or(RequestKind::Other, |command| kind_of(command, args));
+        if kind == RequestKind::Message && !self.clients.client().has_receipts_for_messages() {
+            kind = RequestKind::Other;
+        }
         self.clients.client_mut().begin_linked_request(&self.out, bytes, kind, &self.acl.users);
 
-        self.owes_receipt = command.is_some_and(may_change_data);
+        self.owes_receipt = kind == RequestKind::Message || command.is_some_and(may_change_data);
         let flow = execute(self);
         self.owes_receipt = false;
 

@@ -113,6 +113,9 @@ impl Engine {
 
     /// The running client is a restored session whose relay has just been answered. All further output is framed.
     pub fn begin_frames(&mut self, terms: LinkTerms) {
+        if terms.has_messages {
+            self.message_log.promise();
+        }
         self.clients.begin_frames(self.out.buf.len(), terms, &self.acl.users);
     }
 
@@ -141,13 +144,17 @@ impl Engine {
         let moves_subscribers = is_planned && self.clients.sessions.subscribers.is_announced();
         let proxied = self.names_of_proxied_subscribers();
         let mut subscribers = 0;
+        let stream_end = self.end_of_messages();
         for key in keys {
+            let is_announced = moves_subscribers && self.moves_as_subscriber(&self.clients[key]);
+            subscribers += usize::from(is_announced);
+
             let mut subscriptions = Vec::new();
-            if moves_subscribers && self.moves_as_subscriber(&self.clients[key]) {
+            if self.clients[key].can_resume_at(stream_end) || is_announced {
                 // As a replica this server would deliver the next primary's messages too.
                 subscriptions = self.clients[key].subscriptions.to_list();
+                self.clients[key].flags.set(ClientFlags::MOVING, true);
                 self.forget_subscriptions(key);
-                subscribers += 1;
             }
             if is_bound(&self.clients[key]) && !self.clients[key].flags.any(ClientFlags::BLOCKED) {
                 self.clients.close_after_reply(key);

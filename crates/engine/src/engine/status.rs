@@ -2,6 +2,7 @@
 
 use crate::clients::pause::Holder;
 use crate::engine::conditions::Conditions;
+use crate::engine::messages::MessageLog;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::store::effects::Readers;
@@ -137,6 +138,7 @@ impl Engine {
                 self.cluster.succession.begin(self.clock.steady_ms, is_planned);
             }
             self.move_sessions(&status.replication_id);
+            self.message_log = MessageLog::default();
             if self.config.close_clients_on_demotion {
                 self.clients.dismiss_clients();
             }

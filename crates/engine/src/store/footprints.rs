@@ -22,6 +22,8 @@ pub enum Footprint {
     ReadAll,
     /// The command has had an effect, and this is one of its keys.
     Changed(u64),
+    /// The command has published a message that is committed.
+    Message,
     /// The command shows no key by itself, as a script.
     NoKey,
     /// No key describes what the command has done, or it was refused.

@@ -4,9 +4,9 @@ use crate::support::{Nowhere, Server, values, words};
 use engine::clients::sessions::LinkTerms;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::{Engine, Flow};
-use relay::Transaction;
 use relay::{Answer, Backlog, Doubt, Grant, Index, Inquiry, Introduction, Resolution, State, Support, Tag, Unproven};
-use resp::{Args, Limits, RequestParser, Status, Value};
+use relay::{Horizon, Messages, Missed, SessionToken, Transaction};
+use resp::{Args, Limits, Protocol, RequestParser, Status, Value};
 
 /// The list on which requests block. It is empty until one does.
 pub const JOBS: &str = "jobs";
@@ -22,6 +22,7 @@ pub fn push_job(server: &mut Server, blocked: ClientKey) {
 /// A server with a second user.
 pub fn new_server() -> Server {
     let mut server = Server::new();
+    server.configure(|config| config.quorum_commit_messages = true);
     server.run("ACL SETUSER other on >secret ~* &* +@all");
     server
 }
@@ -61,6 +62,8 @@ pub struct Primary {
     /// For each part of the replies that waits, its length, and the length of the stream that it waits for.
     held: Vec<(usize, usize)>,
     link: ClientKey,
+    /// The end of the stream that it has inherited.
+    inherited: u64,
     executed: u64,
 }
 
@@ -88,6 +91,7 @@ impl Primary {
             holds_replies: false,
             held: Vec::new(),
             link,
+            inherited: stream.len() as u64,
             executed: 0,
         }
     }
@@ -99,7 +103,10 @@ impl Primary {
         let Introduction { token, doubt, is_exact, .. } = Introduction::parse(&words[1..]).unwrap();
         let mut state = State::decode(&token.state).unwrap();
 
+        self.stream.extend(self.server.take_stream());
+        let replay = self.replay(&token, &state);
         let engine = &mut self.server.engine;
+        let has_messages = engine.can_promise_messages();
         engine.begin(self.link);
         // The replies to `PING` and `HELLO`.
         engine.out().raw(b"+PONG\r\n*0\r\n");
@@ -118,11 +125,13 @@ impl Primary {
                     group: None,
                     support: Support::Carried,
                     is_exact,
+                    has_messages,
                     grant,
                     resolution: resolution.map(Box::new),
                 };
                 answer.encode(engine.out());
-                engine.begin_frames(LinkTerms { carries: true, is_proxy: true, is_exact, grant });
+                engine.begin_frames(LinkTerms { carries: true, is_proxy: true, is_exact, has_messages, grant });
+                engine.deliver_replay(&replay);
             }
             Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.out()),
         }
@@ -131,8 +140,24 @@ impl Primary {
         self.send();
     }
 
+    fn replay(&self, token: &SessionToken, state: &State) -> Vec<u8> {
+        let Some(heard) = &token.heard else { return Vec::new() };
+        let protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
+        let missed = Missed { heard: heard.offset, subscriptions: &token.subscriptions, protocol };
+
+        let mut messages =
+            Messages::new(Horizon { first: 0, oldest_unix_ms: 0, live_from: 0, own_from: self.inherited });
+        messages.replay(&Stream(&self.stream), missed, usize::MAX).unwrap()
+    }
+
     /// Runs requests of the link. Its output is sent at the end, and wherever `sends_now` says so.
-    pub fn run(&mut self, mut requests: &[u8], mut sends_now: impl FnMut() -> bool) {
+    pub fn run(&mut self, requests: &[u8], sends_now: impl FnMut() -> bool) {
+        self.run_in_round(requests, sends_now);
+        self.finish();
+    }
+
+    /// The same, but the last output stays where it is.
+    pub fn run_in_round(&mut self, mut requests: &[u8], mut sends_now: impl FnMut() -> bool) {
         while !requests.is_empty() {
             let mut spans = Vec::new();
             let limits = Limits { bulk_bytes_max: i64::MAX, authenticated: true };
@@ -160,19 +185,34 @@ impl Primary {
                 self.send_or_hold();
             }
         }
+    }
 
+    /// Sends all output of the link.
+    pub fn finish(&mut self) {
         self.release();
         self.send();
     }
 
-    fn send_or_hold(&mut self) {
+    /// Rule 6: settles the end of the stream.
+    pub fn settle(&mut self) {
+        self.stream.extend(self.server.take_stream());
+        let frame = self.server.engine.clients_mut()[self.link].settle(self.stream.len() as u64, true);
+        if !frame.is_empty() {
+            self.wire.extend(frame);
+            self.sends.push((self.wire.len(), self.sends.last().unwrap().1));
+        }
+    }
+
+    /// Ends a round.
+    pub fn send_or_hold(&mut self) {
         if !self.holds_replies {
             return self.send();
         }
 
         self.stream.extend(self.server.take_stream());
+        let stream_end = self.server.engine.end_of_messages();
         let client = &mut self.server.engine.clients_mut()[self.link];
-        client.note_waiting_replies(self.executed);
+        client.note_waiting_replies(self.executed, stream_end);
 
         let len = client.out.buf.len() - self.held.iter().map(|(len, _)| len).sum::<usize>();
         if len > 0 {
@@ -182,9 +222,10 @@ impl Primary {
 
     fn release(&mut self) {
         for (len, committed) in std::mem::take(&mut self.held) {
+            let stream_end = self.server.engine.end_of_messages();
             let client = &mut self.server.engine.clients_mut()[self.link];
             let (mut buf, mut inserts) = client.out.take_front(Some(len), Vec::new());
-            client.frame((&mut buf, &mut inserts), Some(self.executed), false);
+            client.frame((&mut buf, &mut inserts), Some(self.executed), stream_end, false);
             self.wire.extend(inserts.to_flat(&buf));
             self.sends.push((self.wire.len(), committed));
         }
@@ -192,6 +233,7 @@ impl Primary {
 
     fn send(&mut self) {
         self.stream.extend(self.server.take_stream());
+        let stream_end = self.server.engine.end_of_messages();
         let client = &mut self.server.engine.clients_mut()[self.link];
         if client.out.is_empty() {
             return;
@@ -199,7 +241,7 @@ impl Primary {
 
         let mut out = std::mem::take(&mut client.out);
         client.out.protocol = out.protocol;
-        client.frame(out.parts_mut(), Some(self.executed), true);
+        client.frame(out.parts_mut(), Some(self.executed), stream_end, true);
         self.wire.extend(out.take_flat());
         self.sends.push((self.wire.len(), self.stream.len()));
     }

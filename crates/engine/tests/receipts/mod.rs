@@ -6,6 +6,7 @@
 //! More of it: `PROGRAMS=1000 cargo test --workspace --test commands receipts::`; `SEED=n` begins elsewhere.
 
 mod link;
+mod subscribers;
 
 use crate::support::{Server, show, sorted, values, words};
 use base::rng::Rng;
@@ -16,7 +17,7 @@ use resp::Value;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// These always change data. A semicolon parts the requests of one step.
+/// These always change data, or publish. A semicolon parts the requests of one step.
 const WRITES: &[&str] = &[
     "INCR n",
     "INCRBYFLOAT float 0.1",
@@ -32,6 +33,10 @@ const WRITES: &[&str] = &[
     r#"EVAL "redis.call('INCR', 'n') redis.call('SELECT', 1) return redis.call('INCR', 'n')" 0"#,
     "MULTI;INCR n;GET n;RPUSH list t;EXEC",
     "MULTI;INCR hash;INCR n;HGETALL hash;EXEC",
+    "PUBLISH news 1",
+    "SPUBLISH news 1",
+    "MULTI;INCR n;PUBLISH news 1;EXEC",
+    r#"EVAL "return redis.call('PUBLISH', 'news', 1)" 0"#,
 ];
 
 /// Reads, and writes that may change nothing.
@@ -75,8 +80,7 @@ const SET_UPS: &[&str] = &[
 ];
 
 /// While one of these is unanswered, the session may be unable to continue.
-const CLOSERS: &[&str] =
-    &["MULTI;SELECT 0;INCR n;EXEC", "MULTI;INCR n;NO-SUCH-COMMAND;EXEC", "PUBLISH news 1", "XREAD STREAMS log $"];
+const CLOSERS: &[&str] = &["MULTI;SELECT 0;INCR n;EXEC", "MULTI;INCR n;NO-SUCH-COMMAND;EXEC", "XREAD STREAMS log $"];
 
 /// These show the session's state at the end of each pipeline.
 const PROBES: [&str; 4] = ["ACL WHOAMI", "CLIENT GETNAME", "HGETALL hash", "MULTI;GET n;EXEC"];
@@ -320,6 +324,12 @@ impl Run {
 
         let data = expected.entry(replies).or_insert_with_key(|replies| run_uninterrupted(program, replies, &case));
         assert_eq!(dump(&mut second.server), *data, "{case}");
+
+        let published = values(&second.stream)
+            .iter()
+            .filter(|command| command.elements().len() == 3 && show(command).contains("PUBLISH"))
+            .count();
+        assert_eq!(published, program.pipeline.iter().filter(|line| line.contains("PUBLISH")).count(), "{case}");
         Ok(())
     }
 }

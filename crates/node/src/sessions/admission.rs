@@ -2,13 +2,30 @@
 
 use super::doubts::{self, Receipts};
 use super::liveness::{Liveness, Purpose, usable_tie};
+use super::replays::Replays;
 use super::server::{Bringer, Engine, LoginFailure};
 use relay::mutants::{Mutant, breaks};
 use relay::{Answer, Code, Doubt, Grant, Introduction, Resolution, Script, SessionToken, State, Support, Tie};
-use relay::{Transaction, Unfit, Unproven};
+use relay::{Heard, NoReplay, Transaction, Unfit, Unproven};
+use resp::Protocol;
 
 /// The reason with which a primary refuses a session whose link it has closed on purpose.
 pub const CLOSED_ON_PURPOSE: &str = "The primary has closed the session";
+
+/// What a primary sends for an introduction.
+#[derive(Debug)]
+pub struct Response {
+    /// The answer.
+    pub answer: Answer,
+    /// The messages that the session has missed. They are its first output, and wait for their commit like any message.
+    pub replay: Vec<u8>,
+}
+
+impl From<Answer> for Response {
+    fn from(answer: Answer) -> Self {
+        Self { answer, replay: Vec::new() }
+    }
+}
 
 /// One introduction on its way through the primary's checks.
 pub struct Admission<'a, E: Engine> {
@@ -16,25 +33,26 @@ pub struct Admission<'a, E: Engine> {
     pub run_id: &'a str,
     pub liveness: &'a mut Liveness<E::Link, E::Socket>,
     pub receipts: &'a mut Receipts,
+    pub replays: &'a mut Replays<E::Link>,
     pub engine: &'a mut E,
 }
 
 impl<E: Engine> Admission<'_, E> {
     /// Makes the caller the introduced session, unless the answer is a refusal.
-    pub fn answer(mut self, introduction: Introduction) -> Result<Answer, LoginFailure> {
+    pub fn answer(mut self, introduction: Introduction) -> Result<Response, LoginFailure> {
         self.engine.catch_up();
 
         let Some(state) = State::decode(&introduction.token.state) else {
-            return Ok(refusal_of(Unfit::Malformed));
+            return Ok(refusal_of(Unfit::Malformed).into());
         };
         if let Some(refusal) = self.refuse_elsewhere(&introduction) {
-            return Ok(refusal);
+            return Ok(refusal.into());
         }
         if introduction.is_of_proxy() {
             self.engine.log_in_proxied(&state)?;
         }
 
-        Ok(self.admit(introduction, state).unwrap_or_else(|refusal| refusal))
+        Ok(self.admit(introduction, state).unwrap_or_else(Response::from))
     }
 
     /// The answer, if this server is not the primary that the relay is looking for.
@@ -60,16 +78,19 @@ impl<E: Engine> Admission<'_, E> {
     }
 
     /// The error is the refusal.
-    fn admit(&mut self, introduction: Introduction, mut state: State) -> Result<Answer, Answer> {
+    fn admit(&mut self, introduction: Introduction, mut state: State) -> Result<Response, Answer> {
         // A lapse explains a lost link, so look at the tie first.
         let tie = self.admit_tie(&introduction)?;
+        let has_messages = self.grants_messages(&introduction);
 
         let Introduction { address, mut token, lost, group, carries, is_exact, wants_receipts, doubt, earlier, .. } =
             introduction;
         let history = self.engine.member().history().id.to_string();
 
         // A primary that steps down closes links too, and may win the next election.
-        if lost.as_deref() == Some(self.run_id) && doubt.as_ref().is_none_or(|doubt| doubt.history == history) {
+        let last_history =
+            doubt.as_ref().map(|doubt| &doubt.history).or(token.heard.as_ref().map(|heard| &heard.history));
+        if lost.as_deref() == Some(self.run_id) && last_history.is_none_or(|last| *last == history) {
             return Err(Answer::Gone(CLOSED_ON_PURPOSE.into()));
         }
 
@@ -94,6 +115,11 @@ impl<E: Engine> Admission<'_, E> {
             let found = self.resolve(&state, doubt, bringer)?;
             // Rule 12: the receipt has proven that this server has all of the session's answered writes.
             if found.written > 0 {
+                // Rule 38: a receipt does not tell which messages have come before its reply.
+                if token.heard.is_some() {
+                    return Err(Answer::Gone(Unproven::State.to_string()));
+                }
+
                 token.written = found.written;
                 state.history = history.clone().into();
                 // Rule 34: a receipt at rest has no transaction.
@@ -104,7 +130,16 @@ impl<E: Engine> Admission<'_, E> {
             resolution = Some(Box::new(found));
         }
 
-        resume((state, &token), address, bringer, self.engine).map_err(refusal_of)?;
+        let mut replay = Vec::new();
+        match &token.heard {
+            Some(heard) if has_messages && address.is_none() => {
+                replay = self.replay(heard, &state, &token)?;
+                // A planned failover may have announced this subscriber, and publishers wait for it.
+                self.engine.admit_subscriber(state.id, &token.subscriptions, bringer);
+                restore((state, &token), address, bringer, self.engine).map_err(refusal_of)?;
+            }
+            Some(_) | None => resume((state, &token), address, bringer, self.engine).map_err(refusal_of)?,
+        }
 
         let grant = if wants_receipts && carries { self.grant() } else { None };
         let support = match (&tie, bringer, grant) {
@@ -121,7 +156,38 @@ impl<E: Engine> Admission<'_, E> {
         };
 
         let run_id = self.run_id.into();
-        Ok(Answer::Relaying { run_id, history, group, support, is_exact, resolution: grant.and(resolution), grant })
+        let resolution = grant.and(resolution);
+        let answer = Answer::Relaying { run_id, history, group, support, is_exact, has_messages, resolution, grant };
+        Ok(Response { answer, replay })
+    }
+
+    /// Rule 35: whether the link's messages get receipts, and a proxy's subscriber can resume.
+    fn grants_messages(&self, introduction: &Introduction) -> bool {
+        let gets_receipts = introduction.wants_receipts
+            && self.engine.options().writes_receipts
+            && self.engine.member().commit_offset().is_some();
+        introduction.wants_messages && introduction.is_exact && gets_receipts && self.engine.commits_messages()
+    }
+
+    /// Rule 40: the messages that a proxy's subscriber has missed.
+    fn replay(&mut self, heard: &Heard, state: &State, token: &SessionToken) -> Result<Vec<u8>, Answer> {
+        // The script's messages have been delivered to the others, and are not in the stream yet.
+        if self.engine.is_script_suspended() {
+            return Err(Answer::Later("it is running a long script, and cannot replay messages".into()));
+        }
+
+        self.engine.catch_up();
+        self.receipts.observe(self.now_ms, self.engine.member(), self.engine.options().timeout_ms);
+        self.replays.observe(self.now_ms, self.receipts.inherited(), self.engine);
+
+        let protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
+        match self.replays.replay((heard, &token.subscriptions, protocol), self.receipts.inherited(), self.engine) {
+            Some(Ok(replay)) => Ok(replay),
+            Some(Err(NoReplay::NoRoom)) => Err(Answer::Later("other subscribers are catching up".into())),
+            Some(Err(NoReplay::Backlog)) => Err(Answer::Gone(Code::OldMessages.text().into())),
+            Some(Err(NoReplay::Size)) => Err(Answer::Gone(Code::ManyMessages.text().into())),
+            Some(Err(NoReplay::Subscription)) | None => Err(refusal_of(Unfit::MissedMessage)),
+        }
     }
 
     /// The tie of the link, if it gets one. A primary logs in at a tie's address, so a proxy gets none.
@@ -190,6 +256,16 @@ pub fn resume(
         }
     }
 
+    restore((state, token), address, bringer, engine)
+}
+
+/// The same for a session that is known to miss no message.
+fn restore(
+    (state, token): (State, &SessionToken),
+    address: Option<String>,
+    bringer: Bringer,
+    engine: &mut impl Engine,
+) -> Result<(), Unfit> {
     // Without its last write here, the client would not see that write, although `WAIT` would confirm it.
     if token.written > 0 && !engine.member().holds(&state.history, token.written) {
         return Err(Unfit::LostWrite);

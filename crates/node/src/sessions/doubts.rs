@@ -89,6 +89,12 @@ impl Receipts {
         }
     }
 
+    /// The backlog that this server has found as a winner, while it keeps that.
+    #[inline]
+    pub fn inherited(&self) -> Option<&Log> {
+        Some(&self.term.as_ref()?.inherited.as_ref()?.log)
+    }
+
     /// The memory that it holds beyond the member's log, bytes.
     #[inline]
     pub fn memory_bytes(&self, member: &Member) -> usize {

@@ -7,6 +7,7 @@
 //! | `liveness.rs` | the same for all relays: whose links wait, and whose close |
 //! | `settling.rs` | when each link gets a later `SETTLED` |
 //! | `doubts.rs` | fencing a lost link, and answering from the receipts |
+//! | `replays.rs` | the messages that a subscriber has missed |
 //! | `admission.rs` | an introduction comes in, and an answer goes out |
 //!
 //! What must hold before the next request runs, such as the end of a link, goes through [`Engine`] at once. What is
@@ -16,17 +17,19 @@ mod admission;
 mod carriers;
 mod doubts;
 mod liveness;
+mod replays;
 mod server;
 mod settling;
 
-pub use admission::{CLOSED_ON_PURPOSE, resume};
+pub use admission::{CLOSED_ON_PURPOSE, Response, resume};
 pub use server::{Bringer, Engine, LoginFailure, Options, Reader, Signs};
 
 use admission::Admission;
 use doubts::Receipts;
 use liveness::{Liveness, Purpose, usable_tie};
 use member::Member;
-use relay::{Answer, Doubt, HostPort, Introduction, Refusal, Resolution, SessionToken, State, Tag, Tie};
+use relay::{Doubt, HostPort, Introduction, Refusal, Resolution, SessionToken, State, Tag, Tie};
+use replays::Replays;
 use settling::Settling;
 use std::collections::VecDeque;
 
@@ -94,6 +97,7 @@ pub struct Sessions<L, S> {
     run_id: String,
     liveness: Liveness<L, S>,
     receipts: Receipts,
+    replays: Replays<L>,
     settling: Settling,
     settlements: VecDeque<Action<L, S>>,
 }
@@ -105,6 +109,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
             run_id,
             liveness: Liveness::default(),
             receipts: Receipts::default(),
+            replays: Replays::default(),
             settling: Settling::default(),
             settlements: VecDeque::new(),
         }
@@ -127,10 +132,10 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         self.liveness.wake_ms()
     }
 
-    /// The memory that the receipts hold beyond the member's log, in bytes.
+    /// The memory that receipts and replays hold beyond the member's log, in bytes.
     #[inline]
     pub fn memory_bytes(&self, member: &Member) -> usize {
-        self.receipts.memory_bytes(member)
+        self.receipts.memory_bytes(member) + self.replays.memory_bytes()
     }
 
     /// The next action. The driver takes all of them after [`Event::RoundEnds`].
@@ -154,6 +159,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
     fn end_round(&mut self, now_ms: i64, engine: &mut impl Engine<Link = L, Socket = S>) {
         let member = engine.member();
         self.receipts.observe(now_ms, member, engine.options().timeout_ms);
+        self.replays.observe(now_ms, self.receipts.inherited(), engine);
 
         // A suspended script has taken its client's output away, so nothing is settled meanwhile.
         if member.is_replica() || member.group().is_none() {
@@ -165,7 +171,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         self.liveness.end_round(now_ms, engine);
     }
 
-    /// Answers the caller's introduction. After [`Answer::Relaying`] the caller is the session's link.
+    /// Answers the caller's introduction. After [`relay::Answer::Relaying`] the caller is the session's link.
     ///
     /// # Errors
     /// If a proxy's session has a wrong password.
@@ -174,9 +180,9 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         now_ms: i64,
         introduction: Introduction,
         engine: &mut impl Engine<Link = L, Socket = S>,
-    ) -> Result<Answer, LoginFailure> {
-        let Self { run_id, liveness, receipts, .. } = self;
-        Admission { now_ms, run_id, liveness, receipts, engine }.answer(introduction)
+    ) -> Result<Response, LoginFailure> {
+        let Self { run_id, liveness, receipts, replays, .. } = self;
+        Admission { now_ms, run_id, liveness, receipts, replays, engine }.answer(introduction)
     }
 
     /// Makes the caller the contact link of a relay, whose links the process with the run ID `primary` has tied.

@@ -54,6 +54,15 @@ pub trait Engine {
     /// The options that concern sessions.
     fn options(&self) -> Options;
 
+    /// The time of day, in Unix milliseconds.
+    fn unix_ms(&self) -> i64;
+
+    /// Rule 35: whether this server commits each message from now on, and all earlier ones are in the stream.
+    fn commits_messages(&self) -> bool;
+
+    /// Whether this server has published a message without committing it since it became the primary.
+    fn has_uncommitted_messages(&self) -> bool;
+
     /// A tag from the system's random source.
     fn new_tag(&mut self) -> Tag;
 
@@ -77,7 +86,10 @@ pub trait Engine {
     /// The bytes that a link has brought so far, or `None` if the link is closed.
     fn received_by(&self, link: Self::Link) -> Option<u64>;
 
-    /// The same for a replica's replication link, if that link was opened by `opened_ms`.
+    /// The bytes of a link's output that the kernel has not taken yet. A closed link has none.
+    fn unsent_by(&self, link: Self::Link) -> usize;
+
+    /// The bytes that a replica's replication link has brought so far, if that link was opened by `opened_ms`.
     fn received_by_replica(&self, replica: repl::ReplicaId, opened_ms: i64) -> Option<u64>;
 
     /// Closes a link. It runs no further request, and its blocked command gets no element.

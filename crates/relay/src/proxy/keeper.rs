@@ -8,7 +8,7 @@
 //! | gets invalidations | is closed after 3 s | is closed | is closed |
 //! | has lost its client | is closed and fenced | is closed and fenced | is closed and fenced |
 //! | waits for an element | keeps its link | keeps its link | moves |
-//! | cannot move, as a subscriber | keeps its link | keeps its link | is closed |
+//! | is a subscriber, or cannot move | keeps its link | keeps its link | is closed |
 //! | any other | moves | moves with its next request, if it has none open | moves |
 
 use super::fences::Fences;
@@ -375,10 +375,14 @@ fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Setting
         Some(Step::End)
     } else if is_broken && session.is_tracking() && silent_ms >= LAPSE_MS {
         Some(Step::Cut("its link is silent, so its cache may be stale"))
-    } else if before == Silence::Overtaken && !session.is_popping(settings) && !session.has_watched() {
-        // A move could lose a pop's reply, and would fail the `EXEC` after a `WATCH`.
+    } else if before == Silence::Overtaken && !loses_by_move(session, settings) {
         session.leave_unreported(settings, Loss::GivenUp).is_ok().then_some(Step::Move)
     } else {
         None
     }
+}
+
+/// A move could lose a pop's reply, and would fail the `EXEC` after a `WATCH`. A subscriber resumes only on a successor.
+fn loses_by_move(session: &mut Session, settings: &Settings) -> bool {
+    session.is_popping(settings) || session.has_watched() || session.is_subscribed()
 }

@@ -214,9 +214,7 @@ fn read_receipt(cursor: &mut Cursor<impl Backlog>, argument: &mut Vec<u8>) -> Op
 
     let (len, end) = cursor.word()?;
     argument.clear();
-    for _ in 0..len {
-        argument.push(cursor.byte()?);
-    }
+    cursor.copy(len, argument)?;
     cursor.seek(end);
     Some(())
 }

@@ -28,6 +28,8 @@ pub enum RequestKind {
     Blocking,
     /// Whatever it changes is in the stream.
     Data,
+    /// Rule 36: it publishes. That counts as data where the primary commits messages, and otherwise closes the session.
+    Message,
     /// Rule 31: it changes only state that moves with the session.
     SetUp,
     /// It may change the session or the server, or show more than data. It closes the session.
@@ -152,8 +154,14 @@ impl Journal {
                 let hash = hash::of_items(out, len as usize, self.owner, items);
                 Piece::push_hash(&mut self.pieces, len, request, hash);
             }
-            RequestKind::Blocking | RequestKind::Data if len > COPY_BYTES_MAX => self.forget_all(),
-            RequestKind::Read | RequestKind::UnorderedRead(_) | RequestKind::Blocking | RequestKind::Data => {
+            RequestKind::Blocking | RequestKind::Data | RequestKind::Message if len > COPY_BYTES_MAX => {
+                self.forget_all()
+            }
+            RequestKind::Read
+            | RequestKind::UnorderedRead(_)
+            | RequestKind::Blocking
+            | RequestKind::Data
+            | RequestKind::Message => {
                 Piece::begin_copy(&mut self.pieces, len);
                 out.read_last(len as usize, |bytes| self.pieces.extend_from_slice(bytes));
             }

@@ -3,6 +3,7 @@
 
 use super::format::{Piece, Receipt};
 use super::*;
+use crate::Backlog;
 use crate::reads::{Front, Parser};
 use alloc::vec::Vec;
 use alloc::{format, vec};

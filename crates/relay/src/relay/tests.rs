@@ -228,6 +228,7 @@ fn winner_in_doubt() -> Relay {
         group: None,
         support: Support::Carried,
         is_exact: false,
+        has_messages: false,
         grant,
         resolution: None,
     }

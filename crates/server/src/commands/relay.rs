@@ -10,7 +10,7 @@ use engine::clients::sessions::LinkTerms;
 use engine::commands::options::is;
 use engine::engine::Engine;
 use engine::error::{self, Error, Result};
-use node::sessions::{Event, LoginFailure, NoContact};
+use node::sessions::{Event, LoginFailure, NoContact, Response};
 use options::values::TlsAuthClientsUser;
 use relay::proxy;
 use relay::{Answer, Introduction, Support, Tie};
@@ -75,15 +75,16 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction:
     let now_ms = e.steady_ms();
     let is_proxy = introduction.is_of_proxy();
     let host = &mut SessionHost::introducing(e, &mut services.membership, a);
-    let answer = match services.relay.primary.sessions.introduce(now_ms, introduction, host) {
-        Ok(answer) => answer,
+    let Response { answer, replay } = match services.relay.primary.sessions.introduce(now_ms, introduction, host) {
+        Ok(response) => response,
         Err(LoginFailure::Refused) => return Err(wrong_login()),
         Err(LoginFailure::Delayed) => return Ok(()),
     };
 
     answer.encode(e.out());
-    if let Answer::Relaying { support, is_exact, grant, .. } = answer {
-        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, is_exact, grant });
+    if let Answer::Relaying { support, is_exact, has_messages, grant, .. } = answer {
+        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, is_exact, has_messages, grant });
+        e.deliver_replay(&replay);
     }
     Ok(())
 }

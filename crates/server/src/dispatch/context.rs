@@ -101,6 +101,7 @@ impl Context<'_> {
         loop {
             let Some(conn) = self.connections.get_mut(id) else { return };
             let Some(key) = key_of(conn) else { return };
+            let stream_end = self.engine.end_of_messages();
             let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
 
             let len = client.out.buf.len();
@@ -115,7 +116,7 @@ impl Context<'_> {
                 if client.has_receipts()
                     && let Some(executed) = executed_bytes(conn, client)
                 {
-                    client.note_waiting_replies(executed);
+                    client.note_waiting_replies(executed, stream_end);
                 }
                 self.connections.net_mut().want_completions();
                 return limits::check_output(self, id);
@@ -139,7 +140,7 @@ impl Context<'_> {
                 return;
             }
 
-            let is_sent = self.send_output(id, key);
+            let is_sent = self.send_output(id, key, stream_end);
             if !is_sent {
                 return;
             }
@@ -148,7 +149,7 @@ impl Context<'_> {
 
     /// Sends the output that the commit gate allows. Returns true if there was some and the kernel took it at once.
     #[inline]
-    fn send_output(&mut self, id: ConnId, key: ClientKey) -> bool {
+    fn send_output(&mut self, id: ConnId, key: ClientKey, stream_end: Option<u64>) -> bool {
         let sendable = self.membership.sendable(key.0);
         let Some(conn) = self.connections.get_mut(id) else { return false };
         let Some(client) = self.engine.clients_mut().get_mut(key) else { return false };
@@ -156,7 +157,7 @@ impl Context<'_> {
             && client.is_relay_link()
             && let Some(executed) = executed_bytes(conn, client)
         {
-            client.note_waiting_replies(executed);
+            client.note_waiting_replies(executed, stream_end);
         }
         if sendable == Some(0) {
             return false;
@@ -171,7 +172,7 @@ impl Context<'_> {
 
         if client.flags.any(ClientFlags::SESSION) {
             let executed = executed_bytes(conn, client);
-            client.frame((&mut buf, &mut inserts), executed, sendable.is_none());
+            client.frame((&mut buf, &mut inserts), executed, stream_end, sendable.is_none());
         }
 
         // The replication stream follows a reply to a replica, so the completion of a send to a replica must wake the event loop.

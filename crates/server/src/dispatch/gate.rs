@@ -9,14 +9,15 @@ use engine::engine::Engine;
 use engine::store::footprints::Footprint;
 use member::{Access, Gate, Output, Refused, ReplyBarrier};
 use net::ConnId;
+use relay::HELLO_CHANNEL;
 use spec::Flags;
 
 /// A marker that replaces the key hash of a request that the engine has to resolve. It means that the request uses no data.
 const NO_DATA: u64 = 1;
 /// Like `NO_DATA`, for a request that uses no data but shows ACL users.
 const SHOWS_USERS: u64 = 2;
-/// Each sentinel that watches a server subscribes to this channel.
-pub const HELLO_CHANNEL: &[u8] = b"__sentinel__:hello";
+/// Like `NO_DATA`, for a request that publishes.
+const PUBLISHES: u64 = 3;
 
 /// Marks the requests that the engine has to resolve and that use no data, in the parts from `first_part` on. This must happen while the
 /// bytes of the requests are still available.
@@ -36,6 +37,7 @@ pub fn mark_requests_without_data(
             }
             match engine.resolve(&batch.args(bytes, request)) {
                 Ok(command) if uses_data(command) || engine.flags_for_notes(command).is_some() => {}
+                Ok(command) if command.spec.publishes() => batch.hashes[at] = PUBLISHES,
                 Ok(command) if command.flags.has(Flags::SHOWS_USERS) => batch.hashes[at] = SHOWS_USERS,
                 // Libraries try unknown commands when they connect, and that error must not wait for a commit.
                 Ok(_) | Err(_) => batch.hashes[at] = NO_DATA,
@@ -48,7 +50,7 @@ pub fn mark_requests_without_data(
 fn access(command: Command, hash: u64) -> Access {
     let Some(command) = command else {
         return match hash {
-            NO_DATA => Access::Nothing,
+            NO_DATA | PUBLISHES => Access::Nothing,
             SHOWS_USERS => Access::Users,
             _ => Access::Write(None),
         };
@@ -62,6 +64,10 @@ fn access(command: Command, hash: u64) -> Access {
     } else {
         Access::Nothing
     }
+}
+
+fn publishes(command: Command, hash: u64) -> bool {
+    command.map_or(hash == PUBLISHES, |command| command.spec.publishes())
 }
 
 /// Like `access`, while writes are refused. A refused write must not wait for the disks, nor make reads of its key wait.
@@ -81,6 +87,7 @@ fn access_by(footprint: &Footprint) -> Access {
     match *footprint {
         Footprint::Read(hash) => Access::Read(Some(hash)),
         Footprint::Changed(hash) => Access::Write(Some(hash)),
+        Footprint::Message => Access::Message,
         Footprint::NoKey => Access::NoKey,
         Footprint::ReadAll => Access::Read(None),
         Footprint::Part(_) | Footprint::Unknown => Access::Nothing,
@@ -111,7 +118,12 @@ pub fn changes_by_stream<'a>(
     let footprints = engine.store().footprints.all_known();
     let known = footprints.unwrap_or_default().iter().filter_map(|footprint| match footprint {
         Footprint::Changed(hash) => Some(Some(*hash)),
-        Footprint::Part(_) | Footprint::Read(_) | Footprint::ReadAll | Footprint::NoKey | Footprint::Unknown => None,
+        Footprint::Part(_)
+        | Footprint::Read(_)
+        | Footprint::ReadAll
+        | Footprint::Message
+        | Footprint::NoKey
+        | Footprint::Unknown => None,
     });
 
     let parts = if footprints.is_some() { &[] } else { &batch.parts[..] };
@@ -124,7 +136,7 @@ pub fn changes_by_stream<'a>(
     });
     known.chain(requests.map(|at| match access(batch.requests[at].command, batch.hashes[at]) {
         Access::Write(key) => key,
-        Access::Read(_) | Access::NoKey | Access::Offset | Access::Users | Access::Nothing => None,
+        Access::Read(_) | Access::Message | Access::NoKey | Access::Offset | Access::Users | Access::Nothing => None,
     }))
 }
 
@@ -244,6 +256,12 @@ pub fn hold_replies(
             let judge = if was_unwritable { access_without_writes } else { access };
             let accesses = part.requests.clone().map(|at| judge(batch.requests[at].command, batch.hashes[at]));
             barrier = barrier.max(gate.requests(accesses));
+        }
+        if footprints.is_none() && engine.commits_messages() && !was_unwritable {
+            let has_message = part.requests.clone().any(|at| publishes(batch.requests[at].command, batch.hashes[at]));
+            if has_message {
+                barrier = barrier.max(gate.request(Access::Message));
+            }
         }
 
         // Any request can evict keys, and its own client may get the notification or invalidation among its replies.

@@ -103,6 +103,18 @@ impl node::sessions::Engine for SessionHost<'_> {
         }
     }
 
+    fn unix_ms(&self) -> i64 {
+        self.engine.store().now_ms
+    }
+
+    fn commits_messages(&self) -> bool {
+        self.engine.can_promise_messages()
+    }
+
+    fn has_uncommitted_messages(&self) -> bool {
+        self.engine.has_uncommitted_messages()
+    }
+
     fn new_tag(&mut self) -> Tag {
         let mut random = [0; 16];
         fill_random(&mut random);
@@ -133,6 +145,10 @@ impl node::sessions::Engine for SessionHost<'_> {
 
     fn received_by(&self, link: Link) -> Option<u64> {
         Some(self.engine.clients()[link.key(self.engine)?].traffic.received_bytes)
+    }
+
+    fn unsent_by(&self, link: Link) -> usize {
+        link.key(self.engine).map_or(0, |key| self.engine.clients()[key].output_bytes())
     }
 
     fn received_by_replica(&self, replica: repl::ReplicaId, opened_ms: i64) -> Option<u64> {

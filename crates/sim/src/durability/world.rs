@@ -463,7 +463,7 @@ impl World<'_> {
             Batch::Request(Access::Write(_)) => self.model.versions.len() - 1,
             Batch::Request(Access::Read(Some(key))) => process.changed[key as usize],
             Batch::Request(Access::Read(None)) => process.changed[0].max(process.changed[1]),
-            Batch::Request(Access::NoKey | Access::Offset | Access::Users | Access::Nothing)
+            Batch::Request(Access::Message | Access::NoKey | Access::Offset | Access::Users | Access::Nothing)
             | Batch::Empty
             | Batch::Eviction(_) => {
                 return;

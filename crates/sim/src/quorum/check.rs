@@ -132,6 +132,12 @@ pub struct Counts {
     pub tempted_proxies: u64,
     /// Links that a primary has closed at a proxy's request.
     pub fenced_links: u64,
+    /// Messages that a proxy's subscriber has got.
+    pub heard_messages: u64,
+    /// Subscribers that have continued on another primary.
+    pub resumed_subscribers: u64,
+    /// Those of them that had missed messages.
+    pub replays: u64,
     /// Doubts that a primary has resolved.
     pub resolutions: u64,
     /// Resolutions that have restored a write's reply.
@@ -233,6 +239,9 @@ impl std::ops::AddAssign for Counts {
         self.silent_proxies += other.silent_proxies;
         self.tempted_proxies += other.tempted_proxies;
         self.fenced_links += other.fenced_links;
+        self.heard_messages += other.heard_messages;
+        self.resumed_subscribers += other.resumed_subscribers;
+        self.replays += other.replays;
         self.resolutions += other.resolutions;
         self.restored_writes += other.restored_writes;
         self.reads_again += other.reads_again;

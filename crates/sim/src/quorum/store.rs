@@ -9,6 +9,8 @@ use crate::sharing::{Edit, TableId};
 
 /// How many keys there are.
 pub const KEYS: usize = 3;
+/// How many channels there are. Only a proxy's subscriber tells them apart.
+pub const CHANNELS: usize = 2;
 
 /// A value, or 0 for a key that does not exist.
 pub type Value = u64;
@@ -67,7 +69,7 @@ impl Command {
             Self::Share(_) => unreachable!("its record depends on the table"),
             Self::Get(_) | Self::GetPair(..) => unreachable!("a read changes nothing"),
         };
-        let key = [self.key().unwrap_or(0) as u8];
+        let key = [self.key().unwrap_or(channel_of(number)) as u8];
         let words = [name, &key, &number.to_le_bytes(), &vec![b'x'; padding]];
         resp::encode_command(out, words.into_iter().take(if padding > 0 { 4 } else { 3 }));
     }
@@ -85,6 +87,11 @@ impl Command {
         };
         Some((command, number))
     }
+}
+
+/// The channel of the message with this number.
+pub fn channel_of(number: u32) -> usize {
+    number as usize % CHANNELS
 }
 
 /// The value that the command with this number sets. No run has enough increments to reach the next one.

@@ -402,9 +402,13 @@ fn scenarios_find_broken_rules() {
     assert!(missed.is_empty(), "{missed:#?}");
 }
 
-/// The rules whose breach only refuses or closes relayed clients. The tests of full disks in `relays.rs` count those.
-const BY_RELAYED_CALLS: &[Mutant] =
-    &[Mutant::QuorumClosesAtFailedSync, Mutant::QuorumRefusesBeforeSuccessor, Mutant::QuorumMissesNewVoters];
+/// The rules whose breach only relayed clients notice. The tests of full disks and of messages in `relays.rs` find those.
+const BY_RELAYED_CALLS: &[Mutant] = &[
+    Mutant::QuorumClosesAtFailedSync,
+    Mutant::QuorumRefusesBeforeSuccessor,
+    Mutant::QuorumMissesNewVoters,
+    Mutant::GateLetsPublishersPass,
+];
 
 #[test]
 fn no_broken_rule_is_left_out() {

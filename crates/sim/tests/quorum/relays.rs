@@ -71,6 +71,7 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     assert!(all.relayed_calls >= 5000 && all.proxied_calls >= 1000, "{all:?}");
     assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
     assert!(all.relayed_elements >= 1000 && all.silent_proxies >= 10 && all.fenced_links >= 10, "{all:?}");
+    assert!(all.heard_messages >= 500 && all.resumed_subscribers >= 20 && all.replays >= 5, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
@@ -159,6 +160,29 @@ fn each_broken_rule_of_state_and_transactions_is_found() {
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
     }
+}
+
+#[test]
+fn each_broken_rule_of_messages_is_found() {
+    use sim::quorum::MESSAGE_IS_MISSED;
+
+    for (fault, first) in
+        [(Mutant::HeardOvertakesMessages, 1), (Mutant::ResumesBeyondHistory, 1), (Mutant::ReplaysOnlyInherited, 1)]
+    {
+        assert_found(MESSAGE_IS_MISSED, first, |plan| with(fault, || run(&plan, false)));
+    }
+
+    let answers_early = repl::mutants::Mutant::GateLetsPublishersPass;
+    assert_found("with data that no majority has", 1, |plan| repl::mutants::with(answers_early, || run(&plan, false)));
+}
+
+#[test]
+fn a_subscriber_resumes_after_each_loss_of_its_primary() -> Verdict {
+    let freeze = FaultKind::Freeze(Point::BetweenRounds, Clocks::All);
+    for fault in [FaultKind::Crash(Loss::Process), FaultKind::Crash(Loss::Power), freeze] {
+        assert_eq!(meet(fault, 4000)?.resumed_subscribers, 1, "{fault:?}");
+    }
+    Ok(())
 }
 
 /// The primary's machine loses its power twice, and runs for `between_ms` in between. That run resets a relay's contact

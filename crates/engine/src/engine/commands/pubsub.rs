@@ -4,7 +4,9 @@ use crate::clients::pubsub::Kind;
 use crate::engine::handlers::Run;
 use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
+use crate::store::footprints::Footprint;
 use base::glob::glob_matches;
+use relay::HELLO_CHANNEL;
 use resp::Args;
 
 /// The handlers of this family.
@@ -75,7 +77,17 @@ fn propagate_message(e: &mut Engine, a: &Args, sharded: bool) {
         if !e.store.from_primary {
             e.clients.actions.push_back(Action::Publish { sharded, channel: a[1].into(), message: a[2].into() });
         }
-    } else if e.store.propagation.enabled && !e.store.propagation.drops_messages {
+        return;
+    }
+    if e.commits_message_on(&a[1]) {
+        e.store.footprints.note(Footprint::Message);
+        return e.store.fx.always();
+    }
+
+    if !e.store.is_replica && &a[1] != HELLO_CHANNEL {
+        e.message_log.note_uncommitted();
+    }
+    if e.store.propagation.enabled && !e.store.propagation.drops_messages {
         let is_deferred = e.store.propagation.defer_message(a.raw());
         if !is_deferred {
             e.store.fx.always();

@@ -392,7 +392,7 @@ impl Engine {
         if obeyed || run.wrote {
             return Ok(request);
         }
-        if flags.has(Flags::WRITE)
+        if (flags.has(Flags::WRITE) || self.is_committed_message(command, args))
             && self.conditions.any(Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS)
         {
             for (gate, error) in [

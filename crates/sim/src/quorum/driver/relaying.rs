@@ -1,6 +1,7 @@
 //! Gives a process's [`Relays`] their part of each round, if the world has relays, and runs the calls of their links.
 //! Such a link also has a session of the driver, by which its replies pass the commit gate.
 
+use super::replies::Shows;
 use super::{Driver, Exit};
 use crate::quorum::relays::{Relays, Request, Server, Surroundings};
 use crate::quorum::slow_work::Cost;
@@ -43,7 +44,33 @@ impl Driver<'_> {
             self.with_relays(|relays, around| relays.adopt(around, socket));
         }
         self.with_relays(|relays, around| relays.read(around, socket, parcel));
+        self.show_messages_of_links(self.shows(None));
         None
+    }
+
+    /// The message with this number has entered the stream.
+    pub(super) fn publish_to_links(&mut self, number: u32, shows: Shows) {
+        self.with_relays(|relays, around| relays.primary.publish(around, number));
+        self.show_messages_of_links(shows);
+    }
+
+    /// Gives the commit gate the messages that links have just got, also those of a replay.
+    fn show_messages_of_links(&mut self, shows: Shows) {
+        while let Some(socket) = self.p.relays.as_mut().and_then(|relays| relays.primary.next_listener()) {
+            let slot = self.slot_of_link(socket);
+            self.session(slot).push_message(shows);
+        }
+    }
+
+    fn slot_of_link(&mut self, socket: Socket) -> usize {
+        if self.slot_of(socket).is_none() {
+            self.open_session(socket);
+        }
+
+        let slot = self.slot_of(socket).expect("it was just opened");
+        self.session(slot).is_link = true;
+        self.session(slot).has_receipts = self.plan.relaying.is_some_and(|relaying| relaying.has_receipts);
+        slot
     }
 
     /// Runs the requests that links have brought, unless they have to wait.
@@ -58,13 +85,7 @@ impl Driver<'_> {
             let Some(Some((socket, request))) = self.with_relays(|relays, around| relays.next_request(around)) else {
                 return;
             };
-            if self.slot_of(socket).is_none() {
-                self.open_session(socket);
-            }
-            let slot = self.slot_of(socket).expect("it was just opened");
-            self.session(slot).is_link = true;
-            self.session(slot).has_receipts = has_receipts;
-
+            let slot = self.slot_of_link(socket);
             match request {
                 Request::Plain => self.reply_through_gate(slot, Parcel::Relay(Vec::new()), Access::Nothing),
                 Request::Call { number, padding } => self.run_relayed_call(slot, number, padding),

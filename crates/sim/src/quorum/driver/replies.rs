@@ -252,8 +252,13 @@ impl Driver<'_> {
                     session.push_message(shows);
                 }
                 self.publish_on_bus(shows);
-                self.p.changes.push(Change::Message);
-                Access::Nothing
+                self.publish_to_links(number, shows);
+                if self.plan.relaying.is_some_and(|relaying| relaying.commits_messages) {
+                    Access::Message
+                } else {
+                    self.p.changes.push(Change::Message);
+                    Access::Nothing
+                }
             }
             // The server's gate knows writes by their commands, so the engine reports this reply as output that answers no request.
             Command::Share(_) => {

@@ -14,7 +14,7 @@ const PAUSES_MS: [i64; 3] = [15, 300, 1500];
 /// What a caller sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Habit {
-    /// Pipelines of reads and writes, two at a time. Some also choose another database.
+    /// Pipelines of reads, writes and messages, two at a time. Some also choose another database.
     Pipelines,
     /// A pop, sometimes after a write.
     Pops,
@@ -84,12 +84,16 @@ impl Caller {
         let first = self.unanswered.len();
         match self.habit {
             Habit::Pipelines => {
+                // An unanswered message closes its session unless it is committed, so there are fewer then.
+                let publishes = around.relaying().commits_messages || around.wire.rng.below(4) == 0;
+                let names: &[&str] =
+                    if publishes { &["GET", "PUT", "PUT", "SAY", "SAY"] } else { &["GET", "PUT", "PUT"] };
                 for earlier_calls in 0..=around.wire.rng.below(3) {
                     if earlier_calls > 0 && around.relaying().sets_up_between {
                         self.choose_database();
                     }
 
-                    let name = pick(&mut around.wire.rng, &["GET", "PUT", "PUT"]);
+                    let name = pick(&mut around.wire.rng, names);
                     self.call(around, name);
                 }
 
@@ -135,6 +139,7 @@ impl Caller {
         let key = around.wire.rng.below(KEYS as u64) as usize;
         let command = match (name, around.wire.rng.below(4)) {
             ("GET", _) => Command::Get(key),
+            ("SAY", _) => Command::Publish,
             ("PUT", 0) => Command::SetIfAbsent(key),
             ("PUT", 1) => Command::Set(key),
             _ => Command::Increment(key),

@@ -1,11 +1,11 @@
 //! The calls of relayed clients on the wire, and the checks that each runs once and in its order.
 //!
 //! ```text
-//!   GET|PUT|POP|COMMIT n PADDING DB QUEUED                   n is the call's number in the history
+//!   GET|PUT|SAY|POP|COMMIT n PADDING DB QUEUED               n is the call's number in the history
 //!   USE DB | BEGIN 0|1 | QUEUE                               these get +OK
 //!   n TRY ANSWER|- [PADDING]\n                               TRY is the number of the run, or - for a read
 //! ```
-//! `POP` is a write that first blocks for a while. `COMMIT` is a write that needs the `BEGIN` before it, and so many
+//! `SAY` publishes. `POP` is a write that first blocks for a while. `COMMIT` is a write that needs the `BEGIN` before it, and so many
 //! `QUEUE` in between. After `BEGIN 0` the transaction cannot move. Each call names the database that its client has chosen.
 
 use super::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WRITE_IS_DENIED, WRITE_RUNS_TWICE};
@@ -32,7 +32,8 @@ pub fn kind_of(args: &Args) -> RequestKind {
         b"GET" | b"READ" => RequestKind::Read,
         b"POP" => RequestKind::Blocking,
         b"PUT" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"PING" => RequestKind::Data,
-        b"USE" => RequestKind::SetUp,
+        b"SAY" => RequestKind::Message,
+        b"USE" | b"LISTEN" | b"IGNORE" => RequestKind::SetUp,
         _ => RequestKind::Other,
     }
 }

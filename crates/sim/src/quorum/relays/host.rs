@@ -88,6 +88,18 @@ impl Engine for Host<'_, '_> {
         }
     }
 
+    fn unix_ms(&self) -> i64 {
+        1000 * self.around.server().now.unix_s
+    }
+
+    fn commits_messages(&self) -> bool {
+        self.around.relaying().commits_messages
+    }
+
+    fn has_uncommitted_messages(&self) -> bool {
+        !self.commits_messages()
+    }
+
     fn new_tag(&mut self) -> Tag {
         Tag::new(u128::from(self.caller().number()).to_le_bytes())
     }
@@ -119,6 +131,11 @@ impl Engine for Host<'_, '_> {
 
     fn received_by(&self, link: Socket) -> Option<u64> {
         self.links.get(&link.number()).map(|link| link.received)
+    }
+
+    /// The replays of these worlds are small.
+    fn unsent_by(&self, _: Socket) -> usize {
+        0
     }
 
     fn received_by_replica(&self, replica: repl::ReplicaId, opened_ms: i64) -> Option<u64> {
@@ -204,8 +221,9 @@ impl Engine for Host<'_, '_> {
         })
     }
 
+    /// No planned failover of these worlds announces its subscribers, so only a replay lets one continue.
     fn admit_subscriber(&mut self, _: u64, _: &[Subscription], _: Bringer) -> bool {
-        unreachable!("no subscriber of these worlds moves")
+        false
     }
 
     fn restore(&mut self, (state, token): (State, &SessionToken), _: Option<String>, _: Bringer) -> Result<(), Unfit> {

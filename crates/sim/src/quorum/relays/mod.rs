@@ -12,6 +12,7 @@
 //! | `host.rs` | what those see in the place of an engine |
 //! | `session.rs` | the session of one such link, with its real [`relay::Framer`] |
 //! | `stayers.rs` | the proxy's subscriber, its tracking client, and a client that gives up early |
+//! | `listener.rs` | the proxy's subscriber that resumes, and the check of its messages |
 //! | `fates.rs` | each link as seen from both ends; the checks of elements and of the backlog |
 //! | `reigns.rs` | the check that the proxy never returns to a replaced primary |
 //! | `plans.rs` | the faults that these worlds add to a plan |
@@ -23,6 +24,7 @@ mod callers;
 mod calls;
 mod fates;
 mod host;
+mod listener;
 mod plans;
 mod primary;
 mod proxy;
@@ -38,7 +40,7 @@ pub use proxy::Proxy;
 
 use super::check::Checker;
 use super::plan::Plan;
-use super::store::Store;
+use super::store::{Store, Version};
 use super::wire::{Parcel, Socket, Wire};
 use crate::Time;
 use member::{Member, Now};
@@ -95,6 +97,15 @@ pub const PROXY_RETURNS: &str = "the proxy returns to an earlier epoch";
 /// Nothing but the loss of trunks has happened.
 pub const HANDSHAKE_HANGS: &str = "a dead trunk makes a client time out";
 
+/// A subscriber has kept its connection, and has got a later message.
+pub const MESSAGE_IS_MISSED: &str = "a subscriber misses a message";
+/// A subscriber gets a message again, or out of order.
+const MESSAGE_IS_REPEATED: &str = "a subscriber gets a message that does not follow its last one";
+/// A session has continued with subscriptions from before or after a request.
+const MESSAGE_IS_UNWANTED: &str = "a subscriber gets a message or a reply that it has not asked for";
+/// No stream has all of its messages.
+const SUBSCRIBER_CONTINUES: &str = "a subscriber continues although messages are not committed";
+
 /// What a relay sends in the place of the end of its client's input.
 const END_OF_INPUT: &[u8] = b"end of input";
 /// How long a proxy keeps a silent link, and by when a primary has closed the links of a silent proxy.
@@ -118,6 +129,8 @@ pub struct Relaying {
     pub undisturbed_until: Time,
     /// `primary-port-receipts`.
     pub has_receipts: bool,
+    /// `quorum-commit-messages`.
+    pub commits_messages: bool,
     /// A client whose connection is closed sends its unanswered calls again, as some libraries do.
     pub resends: bool,
     /// The proxy sends heartbeats and keeps silent links. One of an earlier release does not.
@@ -134,6 +147,7 @@ impl Relaying {
         has_ties: true,
         undisturbed_until: 0,
         has_receipts: true,
+        commits_messages: true,
         resends: false,
         keeps_links: true,
         resets_trunks: true,
@@ -157,6 +171,8 @@ pub struct RelayChecker {
     first_sockets: BTreeMap<usize, Vec<u64>>,
     /// The writes that have run: the address of the client, and when it has sent the write.
     writes: BTreeSet<(String, Time)>,
+    /// The version of the data that each message has made.
+    published: BTreeMap<u32, Version>,
     calls: calls::Calls,
     fates: fates::Fates,
     reigns: reigns::Reigns,
@@ -229,6 +245,11 @@ impl<'a> Surroundings<'a> {
 
     fn member(&self) -> &'a Member {
         self.server().member
+    }
+
+    /// The end of the stream, if that has all messages which this primary's subscribers have got.
+    fn end_of_messages(&self) -> Option<u64> {
+        (!self.member().is_replica() && !self.server().has_script).then(|| self.member().offset())
     }
 
     fn relaying(&self) -> Relaying {

@@ -55,7 +55,9 @@ impl Plan {
         let keeps_links = Rng::new(self.seed ^ 0x01D).below(8) > 0;
         // A reset would end a silence before it has lasted.
         let resets_trunks = !is_undisturbed && Rng::new(self.seed ^ 0x4E5E7).below(2) == 0;
-        self.relaying = Some(Relaying { undisturbed_until, keeps_links, resets_trunks, ..Relaying::USUAL });
+        let commits_messages = Rng::new(self.seed ^ 0x3E55).below(8) > 0;
+        self.relaying =
+            Some(Relaying { undisturbed_until, keeps_links, resets_trunks, commits_messages, ..Relaying::USUAL });
         self
     }
 

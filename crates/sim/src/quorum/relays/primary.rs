@@ -11,7 +11,7 @@ use crate::Time;
 use crate::quorum::plan::pick;
 use crate::quorum::store;
 use crate::quorum::wire::{Parcel, Socket};
-use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Sessions};
+use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Response, Sessions};
 use relay::{Answer, Doubt, Framer, Introduction, Refusal, Resolution, SessionToken, Support, Tie};
 use resp::{Out, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +36,8 @@ pub struct Primary {
     timeline: Timeline,
     /// The highest `STAMP` that has run.
     stamp: Time,
+    /// The links that have got a message or a replay, which the commit gate has yet to see.
+    listeners: Vec<Socket>,
 }
 
 impl Primary {
@@ -47,6 +49,7 @@ impl Primary {
             next_heartbeat_ms: 0,
             timeline: Timeline::default(),
             stamp: 0,
+            listeners: Vec::new(),
         }
     }
 
@@ -174,7 +177,11 @@ impl Primary {
         while let Some((request, len)) = resp::parse_value(rest).expect("a relay sends whole requests") {
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
             match words[..] {
-                [b"GET" | b"PUT" | b"POP" | b"USE" | b"BEGIN" | b"QUEUE" | b"COMMIT", ..] => {
+                [
+                    b"GET" | b"PUT" | b"SAY" | b"POP" | b"USE" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"LISTEN"
+                    | b"IGNORE",
+                    ..,
+                ] => {
                     let end = self.links[&socket.number()].received - (rest.len() - len) as u64;
                     self.session(socket).push_request(&rest[..len], end);
                     has_call = true;
@@ -241,7 +248,37 @@ impl Primary {
             session.executed = *received;
         }
         self.send(around, socket, out);
+        self.deliver_replay(around, socket);
         busy
+    }
+
+    fn deliver_replay(&mut self, around: &Surroundings, socket: Socket) {
+        let Some(Link { session: Some(session), .. }) = self.links.get_mut(&socket.number()) else { return };
+        let replay = std::mem::take(&mut session.replay);
+        if !replay.is_empty() {
+            session.deliver(around, &replay);
+            self.listeners.push(socket);
+        }
+    }
+
+    /// The try with this number has published, and its message is in the stream.
+    pub fn publish(&mut self, around: &mut Surroundings, number: u32) {
+        around.check.relays.published.insert(number, around.server().store.version);
+
+        let channel = store::channel_of(number);
+        let mut message = Vec::new();
+        resp::encode_command(&mut message, [&b"message"[..], &[channel as u8], &number.to_le_bytes()].into_iter());
+        for link in self.links.values_mut().filter(|link| around.wire.is_open(link.socket)) {
+            if let Some(session) = link.session.as_mut().filter(|session| session.channels[channel]) {
+                session.deliver(around, &message);
+                self.listeners.push(link.socket);
+            }
+        }
+    }
+
+    /// A link that has got one more message or replay.
+    pub fn next_listener(&mut self) -> Option<Socket> {
+        self.listeners.pop()
     }
 
     fn fence(&mut self, around: &mut Surroundings, hearing: &Hearing, words: &[&[u8]]) {
@@ -345,9 +382,10 @@ impl Primary {
         }
 
         let received = link.received;
+        let stream_end = around.end_of_messages();
         self.send_frames(around, socket, |session| {
             session.framer.note_executed(received);
-            session.frame(&mut out);
+            session.frame(&mut out, stream_end);
             out.buf
         });
     }
@@ -362,10 +400,12 @@ impl Primary {
         let mut introduction = Introduction::parse(words).expect("it is well-formed");
         introduction.is_exact &= around.relaying().keeps_links;
         let Introduction { address, group, doubt, .. } = introduction.clone();
-        let (mut answer, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
-            let answer = sessions.introduce(now_ms, introduction, host).expect("these worlds have no passwords");
-            (answer, host.restored.take())
+        let (response, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
+            let response = sessions.introduce(now_ms, introduction, host).expect("these worlds have no passwords");
+            (response, host.restored.take())
         });
+        let Response { mut answer, replay } = response;
+
         // A proxy that is not told of the heartbeats behaves as one of the release before them.
         if let Answer::Relaying { support: support @ Support::Heard, .. } = &mut answer
             && !around.relaying().keeps_links
@@ -390,7 +430,7 @@ impl Primary {
             around.find(IDLE_CLIENT_IS_LOST);
         }
 
-        let Answer::Relaying { grant, is_exact, .. } = answer else { return };
+        let Answer::Relaying { grant, is_exact, has_messages, .. } = answer else { return };
         if let Some(session) = &dropped {
             around.check.counts.returned_sessions += u64::from(self.dropped.remove(session));
         }
@@ -402,6 +442,11 @@ impl Primary {
             link.session.insert(Session::new(framer, token, (grant, is_exact), around.wire.now, link.received));
         session.is_covered = group.is_some() && (address.is_some() || grant.is_some());
         session.address = address;
+        if has_messages {
+            session.promise_messages();
+            around.check.counts.replays += u64::from(!replay.is_empty());
+            session.replay = replay;
+        }
         if let Some(grant) = grant {
             around.check.relays.fates.note_tag(grant.tag, socket);
         }

@@ -1,10 +1,11 @@
 //! A server's relay or the proxy's, and its clients. A client that is closed connects again.
 
 use super::callers::{Caller, Habit};
+use super::listener::Listener;
 use super::reader::Reader;
 use super::sockets::Sockets;
-use super::stayers::{HASTY, PATIENCE_MS, SUBSCRIBER, Stayers, TRACKER};
-use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, PROXY_RETURNS, STALL_MS};
+use super::stayers::{HASTY, LISTENER, PATIENCE_MS, SUBSCRIBER, Stayers, TRACKER};
+use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, PROXY_RETURNS, STALL_MS, SUBSCRIBER_CONTINUES};
 use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
@@ -40,6 +41,7 @@ pub struct Replica {
     callers: [Caller; HABITS.len()],
     /// Only the proxy has them.
     stayers: Option<Stayers>,
+    listener: Listener,
     /// What the proxy has stored.
     pub memory: relay::proxy::Memory,
     /// Since when the worker has waited for a job.
@@ -79,6 +81,7 @@ impl Replica {
             reader: Reader::default(),
             callers: HABITS.map(Caller::new),
             stayers,
+            listener: Listener::default(),
             memory: Default::default(),
             working_ms: 0,
             questions: VecDeque::new(),
@@ -156,6 +159,9 @@ impl Replica {
         self.core.handle_link(around.now_ms, link, Event::FromPrimary(bytes));
         self.run_actions(around);
 
+        if link == LinkId::Session(LISTENER) && successor.is_some() {
+            self.judge_listeners_link(around);
+        }
         if let (Some(stayers), Some(tracker)) = (&self.stayers, self.links.conn(LinkId::Session(TRACKER)))
             && successor.is_some()
             && self.sockets.conns[&tracker.number()].accepted_by != successor
@@ -178,6 +184,16 @@ impl Replica {
         let primary_of = |link: Socket| self.sockets.conns[&link.number()].accepted_by;
         if self.links.conn(LinkId::Session(SUBSCRIBER)).is_some_and(|other| primary_of(other) != primary_of(link)) {
             stayers.excuse_subscriber();
+        }
+    }
+
+    /// A primary has taken a link of the listener.
+    fn judge_listeners_link(&self, around: &mut Surroundings) {
+        if self.listener.is_subscribed() && !self.core.sessions().is_closing(LISTENER) {
+            around.check.counts.resumed_subscribers += 1;
+            if !around.relaying().commits_messages {
+                around.find(SUBSCRIBER_CONTINUES);
+            }
         }
     }
 
@@ -391,6 +407,14 @@ impl Replica {
             }
         }
 
+        if self.core.sessions().has(LISTENER) {
+            let request = self.listener.act(around);
+            self.core.handle(around.now_ms, LISTENER, Event::FromClient(&request));
+        } else {
+            let request = self.listener.connect();
+            self.connect(around, LISTENER, request);
+        }
+
         // The proxy's worker has a timeout too, like Sidekiq's.
         if around.now_ms - self.working_ms >= PATIENCE_MS && around.wire.rng.below(12) == 0 && !self.has_ended(WORKER) {
             self.leave(around, WORKER);
@@ -424,6 +448,8 @@ impl Replica {
         let replies = self.core.sessions_mut().take_replies(id, Vec::new());
         if id == READER {
             self.reader.receive(around, &replies);
+        } else if id == LISTENER {
+            self.listener.receive(around, &replies);
         } else if let Some(stayers) = self.stayers.as_mut().filter(|_| id >= SUBSCRIBER) {
             if !replies.is_empty() {
                 stayers.receive(id, &replies, around.relaying().keeps_links);

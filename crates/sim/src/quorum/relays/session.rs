@@ -3,8 +3,11 @@
 use super::calls::{Reply, Request, kind_of, number_in};
 use super::{STATE_IS_WRONG, Surroundings, TRANSACTION_IS_LOST, TRANSACTION_IS_WRONG};
 use crate::Time;
-use crate::quorum::store::{Parser, Value};
-use relay::{Framer, Grant, Progress, SessionToken, State, Tag, Transaction, Written};
+use crate::quorum::store::{CHANNELS, Parser, Value};
+use relay::{
+    Framer, Grant, Progress, RequestKind, SessionToken, State, Subscription, SubscriptionKind, Tag, Transaction,
+    Written,
+};
 use resp::Out;
 use std::collections::VecDeque;
 
@@ -27,6 +30,12 @@ pub struct Session {
     pub is_unheard: bool,
     /// It has subscribed or tracks keys, so it cannot move.
     is_bound: bool,
+    /// Its messages get receipts.
+    has_messages: bool,
+    /// The channels of `LISTEN`.
+    pub channels: [bool; CHANNELS],
+    /// The messages that it has missed, until they are in its output.
+    pub replay: Vec<u8>,
     /// The bytes of the connection that have run.
     pub executed: u64,
     /// The calls that have not begun, each with its end among those bytes.
@@ -76,6 +85,9 @@ impl Session {
             is_covered: false,
             is_unheard: false,
             is_bound: false,
+            has_messages: false,
+            channels: [false; CHANNELS],
+            replay: Vec::new(),
             executed,
             waiting: VecDeque::new(),
             pop: None,
@@ -83,6 +95,28 @@ impl Session {
             out: Out::default(),
             lengths: VecDeque::new(),
         }
+    }
+
+    /// The primary has promised the link to commit each message.
+    pub fn promise_messages(&mut self) {
+        self.has_messages = true;
+        if self.address.is_none() {
+            self.framer.report_subscriptions();
+        }
+        for subscription in std::mem::take(&mut self.token.subscriptions) {
+            self.listen(subscription.name[0].into(), true);
+        }
+    }
+
+    fn listen(&mut self, channel: usize, begins: bool) {
+        if std::mem::replace(&mut self.channels[channel], begins) != begins {
+            self.framer.note_subscription(SubscriptionKind::Channel, &[channel as u8], begins);
+        }
+    }
+
+    /// Appends a message or a replay to the output.
+    pub fn deliver(&mut self, around: &Surroundings, messages: &[u8]) {
+        self.reply(around, |out| out.raw(messages));
     }
 
     pub fn push_request(&mut self, request: &[u8], end: u64) {
@@ -100,9 +134,14 @@ impl Session {
         self.framer.note_state(&self.state.encode());
     }
 
-    /// Whether it has no transaction that only this primary knows.
+    fn has_unreported_subscriptions(&self) -> bool {
+        self.channels.contains(&true) && !self.framer.reports_subscriptions()
+    }
+
+    /// Whether it has no transaction and no subscription that only this primary knows.
     fn can_rest(&self) -> bool {
-        self.queued.is_none() || self.rests_in_transactions && self.state.transaction.is_open()
+        (self.queued.is_none() || self.rests_in_transactions && self.state.transaction.is_open())
+            && !self.has_unreported_subscriptions()
     }
 
     /// Whether it is blocked in a `POP`.
@@ -133,7 +172,8 @@ impl Session {
                 let (request, end) = self.waiting.pop_front()?;
                 let args = parser.first(&request).expect("the request is whole");
                 self.executed = end;
-                self.framer.begin_request(&self.out, end, kind_of(&args));
+                let closes = kind_of(&args) == RequestKind::Message && !self.has_messages;
+                self.framer.begin_request(&self.out, end, if closes { RequestKind::Other } else { kind_of(&args) });
                 if &args[0] == b"POP" {
                     self.pop = Some((request, now));
                     return None;
@@ -143,12 +183,12 @@ impl Session {
         };
 
         let args = parser.first(&request).expect("the request is whole");
-        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE") {
+        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE" | b"LISTEN" | b"IGNORE") {
             self.run_plain(around, &args);
             let is_answered = self.answered_requests > 0;
             self.answered_requests -= usize::from(is_answered);
             if !is_answered {
-                self.reply(Out::ok);
+                self.reply(around, Out::ok);
             }
             self.framer.end_request(&self.out);
             return if is_answered { self.next_request(around) } else { Some(Request::Plain) };
@@ -179,6 +219,9 @@ impl Session {
     fn run_plain(&mut self, around: &mut Surroundings, args: &resp::Args) {
         match (&args[0], self.queued) {
             (b"USE", _) => self.change_state(|state| state.db = number_in(&args[1]).expect("it is a number")),
+            (name @ (b"LISTEN" | b"IGNORE"), _) => {
+                self.listen(number_in(&args[1]).expect("it is a number"), name == b"LISTEN");
+            }
             (b"BEGIN", None) => {
                 self.queued = Some(0);
                 if self.rests_in_transactions && &args[1] == b"1" {
@@ -201,7 +244,7 @@ impl Session {
     /// This try of the running call has its answer, and has changed nothing.
     pub fn answer(&mut self, around: &Surroundings, run: u32, answer: Option<Value>) {
         let reply = Reply { call: self.call, run: around.command_of(run).is_write().then_some(run), answer };
-        self.reply(|out| reply.encode(out));
+        self.reply(around, |out| reply.encode(out));
         self.framer.end_request(&self.out);
     }
 
@@ -214,26 +257,29 @@ impl Session {
     ) -> Vec<u8> {
         around.note_write(self.call, run);
         let reply = Reply { call: self.call, run: Some(run), answer: Some(answer) };
-        self.reply(|out| reply.encode(out));
+        self.reply(around, |out| reply.encode(out));
 
         let mut receipt = Vec::new();
         self.framer.end_write(&self.out, Written { effect_bytes: effect_bytes as u64, is_at_rest: true }, &mut receipt);
         receipt
     }
 
-    fn reply(&mut self, write: impl FnOnce(&mut Out)) {
+    fn reply(&mut self, around: &Surroundings, write: impl FnOnce(&mut Out)) {
         let start = self.out.len();
         write(&mut self.out);
         self.lengths.push_back(self.out.len() - start);
 
-        let progress = Progress { executed: self.executed, written: 0, is_at_rest: self.can_rest() };
+        let can_resume = self.framer.note_heard(self.out.len(), around.end_of_messages());
+        let progress = Progress { executed: self.executed, written: 0, is_at_rest: self.can_rest() && can_resume };
         self.framer.note_waiting(self.out.len(), progress);
     }
 
     /// Frames output that passes no commit gate. A new state goes first.
-    pub fn frame(&mut self, out: &mut Out) {
+    pub fn frame(&mut self, out: &mut Out, stream_end: Option<u64>) {
+        let can_resume = self.replay.is_empty() && self.framer.note_heard(out.len(), stream_end);
+        let is_at_rest = self.job_at.is_none() && !self.is_bound && self.can_rest() && can_resume;
         self.framer.release_all();
-        self.framer.frame(out.parts_mut(), &[], 0, self.job_at.is_none() && !self.is_bound && self.can_rest());
+        self.framer.frame(out.parts_mut(), &[], 0, is_at_rest);
     }
 
     /// Frames the first `count` replies.
@@ -256,12 +302,19 @@ impl Session {
 
     /// The report for its relay. `None` if the session cannot move, since this world's reports have no transaction.
     pub fn finish(mut self) -> Option<Vec<u8>> {
+        let can_move = self.queued.is_none() && !self.is_bound && !self.has_unreported_subscriptions();
         let blocked = self.job_at.map(|_| super::request(&["BRPOP"]));
         let replay = blocked.or(self.pop.map(|(request, _)| request)).unwrap_or_default();
 
+        let channels = (0..CHANNELS).filter(|channel| self.channels[*channel]);
+        let subscriptions = channels
+            .map(|channel| Subscription { kind: SubscriptionKind::Channel, name: vec![channel as u8] })
+            .collect();
+        let token = SessionToken { state: self.state.encode(), subscriptions, ..self.token };
+
         let mut out = Out::default();
         self.framer.note_executed(self.executed);
-        self.framer.finish(&mut out, &SessionToken { state: self.state.encode(), ..self.token }, false, &replay);
-        (self.queued.is_none() && !self.is_bound).then_some(out.buf)
+        self.framer.finish(&mut out, &token, false, &replay);
+        can_move.then_some(out.buf)
     }
 }

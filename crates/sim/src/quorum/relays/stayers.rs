@@ -4,13 +4,15 @@ use super::{CACHE_MISSES_WRITES, CACHE_STAYS_STALE, KEEP_MS, PROMISE_MS, SUBSCRI
 use relay::{Event, Relay, SessionId};
 use std::ops::RangeInclusive;
 
-/// It has subscribed, and cannot move.
-pub const SUBSCRIBER: SessionId = 7;
+/// See [`Listener`](super::listener::Listener).
+pub const LISTENER: SessionId = 7;
+/// It has subscribed to keyspace events, and cannot move.
+pub const SUBSCRIBER: SessionId = 8;
 /// It gets invalidations.
-pub const TRACKER: SessionId = 8;
+pub const TRACKER: SessionId = 9;
 /// It sends `STAMP` with rising numbers. Without a reply it leaves, and sends the next one over a new connection.
 /// A connection that it has left may linger in the proxy, so it has several IDs.
-pub const HASTY: RangeInclusive<SessionId> = 9..=11;
+pub const HASTY: RangeInclusive<SessionId> = 10..=12;
 /// So long a client with a timeout waits for a reply.
 pub const PATIENCE_MS: i64 = 1200;
 /// The proxy checks its links this often, and its primary sends a heartbeat as often.

@@ -1,0 +1,138 @@
+//! Rules 39 to 41: which subscribers a new primary lets resume, and the memory that their replays take.
+//! `relay/src/messages/` finds the messages.
+
+use super::server::Engine;
+use member::Member;
+use relay::{Backlog, Heard, Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESSAGES_BYTES_MAX, Subscription};
+use repl::Log;
+use resp::Protocol;
+use std::collections::VecDeque;
+
+/// A replay reaches back at most this long before the promotion.
+const REACH_MS: i64 = 60_000;
+/// How often a server notes where its stream ends.
+const MARK_MS: i64 = 1000;
+/// At most so much of the inherited backlog is searched, since all clients wait meanwhile.
+const SEARCHED_BYTES_MAX: u64 = 256 << 20;
+/// The most bytes that all unsent replays take together.
+const UNSENT_BYTES_MAX: usize = 64 << 20;
+
+/// The backlog that a winner has found, continued by its own log.
+struct Joined<'a> {
+    inherited: &'a Log,
+    own: &'a Log,
+}
+
+impl Backlog for Joined<'_> {
+    fn end(&self) -> u64 {
+        self.own.end()
+    }
+
+    fn boundary_before(&self, offset: u64) -> Option<u64> {
+        self.inherited.boundary_before(offset)
+    }
+
+    fn read(&self, offset: u64) -> &[u8] {
+        let log = if offset < self.inherited.end() { self.inherited } else { self.own };
+        if (log.first_in_memory()..log.end()).contains(&offset) { log.read(offset) } else { &[] }
+    }
+}
+
+/// What a primary keeps for as long as it has its inherited backlog.
+#[derive(Debug)]
+struct Promotion<L> {
+    messages: Messages,
+    /// The links that may still have some of their replays in their outputs, each with an upper bound of that.
+    sending: Vec<(L, usize)>,
+    unsent_bytes: usize,
+}
+
+#[derive(Debug)]
+pub struct Replays<L> {
+    /// Where the stream has ended in the last minute, the oldest first.
+    marks: VecDeque<(i64, u64)>,
+    promotion: Option<Promotion<L>>,
+}
+
+impl<L> Default for Replays<L> {
+    fn default() -> Self {
+        Self { marks: VecDeque::new(), promotion: None }
+    }
+}
+
+impl<L: Copy> Replays<L> {
+    /// Follows the member's role. Call it in each round, with the backlog that the member has inherited as a winner.
+    #[inline]
+    pub fn observe(&mut self, now_ms: i64, inherited: Option<&Log>, engine: &impl Engine) {
+        let member = engine.member();
+        if member.is_starting() {
+            // Nobody knows how old the bytes from the files are.
+            self.marks.clear();
+        } else if self.marks.back().is_none_or(|(at_ms, _)| now_ms - at_ms >= MARK_MS) {
+            self.marks.retain(|(at_ms, _)| now_ms - at_ms < REACH_MS - MARK_MS);
+            self.marks.push_back((now_ms, member.offset()));
+        }
+
+        match (inherited, &self.promotion) {
+            (Some(log), None) => self.promotion = Some(self.promote(log, member, engine.unix_ms())),
+            (Some(_), Some(_)) | (None, None) => {}
+            (None, Some(_)) => self.promotion = None,
+        }
+    }
+
+    #[cold]
+    fn promote(&self, inherited: &Log, member: &Member, unix_ms: i64) -> Promotion<L> {
+        let end = inherited.end();
+        let horizon = Horizon {
+            first: inherited.boundary_from(end.saturating_sub(SEARCHED_BYTES_MAX)).unwrap_or(end),
+            oldest_unix_ms: unix_ms - REACH_MS,
+            live_from: self.marks.front().map_or(end, |(_, offset)| *offset),
+            own_from: u64::try_from(member.history().second_offset - 1).unwrap_or(0),
+        };
+        Promotion { messages: Messages::new(horizon), sending: Vec::new(), unsent_bytes: 0 }
+    }
+
+    /// The memory of the list of messages, bytes.
+    #[inline]
+    pub fn memory_bytes(&self) -> usize {
+        self.promotion.as_ref().map_or(0, |promotion| promotion.messages.memory_bytes())
+    }
+
+    /// The output that the caller has missed as this subscriber. `None` unless this server has just succeeded its primary.
+    pub fn replay<E: Engine<Link = L>>(
+        &mut self,
+        (heard, subscriptions, protocol): (&Heard, &[Subscription], Protocol),
+        inherited: Option<&Log>,
+        engine: &E,
+    ) -> Option<Result<Vec<u8>, NoReplay>> {
+        let member = engine.member();
+        let promotion = self.promotion.as_mut()?;
+        if member.history().second_id.as_str() != heard.history || engine.has_uncommitted_messages() {
+            return None;
+        }
+
+        let backlog = Joined { inherited: inherited?, own: member.log() };
+        let missed = Missed { heard: heard.offset, subscriptions, protocol };
+        let room_bytes = promotion.room_bytes(engine);
+        let replay = promotion.messages.replay(&backlog, missed, room_bytes);
+
+        if let Ok(bytes @ [_, ..]) = replay.as_deref() {
+            promotion.sending.push((engine.caller(), bytes.len()));
+            promotion.unsent_bytes += bytes.len();
+        }
+        Some(replay)
+    }
+}
+
+impl<L: Copy> Promotion<L> {
+    fn room_bytes(&mut self, engine: &impl Engine<Link = L>) -> usize {
+        if self.unsent_bytes + REPLAY_OF_MESSAGES_BYTES_MAX > UNSENT_BYTES_MAX {
+            for (link, bytes) in &mut self.sending {
+                *bytes = engine.unsent_by(*link).min(*bytes);
+            }
+            self.sending.retain(|(_, bytes)| *bytes > 0);
+            self.unsent_bytes = self.sending.iter().map(|(_, bytes)| bytes).sum();
+        }
+        UNSENT_BYTES_MAX.saturating_sub(self.unsent_bytes)
+    }
+}
