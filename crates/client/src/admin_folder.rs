@@ -78,6 +78,8 @@ pub struct GroupFile {
     pub script_time_limit_ms: Option<u32>,
     /// Whether new machines keep the default save points. Those of groups from earlier releases do.
     pub has_save_points: bool,
+    /// Whether the files of new machines have `quorum-commit-messages yes`. Groups from earlier releases lack that.
+    pub commits_messages: bool,
     /// The ID of the group that `rekindle group found` has finished founding.
     pub founded: Option<String>,
     /// The shards, in the order of their numbers. It is empty for a group without shards, and otherwise has shard 1.
@@ -207,6 +209,7 @@ impl GroupFile {
             data_dir: None,
             script_time_limit_ms: None,
             has_save_points: true,
+            commits_messages: false,
             founded: None,
             shards: Vec::new(),
             removed: Vec::new(),
@@ -357,6 +360,7 @@ impl GroupFile {
                 self.script_time_limit_ms = Some(limit_ms);
             }
             "save-points" => self.has_save_points = yes_or_no()?,
+            "commit-messages" => self.commits_messages = yes_or_no()?,
             "founded" => self.founded = Some(only()?),
             "removed" => self.removed = parse_machines(values)?,
             "shard" => {
@@ -405,6 +409,9 @@ impl fmt::Display for GroupFile {
         }
         if !self.has_save_points {
             writeln!(f, "save-points no")?;
+        }
+        if self.commits_messages {
+            writeln!(f, "commit-messages yes")?;
         }
         let Self { address, archive, data_dir, founded, .. } = self;
         for (keyword, value) in

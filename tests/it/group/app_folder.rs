@@ -134,6 +134,36 @@ app.password ca.crt proxy.conf url
 }
 
 #[test]
+fn a_conversion_is_refused_while_a_proxy_is_connected_unless_its_flag_says_otherwise() {
+    let mut shop = Shards::founded(3, "--no-tls");
+    let proxy = shop.spawn(&format!("proxy shop/app --port {}", free_range(2) + 1));
+    proxy.wait_for("Ready to accept");
+    wait_until(PATIENCE, || shop.run("group --json").printed.replace(' ', "").contains(r#""connected_proxies":1"#));
+    let group_file = shop.folder.path().join("shop/admin").join(client::admin_folder::GROUP_FILE);
+    let before = fs::read(&group_file).unwrap();
+
+    shop.run("group convert --yes").expect(1, &["serves 1 proxy", "Nothing was changed", "--ignore-proxies"]);
+    assert_eq!(fs::read(&group_file).unwrap(), before);
+    assert!(shop.folder.path().join("shop/app/url").exists());
+
+    shop.run("group convert --yes --ignore-proxies").expect(0, &["shop is converted"]);
+}
+
+#[test]
+fn only_a_new_group_without_shards_commits_its_messages() {
+    for (flags, is_committed) in [("--no-tls", true), ("--no-tls --shards 2", false)] {
+        let shop = Shards::new();
+        shop.init(3, flags).expect(0, &[]);
+
+        let folders = fs::read_dir(shop.folder.path().join("shop")).unwrap().map(|entry| entry.unwrap().path());
+        let files = folders.flat_map(|folder| fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()));
+        let has_option = |text: &String| text.lines().any(|line| line == "quorum-commit-messages yes");
+        let count = files.filter_map(|file| fs::read_to_string(file).ok()).filter(has_option).count();
+        assert_eq!(count, if is_committed { 3 } else { 0 }, "{flags}");
+    }
+}
+
+#[test]
 fn a_group_with_shards_has_no_such_folder() {
     let mut shop = Shards::founded(3, "--no-tls");
     let folder = shop.folder.path().join("shop/app");

@@ -387,7 +387,7 @@ fn closing_the_terminal_stops_all_processes() {
 }
 
 /// The end of the line of a failover that no writer has noticed.
-const UNHARMED: &str = "; 0 acknowledged writes lost, 0 doubled, 0 errors";
+const UNHARMED: &str = "; 0 acknowledged writes lost, 0 doubled, 0 errors, 0 messages missed";
 
 /// Kills the primary of `up --quorum` while writes that it has passed on are unanswered. Returns the failover's line.
 fn crash_with_unanswered_writes(has_receipts: bool) -> String {

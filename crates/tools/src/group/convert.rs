@@ -47,6 +47,9 @@ pub struct Options {
     /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
+    /// Convert although proxies are connected. Their clients lose all service, since a proxy serves no shards.
+    #[arg(long, conflicts_with = "undo")]
+    ignore_proxies: bool,
     /// Make the only shard a group without shards again.
     #[arg(long)]
     undo: bool,
@@ -108,6 +111,11 @@ fn convert(
 ) -> Result<(), Error> {
     shards::check_together(file)?;
     if !admin.file().has_shards() && !before.topology().is_cluster() {
+        let proxies = before.primary().and_then(|primary| primary.server.proxies).unwrap_or(0);
+        if proxies > 0 && !options.ignore_proxies {
+            return Err(ShardError::HasProxies(proxies).into());
+        }
+
         say(explanation(file, before));
         if !file.has_tls {
             warn(OPEN_BUS);

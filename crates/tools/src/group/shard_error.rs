@@ -115,6 +115,14 @@ pub enum ShardError {
     OtherShardAnswers(ShardNumber),
 
     // `convert`
+    /// So many proxies are connected to the primary.
+    #[error(
+        "the primary serves {}, whose applications would lose all service: a proxy serves no shards. Nothing was changed.\n\
+         Move each application to a load balancer or a cluster client, stop its proxy, and repeat the command. \
+         To convert anyway: --ignore-proxies",
+        if *.0 == 1 { "1 proxy".into() } else { format!("{} proxies", .0) }
+    )]
+    HasProxies(u64),
     #[error(
         "a group with shards has no standby site. First remove that site's machines, and the option site from \
          all others. Nothing was changed"

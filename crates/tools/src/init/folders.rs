@@ -135,8 +135,14 @@ pub(super) fn of_new_group(
     ];
     admin.extend(group.address.as_ref().map(|_| balancer::file(group, &app_address(group))));
     admin.extend(proxy_port.map(ProxyPort::file));
-    let of_archiver =
-        GroupFile { address: None, data_dir: None, script_time_limit_ms: None, has_save_points: true, ..group.clone() };
+    let of_archiver = GroupFile {
+        address: None,
+        data_dir: None,
+        script_time_limit_ms: None,
+        has_save_points: true,
+        commits_messages: false,
+        ..group.clone()
+    };
     let mut archiver = vec![Entry::public(GROUP_FILE, of_archiver.to_string())];
     for role in SHARED_ROLES {
         let (name, password) = (password_file(role), new_secret()?);

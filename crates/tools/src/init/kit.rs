@@ -193,6 +193,9 @@ impl Kit {
         if let Some(limit_ms) = group.script_time_limit_ms {
             text += &format!("script-time-limit {limit_ms}\n");
         }
+        if group.commits_messages && file.shard.is_none() {
+            text += "quorum-commit-messages yes\n";
+        }
         if !group.has_save_points {
             text += "save \"\"\n";
         }

@@ -214,6 +214,8 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         script_time_limit_ms: Some(SCRIPT_TIME_LIMIT_MS),
         // A start reads only the append-only file, and each snapshot would write all the data again.
         has_save_points: false,
+        // Shards have no proxy, and pass their messages over the cluster's bus.
+        commits_messages: lines.is_empty(),
         shards: lines,
         ..GroupFile::new(name, machines)
     };

@@ -63,6 +63,8 @@ impl<'a> Step<'a> {
 pub struct Harm {
     /// The writes that have run more than once.
     pub doubled: u64,
+    /// The messages that a subscriber has not got.
+    pub missed: u64,
     /// Closed connections and error replies.
     pub errors: u64,
 }
@@ -121,7 +123,10 @@ impl fmt::Display for Report {
             None => return Ok(()),
         }
         match self.harm {
-            Some(Harm { doubled, errors }) => write!(f, ", {doubled} doubled, {}", count(errors as usize, "error")),
+            Some(Harm { doubled, missed, errors }) => {
+                let errors = count(errors as usize, "error");
+                write!(f, ", {doubled} doubled, {errors}, {} missed", count(missed as usize, "message"))
+            }
             None => Ok(()),
         }
     }
@@ -282,12 +287,15 @@ mod tests {
     fn doubled_writes_and_errors_follow_the_lost_ones_whichever_is_counted_first() {
         let won = (1000, Step::Won { from: 1, to: 2, epoch: 2 });
         let lost = (1100, Step::Counted(2, 0));
-        let harmed = (1100, Step::Harmed(2, Harm { doubled: 3, errors: 1 }));
+        let harmed = (1100, Step::Harmed(2, Harm { doubled: 3, missed: 2, errors: 1 }));
 
         for (steps, lines) in [([won, lost, harmed], 3), ([won, harmed, lost], 2)] {
             let shown = run(&mut Tracker::default(), &steps);
             assert_eq!(shown.len(), lines);
-            assert!(shown[lines - 1].ends_with("; 0 acknowledged writes lost, 3 doubled, 1 error"), "{shown:?}");
+            assert!(
+                shown[lines - 1].ends_with("; 0 acknowledged writes lost, 3 doubled, 1 error, 2 messages missed"),
+                "{shown:?}"
+            );
         }
     }
 

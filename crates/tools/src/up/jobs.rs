@@ -1,4 +1,5 @@
 //! The second writer of `--quorum`, which counts the writes that a failover doubled, and the errors that it caused.
+//! It also publishes the numbers that `subscriber.rs` listens to.
 //!
 //! It behaves as a client library does: it pipelines writes through the proxy, and sends the unanswered ones again after
 //! a closed connection. Each write appends its own number to a list, so the list shows what has run twice:
@@ -12,6 +13,7 @@ use super::failover::Harm;
 use super::load::Shared;
 use super::nodes::Endpoint;
 use super::state::Event;
+use super::subscriber::{CHANNEL, Tally};
 use super::threads::Sender;
 use client::{Connection, Pipeline};
 use resp::Value;
@@ -31,8 +33,9 @@ const UNCHECKED_MAX: u64 = 500;
 const CALM_TIME: Duration = Duration::from_secs(5);
 
 /// Writes while the load is switched on.
-pub fn run(proxy: &Endpoint, shared: &Shared, events: &Sender) {
-    let mut writer = Writer { proxy, connection: None, number: 0, harm: Harm::default(), harmed: Instant::now() };
+pub fn run(proxy: &Endpoint, shared: &Shared, tally: &Tally, events: &Sender) {
+    let mut writer =
+        Writer { proxy, tally, connection: None, number: 0, harm: Harm::default(), harmed: Instant::now() };
     let mut counted_port = 0;
     loop {
         std::thread::sleep(PAUSE);
@@ -45,7 +48,7 @@ pub fn run(proxy: &Endpoint, shared: &Shared, events: &Sender) {
         let errors = writer.harm.errors;
         writer.push();
         if port != counted_port || writer.harm.errors > errors || writer.number.is_multiple_of(UNCHECKED_MAX) {
-            // Without the list there is no count, so the next round tries again.
+            // There is no count yet, so the next round tries again.
             let Some(()) = writer.check() else { continue };
         }
 
@@ -60,6 +63,7 @@ pub fn run(proxy: &Endpoint, shared: &Shared, events: &Sender) {
 
 struct Writer<'a> {
     proxy: &'a Endpoint,
+    tally: &'a Tally,
     connection: Option<Connection>,
     /// The last number that was sent.
     number: u64,
@@ -74,12 +78,21 @@ impl Writer<'_> {
         let numbers = self.number + 1..=self.number + BATCH;
         self.number += BATCH;
 
-        let commands: Vec<_> = numbers.map(|number| vec!["RPUSH".into(), LIST.into(), number.to_string()]).collect();
+        let mut commands: Vec<_> =
+            numbers.map(|number| vec!["RPUSH".into(), LIST.into(), number.to_string()]).collect();
+        commands.push(vec!["PUBLISH".into(), CHANNEL.into(), (self.number / BATCH).to_string()]);
         self.call(&commands);
     }
 
-    /// Counts the numbers that the list has more than once, and empties it. `None` if it cannot be read.
+    /// Counts the numbers that the list has more than once, and empties it. Also takes the count of missed messages.
+    /// `None` if the list cannot be read, or the subscriber is not back yet.
     fn check(&mut self) -> Option<()> {
+        let missed = self.tally.take_missed(self.number / BATCH)?;
+        if missed > 0 {
+            self.harm.missed += missed;
+            self.harmed = Instant::now();
+        }
+
         let replies = self.call(&[["LRANGE", LIST, "0", "-1"].map(String::from).into()]);
         let Value::Array(numbers) = &replies[0] else { return None };
 

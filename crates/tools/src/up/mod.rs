@@ -28,6 +28,7 @@ mod proxy;
 mod relay;
 mod sites;
 mod state;
+mod subscriber;
 mod threads;
 mod view;
 mod words;
@@ -84,7 +85,7 @@ pub struct Options {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_port: Option<u16>,
     /// Start three voters with a commit quorum and no sentinels. They use six ports, from the first primary's on.
-    /// The load then also appends to a list through `rekindle proxy`, and counts doubled writes and errors.
+    /// The load then also appends to a list and publishes through `rekindle proxy`. It counts doubled writes, missed messages and errors.
     #[arg(long, conflicts_with_all = ["replicas", "sentinels", "sentinel_port"])]
     quorum: bool,
     /// Let that proxy also serve your applications, on this port.

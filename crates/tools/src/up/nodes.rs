@@ -185,13 +185,14 @@ fn with_local_reads(file: String, options: &Options, port: u16) -> String {
     with_setting(&file, "primary-port-reads ", if own.is_some() { "local" } else { "primary" })
 }
 
-/// A voter's file with receipts, which that of an earlier release lacks. A line of the user stays.
-fn with_receipts(file: String, options: &Options) -> String {
-    const RECEIPTS: &str = "primary-port-receipts ";
-    if !options.quorum || file.lines().any(|line| line.starts_with(RECEIPTS)) {
-        return file;
+/// A voter's file with receipts and committed messages, which that of an earlier release lacks. A line of the user stays.
+fn with_receipts(mut file: String, options: &Options) -> String {
+    for setting in ["primary-port-receipts ", "quorum-commit-messages "] {
+        if options.quorum && !file.lines().any(|line| line.starts_with(setting)) {
+            file = with_setting(&file, setting, "yes");
+        }
     }
-    with_setting(&file, RECEIPTS, "yes")
+    file
 }
 
 /// A file in which the line that begins with `setting` has this value.

@@ -7,7 +7,7 @@
 //!                       publishes on the primary: they come through the
 //!                       replication stream, so their age is the lag           ─► Beat
 //!   one                 reads the keys, one writes the load                   ─► Key, Wrote, Counted
-//!   one, with a quorum  writes through the proxy                              ─► Harmed
+//!   two, with a quorum  write and listen at the proxy                           ─► Harmed
 //! ```
 //! A frozen process blocks only its own threads. All threads end with the program. A panic in one of them becomes an
 //! event (`ThreadFailed`).
@@ -18,6 +18,7 @@ use super::jobs;
 use super::load::{self, Shared};
 use super::nodes::{Endpoint, Node, Service};
 use super::state::{BEAT_PERIOD, Event};
+use super::subscriber::{self, Tally};
 use ratatui::crossterm::event::{self, Event as TerminalEvent, KeyEvent};
 use std::io;
 use std::panic::AssertUnwindSafe;
@@ -144,7 +145,10 @@ pub fn start(
     }
     if let Some(proxy) = shared.proxy.clone() {
         let shared = shared.clone();
-        sender.spawn("writes through the proxy".into(), move |events| jobs::run(&proxy, &shared, events))?;
+        let tally = Arc::new(Tally::default());
+        let (endpoint, counted) = (proxy.clone(), tally.clone());
+        sender.spawn("listens through the proxy".into(), move |_| subscriber::run(&endpoint, &counted))?;
+        sender.spawn("writes through the proxy".into(), move |events| jobs::run(&proxy, &shared, &tally, events))?;
     }
     let primary = shared.clone();
     sender.spawn("publishes heartbeats".into(), move |events| publish(&servers, start, &primary, events))?;

@@ -48,7 +48,8 @@ const HELP: &[&str] = &[
     "lag: how long the primary's stream takes to come; it grows while nothing comes",
 ];
 
-const QUORUM_HELP: &str = "doubled, errors: of a further writer, which appends to a list through rekindle proxy and resends as a library does";
+const QUORUM_HELP: &str =
+    "doubled, errors, missed: of a writer and a subscriber behind rekindle proxy, which reconnect as a library does";
 const ARCHIVE_HELP: &str = "x deletes all keys with FLUSHALL, and u brings them back from the archive";
 
 /// Draws the whole screen.
