@@ -1,4 +1,4 @@
-//! The programs `once.js` and `once.py` of `tests/ecosystem/failover/`, connected to one address.
+//! The programs `once.*` or `messages.*` of `tests/ecosystem/failover/`, connected to one address.
 //!
 //! Each runs several workloads, which check their own replies. They print lines of the form `EVENT WORKLOAD NUMBER`:
 //!
@@ -37,8 +37,11 @@ const WRITERS: [&str; 9] = [
 ];
 /// Each of these shares one connection between large reads and writes.
 pub const SHARERS: [&str; 3] = ["shared-get", "shared-lrange", "shared-hgetall"];
-pub const SUBSCRIBERS: [&str; 2] = ["subscriber-ioredis", "subscriber-redis-py"];
-pub const PUBLISHER: &str = "publisher";
+const SUBSCRIBERS: [&str; 2] = ["subscriber-ioredis", "subscriber-redis-py"];
+const PUBLISHER: &str = "publisher";
+/// The workloads of `messages.*`.
+const FRAMEWORKS: [&str; 6] =
+    ["socket.io-ioredis", "socket.io-node-redis", "ioredis-incr-publish", "redis-py-watch", "celery", "action-cable"];
 
 /// Numbers by name. None is zero.
 pub type Counts = BTreeMap<String, u64>;
@@ -122,16 +125,26 @@ impl Crew {
 
     /// Returns when each workload runs. All keys of the crew have its name.
     pub fn start(site: &Site, name: &str, entrance: &Entrance) -> Self {
+        let mut workloads = [&WRITERS[..], &SHARERS].concat();
+        if matches!(entrance, Entrance::Proxy(_)) {
+            workloads.extend(SUBSCRIBERS);
+            workloads.push(PUBLISHER);
+        }
+        Self::of_programs(site, name, entrance, &["node once.js", "python3 -B once.py"], workloads)
+    }
+
+    /// The same for the frameworks that publish, subscribe and watch.
+    pub fn of_frameworks(site: &Site, name: &str, entrance: &Entrance) -> Self {
+        let programs = ["node messages.js", "python3 -B messages.py", "ruby messages.rb"];
+        Self::of_programs(site, name, entrance, &programs, FRAMEWORKS.into())
+    }
+
+    fn of_programs(site: &Site, name: &str, entrance: &Entrance, lines: &[&str], workloads: Vec<&'static str>) -> Self {
         let errors_path = site.folder().file(&format!("{name}.err"));
         let errors = File::options().create(true).append(true).open(&errors_path).unwrap();
-        let workloads = [&WRITERS[..], &SHARERS].concat();
         let mut crew = Self { programs: Vec::new(), workloads, printed: Arc::default(), errors_path };
-        if matches!(entrance, Entrance::Proxy(_)) {
-            crew.workloads.extend(SUBSCRIBERS);
-            crew.workloads.push(PUBLISHER);
-        }
 
-        for words in [&["node", "once.js"][..], &["python3", "-B", "once.py"]] {
+        for words in lines.iter().map(|line| line.split(' ')) {
             let mut command = Command::new("ip");
             command.args(["netns", "exec", &site.net.namespace(HOST)]).args(words).current_dir(PROGRAMS);
             command.env("NODE_PATH", Language::Js.packages().unwrap().join("node_modules"));

@@ -6,10 +6,13 @@ use super::{Fault, fault_count};
 use crate::faults::net::ip;
 use crate::faults::whole_product::proxy::{Proxy, assert_no_worker_takes_jobs};
 use crate::faults::whole_product::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
+use crate::support::have;
 use std::time::Duration;
 
 /// How long the proxy's machine is cut off. TCP resumes some seconds later, which is still within the libraries' timeouts.
 const CUT: Duration = Duration::from_secs(4);
+/// Without `quorum-commit-messages`, one of so many faults must lose a message.
+const FAULTS_UNTIL_LOSS_MAX: usize = 12;
 /// The host of a second proxy, which is lost for good.
 const DOOMED_HOST: usize = CLIENT_HOSTS[0];
 
@@ -35,7 +38,15 @@ struct Run<'a> {
     report: Report,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    fn new(site: &'a Site, start_crew: fn(&Site, &str, &Entrance) -> Crew) -> Self {
+        site.settle();
+        let url = std::fs::read_to_string(site.folder().file("shop/app/url")).unwrap();
+        let proxy = Proxy::start(site, HOST);
+        let crew = start_crew(site, "crew", &Entrance::Proxy(url.trim().to_owned()));
+        Self { crew, proxy, report: Report::default() }
+    }
+
     fn step(&mut self, name: &str, loses_primary: bool, act: impl FnOnce(&Crew)) {
         let before = counts_of(&self.proxy);
 
@@ -57,8 +68,13 @@ impl Run<'_> {
             let replica = replicas[number % replicas.len()];
             self.step(&format!("{fault:?} of a replica"), false, |crew| fault.strike(site, replica, &[crew]));
         } else {
-            self.step(&format!("{fault:?} of the primary"), true, |crew| fault.strike(site, primary, &[crew]));
+            self.strike_primary(fault);
         }
+    }
+
+    fn strike_primary(&mut self, fault: Fault) {
+        let site = self.proxy.site;
+        self.step(&format!("{fault:?} of the primary"), true, |crew| fault.strike(site, site.settle(), &[crew]));
     }
 
     fn cut_proxy_off(&mut self) {
@@ -136,11 +152,7 @@ impl Run<'_> {
 #[ignore = "runs in .ci/nightly"]
 fn clients_of_the_proxy_notice_no_loss_of_any_machine_and_no_operation() {
     let Some(site) = Crew::is_available().then(Site::found).flatten() else { return };
-    site.settle();
-    let url = std::fs::read_to_string(site.folder().file("shop/app/url")).unwrap();
-    let proxy = Proxy::start(&site, HOST);
-    let crew = Crew::start(&site, "crew", &Entrance::Proxy(url.trim().to_owned()));
-    let mut run = Run { crew, proxy, report: Report::default() };
+    let mut run = Run::new(&site, Crew::start);
 
     let count = fault_count();
     for number in 0..count {
@@ -158,4 +170,36 @@ fn clients_of_the_proxy_notice_no_loss_of_any_machine_and_no_operation() {
 
     run.report.note_end(&run.crew.finish());
     run.report.assert_promise();
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn frameworks_that_publish_subscribe_and_watch_notice_no_loss_of_the_primary() {
+    let Some(site) = (Crew::is_available() && have("ruby")).then(Site::found).flatten() else { return };
+    let mut run = Run::new(&site, Crew::of_frameworks);
+
+    for fault in Fault::ALL.into_iter().cycle().take(fault_count()) {
+        run.strike_primary(fault);
+    }
+
+    run.report.note_end(&run.crew.finish());
+    run.report.assert_promise();
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn without_committed_messages_subscribers_miss_some() {
+    let Some(site) = Crew::is_available().then(Site::found).flatten() else { return };
+    site.admin(site.settle()).ok(&["CONFIG", "SET", "quorum-commit-messages", "no"]);
+    let mut run = Run::new(&site, Crew::start);
+
+    for fault in Fault::ALL.into_iter().cycle().take(FAULTS_UNTIL_LOSS_MAX) {
+        run.strike_primary(fault);
+        if run.report.events.total("missed") > 0 {
+            break;
+        }
+    }
+
+    run.report.print();
+    assert!(run.report.events.total("missed") > 0, "these programs would not notice a lost message");
 }

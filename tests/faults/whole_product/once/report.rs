@@ -1,6 +1,6 @@
 //! What the programs and the relays have counted in a run, and which of it the promise allows.
 
-use super::crew::{Counts, Events, PUBLISHER, SHARERS, SUBSCRIBERS, add};
+use super::crew::{Counts, Events, SHARERS, add};
 use std::collections::BTreeMap;
 
 /// The name of the sessions that have continued, among the reasons for which others were closed.
@@ -17,16 +17,8 @@ pub fn growth(before: &Counts, after: &Counts) -> Counts {
 
 /// The only reason for which the loss of the primary may close a workload's connection.
 fn excuse(workload: &str) -> Option<&'static str> {
-    if SHARERS.contains(&workload) {
-        // Rule 5.
-        Some("reply")
-    } else if SUBSCRIBERS.contains(&workload) {
-        // Rule 13.
-        Some("state")
-    } else {
-        // Rule 7.
-        (workload == PUBLISHER).then_some("command")
-    }
+    // Rule 5.
+    SHARERS.contains(&workload).then_some("reply")
 }
 
 #[derive(Default)]
@@ -68,9 +60,6 @@ impl Report {
         if counted != excused {
             self.breaches.push(format!("after {step}, relays count {counted:?}, and clients explain {excused:?}"));
         }
-        if bereft_crews == 0 && events.total("missed") > 0 {
-            self.breaches.push(format!("{step} has lost messages: {:?}", events.of("missed")));
-        }
     }
 
     /// Notes what a crew has printed since the last step, up to its end.
@@ -103,7 +92,7 @@ impl Report {
     #[track_caller]
     pub fn assert_promise(&self) {
         self.print();
-        for event in ["doubled", "lost", "wrong", "error"] {
+        for event in ["doubled", "lost", "wrong", "error", "missed"] {
             assert_eq!(self.events.of(event), Counts::new(), "{event}");
         }
         assert_eq!(self.breaches, [""; 0]);
