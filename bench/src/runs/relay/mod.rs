@@ -2,6 +2,7 @@
 
 mod cost;
 mod crowd;
+mod messages;
 mod outage;
 mod proxy;
 mod receipts;
@@ -28,6 +29,8 @@ pub enum Row {
     Proxy,
     /// The bytes that receipts add to the stream and to the archive
     Receipts,
+    /// The price of `quorum-commit-messages`, and 10,000 subscribers of the proxy in a crash
+    Messages,
 }
 
 /// Measures these rows, or all, and prints them.
@@ -42,6 +45,7 @@ pub fn run(plan: &Plan, only: &[Row]) -> Result<()> {
             Row::Writers => crowd::write(plan),
             Row::Proxy => proxy::measure(plan),
             Row::Receipts => receipts::measure(plan),
+            Row::Messages => messages::measure(plan),
         };
         measured.with_context(|| format!("{row:?}"))?;
     }
