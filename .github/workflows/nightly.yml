@@ -12,7 +12,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        share: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+        # GitHub ends a job after 360 minutes. The parts that may take hours have a job each, and the numbers share the rest.
+        share: [seeds, fuzz, grammars, packages, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]
     container:
       image: rust:1.95-bookworm
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
@@ -26,7 +27,15 @@ jobs:
       - uses: ./.github/actions/prepare
         with:
           cache: true
-      - run: .ci/nightly --share ${{ matrix.share }}/${{ strategy.job-total }}
+      - name: Run the share
+        shell: bash
+        env:
+          SHARE: ${{ matrix.share }}
+        run: |
+          if [[ $SHARE != [0-9]* ]]; then exec .ci/nightly "$SHARE"; fi
+          rest=$(.ci/nightly --list | cut -d' ' -f1 | grep -vE '^(seeds|fuzz|grammars|packages)(-|$)')
+          mapfile -t parts <<<"$rest"
+          .ci/nightly --share "$SHARE/15" "${parts[@]}"
       - if: failure()
         uses: actions/upload-artifact@v7
         with:
