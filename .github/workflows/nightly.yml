@@ -27,6 +27,17 @@ jobs:
       - uses: ./.github/actions/prepare
         with:
           cache: true
+      # Under cgroup v2, a cgroup with processes cannot hand its controllers down, and the part `kubelet` needs them.
+      - name: Move the container's processes into a leaf cgroup
+        shell: bash
+        run: |
+          cd /sys/fs/cgroup
+          if [[ ! -e cgroup.controllers ]] || ! grep -qx 0::/ /proc/self/cgroup; then exit 0; fi
+          mkdir job
+          mapfile -t processes <cgroup.procs
+          # A process may have ended meanwhile.
+          for process in "${processes[@]}"; do echo "$process" >job/cgroup.procs || true; done
+          sed -E 's/[^ ]+/+&/g' cgroup.controllers >cgroup.subtree_control
       - name: Run the share
         shell: bash
         env:
