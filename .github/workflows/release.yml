@@ -6,6 +6,20 @@ permissions:
   contents: read
 # No job here takes a cache, so that nothing of another run gets into a release.
 jobs:
+  nightly:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    permissions:
+      actions: read
+    steps:
+      - run: |
+          passed=$(gh run list --repo "$GITHUB_REPOSITORY" --workflow nightly.yml --commit "$GITHUB_SHA" --status success --json databaseId --jq length)
+          if ((passed == 0)); then
+            echo "No nightly run of $GITHUB_SHA has passed. Run the workflow Nightly on $GITHUB_REF_NAME, and then this job again." >&2
+            exit 1
+          fi
+        env:
+          GH_TOKEN: ${{ github.token }}
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
@@ -75,7 +89,7 @@ jobs:
           if-no-files-found: error
   # Only this job may write to the repository, and it runs none of the repository's code.
   draft:
-    needs: [test, files, image, chart]
+    needs: [nightly, test, files, image, chart]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
