@@ -112,6 +112,10 @@ networkPolicy:
   extraPorts: []
 
 # The service mesh that the pods are in: none, istio (sidecars), istio-ambient or linkerd. See docs/reference/groups.md.
+# istio          the server waits for the sidecar to start. At a stop, the sidecar stays for drainSeconds plus 25 s, for the handover
+# istio-ambient  the NetworkPolicy admits port 15008 and Istio's probes
+# linkerd        the NetworkPolicy admits port 4143, the data ports are opaque, and Linkerd's proxy stays during the handover.
+#                For its metrics, add 4191 to networkPolicy.extraPorts
 mesh: none
 # Leaves the user and the groups of podSecurityContext to OpenShift.
 openShift: false
