@@ -47,6 +47,7 @@ mod relay;
 mod requests;
 mod retries;
 mod route;
+mod self_checks;
 mod session;
 mod state;
 mod table;

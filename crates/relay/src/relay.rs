@@ -9,7 +9,7 @@ use crate::drain::Stop;
 use crate::handshake::Outcome;
 use crate::introduction::{Answer, Support};
 use crate::links::Carrier;
-use crate::mutants::{Mutant, breaks, is_any_broken};
+use crate::mutants::{Mutant, breaks};
 use crate::proxy::{Finder, Finding, Keeper, Memory, Search, Step};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::{Resolution, Unproven};
@@ -17,6 +17,7 @@ use crate::refusals::{CERTIFIED, FULL, LOOP, LOOP_AT_PROXY, Outage, PROTECTED};
 use crate::requests::Requests;
 use crate::retries::{self, Retries};
 use crate::route::Route;
+use crate::self_checks::SelfChecks;
 use crate::session::{Accepted, GIVEN_UP_MS, Loss, News, Phase, Session};
 use crate::table::SessionTable;
 use crate::tally::{Tally, named};
@@ -31,8 +32,6 @@ use alloc::vec::Vec;
 const ENDED_MS: i64 = 1000;
 /// How soon this server's own doubt is raised again while its outcome is open.
 const ASK_AGAIN_MS: i64 = 20;
-/// A debug build checks about this many sessions per event on average, so that many sessions do not make it slow.
-const CHECKED_SESSIONS_PER_EVENT: usize = 16;
 
 /// The state machine of `primary-port`: all relayed sessions, and the route to the primary.
 #[derive(Debug, Default)]
@@ -53,8 +52,7 @@ pub struct Relay {
     stop: Stop,
     tally: Tally,
     actions: VecDeque<Action>,
-    /// The events since a debug build last checked the invariants.
-    unchecked_events: usize,
+    self_checks: SelfChecks,
 }
 
 impl Relay {
@@ -139,13 +137,8 @@ impl Relay {
 
     #[inline]
     fn check_after_event(&mut self) {
-        // Skip the check while a fault is planted: the simulator's checkers must find that fault.
-        if cfg!(debug_assertions) && !is_any_broken() {
-            self.unchecked_events += 1;
-            if self.unchecked_events * CHECKED_SESSIONS_PER_EVENT >= self.sessions.ids().len() {
-                self.unchecked_events = 0;
-                self.check_invariants();
-            }
+        if self.self_checks.note_event(self.sessions.ids().len()) {
+            self.check_invariants();
         }
     }
 
@@ -979,10 +972,7 @@ impl Relay {
 
         let error = outage.error(session.requests.front(), self.settings.is_proxy.then_some(&why));
         if !session.has_ended {
-            self.tally.counts.timed_out += 1;
-            if session.origin == Origin::Moved {
-                self.tally.count_closure(Closure::Timeout);
-            }
+            self.tally.count_timeout(session.origin);
             if self.tally.take_warning(now_ms) {
                 self.actions.push_back(Action::Warn(why));
             }

@@ -1,6 +1,6 @@
 //! What a relay counts, and what it tells the operator of its failures.
 
-use crate::api::{Counts, HostPort, Place};
+use crate::api::{Counts, HostPort, Origin, Place};
 use crate::closure::Closure;
 use alloc::format;
 use alloc::string::String;
@@ -19,6 +19,14 @@ pub struct Tally {
 impl Tally {
     pub fn count_closure(&mut self, closure: Closure) {
         self.counts.closed[closure as usize] += 1;
+    }
+
+    /// A session has found no primary. One that has had a primary before also counts as closed.
+    pub fn count_timeout(&mut self, origin: Origin) {
+        self.counts.timed_out += 1;
+        if origin == Origin::Moved {
+            self.count_closure(Closure::Timeout);
+        }
     }
 
     pub fn note_failure(&mut self, target: &HostPort, why: &str) {
