@@ -118,6 +118,22 @@ impl<'a> Run<'a> {
         });
     }
 
+    /// The promise ends with `primary-port-timeout`, so the time that the servers need to load must not grow with the run.
+    fn shorten_files(&mut self) {
+        let site = self.proxy.site;
+        self.step("BGREWRITEAOF", false, |_| {
+            for host in site.machines() {
+                let mut admin = site.admin(host);
+                admin.call(&["BGREWRITEAOF"]);
+                wait_for("the rewrite", || {
+                    let info = admin.text(&["INFO", "persistence"]);
+                    (info.contains("aof_rewrite_in_progress:0") && info.contains("aof_rewrite_scheduled:0"))
+                        .then_some(())
+                });
+            }
+        });
+    }
+
     /// Replaces the primary's machine with one that the proxy's folder does not name.
     fn replace_machine(&mut self) {
         let site = self.proxy.site;
@@ -158,6 +174,9 @@ fn clients_of_the_proxy_notice_no_loss_of_any_machine_and_no_operation() {
     for number in 0..count {
         if number % 20 == 0 {
             run.cut_proxy_off();
+        }
+        if number % 10 == 2 {
+            run.shorten_files();
         }
         if number == count / 2 {
             run.kill_another_proxy();
