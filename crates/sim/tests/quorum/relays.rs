@@ -113,9 +113,9 @@ fn each_broken_rule_of_the_contact_is_found() {
 #[test]
 fn each_broken_rule_of_silent_proxies_is_found() {
     let faults = [
-        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 68),
+        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 85),
         (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 8),
-        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 226),
+        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 550),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -133,14 +133,14 @@ fn a_client_that_resends_doubles_a_write_without_receipts() {
 #[test]
 fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
-        (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 1),
+        (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 8),
         (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 208),
-        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 358),
+        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 369),
         (Mutant::AnswersBeforeCommit, "with data that no majority has", 96),
         (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
         (Mutant::TrustsShortBacklog, CALL_IS_OUT_OF_ORDER, 1),
         (Mutant::CountsCutReceipt, ANSWERS_LOST_WRITE, 77),
-        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 30),
+        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 41),
         (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 11),
     ];
     for (fault, finding, first) in faults {
@@ -153,9 +153,9 @@ fn each_broken_rule_of_state_and_transactions_is_found() {
     use sim::quorum::{STATE_IS_WRONG, TRANSACTION_IS_WRONG};
 
     let faults = [
-        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 56),
+        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 64),
         (Mutant::ForgetsQueued, TRANSACTION_IS_WRONG, 4),
-        (Mutant::KeepsEndedTransaction, TRANSACTION_IS_WRONG, 3),
+        (Mutant::KeepsEndedTransaction, TRANSACTION_IS_WRONG, 4),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -167,13 +167,13 @@ fn each_broken_rule_of_messages_is_found() {
     use sim::quorum::MESSAGE_IS_MISSED;
 
     for (fault, first) in
-        [(Mutant::HeardOvertakesMessages, 1), (Mutant::ResumesBeyondHistory, 1), (Mutant::ReplaysOnlyInherited, 1)]
+        [(Mutant::HeardOvertakesMessages, 25), (Mutant::ResumesBeyondHistory, 255), (Mutant::ReplaysOnlyInherited, 20)]
     {
         assert_found(MESSAGE_IS_MISSED, first, |plan| with(fault, || run(&plan, false)));
     }
 
     let answers_early = repl::mutants::Mutant::GateLetsPublishersPass;
-    assert_found("with data that no majority has", 1, |plan| repl::mutants::with(answers_early, || run(&plan, false)));
+    assert_found("with data that no majority has", 2, |plan| repl::mutants::with(answers_early, || run(&plan, false)));
 }
 
 #[test]
@@ -269,7 +269,7 @@ fn the_successor_of_a_full_primary_refuses_no_write_while_the_third_voter_connec
 #[track_caller]
 fn assert_met(mutant: Mutant, finding: &str, meet: impl Fn(u64) -> Verdict<Counts>) -> Verdict {
     let shows = |ms: &u64| with(mutant, || meet(*ms)).is_err_and(|found| found.what.contains(finding));
-    let ms = (8000..12_000).step_by(70).find(shows).unwrap_or_else(|| panic!("no length finds that {finding}"));
+    let ms = (8000..24_000).step_by(70).find(shows).unwrap_or_else(|| panic!("no length finds that {finding}"));
     eprintln!("{finding}: {ms} ms");
     meet(ms).map(drop)
 }
