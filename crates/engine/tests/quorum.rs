@@ -268,12 +268,7 @@ fn a_message_that_could_not_be_committed_is_refused_like_a_write() {
 }
 
 #[test]
-fn a_committed_message_keeps_its_behaviour_at_maxmemory_and_on_a_replica() {
-    let mut full = committing_messages();
-    full.run("SET k v");
-    full.configure(|config| config.maxmemory.0 = 1);
-    assert_eq!(show(&full.run("PUBLISH c 1")), "0");
-
+fn a_committed_message_keeps_its_behaviour_on_a_replica() {
     let mut replica = committing_messages();
     replica.change_status(|status| {
         status.leads_quorum = false;

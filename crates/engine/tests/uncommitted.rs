@@ -128,6 +128,39 @@ fn each_change_of_a_key_reaches_the_replicas_and_the_commit_gate() {
     }
 }
 
+/// A session is closed in a crash if the next primary lacks its last write. So that offset must not pass the uncommitted
+/// write of another client, unless the reply waits for it.
+#[test]
+fn a_request_without_effects_is_not_the_last_write_of_its_client() {
+    let lines = LINES.iter().chain(MORE_LINES).filter(|line| !line.ends_with(' ') && names_keys(command_of(line)));
+    let mut server = primary();
+    let asker = server.client();
+    let mut checked = 0;
+
+    for line in lines {
+        let plain = words(line);
+        let in_script = [words("EVAL redis.pcall(unpack(ARGV)) 0"), plain.clone()].concat();
+        let in_transaction = vec![words("MULTI"), in_script.clone(), words("EXEC")];
+
+        for requests in [vec![in_script], in_transaction, vec![words("MULTI"), plain, words("EXEC")]] {
+            for state in STATES {
+                run(&mut server, &format!("FLUSHALL; {}; {}", state.replace('@', "k"), state.replace('@', "d")));
+                server.take_stream();
+
+                let before = server.engine.clients()[asker].write_offset;
+                for request in &requests {
+                    server.run_words(asker, request);
+                }
+                if server.take_stream().is_empty() {
+                    assert_eq!(server.engine.clients()[asker].write_offset, before, "{line} after {state}");
+                    checked += 1;
+                }
+            }
+        }
+    }
+    assert!(checked > 1000, "{checked}");
+}
+
 // All other commands.
 
 /// Commands that describe or steer one server or its connections. They must answer without a majority, so they do not

@@ -150,6 +150,16 @@ fn a_crash_closes_a_subscriber_unless_both_primaries_commit_all_messages() {
 }
 
 #[test]
+fn a_committed_message_is_published_at_maxmemory() {
+    let (group, proxy) = start(&COMMITS);
+    let mut publisher = session_after(&proxy, "SET k v");
+    group.0[0].ok(&["CONFIG", "SET", "maxmemory", "1"]);
+
+    assert!(publisher.text(&["SET", "k", "w"]).starts_with("OOM"));
+    assert_eq!(publisher.call(&["PUBLISH", "news", "1"]), Value::Int(0));
+}
+
+#[test]
 fn a_subscriber_that_the_primary_closes_on_purpose_stays_closed() {
     let (mut group, proxy) = start(&COMMITS);
     let mut subscriber = session_after(&proxy, "SUBSCRIBE news");

@@ -3,7 +3,7 @@
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::time_bounds::expect_within;
-use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, wait_until};
+use crate::support::{Client, PATIENCE, Product, Server, have, holds_within, newest_products, wait_until};
 use resp::Value;
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,27 @@ fn without_good_replicas_writes_are_refused() {
         assert_eq!(primary.text(&["SET", "k", "4"]), refused);
         primary.ok(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
         primary.ok(&["SET", "k", "4"]);
+    }
+}
+
+/// The same offset decides whether the next primary takes a session. Redis 7.0 moves it with every command.
+#[test]
+fn neither_an_eviction_nor_a_script_without_effects_is_a_write_of_its_client() {
+    for product in newest_products() {
+        let primary = Server::start(product, &["--maxmemory-policy", "allkeys-random"]);
+        let replica = Server::start(product, &[]);
+        replica.follow(&primary);
+        replica.freeze();
+        primary.ok(&["SET", "k", "1"]);
+
+        let mut client = primary.client();
+        assert_eq!(client.call(&["EVAL", "return redis.call('DEL', 'missing')", "0"]), Value::Int(0));
+        assert_eq!(client.call(&["WAIT", "1", "100"]), Value::Int(1), "{product:?}");
+
+        // In a pipeline, no timer evicts the key before the read does.
+        client.raw(b"CONFIG SET maxmemory 1\r\nEXISTS k\r\nWAIT 1 100\r\n").unwrap();
+        client.reply();
+        assert_eq!([client.reply(), client.reply()], [Value::Int(0), Value::Int(1)], "{product:?}");
     }
 }
 

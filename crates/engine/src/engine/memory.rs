@@ -218,12 +218,21 @@ impl Engine {
         let outer_db = std::mem::replace(&mut self.store.db, db);
         if self.store.evict(&key) {
             let before = self.counted_memory();
-            self.propagate(db, b"");
+            self.propagate_eviction(db);
             self.measure_buffers(true);
             told = self.counted_memory().saturating_sub(before);
         }
         self.store.db = outer_db;
         Some(told)
+    }
+
+    /// An eviction is no write of the client whose request it makes room for. That client's reply may not wait for its commit.
+    fn propagate_eviction(&mut self, db: usize) {
+        let write_offset = self.clients.caller().map_or(0, |client| client.write_offset);
+        self.propagate(db, b"");
+        if let Some(client) = self.clients.caller_mut() {
+            client.write_offset = write_offset;
+        }
     }
 
     /// The bytes that a client takes.

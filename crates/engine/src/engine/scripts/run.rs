@@ -417,7 +417,7 @@ impl Engine {
     /// A run has ended: the caller's frame comes back, with the reply.
     fn end_run(&mut self, run: Run) -> Result {
         let Run { mut running, kind, name, caller, reply_start, wrote, .. } = run;
-        self.store.propagation.end_transaction();
+        let has_effects = self.store.propagation.end_transaction();
         self.clock.frozen_us = None;
         let failure = running.take_failure();
         let mut out = std::mem::take(running.out());
@@ -448,7 +448,12 @@ impl Engine {
         self.take_up(caller);
         self.out = out;
         self.clients.deferred.buf.extend_from_slice(&messages);
-        if wrote && let Some(client) = self.clients.caller_mut() {
+
+        // The reply of a script without effects waits for no commit, so the end of the stream may never survive.
+        if wrote
+            && has_effects
+            && let Some(client) = self.clients.caller_mut()
+        {
             client.write_offset = self.store.propagation.end_offset;
         }
         result
