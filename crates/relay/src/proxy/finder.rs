@@ -221,7 +221,7 @@ impl Finder {
     fn may_have_old_list(&self) -> bool {
         let is_in_group = |watch: &Watch| match watch.word() {
             Word::Answer(answer) => answer.part != Part::Lost,
-            Word::Nothing | Word::Failure(_) | Word::Refusal(_) => false,
+            Word::Nothing | Word::Loading | Word::Failure(_) | Word::Refusal(_) => false,
         };
         !self.machines.are_confirmed() && !self.is_refused() && !self.all().any(is_in_group)
     }
@@ -239,6 +239,7 @@ impl Finder {
             }
             (_, Some(_)) => "it is a replaced primary, from before the group was founded anew",
             (Word::Failure(why) | Word::Refusal(why), None) => why,
+            (Word::Loading, None) => "it is loading its data",
             (Word::Answer(answer), None) if answer.group.is_empty() => "it is in no commit quorum yet",
             (Word::Answer(Whereabouts { part: Part::Follower, .. }), None) => "it is a replica",
             (Word::Answer(Whereabouts { part: Part::Lost, .. }), None) => "it knows of no primary",

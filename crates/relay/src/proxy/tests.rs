@@ -364,6 +364,16 @@ fn neither_a_restart_of_a_machine_nor_a_cut_of_the_proxy_is_reported() {
 }
 
 #[test]
+fn a_machine_that_loads_for_long_is_not_out_of_reach() {
+    let mut world = World::calm();
+    world.machines[2] = Machine::Says(b"-LOADING The group's users are not loaded yet\r\n".into());
+    world.pass(100_000);
+
+    assert!(world.questions[2] > 2);
+    assert_eq!((&world.reach[..], &world.told.unreachable[..]), (&[][..], &[][..]));
+}
+
+#[test]
 fn each_closed_session_is_told_to_one_primary() {
     let state = crate::Closure::State as usize;
     let mut world = World::calm();

@@ -26,6 +26,8 @@ pub enum Word {
     /// It has not been asked for a while.
     Nothing,
     Answer(Whereabouts),
+    /// It is reading its files, so the way to it works.
+    Loading,
     /// It could not be asked.
     Failure(String),
     /// It will refuse the proxy until an operator acts.
@@ -156,7 +158,7 @@ impl Watch {
             _ if self.asking_since_ms().is_some() => DEAD_AT_FIRST_MS,
             Word::Answer(_) if news.is_some_and(|news| news.fences.has_urgent(now_ms)) => 0,
             Word::Refusal(_) => REFUSED_MS,
-            Word::Nothing | Word::Answer(_) | Word::Failure(_) => period_ms,
+            Word::Nothing | Word::Answer(_) | Word::Loading | Word::Failure(_) => period_ms,
         };
         if let Some(due_ms) = self.asked_ms.map(|asked_ms| asked_ms + pause_ms).filter(|due_ms| now_ms < *due_ms) {
             return due_ms;
@@ -226,7 +228,9 @@ impl Watch {
                 self.has_outcome = true;
                 return true;
             }
-            Some(word @ (Word::Nothing | Word::Failure(_) | Word::Refusal(_))) => self.end(word, actions),
+            Some(word @ (Word::Nothing | Word::Loading | Word::Failure(_) | Word::Refusal(_))) => {
+                self.end(word, actions)
+            }
             None => {}
         }
         false
@@ -278,6 +282,8 @@ fn refusal(error: &[u8], settings: &Settings) -> Word {
         Word::Refusal(format!(
             "it refuses the password of the user {user}, so run `rekindle group found` if the group is new, or else correct app.password"
         ))
+    } else if error.starts_with(b"LOADING") {
+        Word::Loading
     } else if error.starts_with(b"NOPERM") {
         Word::Refusal(format!("the user {user} may not run CLIENT RELAY"))
     } else if error.starts_with(b"ERR unknown subcommand") {
