@@ -72,7 +72,7 @@ impl Refusal {
         match Code::of(text) {
             Some(Code::Backlog | Code::OldMessages) => Self::Unproven(Unproven::Backlog),
             Some(Code::Reply | Code::ManyMessages) => Self::Unproven(Unproven::Reply),
-            Some(Code::State) => Self::Unproven(Unproven::State),
+            Some(Code::State | Code::MissedMessage) => Self::Unproven(Unproven::State),
             Some(Code::Stranger | Code::OtherName) | None => Self::Session,
         }
     }

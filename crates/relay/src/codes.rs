@@ -16,18 +16,21 @@ pub enum Code {
     OldMessages,
     /// Rule 40: a subscriber has missed more than a replay holds.
     ManyMessages,
+    /// Rule 39: this primary cannot replay a subscriber's messages at all.
+    MissedMessage,
     /// The server at the primary's address is outside the relay's commit quorum.
     Stranger,
     /// The server has another `group-name`, which follows this text.
     OtherName,
 }
 
-const CODES: [(Code, &str); 7] = [
+const CODES: [(Code, &str); 8] = [
     (Code::Backlog, "The primary's backlog does not show whether the session's last writes have run"),
     (Code::Reply, "The session's last writes have run, and one of its replies is lost"),
     (Code::State, "The session has a transaction or other state that was lost with its primary"),
     (Code::OldMessages, "The primary's backlog lacks the messages that the session has missed, or they are too old"),
     (Code::ManyMessages, "The session has missed more messages than the primary replays"),
+    (Code::MissedMessage, "The session may have missed a message"),
     (Code::Stranger, "it is not a member of the relay's commit quorum"),
     (Code::OtherName, "it belongs to another group, whose group-name is"),
 ];
@@ -57,6 +60,7 @@ mod tests {
             ("The session has a transaction or other state that was lost with its primary", Some(Code::State)),
             ("it is not a member of the relay's commit quorum", Some(Code::Stranger)),
             ("it belongs to another group, whose group-name is 'cart'", Some(Code::OtherName)),
+            ("The session may have missed a message", Some(Code::MissedMessage)),
             ("The primary has closed the session", None),
         ];
 

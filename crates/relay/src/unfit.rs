@@ -1,5 +1,6 @@
 //! Why a primary does not take a session.
 
+use crate::codes::Code;
 use core::fmt;
 
 /// Why a session cannot continue on a server.
@@ -43,7 +44,7 @@ impl fmt::Display for Unfit {
             Self::Superseded => "A later link of the session has arrived",
             Self::Script => "The primary cannot cache a script that the session relies on",
             Self::Subscription => "The session's user may not have its subscriptions on the primary",
-            Self::MissedMessage => "The session may have missed a message",
+            Self::MissedMessage => Code::MissedMessage.text(),
             Self::Rights => "The session's user may not run the commands that set its state up",
         })
     }
