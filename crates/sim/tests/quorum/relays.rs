@@ -266,10 +266,11 @@ fn the_successor_of_a_full_primary_refuses_no_write_while_the_third_voter_connec
 }
 
 /// A fault of some length must give the finding while the rule is broken, and hold with that length otherwise.
+/// The search begins with the length that found it last.
 #[track_caller]
-fn assert_met(mutant: Mutant, finding: &str, meet: impl Fn(u64) -> Verdict<Counts>) -> Verdict {
+fn assert_met(mutant: Mutant, finding: &str, first_ms: u64, meet: impl Fn(u64) -> Verdict<Counts>) -> Verdict {
     let shows = |ms: &u64| with(mutant, || meet(*ms)).is_err_and(|found| found.what.contains(finding));
-    let ms = (8000..24_000).step_by(70).find(shows).unwrap_or_else(|| panic!("no length finds that {finding}"));
+    let ms = (first_ms..24_000).step_by(70).find(shows).unwrap_or_else(|| panic!("no length finds that {finding}"));
     eprintln!("{finding}: {ms} ms");
     meet(ms).map(drop)
 }
@@ -282,12 +283,12 @@ fn a_primary_that_wakes_runs_no_write_that_its_relays_have_given_up() -> Verdict
     // The cut begins when writes wait in the primary's sockets, and keeps the relays' resets away.
     let fault = |at, ms, kind| Fault { at, waits_for: None, ms, target: Target::Server(0), kind };
     let meet_both = |ms| meet_all(vec![fault(3000, ms, freeze), fault(3700, ms, cut)]);
-    assert_met(Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, meet_both)
+    assert_met(Mutant::FrozenPrimaryRunsOldRequests, OLD_WRITE_RUNS, 8000, meet_both)
 }
 
 #[test]
 fn the_oldest_bytes_after_a_cut_get_no_job_for_a_worker_that_has_left() -> Verdict {
-    assert_met(Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, |ms| {
+    assert_met(Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, 13_180, |ms| {
         meet(FaultKind::Proxy(ProxyFault::CutOff), ms)
     })
 }
@@ -305,14 +306,16 @@ fn a_session_that_its_proxy_has_closed_ends_at_the_primary_although_its_trunk_is
 fn a_trunk_that_dies_in_the_first_handshake_makes_no_client_time_out() -> Verdict {
     let lose_trunk = |kind, ms| meet_all(vec![Fault { at: 0, waits_for: None, ms, target: Target::Server(1), kind }]);
 
-    assert_met(Mutant::AwaitsDeadHandshake, HANDSHAKE_HANGS, |ms| lose_trunk(FaultKind::DropNextTrunk, ms + 3000))?;
+    assert_met(Mutant::AwaitsDeadHandshake, HANDSHAKE_HANGS, 8770, |ms| {
+        lose_trunk(FaultKind::DropNextTrunk, ms + 3000)
+    })?;
     lose_trunk(FaultKind::Proxy(ProxyFault::LosesNextTrunk), 14_000).map(drop)
 }
 
 #[test]
 fn a_tracking_client_is_closed_before_any_session_continues_without_its_silent_primary() -> Verdict {
     let freeze = FaultKind::Freeze(Point::BetweenRounds, Clocks::All);
-    assert_met(Mutant::AwaitsSilentPrimary, sim::quorum::CACHE_MISSES_WRITES, |ms| meet(freeze, ms))
+    assert_met(Mutant::AwaitsSilentPrimary, sim::quorum::CACHE_MISSES_WRITES, 8000, |ms| meet(freeze, ms))
 }
 
 #[test]
