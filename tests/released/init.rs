@@ -218,3 +218,11 @@ fn the_lines_of_shards_keep_their_meaning() {
         assert_eq!(file.removed, ["db3".parse().unwrap()]);
     }
 }
+
+#[test]
+fn only_a_group_that_was_written_with_committed_messages_gives_them_to_new_machines() {
+    let commits_messages = |file| GroupFile::parse(&fs::read(file).unwrap()).unwrap().commits_messages;
+
+    assert!(fixtures("messages.conf").into_iter().all(commits_messages));
+    assert!(!commits_messages(fixtures("init")[0].join("admin/group.conf")));
+}
