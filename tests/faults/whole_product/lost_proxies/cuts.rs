@@ -155,12 +155,14 @@ fn a_later_primary_moves_or_closes_the_sessions_of_a_silent_trunk_at_once() {
     let Some(site) = Site::found() else { return };
     let proxy = Proxy::start(&site, HOST);
     let mut worker = proxy.worker("jobs");
-    let mut subscriber = subscriber(&proxy, "news");
+    let mut reader_of_news = subscriber(&proxy, "news");
+    let mut reader_of_events = subscriber(&proxy, "__keyevent@0__:del");
     let mut watcher = watcher(&proxy);
     let writer = writer(&proxy, "n");
 
     let old = site.settle();
     site.net.cut(&[HOST], &[old]);
+    site.admin(old).call(&["PUBLISH", "news", "in the cut"]);
     std::thread::sleep(SILENT);
     site.lose(old);
 
@@ -171,7 +173,9 @@ fn a_later_primary_moves_or_closes_the_sessions_of_a_silent_trunk_at_once() {
 
     // This limit ends before the links would be given up for their silence.
     let limit = KEPT / 2;
-    await_closure(&mut subscriber, limit);
+    await_closure(&mut reader_of_events, limit);
+    reader_of_news.set_limit(limit);
+    assert_eq!(texts(&reader_of_news.reply()), ["message", "news", "in the cut"]);
     assert_has_lost_watch(&mut watcher);
     worker.set_limit(limit);
     assert_gets_job(&mut worker, "jobs");
