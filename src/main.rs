@@ -24,7 +24,7 @@ Start:
   up            start a primary, two replicas and three sentinels on this machine and show them live
   init          write the configuration, certificates and passwords for production: machines in a commit quorum
   server        run a server (redis-server's options and files)
-  proxy         run beside an application, which then sees such a group as one server that never fails
+  proxy         run beside an application, which then sees such a group as one server, also in a failover
   sentinel      watch primaries and their replicas, and fail over (redis-sentinel's files)
   migrate       move a running Redis or Valkey to Rekindle, or back, without losing a write
 

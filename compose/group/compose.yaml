@@ -27,7 +27,7 @@ services:
     hostname: db3
     volumes: ["./shop/db3:/machine:ro", "db3:/data"]
 
-  # Makes the group look like one server that never fails. It shares no network stack with the application, because a restart of
+  # Makes the group look like one server. It shares no network stack with the application, because a restart of
   # the container that owns one would cut the other off. Publish no port of it: the way to the proxy is not encrypted.
   proxy:
     image: rekindle

@@ -70,8 +70,9 @@ Examples:
 /// What `proxy --help` prints.
 pub const PROXY_USAGE: &str = "Usage: rekindle proxy DIRECTORY [--OPTION VALUE]...
 
-Runs beside an application, and makes a group from `rekindle init` look like one server that never fails. DIRECTORY is
-the one named `app` that `rekindle init` has written. Its file `url` has the address for the application.
+Runs beside an application, and makes a group from `rekindle init` look like one server. When one of the group's
+machines fails, the application pauses and keeps its connections; docs/production.md lists the exceptions.
+DIRECTORY is the one named `app` that `rekindle init` has written. Its file `url` has the address for the application.
 
 Options, which may also stand in DIRECTORY/local.conf:
   --port PORT                  The port for the application: 6378 by default, or 0 for none. See `rekindle init --proxy-port`
