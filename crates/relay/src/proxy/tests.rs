@@ -474,7 +474,7 @@ fn a_stranger_or_an_earlier_release_is_never_followed_and_the_proxy_says_why() {
         (b"-WRONGPASS invalid username-password pair\r\n".into(), true, "refuses the password of the user app"),
         (b"-NOPERM no\r\n".into(), true, "the user app may not run CLIENT RELAY"),
         (encoded(&Whereabouts { group: String::new(), ..primary }), false, "in no commit quorum yet"),
-        (b"-LOADING wait\r\n".into(), false, "LOADING"),
+        (b"-LOADING wait\r\n".into(), false, "it is loading its data"),
         (b"HTTP/1.1 400 Bad Request\r\n".into(), false, "its answer is not RESP"),
         ([&b"$99999\r\n"[..], &[b'x'; 20_000]].concat(), false, "its answer is not RESP"),
     ];
