@@ -41,7 +41,7 @@ pub use proxy::Proxy;
 use super::check::Checker;
 use super::plan::Plan;
 use super::store::{Store, Version};
-use super::wire::{Parcel, Socket, Wire};
+use super::wire::{PROXY, Parcel, Socket, Wire};
 use crate::Time;
 use member::{Member, Now};
 use node::sessions::Event;
@@ -283,6 +283,11 @@ impl<'a> Surroundings<'a> {
 
     /// This server has taken a relay for silent, or a relay its primary.
     fn judge_disturbance(&mut self) {
+        // Without heartbeats a proxy has only the answers to its questions, and gives up 3 s after the last one.
+        if self.s == PROXY && !self.relaying().keeps_links && self.plan.hides_primary() {
+            return;
+        }
+
         // Slow links can make sentinels fail over, and a former primary sends no beats.
         if self.wire.now < self.relaying().undisturbed_until && self.check.counts.elections == 0 {
             self.find(SLOW_WORK_LAPSES);

@@ -144,6 +144,14 @@ impl Plan {
         self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SlowLink(_)))
     }
 
+    /// Whether a slow link can delay the primary's answers while no other server is free to vouch for it.
+    pub(super) fn hides_primary(&self) -> bool {
+        let is_busy = |places| {
+            self.faults.iter().any(|fault| fault.kind == FaultKind::SlowRead && fault.target == Target::Other(places))
+        };
+        self.has_slow_link() && (1..self.servers.len()).all(is_busy)
+    }
+
     /// Whether nothing befalls this world but the loss of trunks.
     pub(super) fn only_drops_trunks(&self) -> bool {
         let drops = [FaultKind::DropTrunks, FaultKind::DropNextTrunk, FaultKind::Proxy(ProxyFault::LosesNextTrunk)];

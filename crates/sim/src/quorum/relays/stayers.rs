@@ -35,7 +35,11 @@ impl Stayers {
     /// The first request of a client that connects.
     pub fn connect(&mut self, around: &mut Surroundings, id: SessionId) -> Vec<u8> {
         match id {
-            SUBSCRIBER => request(&["SUBSCRIBE"]),
+            SUBSCRIBER => {
+                // Its last connection may have got its confirmation after it was closed.
+                self.is_subscribed = false;
+                request(&["SUBSCRIBE"])
+            }
             TRACKER => {
                 self.is_tracking = false;
                 request(&["TRACK"])
