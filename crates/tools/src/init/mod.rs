@@ -436,11 +436,11 @@ mod tests {
             ("shop a b c", "group shop a b c\ntls yes\n"),
             (
                 "shop a b c d e --no-tls --address LB:7000",
-                "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\naddress lb:7000\n",
+                "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\naddress lb:7000\n",
             ),
             (
                 "shop a a:6382 b --archive s3://x/y --data-dir /d",
-                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\narchive s3://x/y\ndata-dir /d\n",
+                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\narchive s3://x/y\ndata-dir /d\n",
             ),
             ("_shop a b c", "BadName"),
             ("shop a b c,d", "BadHost"),
