@@ -9,8 +9,6 @@ use std::time::{Duration, Instant};
 
 /// The promise is 4 s. The rest is for a loaded machine; the simulator checks the exact limit.
 const LIMIT: Duration = Duration::from_secs(8);
-/// A writer waits this much longer for a primary that can tell whether its write has run.
-const PRIMARY_PORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An application's connection to a machine's port 6380.
 fn application(site: &Site, host: usize) -> Client {
@@ -55,6 +53,9 @@ fn the_workers_of_a_replica_without_power_get_no_job() {
 #[ignore = "runs in .ci/nightly"]
 fn a_replica_that_is_cut_off_closes_its_clients_and_their_writes_never_run() {
     let Some(site) = Site::found() else { return };
+    // With receipts the writer would wait for a primary for as long as the idle client does.
+    site.admin(site.settle()).ok(&["CONFIG", "SET", "primary-port-receipts", "no"]);
+
     // Both ways, only towards the primary, and only from it.
     for (to_primary, from_primary) in [(true, true), (true, false), (false, true)] {
         let primary = site.settle();
@@ -73,12 +74,12 @@ fn a_replica_that_is_cut_off_closes_its_clients_and_their_writes_never_run() {
         }
         let cut = Instant::now();
         writer.send(&["SET", "k", "given up"]);
-        for (client, limit) in [(&mut cache, LIMIT), (&mut writer, LIMIT + PRIMARY_PORT_TIMEOUT)] {
+        for client in [&mut writer, &mut cache] {
             let reply = client.try_reply();
             assert!(reply.as_ref().is_err_and(|error| is_closing(error.kind())), "{reply:?}");
-            println!("the replica has closed a client after {:.1?}", cut.elapsed());
-            expect_within(limit, cut.elapsed(), "closing a client");
         }
+        println!("the replica has closed its clients after {:.1?}", cut.elapsed());
+        expect_within(LIMIT, cut.elapsed(), "noticing the cut");
         application(&site, primary).ok(&["SET", "k", "newer"]);
 
         site.net.heal();
