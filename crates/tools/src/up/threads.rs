@@ -146,7 +146,8 @@ pub fn start(
     if let Some(proxy) = shared.proxy.clone() {
         let shared = shared.clone();
         let tally = Arc::new(Tally::default());
-        let (endpoint, counted) = (proxy.clone(), tally.clone());
+        let endpoint = proxy.clone();
+        let counted = tally.clone();
         sender.spawn("listens through the proxy".into(), move |_| subscriber::run(&endpoint, &counted))?;
         sender.spawn("writes through the proxy".into(), move |events| jobs::run(&proxy, &shared, &tally, events))?;
     }
