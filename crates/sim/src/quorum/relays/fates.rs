@@ -36,11 +36,7 @@ impl Fates {
 
     /// A primary with this timeline sends frames over a link.
     pub fn note_sent(&mut self, link: Socket, now: Time, timeline: &Timeline) {
-        self.all
-            .entry(link.number())
-            .or_default()
-            .under_way
-            .push_back(timeline.offset_at(now.saturating_sub(REACH_MS)));
+        self.all.entry(link.number()).or_default().under_way.push_back(timeline.offset_before(now, REACH_MS));
     }
 
     /// A relay has received a parcel at its end of a link.
@@ -61,21 +57,35 @@ impl Fates {
     }
 }
 
-/// Where a primary's stream has ended over time.
+/// Where a primary's stream has ended over time. A primary settles nothing while a script is suspended, so that time
+/// does not count.
 #[derive(Debug, Default)]
-pub struct Timeline(Vec<(Time, u64)>);
+pub struct Timeline {
+    /// Each offset with the time at which the stream first ended there, less the time in scripts until then.
+    offsets: Vec<(Time, u64)>,
+    in_scripts_ms: Time,
+    /// The last round, if it ended with a suspended script.
+    script_seen_at: Option<Time>,
+}
 
 impl Timeline {
-    pub fn note(&mut self, now: Time, offset: u64) {
-        if self.0.last().is_none_or(|(_, last)| *last != offset) {
-            self.0.push((now, offset));
+    pub fn note(&mut self, now: Time, offset: u64, has_script: bool) {
+        self.in_scripts_ms = now - self.without_scripts(now);
+        self.script_seen_at = has_script.then_some(now);
+        if self.offsets.last().is_none_or(|(_, last)| *last != offset) {
+            self.offsets.push((now - self.in_scripts_ms, offset));
         }
     }
 
+    fn without_scripts(&self, now: Time) -> Time {
+        self.script_seen_at.unwrap_or(now) - self.in_scripts_ms
+    }
+
     /// Before its first entry, the timeline has the offset with which the server began to lead.
-    fn offset_at(&self, at: Time) -> u64 {
-        let later = self.0.partition_point(|(noted_at, _)| *noted_at <= at);
-        self.0.get(later.saturating_sub(1)).map_or(0, |(_, offset)| *offset)
+    fn offset_before(&self, now: Time, ago_ms: Time) -> u64 {
+        let at = self.without_scripts(now).saturating_sub(ago_ms);
+        let later = self.offsets.partition_point(|(noted_at, _)| *noted_at <= at);
+        self.offsets.get(later.saturating_sub(1)).map_or(0, |(_, offset)| *offset)
     }
 }
 
