@@ -274,8 +274,9 @@ impl Replica {
         }
 
         let Counts { closed, timed_out, .. } = self.core.counts();
-        // An illness can be an endless script, and a site can be lost for long. Neither needs an election.
-        let has_outage = around.plan.illness_trial.is_some() || around.plan.site_trial.is_some();
+        // An illness can be an endless script, a site can be lost for long, and slow disks can delay the first election.
+        let has_slow_disks = around.check.counts.disk_trials > 0;
+        let has_outage = around.plan.illness_trial.is_some() || around.plan.site_trial.is_some() || has_slow_disks;
         let has_only_lost_trunks = around.plan.only_drops_trunks() && !has_outage;
         if timed_out > 0 && has_only_lost_trunks && around.check.counts.elections == 0 {
             around.find(HANDSHAKE_HANGS);
