@@ -210,6 +210,8 @@ pub enum Mutant {
     QuorumFoundsBesideGroup,
     /// A winner commits while its predecessor may hold a lease.
     QuorumLeaseNotWaitedOut,
+    /// A winner does not wait for the lease of a primary that has refused its connection.
+    QuorumTakesRefusalForEndOfLease,
     /// A lease is judged by the time before the batch.
     QuorumClockBeforeBatch,
     /// Output that answers no request waits for nothing.

@@ -51,6 +51,17 @@ pub fn fail_over(nodes: &Nodes, shard: [usize; 3], successor: usize, mode: &str)
 }
 
 #[test]
+fn a_shard_replaces_a_killed_primary_long_before_its_timers() {
+    let mut nodes = one_shard(&["--quorum-failover-after", "600000"]);
+    nodes.set("cluster-node-timeout", "600000");
+    wait_for(&nodes[0], "INFO replication", "quorum_survives_primary_loss:1");
+    ok(&nodes[0], "SET k v");
+
+    nodes.all[0].kill();
+    wait_until(PATIENCE, || [1, 2].into_iter().any(|at| run(&nodes[at], "GET k") == "v"));
+}
+
+#[test]
 fn each_kind_of_manual_failover_is_an_election_of_the_voters() {
     let nodes = one_shard(&[]);
     let writer = Writer::start(&nodes);

@@ -5,6 +5,7 @@ mod bad_disks;
 mod calls;
 mod chains;
 mod copies;
+mod crashes;
 mod disks;
 mod endless_scripts;
 mod failed_snapshots;

@@ -26,6 +26,8 @@ pub struct Settings {
     pub votes: bool,
     /// `quorum-failover-after`, milliseconds, or 0.
     pub failover_after_ms: i64,
+    /// `failover_after_ms` stands in for an option of 0, as `cluster-node-timeout` does. Only that timer counts then.
+    pub is_timer_implied: bool,
     /// `replica-priority`.
     pub priority: u32,
     /// `quorum-return-after`, milliseconds, or 0.
@@ -48,6 +50,7 @@ impl Default for Settings {
             reads: Reads::Lease,
             votes: true,
             failover_after_ms: 0,
+            is_timer_implied: false,
             priority,
             return_after_ms: 0,
             bootstraps: true,
@@ -103,6 +106,8 @@ pub enum Event {
         link: u64,
         /// The kind of failure.
         miss: Miss,
+        /// The other side has refused, reset or closed the connection without giving a reason.
+        is_hangup: bool,
         /// The cause, for the log.
         why: String,
     },

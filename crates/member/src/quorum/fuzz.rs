@@ -5,7 +5,7 @@ use super::formats::record::{Id, Record};
 use super::formats::voter_file::VoterFile;
 use super::formats::wire::Request;
 use super::state::identity::is_forced_since;
-use super::{Action, Event, Force, Holding, Introduction, PeerAnswer, PeerRequest, State};
+use super::{Action, Event, Force, Holding, Introduction, Miss, PeerAnswer, PeerRequest, State};
 use crate::{Loaded, Member, Now, Settings, Start};
 use base::group_name::{self, GroupName};
 use repl::{ReplicaId, ReplicationId};
@@ -62,7 +62,8 @@ struct Server {
 
 impl Server {
     fn start(file: Option<String>) -> Self {
-        let member = Member::new([7; 20], Settings::default());
+        let quorum = super::Settings { failover_after_ms: 60_000, ..super::Settings::default() };
+        let member = Member::new([7; 20], Settings { quorum, ..Settings::default() });
         let mut server = Self { member, ms: 1000, file, links: BTreeMap::new() };
         let voter_file = server.file.clone().map(String::into_bytes);
         let quorum = super::Start { voters: 3, voter_file, owner: "owner".into(), ..super::Start::default() };
@@ -139,6 +140,15 @@ impl Server {
         true
     }
 
+    /// The server at this port closes or refuses its link.
+    fn hang_up(&mut self, port: u16) {
+        let links = self.links.extract_if(.., |_, (to, _)| *to == port).map(|(link, _)| link);
+        for link in Vec::from_iter(links) {
+            let closed = Event::Closed { link, miss: Miss::Refused, is_hangup: true, why: "it hangs up".into() };
+            self.handle(crate::Event::Quorum(closed));
+        }
+    }
+
     /// Whether the server becomes the primary when it is told to, and both other voters are behind it and agree.
     fn can_win(&mut self) -> bool {
         for _ in 0..100 {
@@ -185,7 +195,7 @@ fn read_check_reply(line: &[u8]) {
     let sender = super::formats::record::Voter { id: Id(2), address: ("db".into(), 1) };
     let survey = Request::Peers { group: Id(1), sender, asks_clock: true };
     let check = Request::Check { group: Id(1), padding: super::formats::wire::Padding::Both };
-    for request in [check, Request::History { group: Id(1) }, survey] {
+    for request in [check, Request::History { group: Id(1) }, survey, Request::CrashStatus] {
         if let Some(reply) = request.parse_reply(line) {
             assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
         }
@@ -216,6 +226,7 @@ pub fn fuzz_messages(data: &[u8]) {
                     epoch,
                 }));
             }
+            b'h' => server.hang_up(2 + line.len() as u16 % 2),
             b'c' => read_check_reply(line),
             b'g' => compare_names(line),
             b's' => _ = server.member.promote(server.now(), false),

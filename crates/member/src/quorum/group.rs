@@ -411,7 +411,12 @@ impl Quorum {
                 let Some(exchange) = self.role_state.local.peers.answered(cx, link, &line) else { return };
                 self.hear_answer(now, exchange, cx);
             }
-            Event::Closed { link, miss, why } => self.role_state.local.peers.closed(cx, link, miss, &why),
+            Event::Closed { link, miss, is_hangup, why } => {
+                let local = &mut self.role_state.local;
+                if let Some(address) = local.peers.closed(cx, link, miss, is_hangup, &why) {
+                    local.note_hangup(now_ms, address, cx);
+                }
+            }
             Event::Shard(order) => shard::carry_out(&mut self.role_state, now, order, cx),
             Event::DamagedVoterFile => {
                 cx.warn("Commit quorum: the voter file is damaged, and is written again. Check the disk");
@@ -794,6 +799,7 @@ impl Quorum {
             local.peers.tick(now_ms, local.patience, cx);
         }
         local.expire_refusal(now_ms);
+        local.check_for_crash(now_ms, cx);
         local.addresses.survey(now_ms, local.identity.id(), &local.affiliation, &mut local.peers, cx);
 
         succession::examine(now_ms, is_awake, &mut self.role_state, aof, cx);

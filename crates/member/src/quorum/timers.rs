@@ -16,6 +16,8 @@ pub enum Timer {
     PrimaryAlive,
 
     // Elections.
+    /// A voter whose calls show the primary's process gone has lost that primary after this silence.
+    Crash,
     /// The longest wait of a poll.
     Poll,
     /// How long a poll or a candidacy that has a majority waits for the other voters. A voter that is ahead would need a full sync.
@@ -177,6 +179,7 @@ impl Timer {
             Self::LeaseWait => Self::Lease.ms() + Self::Lease.ms() / 10 + 2,
             Self::VoterUp => 2500,
             Self::PrimaryAlive => 1000,
+            Self::Crash => 250,
             Self::Poll => 700,
             Self::Stragglers => 20,
             Self::Distant => 300,
@@ -261,6 +264,10 @@ const _: () = {
     // A few lost probes neither end a lease nor make a voter suspect its primary.
     assert!(Timer::Lease.outlasts(Timer::Probe, 4));
     assert!(Timer::PrimaryAlive.outlasts(Timer::Probe, 4));
+    assert!(Timer::Crash.outlasts(Timer::Probe, 2));
+    assert!(Timer::Crash.outlasts(Timer::Notice, 2));
+    // After a crash, two more polls can begin before the old lease ends.
+    assert!(Timer::LeaseWait.ms() > Timer::Crash.ms() + 4 * Timer::PollPause.ms());
     // A server that has stalled gets a probe or a notice before its timeouts count again.
     assert!(Timer::Stall.outlasts(Timer::Probe, 2));
     assert!(Timer::Stall.outlasts(Timer::Notice, 2));

@@ -55,6 +55,7 @@ fn quorum(config: &Config) -> quorum::Settings {
             0 if config.is_cluster() => config.cluster_node_timeout.get().clamp(500, i64::from(i32::MAX)),
             after_ms => after_ms,
         },
+        is_timer_implied: config.quorum_failover_after.get() == 0,
         priority: priority(config),
         return_after_ms: config.quorum_return_after.get(),
         may_keep_copy: config.repl_keep_replaced != KeepReplaced::No,

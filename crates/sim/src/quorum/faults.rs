@@ -97,6 +97,13 @@ pub enum FaultKind {
         /// The attempts vanish.
         is_silent: bool,
     },
+    /// A firewall resets the connections of other servers to it, and refuses new ones, as if its process were gone.
+    Reject {
+        /// Only those of the server so many places after it.
+        only: Option<usize>,
+        /// Its own connections to these servers too.
+        is_mutual: bool,
+    },
     /// Its stream stands still, or those of its replicas do, while all else flows.
     Lag,
     /// Each of its connections carries only this many bytes in a millisecond.
@@ -335,6 +342,15 @@ impl World {
                 for socket in self.wire.sockets(s) {
                     if self.wire.is_called_by_server(socket) {
                         self.wire.break_connection(socket);
+                    }
+                }
+            }
+            FaultKind::Reject { only, is_mutual } => {
+                let is_hit = |other: &usize| *other != s && only.is_none_or(|places| *other == (s + places) % count);
+                for other in (0..count).filter(is_hit) {
+                    self.wire.reject(other, s, ms);
+                    if is_mutual {
+                        self.wire.reject(s, other, ms);
                     }
                 }
             }

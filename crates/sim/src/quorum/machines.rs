@@ -1,8 +1,8 @@
 //! Groups whose servers find each other through seeds, operators who remove machines and admit them again, and machines
-//! that nobody can call.
+//! that nobody can call or that refuse calls.
 
-use super::driver::Order;
-use super::faults::{Fault, FaultKind, Moment, Target};
+use super::driver::{Order, Point};
+use super::faults::{Clocks, Fault, FaultKind, Moment, Target, Way};
 use super::plan::{Plan, Sentinels, between, pick};
 use super::wire::locate;
 use super::world::World;
@@ -47,6 +47,27 @@ pub(super) fn mix_in_uncallable(rng: &mut Rng, plan: &mut Plan) {
     plan.faults.push(fault(at, between(rng, 1000, 5000), FaultKind::Uncallable { is_silent: rng.below(2) == 0 }));
     if rng.below(2) == 0 {
         plan.faults.push(fault(at + between(rng, 0, 500), 100, FaultKind::Crash(super::Loss::Disk)));
+    }
+}
+
+impl Plan {
+    /// The same plan with a firewall that refuses connections to the living primary, from one voter or from all.
+    pub fn with_refusals(mut self) -> Self {
+        let rng = &mut Rng::new(self.seed ^ 0x4EF5);
+        let at = between(rng, 800, self.heal_at - 300);
+        let fault = |at, ms, kind| Fault { at, waits_for: None, ms, target: Target::Primary, kind };
+
+        let only = pick(rng, &[None, None, Some(1), Some(2)]);
+        let is_mutual = rng.below(2) == 0;
+        self.faults.push(fault(at, between(rng, 300, 2500), FaultKind::Reject { only, is_mutual }));
+
+        // Only a primary that also falls silent can be taken for gone.
+        if !is_mutual {
+            let freeze = FaultKind::Freeze(Point::BetweenRounds, Clocks::All);
+            let silence = pick(rng, &[freeze, FaultKind::SlowRead, FaultKind::Isolate(0, Way::Out)]);
+            self.faults.push(fault(at + between(rng, 0, 400), between(rng, 150, 700), silence));
+        }
+        self
     }
 }
 

@@ -226,6 +226,7 @@ impl Plan {
         let plan = if Rng::new(seed ^ 0xC10C).below(8) == 0 { plan.with_wrong_clock() } else { plan };
         let plan = if Rng::new(seed ^ 0xC011).below(4) == 0 { plan.with_collapse() } else { plan };
         let plan = if Rng::new(seed ^ 0x1B0D).below(4) == 0 { plan.with_inbound_loss() } else { plan };
+        let plan = if Rng::new(seed ^ 0x4E7).below(4) == 0 { plan.with_refusals() } else { plan };
         let plan = if Rng::new(seed ^ 0x9ADD).below(4) > 0 { plan.with_padding() } else { plan };
         Self { store_ms: 2 * plan.sync_ms, has_footprints: seed % 13 != 4, ..plan }
     }

@@ -10,6 +10,7 @@ use crate::Time;
 use crate::agenda::Agenda;
 use crate::net::{Network, NodeId};
 use base::rng::Rng;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// Servers are the nodes below this number.
@@ -179,6 +180,8 @@ pub struct Wire {
     pub named: [NodeId; NODES],
     /// Until when no server can connect to each node, and whether the attempts vanish without a reset.
     pub uncallable: [(Time, bool); NODES],
+    /// Until when a firewall refuses the connections that the first server opens to the second.
+    pub rejected: BTreeMap<(NodeId, NodeId), Time>,
     /// The bytes that each connection of a node carries in a millisecond, if that is limited.
     pub bandwidths: [Option<u64>; NODES],
     /// The nodes whose large packets vanish, and in which direction.
@@ -217,6 +220,7 @@ impl Wire {
             places,
             named,
             uncallable: [(0, false); NODES],
+            rejected: BTreeMap::new(),
             bandwidths: [None; NODES],
             narrow: [None; NODES],
             handshakes: Handshakes::Small,
@@ -300,6 +304,22 @@ impl Wire {
     /// Whether a server has opened the connection to this end.
     pub fn is_called_by_server(&self, socket: Socket) -> bool {
         socket.0 % 2 == 1 && self.node(socket.peer()) < FIRST_SENTINEL
+    }
+
+    /// A firewall resets the connections that one server has opened to another, and refuses new ones for `ms`.
+    pub fn reject(&mut self, caller: NodeId, callee: NodeId, ms: u64) {
+        self.rejected.insert((caller, callee), self.now + ms);
+        for socket in self.sockets(callee) {
+            if self.is_rejected(socket) {
+                self.break_connection(socket);
+            }
+        }
+    }
+
+    /// Whether a firewall refuses the connection that a server has opened to this end.
+    pub fn is_rejected(&self, socket: Socket) -> bool {
+        let until = self.rejected.get(&(self.node(socket.peer()), self.node(socket)));
+        self.is_called_by_server(socket) && until.is_some_and(|until| self.now < *until)
     }
 
     /// All later sockets have this [number](Socket::number) or a higher one.

@@ -202,7 +202,8 @@ impl World {
         };
         let (until, is_silent) = self.wire.uncallable[node];
         let is_barred = self.wire.now < until && self.wire.is_called_by_server(socket);
-        let (runs, is_off) = (runs && !is_barred, is_off || is_barred && is_silent);
+        let runs = runs && !is_barred && !self.wire.is_rejected(socket);
+        let is_off = is_off || is_barred && is_silent;
         let is_end = matches!(parcel, Parcel::End);
         if runs && matches!(parcel, Parcel::Syn) {
             self.wire.accept(socket);
@@ -469,6 +470,7 @@ impl World {
         self.wire.bandwidths.fill(None);
         self.wire.narrow.fill(None);
         self.wire.uncallable.fill((0, false));
+        self.wire.rejected.clear();
         self.wire.flush();
     }
 

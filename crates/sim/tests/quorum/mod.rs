@@ -4,6 +4,7 @@ mod addresses;
 mod bad_disks;
 mod calls;
 mod clocks;
+mod crashes;
 mod disks;
 mod illness;
 mod last_resorts;

@@ -2,7 +2,7 @@
 
 use super::stage::Verdict;
 use super::{
-    addresses, bad_disks, disks, illness, last_resorts, listeners, machines, operations, outages, recoveries,
+    addresses, bad_disks, crashes, disks, illness, last_resorts, listeners, machines, operations, outages, recoveries,
     scenarios, sites, slow_work, twins, zones,
 };
 use repl::mutants::{self, Mutant};
@@ -109,6 +109,11 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::QuorumKeepsLateClients, listeners::a_client_connects_during_a_lost_script, "not linearizable"),
     (Mutant::QuorumBusMessagesLeave, listeners::the_bus_gets_no_message_before_its_commit, "hears of a write"),
     (Mutant::QuorumLeaseNotWaitedOut, scenarios::a_winner_waits_for_the_old_lease, "not linearizable"),
+    (
+        Mutant::QuorumTakesRefusalForEndOfLease,
+        crashes::a_winner_waits_for_the_lease_of_a_primary_that_only_seems_gone,
+        "not linearizable",
+    ),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),
     (
         Mutant::QuorumDurabilityWeakenedLate,

@@ -143,7 +143,7 @@ impl Ballot {
                 self.promises.remove(&address);
                 self.refused_ms.get_or_insert(now_ms);
             }
-            Reply::State(_) => self.alive.push(address),
+            Reply::State(_) | Reply::Crashed(_) => self.alive.push(address),
             Reply::Promise(_)
             | Reply::Refused(_)
             | Reply::Alive(..)
@@ -207,6 +207,9 @@ impl Ballot {
                 let waits = self.waits_before_winning(now_ms, furthest.is_some(), local);
                 if !waits {
                     local.patience.note_win(now_ms - self.began_ms);
+                    if breaks(Mutant::QuorumTakesRefusalForEndOfLease) && local.suspects_crash() {
+                        self.not_before_ms = now_ms;
+                    }
                     return Some(Outcome::Won { not_before_ms: self.not_before_ms });
                 }
             }

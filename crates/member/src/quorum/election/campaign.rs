@@ -1,4 +1,4 @@
-//! When a replica asks the voters for their states, and what it does with the answers (rules 7, 14 and 18).
+//! When a replica asks the voters for their states, and what it does with the answers (rules 7, 14, 18 and 66).
 //!
 //! ```text
 //!   Idle ── a reason ─► Polling ─┬─ a later primary ─► follow it
@@ -208,8 +208,12 @@ impl Election {
             None
         } else if self.order.is_some() || cx.node.primary().is_none() || !local.is_listed() {
             Some(self.next_ms)
+        } else if after_ms == 0 {
+            None
+        } else if local.suspects_crash() {
+            Some(self.next_ms.max(local.silence.reaches_at(Timer::Crash.ms())))
         } else {
-            (after_ms > 0).then(|| self.next_ms.max(local.silence.reaches_at(after_ms + local.patience.for_probe_ms())))
+            Some(self.next_ms.max(local.silence.reaches_at(after_ms + local.patience.for_probe_ms())))
         }
     }
 
@@ -224,6 +228,7 @@ impl Election {
         match (&mut self.phase, reply) {
             _ if is_foreign => {}
             (Phase::Polling(poll), Reply::State(state)) => poll.hear(sent_ms, address, state),
+            (Phase::Polling(poll), Reply::Crashed(state)) => poll.hear_of_crash(sent_ms, address, state),
             (Phase::Candidate(ballot, _), reply) => ballot.hear(now_ms, address, &request, reply),
             (Phase::Idle | Phase::Polling(_) | Phase::Forcing(..), _) => {}
         }
@@ -324,7 +329,7 @@ impl Election {
         }
 
         let is_looking = cx.node.primary().is_none() || !local.is_listed();
-        is_looking && poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary)
+        is_looking && poll.misses_primary()
     }
 
     /// Rule 40: whether the poll lacks the answer of a voter that should campaign first. The lost primary is not waited for.
@@ -411,9 +416,7 @@ impl Election {
             return self.begin_force(at, poll, local, cx);
         }
 
-        let is_primary_unseen =
-            poll.states().any(has_live_primary) && poll.states().all(|state| state.role != PeerRole::Primary);
-        if is_primary_unseen && local.is_listed() && !breaks(Mutant::QuorumCloneKeepsId) {
+        if poll.misses_primary() && local.is_listed() && !breaks(Mutant::QuorumCloneKeepsId) {
             local.seek_twin(at.now_ms, Suspicion::PrimaryUnseen, cx);
         }
 
@@ -463,7 +466,7 @@ impl Election {
         let may_miss_primary =
             local.addresses.has_seeds() || local.affiliation.record().is_none_or(|record| record.epoch < epoch);
         let hears_primary =
-            |state: &PeerState| state.position.is_some_and(|at| at.epoch == epoch) && has_live_primary(state);
+            |state: &PeerState| state.position.is_some_and(|at| at.epoch == epoch) && poll.has_live_primary(state);
 
         Findings {
             epoch,
@@ -647,7 +650,8 @@ impl Election {
             return self.reason_from_silence(at.now_ms, poll, record, local, cx);
         }
 
-        let has_later_primary = poll.states().any(|state| state.promised > record.epoch && has_live_primary(state));
+        let has_later_primary =
+            poll.states().any(|state| state.promised > record.epoch && poll.has_live_primary(state));
         (!has_later_primary).then(|| "it was the primary, and finds no other".into())
     }
 
@@ -681,7 +685,7 @@ impl Election {
         now_ms - since_ms < wait_ms
     }
 
-    /// Rule 18: a majority has lost the primary, and each better voter has had two polls' time to campaign first.
+    /// Rules 18 and 66: a majority has lost the primary, and each better voter has had two polls' time to campaign first.
     fn reason_from_silence(
         &mut self,
         now_ms: FreshTime,
@@ -691,22 +695,36 @@ impl Election {
         cx: &Context,
     ) -> Option<String> {
         let settings = cx.settings.quorum;
-        // The last probes reach the voters at different times.
-        let is_silent = |state: &PeerState| {
-            state.role != PeerRole::Primary
-                && state.silent_ms.saturating_add(Timer::Probe.ms() as u64) >= settings.failover_after_ms as u64
-        };
-        let is_contender = |state: &PeerState| state.may_campaign() && record.lists(state.id) && is_silent(state);
         let own_state = PeerState { priority: settings.priority, ..local.peer_state(now_ms, cx, PeerRole::Follower) };
 
-        if settings.failover_after_ms == 0 || !is_contender(&own_state) || !poll.has_majority(local, is_silent) {
+        // The last probes reach the voters at different times.
+        let is_nearly_silent = |state: &PeerState, limit_ms: i64| {
+            state.role != PeerRole::Primary
+                && state.silent_ms.saturating_add(Timer::Probe.ms() as u64) >= limit_ms as u64
+        };
+        let has_lost_primary = |state: &PeerState| {
+            let suspects_crash =
+                if state.id == own_state.id { local.suspects_crash() } else { poll.suspects_crash(state) };
+            let has_crashed = suspects_crash && state.silent_ms >= Timer::Crash.ms() as u64;
+            has_crashed && state.role != PeerRole::Primary || is_nearly_silent(state, settings.failover_after_ms)
+        };
+        let can_lead = |state: &PeerState| state.may_campaign() && record.lists(state.id);
+
+        let is_elector = settings.failover_after_ms > 0 && has_lost_primary(&own_state);
+        if !is_elector || !can_lead(&own_state) || !poll.has_majority(local, has_lost_primary) {
             return None;
         }
 
+        let is_contender = |state: &PeerState| {
+            let is_about_to_poll = poll.suspects_crash(state) && is_nearly_silent(state, Timer::Crash.ms());
+            can_lead(state) && (has_lost_primary(state) || is_about_to_poll)
+        };
         let rank = |state: &PeerState| (state.priority, Reverse(state.position), state.id);
         let better = poll.states().filter(|state| is_contender(state) && rank(state) < rank(&own_state)).count();
         self.deferrals += 1;
-        (self.deferrals > 2 * better).then(|| format!("a majority has had no probe for {} ms", own_state.silent_ms))
+        let hint = if local.suspects_crash() { ", and the primary's process seems gone" } else { "" };
+        (self.deferrals > 2 * better)
+            .then(|| format!("a majority has had no probe for {} ms{hint}", own_state.silent_ms))
     }
 }
 
@@ -774,9 +792,4 @@ fn was_replica(local: &LocalVoter, cx: &Context) -> bool {
     local.addresses.has_seeds()
         && cx.settings.quorum.failover_after_ms > 0
         && local.identity.candidate() != Some(local.id())
-}
-
-/// Whether a server with this state has had a probe so recently that it has a primary.
-fn has_live_primary(state: &PeerState) -> bool {
-    state.silent_ms < Timer::PrimaryAlive.ms() as u64
 }

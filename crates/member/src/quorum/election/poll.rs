@@ -18,14 +18,29 @@ pub struct Poll {
     own_position: Option<Position>,
     asked: Vec<HostPort>,
     answers: BTreeMap<HostPort, PeerState>,
+    /// The servers whose calls show the primary's process gone (rule 66).
+    crash_witnesses: Vec<Id>,
     /// When a majority had answered.
     majority_ms: Option<FreshTime>,
 }
 
 impl Poll {
     pub fn begin(now_ms: FreshTime, mut asked: Vec<HostPort>, local: &mut LocalVoter, cx: &mut Context) -> Self {
-        asked.retain(|address| local.peers.ask(now_ms, cx, address, Request::Status));
-        Self { began_ms: now_ms, own_position: local.position(cx), asked, answers: BTreeMap::new(), majority_ms: None }
+        // An earlier release logs the word that it does not know, so only a poll that can use the answer has it.
+        let suspects_crash = local.suspects_crash();
+        asked.retain(|address| {
+            let asks_crash = suspects_crash && local.peers.knows_crashes(address);
+            local.peers.ask(now_ms, cx, address, if asks_crash { Request::CrashStatus } else { Request::Status })
+        });
+
+        Self {
+            began_ms: now_ms,
+            own_position: local.position(cx),
+            asked,
+            answers: BTreeMap::new(),
+            crash_witnesses: Vec::new(),
+            majority_ms: None,
+        }
     }
 
     /// Records a voter's answer, unless its request was sent before this poll began.
@@ -35,12 +50,37 @@ impl Poll {
         }
     }
 
+    /// The same for an answer which says that the primary's process is gone.
+    pub fn hear_of_crash(&mut self, sent_ms: FreshTime, address: HostPort, state: PeerState) {
+        if sent_ms >= self.began_ms {
+            self.crash_witnesses.push(state.id);
+        }
+        self.hear(sent_ms, address, state);
+    }
+
+    /// Whether the server with this state has said that the primary's process is gone.
+    pub fn suspects_crash(&self, state: &PeerState) -> bool {
+        self.crash_witnesses.contains(&state.id)
+    }
+
+    /// Whether the server with this state has had a probe so recently that it has a primary.
+    pub fn has_live_primary(&self, state: &PeerState) -> bool {
+        state.silent_ms < Timer::PrimaryAlive.ms() as u64 && !self.suspects_crash(state)
+    }
+
+    /// Whether a server has a primary, and no primary has answered.
+    pub fn misses_primary(&self) -> bool {
+        self.states().any(|state| self.has_live_primary(state))
+            && self.states().all(|state| state.role != PeerRole::Primary)
+    }
+
     /// Whether the poll has ended. Once a majority has answered, it waits `patience_ms` for the rest.
     pub fn check_over(&mut self, now_ms: FreshTime, patience_ms: i64, local: &LocalVoter) -> bool {
         if self.has_majority(local, |_| true) {
             self.majority_ms.get_or_insert(now_ms);
         }
-        let is_open = |address: &HostPort| local.peers.awaits(address, |request| *request == Request::Status);
+        let asks_state = |request: &Request| matches!(request, Request::Status | Request::CrashStatus);
+        let is_open = |address: &HostPort| local.peers.awaits(address, asks_state);
         self.majority_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms)
             || now_ms - self.began_ms >= Timer::Poll.ms() + local.patience.for_answer_ms()
             || !self.asked.iter().any(is_open)

@@ -4,6 +4,7 @@
 //!   REPLCONF quorum <state>                                        +<state> [<history>]
 //!   QUORUM HISTORY <group>                                         +HISTORY <state> <history> | +REFUSED <state>
 //!   QUORUM STATUS                                                  +<state>
+//!   QUORUM STATUS CRASH                                            +CRASHED <state> | +<state>
 //!   QUORUM ELECT <group> <epoch> <id> [SHARD]                      +PROMISE <ms since last probe> <state> | +REFUSED <state>
 //!   QUORUM PROBE <group> <epoch> <number> <host> <port> [<commit>] +ALIVE <number> <id> | +REFUSED <state>
 //!   QUORUM STAND <group> <epoch>                                   +OK
@@ -140,6 +141,7 @@ impl fmt::Display for PeerState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     Status,
+    CrashStatus,
     Elect { group: Id, epoch: u64, candidate: Id, is_converted: bool },
     Probe { group: Id, epoch: u64, number: u64, primary: HostPort, commit: u64 },
     Stand { group: Id, epoch: u64 },
@@ -240,8 +242,12 @@ impl Request {
                 state: PeerState::parse(&words.get(5..)?.join(&b' '))?,
             }))
         };
+        let status = || {
+            let asks_crash = text(1).is_some_and(|word| word.eq_ignore_ascii_case("crash"));
+            has(&[1 + usize::from(asks_crash)]).and(Some(if asks_crash { Self::CrashStatus } else { Self::Status }))
+        };
         let (request, form) = if is("status") {
-            (has(&[1]).map(|()| Self::Status), "QUORUM STATUS")
+            (status(), "QUORUM STATUS")
         } else if is("elect") {
             (elect(), "QUORUM ELECT <group> <epoch> <id>")
         } else if is("probe") {
@@ -270,6 +276,7 @@ impl Request {
     pub fn words(&self) -> Vec<String> {
         let text = match self {
             Self::Status => "QUORUM STATUS".into(),
+            Self::CrashStatus => "QUORUM STATUS CRASH".into(),
             Self::Elect { group, epoch, candidate, is_converted } => {
                 format!("QUORUM ELECT {group} {epoch} {candidate}{}", if *is_converted { " SHARD" } else { "" })
             }
@@ -306,7 +313,8 @@ impl Request {
         let text = str::from_utf8(line.strip_prefix(b"+")?).ok()?;
         let state = |text: &str| PeerState::parse(text.as_bytes());
         match (self, text.split_once(' ')) {
-            (Self::Status, _) => state(text).map(Reply::State),
+            (Self::CrashStatus, Some(("CRASHED", rest))) => state(rest).map(Reply::Crashed),
+            (Self::Status | Self::CrashStatus, _) => state(text).map(Reply::State),
             (Self::Leave { .. }, _) if text == "WAIT" => Some(Reply::Wait),
             (Self::Leave { .. }, Some(("REFUSED", rest))) => state(rest).map(Reply::Refused),
             (Self::Stand { .. } | Self::Busy { .. } | Self::Leave { .. }, _) => (text == "OK").then_some(Reply::Ok),
@@ -375,6 +383,8 @@ fn split_clock(text: &str) -> Option<(Option<i64>, &str)> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     State(PeerState),
+    /// The state of a voter whose calls show the primary's process gone (rule 66).
+    Crashed(PeerState),
     Promise(PeerState),
     Refused(PeerState),
     /// The probe's number, and who answers.
@@ -400,6 +410,7 @@ impl Reply {
     pub fn state(&self) -> Option<&PeerState> {
         match self {
             Self::State(state)
+            | Self::Crashed(state)
             | Self::Promise(state)
             | Self::Refused(state)
             | Self::Peers(state, ..)
@@ -414,6 +425,7 @@ impl fmt::Display for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::State(state) => state.fmt(f),
+            Self::Crashed(state) => write!(f, "CRASHED {state}"),
             Self::Promise(state) => write!(f, "PROMISE {} {state}", state.silent_ms),
             Self::Refused(state) => write!(f, "REFUSED {state}"),
             Self::Alive(number, id) => write!(f, "ALIVE {number} {id}"),

@@ -31,7 +31,10 @@ pub fn serve(
     cx: &mut Context,
 ) -> Result<PeerAnswer, PeerError> {
     match request {
-        Request::Status => Ok(line(Reply::State(role_state.peer_state(now.fresh(), cx)))),
+        Request::CrashStatus if role_state.local.suspects_crash() => {
+            Ok(line(Reply::Crashed(role_state.peer_state(now.fresh(), cx))))
+        }
+        Request::Status | Request::CrashStatus => Ok(line(Reply::State(role_state.peer_state(now.fresh(), cx)))),
         Request::Peers { group, sender, asks_clock } => {
             Ok(line(answer_peers(now, group, sender, asks_clock, seen_ip, role_state, cx)))
         }

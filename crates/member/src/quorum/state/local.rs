@@ -5,6 +5,7 @@
 use super::addresses::Addresses;
 use super::affiliation::Affiliation;
 use super::checks::Checks;
+use super::crash::CrashWatch;
 use super::disk::DiskHealth;
 use super::fitness::Fitness;
 use super::identity::{Identity, is_forced_since};
@@ -40,6 +41,7 @@ pub struct LocalVoter {
     pub peers: Peers,
     pub roster: Roster,
     pub silence: Silence,
+    crash: CrashWatch,
     pub patience: Patience,
     pub disk: DiskHealth,
     pub fitness: Fitness,
@@ -64,6 +66,7 @@ impl LocalVoter {
             peers: Peers::default(),
             roster: Roster::default(),
             silence: Silence::default(),
+            crash: CrashWatch::default(),
             patience: Patience::default(),
             disk: DiskHealth::default(),
             fitness: Fitness::default(),
@@ -168,6 +171,26 @@ impl LocalVoter {
             let call = Call { group: self.random_id(), suspicion };
             self.twins.call(now_ms, address, call, sender.clone(), &mut self.peers, cx);
         }
+    }
+
+    /// Rule 66: the other side has ended a working link to this address.
+    pub fn note_hangup(&mut self, now_ms: FreshTime, address: HostPort, cx: &mut Context) {
+        let has_option = cx.settings.quorum.failover_after_ms > 0 && !cx.settings.quorum.is_timer_implied;
+        if has_option && self.is_listed() && cx.node.is_replica() {
+            self.crash.note_hangup(now_ms, address, self.identity.epoch_with_primary(), &self.peers, cx);
+            self.check_for_crash(now_ms, cx);
+        }
+    }
+
+    /// Rule 66: calls a primary that has hung up. Call it with each tick.
+    pub fn check_for_crash(&mut self, now_ms: FreshTime, cx: &mut Context) {
+        self.crash.call(now_ms, self.identity.epoch_with_primary(), &self.silence, &mut self.peers, cx);
+    }
+
+    /// Rule 66: whether the calls to the primary show its process gone.
+    #[inline]
+    pub fn suspects_crash(&self) -> bool {
+        self.crash.is_gone(self.identity.epoch_with_primary(), &self.silence, &self.peers)
     }
 
     /// Forgets a refusal after [`Timer::Refused`], because the refusal may rest on a record that never commits.

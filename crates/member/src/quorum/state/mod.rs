@@ -17,6 +17,7 @@
 //! | `peers.rs` | the links to other members |
 //! | `twins.rs` | the search for another server with this one's ID |
 //! | `silence.rs` | how long the server has not heard its primary |
+//! | `crash.rs` | the hint that the primary's process is gone |
 //! | `fitness/` | whether the server is fit to be the primary |
 //! | `disk.rs` | whether its disk stores, and how fast |
 //! | `checks.rs` | how it compares its disk with the other voters', and tests its link |
@@ -27,6 +28,7 @@ pub mod abandoned;
 pub mod addresses;
 pub mod affiliation;
 pub mod checks;
+pub mod crash;
 pub mod directory;
 pub mod disk;
 pub mod doubt;

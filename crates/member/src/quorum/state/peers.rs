@@ -34,11 +34,13 @@ pub enum Call {
     Missed(Miss),
 }
 
-/// Which requests the release of a peer has refused.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// Which requests the release of a peer has refused. Each dialect also lacks what those before it lack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Dialect {
     #[default]
     Full,
+    /// `STATUS` with `CRASH`.
+    WithoutCrash,
     /// `PEERS` with `CLOCK`.
     WithoutClock,
     /// Any `PEERS`, or during a start `HISTORY`.
@@ -51,6 +53,10 @@ struct Peer {
     /// The unanswered requests, each with the time at which it was sent.
     open: VecDeque<(Request, FreshTime)>,
     opened_ms: Option<FreshTime>,
+    /// The present link has brought an answer.
+    has_answered: bool,
+    /// When the last request was sent that found nobody listening or the server loading, unless it has answered since.
+    turned_away_ms: Option<FreshTime>,
     used_ms: FreshTime,
     /// The voter ID that last answered at this address.
     id: Option<Id>,
@@ -122,6 +128,7 @@ impl Peers {
         let link = *peer.link.get_or_insert_with(|| {
             self.links += 1;
             peer.opened_ms = Some(now_ms);
+            peer.has_answered = false;
             peer.dialect = Dialect::Full;
             push(cx, Action::Open { link: self.links, address: address.clone() });
             self.links
@@ -186,16 +193,26 @@ impl Peers {
     /// Whether the server at this address answers, and may be of a release that names its time of day.
     pub fn tells_clock(&self, address: &HostPort) -> bool {
         let Some(peer) = self.all.get(address) else { return false };
-        peer.dialect == Dialect::Full && matches!(peer.contact, Contact::Answers(_))
+        peer.dialect < Dialect::WithoutClock && matches!(peer.contact, Contact::Answers(_))
     }
 
     /// As much of a survey's request as the server at this address may know.
     pub fn survey_for(&self, address: &HostPort, request: &Request) -> Request {
         match self.all.get(address).map_or(Dialect::Full, |peer| peer.dialect) {
-            Dialect::Full => request.clone(),
+            Dialect::Full | Dialect::WithoutCrash => request.clone(),
             Dialect::WithoutClock => without_clock(request.clone()),
             Dialect::WithoutPeers => Request::Status,
         }
+    }
+
+    /// Whether the server at this address may know the request [`Request::CrashStatus`].
+    pub fn knows_crashes(&self, address: &HostPort) -> bool {
+        self.all.get(address).is_none_or(|peer| peer.dialect == Dialect::Full)
+    }
+
+    /// Whether a request that was sent at `time_ms` or later has found nobody listening, or the server loading.
+    pub fn has_turned_away_since(&self, time_ms: FreshTime, address: &HostPort) -> bool {
+        self.all.get(address).is_some_and(|peer| peer.turned_away_ms >= Some(time_ms))
     }
 
     /// Whether this id answers at this address.
@@ -287,6 +304,12 @@ impl Peers {
             let lacks_right = line.starts_with(b"-NOAUTH") || line.starts_with(b"-NOPERM");
             if line.starts_with(b"-LOADING") {
                 peer.contact = Contact::Loading;
+                peer.turned_away_ms = Some(sent_ms);
+            } else if request == Request::CrashStatus && line.starts_with(b"-ERR expected") {
+                // An earlier release counts by its timer, and the poll needs its state.
+                peer.dialect = peer.dialect.max(Dialect::WithoutCrash);
+                push(cx, Action::Send { link, words: Request::Status.words() });
+                peer.open.push_back((Request::Status, peer.used_ms));
             } else if matches!(request, Request::Peers { asks_clock: true, .. }) && line.starts_with(b"-ERR expected") {
                 // Ask again at once, or the peer would count as out of reach until the next survey.
                 let request = without_clock(request);
@@ -321,6 +344,8 @@ impl Peers {
             return None;
         };
         peer.denies_right = false;
+        peer.has_answered = true;
+        peer.turned_away_ms = None;
         if peer.failure.take().is_some() {
             cx.notice(format!("Commit quorum: {}:{} answers again", address.0, address.1));
         }
@@ -334,12 +359,20 @@ impl Peers {
         Some(Exchange { address: address.clone(), request, sent_ms, reply })
     }
 
-    pub fn closed(&mut self, cx: &mut Context, link: u64, miss: Miss, why: &str) {
-        let Some((address, peer)) = self.all.iter_mut().find(|(_, peer)| peer.link == Some(link)) else { return };
+    /// A link has ended, or could not be opened. Returns its address if the other side has hung up after an answer.
+    pub fn closed(&mut self, cx: &mut Context, link: u64, miss: Miss, is_hangup: bool, why: &str) -> Option<HostPort> {
+        let (address, peer) = self.all.iter_mut().find(|(_, peer)| peer.link == Some(link))?;
         peer.link = None;
         if let Some((_, sent_ms)) = std::mem::take(&mut peer.open).pop_back() {
             peer.report(cx, address, (miss, sent_ms), &format!("cannot be reached: {why}"));
+
+            // A forwarder such as Docker's accepts the connection before it finds nobody listening.
+            if is_hangup && !peer.has_answered {
+                peer.turned_away_ms = Some(sent_ms);
+            }
         }
+
+        (is_hangup && peer.has_answered).then(|| address.clone())
     }
 
     /// Closes the links that are silent or unused.

@@ -67,6 +67,11 @@ impl Silence {
         self.noticed_ms >= Some(time_ms)
     }
 
+    /// When a probe, a busy notice or a late probe's stream last arrived.
+    pub fn last_sign_ms(&self) -> FreshTime {
+        self.noticed_ms.map_or(self.probed_ms, |noticed_ms| noticed_ms.max(self.probed_ms))
+    }
+
     fn heard_ms(&self) -> FreshTime {
         postponed(self.probed_ms, self.noticed_ms)
     }

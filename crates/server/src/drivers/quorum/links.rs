@@ -62,6 +62,12 @@ fn miss_of(error: &io::Error) -> Miss {
     if [HostUnreachable, NetworkUnreachable, TimedOut].contains(&error.kind()) { Miss::Silent } else { Miss::Refused }
 }
 
+/// Whether this is what the kernel answers for a process that is gone.
+fn is_hangup(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+    [BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof].contains(&error.kind())
+}
+
 impl Links {
     pub(super) fn new(threads: LoopHandle<Resolved>) -> Self {
         Self { threads, all: BTreeMap::new() }
@@ -109,7 +115,7 @@ impl Links {
         link.dialed = Some(address);
         match cx.connections.connect(Peer::Voter, address, config.bind_source_addr.0, connector.as_ref()) {
             Ok(conn) => link.conn = Some(conn),
-            Err(error) => self.fail(cx, number, miss_of(&error), error.to_string()),
+            Err(error) => self.lose(cx, number, Some(error)),
         }
     }
 
@@ -121,7 +127,7 @@ impl Links {
     pub fn connected(&mut self, cx: &mut Context, conn: ConnId, result: io::Result<()>) {
         let Some(number) = self.number_of(conn) else { return };
         if let Err(error) = result {
-            return self.fail(cx, number, miss_of(&error), error.to_string());
+            return self.lose(cx, number, Some(error));
         }
         if let Err(error) = cx.connections.connected(conn) {
             log!(Verbose, "Can't set TCP_NODELAY on a link to a voter: {error}");
@@ -218,11 +224,8 @@ impl Links {
 
     /// The peer has closed a connection, or it broke.
     pub fn lost(&mut self, cx: &mut Context, conn: ConnId, error: Option<io::Error>) {
-        let miss = error.as_ref().map_or(Miss::Refused, miss_of);
         match self.number_of(conn) {
-            Some(number) => {
-                self.fail(cx, number, miss, error.map_or("Connection closed".into(), |error| error.to_string()))
-            }
+            Some(number) => self.lose(cx, number, error),
             None => cx.discard(conn),
         }
     }
@@ -243,8 +246,19 @@ impl Links {
         }
     }
 
+    /// This server gives a link up.
     fn fail(&mut self, cx: &mut Context, link: u64, miss: Miss, why: String) {
         self.close(cx, link);
-        report(cx, Event::Closed { link, miss, why });
+        report(cx, Event::Closed { link, miss, is_hangup: false, why });
+    }
+
+    /// The connection has failed, or without an error the peer has closed it.
+    fn lose(&mut self, cx: &mut Context, link: u64, error: Option<io::Error>) {
+        let miss = error.as_ref().map_or(Miss::Refused, miss_of);
+        let is_hangup = error.as_ref().is_none_or(is_hangup);
+        let why = error.map_or("Connection closed".into(), |error| error.to_string());
+
+        self.close(cx, link);
+        report(cx, Event::Closed { link, miss, is_hangup, why });
     }
 }

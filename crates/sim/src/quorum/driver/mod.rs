@@ -287,6 +287,7 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
             reads: plan.reads,
             votes: options.votes,
             failover_after_ms: plan.failover_after_ms as i64,
+            is_timer_implied: false,
             priority: options.priority,
             return_after_ms: plan.return_after_ms as i64,
             bootstraps: plan.bootstraps,
@@ -535,6 +536,7 @@ impl Driver<'_> {
                 self.handle(Event::Quorum(quorum::Event::Closed {
                     link,
                     miss: quorum::Miss::Refused,
+                    is_hangup: true,
                     why: "it ended".into(),
                 }));
             }
