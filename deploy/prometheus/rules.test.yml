@@ -327,6 +327,17 @@ tests:
   - interval: 1m
     input_series:
       - *target
+      - {series: 'rekindle_proxies_left_in_doubt_clients_total{group="healthy",instance="healthy"}', values: 3x40}
+      - {series: 'rekindle_proxies_left_in_doubt_clients_total{group="sick",instance="sick"}', values: 0x15 1x25}
+      - {series: 'rekindle_relay_left_in_doubt_clients_total{group="sick",instance="sick"}', values: 0x15 1x25}
+    promql_expr_test:
+      - expr: count by (alertname, group) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="RekindleClientTimeoutTooShort",group="sick"}', value: 1}]
+
+  - interval: 1m
+    input_series:
+      - *target
       - {series: 'rekindle_site_lag_seconds{group="healthy",instance="healthy",site="far"}', values: 0.6x18 30 0.6x20}
       - {series: 'rekindle_site_lag_seconds{group="sick",instance="sick",site="far"}', values: 0+60x40}
     promql_expr_test:

@@ -176,6 +176,13 @@ groups:
           summary: "Connections to the group {{ $labels.group }} could not continue, for the reason {{ $labels.reason }}"
           description: Their libraries may have sent a write twice, or missed messages. docs/reference/primary-port.md explains each reason. `rekindle group` shows whether the group is whole again.
 
+      - alert: RekindleClientTimeoutTooShort
+        expr: sum by (group) (increase(rekindle_proxies_left_in_doubt_clients_total[15m])) > 0 or sum by (group) (increase(rekindle_relay_left_in_doubt_clients_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Clients of the group {{ $labels.group }} stopped waiting for writes that may have run"
+          description: A library that resends such a write runs it twice. Raise the library's timeout to 15 s; docs/production.md has the line for each library. The log of the proxy, or of the server on whose primary-port the client was, names the client.
+
       - alert: RekindleStandbyBehind
         expr: rekindle_site_lag_seconds > 10
         for: 2m

@@ -199,6 +199,8 @@ pub enum Action {
     Lapse(HostPort, usize),
     /// Tell the operator that a proxy's trunk is silent although the primary answers, and that so many sessions move.
     Moving(usize),
+    /// Tell the operator that a client has left while its write was in doubt.
+    LeftInDoubt(String),
     /// Log why one session was closed.
     Note(String),
 }
@@ -235,6 +237,8 @@ pub struct Counts {
     pub timed_out: u64,
     /// Sessions that have continued although a write was unanswered when their link was lost.
     pub continued: u64,
+    /// Clients that have left while their write was in doubt.
+    pub left_in_doubt: u64,
     /// Sessions that have lost their primary and were closed, for each of [`Closure::ALL`].
     pub closed: [u64; Closure::ALL.len()],
 }

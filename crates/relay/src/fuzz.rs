@@ -82,7 +82,9 @@ pub fn fuzz_relay(data: &[u8]) {
                     relay.handle(now_ms, 0, Event::Connected);
                 }
                 Action::Disconnect(_) => has_link = false,
-                Action::Warn(text) | Action::Note(text) => assert!(!text.contains(['\r', '\n']), "{text:?}"),
+                Action::Warn(text) | Action::Note(text) | Action::LeftInDoubt(text) => {
+                    assert!(!text.contains(['\r', '\n']), "{text:?}")
+                }
                 Action::Avoid(_) | Action::Abort(_) | Action::Lapse(..) | Action::Poll(_) | Action::RunHere { .. } => {}
                 Action::AskHere(..)
                 | Action::Found(..)

@@ -33,6 +33,7 @@ mod frames;
 pub mod fuzz;
 mod greeting;
 mod handshake;
+mod impatience;
 mod introduction;
 mod leave;
 mod links;

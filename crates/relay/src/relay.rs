@@ -7,6 +7,7 @@ use crate::codes::Code;
 use crate::contact::Contact;
 use crate::drain::Stop;
 use crate::handshake::Outcome;
+use crate::impatience::Impatience;
 use crate::introduction::{Answer, Support};
 use crate::links::Carrier;
 use crate::mutants::{Mutant, breaks};
@@ -51,6 +52,7 @@ pub struct Relay {
     links: u64,
     stop: Stop,
     tally: Tally,
+    impatience: Impatience,
     actions: VecDeque<Action>,
     self_checks: SelfChecks,
 }
@@ -104,7 +106,7 @@ impl Relay {
 
     /// See [`Counts`].
     pub fn counts(&self) -> Counts {
-        Counts { waiting: self.sessions.waiting(), ..self.tally.counts }
+        Counts { waiting: self.sessions.waiting(), left_in_doubt: self.impatience.count(), ..self.tally.counts }
     }
 
     /// Checks the rules that hold between any two events. Debug builds call this after their events.
@@ -481,6 +483,10 @@ impl Relay {
     #[inline]
     fn handle_session(&mut self, now_ms: i64, id: SessionId, event: Event) {
         let session = self.sessions.get_mut(id);
+        if matches!(event, Event::ClientEnded | Event::ClientGone) {
+            self.actions.extend(self.impatience.note_leaving(now_ms, session, &self.settings).map(Action::LeftInDoubt));
+        }
+
         match (event, &mut session.phase) {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
             (_, Phase::Closing) => {}
@@ -595,6 +601,7 @@ impl Relay {
         self.check_contact(now_ms);
         if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.finder.news.closed = self.tally.counts.closed;
+            self.finder.news.left_in_doubt = self.impatience.count();
             let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
             self.act_on(now_ms, finding);
         }

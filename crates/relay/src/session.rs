@@ -767,6 +767,22 @@ impl Session {
         unanswered.and_then(|(requests, kind_of)| Survey::of(requests, kind_of)).is_some_and(|survey| survey.has_pop)
     }
 
+    /// Whether an unanswered request may have changed data. Blocking commands do not count, since waiting is their job.
+    pub fn has_open_write(&mut self, settings: &Settings) -> bool {
+        let Some(kind_of) = settings.kind_of else { return false };
+        let unanswered = match (&self.phase, &self.doubt) {
+            (Phase::Framed(link), _) => {
+                self.requests.in_flight(link.progress.executed).filter(|requests| !link.may_repeat(settings, requests))
+            }
+            (Phase::Waiting(_) | Phase::Opening { .. }, Some(Open { queued_len, unanswered_len, .. })) => {
+                Some(&self.requests.front()[*queued_len..][..*unanswered_len])
+            }
+            (Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Plain | Phase::Closing, _) => None,
+        };
+
+        unanswered.and_then(|requests| Survey::of(requests, kind_of)).is_some_and(|survey| survey.has_write)
+    }
+
     /// Whether the next primary could tell what has become of the unanswered requests.
     pub fn has_receipts(&self) -> bool {
         matches!(&self.phase, Phase::Framed(Link { grant: Some(Grant { settled: Some(_), .. }), .. }))

@@ -136,7 +136,7 @@ impl World {
                     self.clients[id].replies.extend(replies);
                     self.clients[id].rest = Some(requests);
                 }
-                Action::Poll(_) | Action::Note(_) => {}
+                Action::Poll(_) | Action::Note(_) | Action::LeftInDoubt(_) => {}
                 Action::Warn(why) => panic!("{why}"),
             }
         }

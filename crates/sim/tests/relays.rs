@@ -110,6 +110,7 @@ impl World {
                 | Action::Bypass(_)
                 | Action::BeatTrunks
                 | Action::Moving(_)
+                | Action::LeftInDoubt(_)
                 | Action::Abort(_)
                 | Action::Lapse(..)
                 | Action::Poll(_)

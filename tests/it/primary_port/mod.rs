@@ -6,6 +6,7 @@ mod caches;
 mod contact;
 mod failovers;
 mod hasty_clients;
+mod impatience;
 mod io_threads;
 mod local_reads;
 mod messages;

@@ -18,16 +18,20 @@ pub struct News {
     pub closed: Closed,
     /// As much of that as primaries have confirmed.
     confirmed: Closed,
+    /// The proxy's [`Counts::left_in_doubt`](crate::Counts::left_in_doubt), and as much of it as is confirmed.
+    pub left_in_doubt: u64,
+    confirmed_in_doubt: u64,
 }
 
 impl News {
     /// The next question for the primary.
     pub fn question(&self, now_ms: i64) -> Question {
-        let untold = |at: usize| self.closed[at].saturating_sub(self.confirmed[at]).try_into().unwrap_or(u32::MAX);
+        let untold = |count: u64, confirmed: u64| count.saturating_sub(confirmed).try_into().unwrap_or(u32::MAX);
         Question {
             fences: self.fences.due(now_ms),
             unreachable: self.unreachable.clone(),
-            closed: core::array::from_fn(untold),
+            closed: core::array::from_fn(|at| untold(self.closed[at], self.confirmed[at])),
+            left_in_doubt: untold(self.left_in_doubt, self.confirmed_in_doubt),
         }
     }
 
@@ -39,5 +43,6 @@ impl News {
         for (at, count) in question.closed.into_iter().enumerate() {
             self.confirmed[at] = self.closed[at].min(self.confirmed[at] + u64::from(count));
         }
+        self.confirmed_in_doubt = self.left_in_doubt.min(self.confirmed_in_doubt + u64::from(question.left_in_doubt));
     }
 }

@@ -1,7 +1,7 @@
 //! The request by which a proxy asks a machine for its [`Whereabouts`](super::Whereabouts), and tells its primary the news.
 //!
 //! ```text
-//!   CLIENT RELAY where 1 [fence TAG …] [unreachable HOST:PORT …] [closed REASON:COUNT …]
+//!   CLIENT RELAY where 1 [fence TAG …] [unreachable HOST:PORT …] [closed REASON:COUNT …] [left-in-doubt COUNT]
 //! ```
 
 use super::WHERE;
@@ -16,6 +16,7 @@ use alloc::vec::Vec;
 const FENCE: &str = "fence";
 const UNREACHABLE: &str = "unreachable";
 const CLOSED: &str = "closed";
+const LEFT_IN_DOUBT: &str = "left-in-doubt";
 
 /// What a proxy tells its primary. Any answer confirms it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub struct Question {
     pub unreachable: Vec<HostPort>,
     /// The sessions that the proxy has closed since its last confirmed question, for each of [`Closure::ALL`].
     pub closed: [u32; Closure::ALL.len()],
+    /// The clients that have left since then while their write was in doubt.
+    pub left_in_doubt: u32,
 }
 
 impl Question {
@@ -38,6 +41,9 @@ impl Question {
             if count > 0 {
                 pairs.push((CLOSED, format!("{}:{count}", closure.word())));
             }
+        }
+        if self.left_in_doubt > 0 {
+            pairs.push((LEFT_IN_DOUBT, format!("{}", self.left_in_doubt)));
         }
 
         let mut words = alloc::vec!["CLIENT", "RELAY", WHERE, "1"];
@@ -67,6 +73,10 @@ impl Question {
                 && let Some(closure) = Closure::ALL.into_iter().find(|closure| closure.word() == word)
             {
                 question.closed[closure as usize] = count;
+            } else if is(LEFT_IN_DOUBT)
+                && let Some(count) = value.and_then(|value| core::str::from_utf8(value).ok()?.parse().ok())
+            {
+                question.left_in_doubt = count;
             }
         }
         Some(question)

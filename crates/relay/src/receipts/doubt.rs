@@ -86,6 +86,8 @@ pub struct Survey {
     pub has_pop: bool,
     /// One of them publishes.
     pub has_message: bool,
+    /// One of them may change data without waiting for anything.
+    pub has_write: bool,
     /// Where the last read ends that a [`Doubt`] has room for.
     pub reads_end: usize,
     /// Where the first request begins that sets the session up, if one does.
@@ -95,7 +97,14 @@ pub struct Survey {
 impl Survey {
     /// `None` if a request closes its session. An incomplete request cannot have run.
     pub fn of(requests: &[u8], kind_of: fn(&Args) -> RequestKind) -> Option<Self> {
-        let mut survey = Self { only_blocks: true, has_pop: false, has_message: false, reads_end: 0, set_up_at: None };
+        let mut survey = Self {
+            only_blocks: true,
+            has_pop: false,
+            has_message: false,
+            has_write: false,
+            reads_end: 0,
+            set_up_at: None,
+        };
         let mut parser = Parser::default();
         let mut end = 0;
         loop {
@@ -110,6 +119,7 @@ impl Survey {
                     survey.only_blocks &= kind == RequestKind::Blocking;
                     survey.has_pop |= kind == RequestKind::Blocking && !waits_for_replicas(&args);
                     survey.has_message |= kind == RequestKind::Message;
+                    survey.has_write |= matches!(kind, RequestKind::Data | RequestKind::Message);
                     if kind == RequestKind::Other {
                         return None;
                     }

@@ -732,6 +732,11 @@ impl Relay {
                     Warning,
                     "The proxy: a trunk is silent although the primary answers, so {count} clients move to a new one"
                 ),
+                Action::LeftInDoubt(text) => log!(
+                    Warning,
+                    "{}: {text}. If its library resends the write, that runs twice. Raise the library's timeout to 15 s",
+                    name_in_log(cx)
+                ),
                 Action::Note(text) => log!(Verbose, "{} closes {text}", name_in_log(cx)),
             }
         }

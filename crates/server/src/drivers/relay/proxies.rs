@@ -14,6 +14,7 @@ pub struct Proxies {
     unreachable: BTreeMap<u64, Vec<HostPort>>,
     /// The sessions that proxies have closed, for each of [`Closure::ALL`].
     closed: [u64; Closure::ALL.len()],
+    left_in_doubt: u64,
 }
 
 impl Proxies {
@@ -22,6 +23,7 @@ impl Proxies {
         for (total, count) in self.closed.iter_mut().zip(question.closed) {
             *total = (*total + u64::from(count)).min(i64::MAX as u64);
         }
+        self.left_in_doubt = (self.left_in_doubt + u64::from(question.left_in_doubt)).min(i64::MAX as u64);
 
         let is_new = self.unreachable.insert(engine.client().id, question.unreachable).is_none();
         if is_new && self.unreachable.len() > 2 * engine.clients().len() {
@@ -38,6 +40,11 @@ impl Proxies {
     pub fn cut_off_from(&self, machine: &HostPort, engine: &Engine) -> Vec<String> {
         let ids = self.unreachable.iter().filter(|(_, machines)| machines.contains(machine)).map(|(id, _)| *id);
         ids.filter_map(|id| engine.clients().key_of(id)).map(|key| ip_of(&engine.clients()[key].addr)).collect()
+    }
+
+    /// How many clients have left the proxies while their write was in doubt.
+    pub fn left_in_doubt(&self) -> u64 {
+        self.left_in_doubt
     }
 
     /// How many sessions the proxies have closed for this reason.

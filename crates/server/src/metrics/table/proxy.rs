@@ -39,6 +39,8 @@ pub(super) fn on_member(Source { services, e, .. }: Source, out: &mut Snapshot) 
     rows!(out,
         "connected_proxies" => proxies.count(e),
             Gauge "rekindle_connected_proxies": "Processes of rekindle proxy that watch this server. Each watches the primary.";
+        "proxies_left_in_doubt_clients" => proxies.left_in_doubt(),
+            Counter "rekindle_proxies_left_in_doubt_clients_total": "Clients of proxies that have stopped waiting for a write that may have run, as told to this server.";
     );
 
     for closure in Closure::ALL {

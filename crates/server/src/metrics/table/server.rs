@@ -169,6 +169,8 @@ fn losses(counts: relay::Counts, out: &mut Snapshot) {
     rows!(out,
         "relay_continued_clients" => counts.continued,
             Counter "rekindle_relay_continued_clients_total": "Clients that have kept their connections although their primary was lost with an unanswered write.";
+        "relay_left_in_doubt_clients" => counts.left_in_doubt,
+            Counter "rekindle_relay_left_in_doubt_clients_total": "Clients that have stopped waiting for a write that may have run. Their timeout is too short.";
     );
     for (closure, count) in relay::Closure::ALL.into_iter().zip(counts.closed) {
         out.record("relay_closed_", closure.word(), |out| {

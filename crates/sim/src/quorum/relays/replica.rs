@@ -552,6 +552,7 @@ impl Replica {
             }
             Action::Learned(machines) => self.memory.machines = machines,
             Action::Served(epochs) => self.memory.epochs = epochs,
+            Action::LeftInDoubt(text) => around.wire.tell(|| format!("relay {}: {text}", around.s)),
             Action::Note(text) => around.wire.tell(|| format!("relay {}: closes {text}", around.s)),
             // A client of the primary itself is outside this world.
             Action::RunHere { .. } | Action::Poll(_) | Action::Warn(_) | Action::Reach(..) => {}
