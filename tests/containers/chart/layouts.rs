@@ -101,9 +101,9 @@ fn a_release_from_before_sharing_stays_without_it_also_on_a_new_volume() {
 fn the_option_group_changes_neither_the_timers_nor_who_answers_reads() {
     let Some(pods) = Pods::install("layout=quorum") else { return };
     pods.wait_until_ready();
-    // The values of the chart of d87494bd.
+    // But for the first, these are the values of the chart of d87494bd.
     for (option, value) in [
-        ("quorum-failover-after", "3000"),
+        ("quorum-failover-after", "1500"),
         ("primary-port-timeout", "13000"),
         ("shutdown-timeout", "20"),
         ("primary-port-reads", "primary"),

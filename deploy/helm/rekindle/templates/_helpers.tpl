@@ -241,7 +241,7 @@ readinessProbe:
   {{- end }}
   periodSeconds: 2
   timeoutSeconds: 6
-  failureThreshold: {{ add 3 (div .Values.failoverAfterMs 2000) }}
+  failureThreshold: {{ add 3 (div (.Values.failoverAfterMs | default 3000) 2000) }}
 lifecycle:
   preStop:
     exec: {command: [sleep, {{ .Values.drainSeconds | quote }}]}

@@ -28,13 +28,13 @@ data:
     shutdown-timeout 20
     {{- if eq .Values.layout "cluster" }}
     cluster-enabled yes
-    cluster-node-timeout {{ .Values.failoverAfterMs }}
+    cluster-node-timeout {{ .Values.failoverAfterMs | default 3000 }}
     cluster-preferred-endpoint-type hostname
     cluster-allow-replica-migration no
     tls-cluster {{ if $tls }}yes{{ else }}no{{ end }}
     {{- else }}
     {{ if $tls }}tls-{{ end }}primary-port 6380
-    primary-port-timeout {{ add .Values.failoverAfterMs 10000 }}
+    primary-port-timeout {{ add (.Values.failoverAfterMs | default 3000) 10000 }}
     {{- if .Values.localReads }}
     primary-port-reads local
     {{- else if eq .Values.layout "quorum" }}
@@ -43,7 +43,7 @@ data:
     {{- if eq .Values.layout "sentinel" }}
     sentinel-hint {{ .Values.sentinel.primaryName }}{{ range until (int .Values.replicas) }} {{ $name }}-{{ . }}.{{ include "rekindle.domain" $ }}:26379{{ end }}
     {{- else }}
-    quorum-failover-after {{ .Values.failoverAfterMs }}
+    quorum-failover-after {{ .Values.failoverAfterMs | default (ternary 1500 3000 (eq .Values.layout "quorum")) }}
     {{- end }}
     {{- end }}
     {{- if and (eq .Values.layout "quorum") (.Values.archive).enabled }}
@@ -75,6 +75,6 @@ data:
     group-name {{ include "rekindle.group" . }}
     sentinel resolve-hostnames yes
     sentinel announce-hostnames yes
-    sentinel down-after-milliseconds {{ .Values.sentinel.primaryName }} {{ .Values.failoverAfterMs }}
+    sentinel down-after-milliseconds {{ .Values.sentinel.primaryName }} {{ .Values.failoverAfterMs | default 3000 }}
     sentinel failover-timeout {{ .Values.sentinel.primaryName }} 20000
   {{- end }}
