@@ -139,6 +139,11 @@ impl Crew {
         Self::of_programs(site, name, entrance, &programs, FRAMEWORKS.into())
     }
 
+    /// The same for a library that resends a write after a second without a reply.
+    pub fn of_redis_rb(site: &Site, name: &str, entrance: &Entrance) -> Self {
+        Self::of_programs(site, name, entrance, &["ruby once.rb"], vec!["redis-rb"])
+    }
+
     fn of_programs(site: &Site, name: &str, entrance: &Entrance, lines: &[&str], workloads: Vec<&'static str>) -> Self {
         let errors_path = site.folder().file(&format!("{name}.err"));
         let errors = File::options().create(true).append(true).open(&errors_path).unwrap();

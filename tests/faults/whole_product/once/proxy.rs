@@ -16,13 +16,15 @@ const FAULTS_UNTIL_LOSS_MAX: usize = 12;
 /// The host of a second proxy, which is lost for good.
 const DOOMED_HOST: usize = CLIENT_HOSTS[0];
 
-/// A proxy's counters of continued and closed sessions.
+/// A proxy's counters of continued and closed sessions, and of clients that have given a write up.
 fn counts_of(proxy: &Proxy) -> Counts {
     let mut counts = Counts::new();
     for line in proxy.get("/metrics").unwrap().lines() {
         let count = || line.rsplit_once(' ').unwrap().1.parse().unwrap();
         if line.starts_with("rekindle_relay_continued_clients_total") {
             add(&mut counts, CONTINUED, count());
+        } else if line.starts_with("rekindle_relay_left_in_doubt_clients_total") {
+            add(&mut counts, "left in doubt", count());
         } else if line.starts_with("rekindle_relay_closed_clients_total") {
             let (_, rest) = line.split_once("reason=\"").unwrap();
             add(&mut counts, rest.split_once('"').unwrap().0, count());
@@ -199,6 +201,20 @@ fn frameworks_that_publish_subscribe_and_watch_notice_no_loss_of_the_primary() {
 
     for fault in Fault::ALL.into_iter().cycle().take(fault_count()) {
         run.strike_primary(fault);
+    }
+
+    run.report.note_end(&run.crew.finish());
+    run.report.assert_promise();
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_kill_of_the_primary_is_over_before_redis_rb_resends() {
+    let Some(site) = (Crew::is_available() && have("ruby")).then(Site::found).flatten() else { return };
+    let mut run = Run::new(&site, Crew::of_redis_rb);
+
+    for _ in 0..fault_count() / 2 {
+        run.strike_primary(Fault::Kill);
     }
 
     run.report.note_end(&run.crew.finish());
