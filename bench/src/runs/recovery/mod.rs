@@ -6,6 +6,7 @@ mod data;
 mod disk;
 mod faults;
 mod machines;
+mod pauses;
 mod writers;
 
 use super::init::MACHINES;
@@ -27,6 +28,8 @@ const PEAK: &str = "largest folder / data";
 enum Row {
     /// One SAVE of a single server
     Save,
+    /// The pause of a proxy's client when the primary of an empty group is killed or frozen
+    Pauses,
     /// One BGREWRITEAOF of the primary
     Rewrite,
     /// The primary freezes for 3 s
@@ -56,6 +59,10 @@ pub struct Selection {
 impl Selection {
     fn has(&self, row: Row) -> bool {
         self.only.is_empty() || self.only.contains(&row)
+    }
+
+    fn needs_filled_group(&self) -> bool {
+        self.only.is_empty() || self.only.iter().any(|row| ![Row::Save, Row::Pauses].contains(row))
     }
 }
 
@@ -95,8 +102,14 @@ pub fn run(plan: &Plan, selection: &Selection) -> Result<Vec<Figure>> {
         }
     }
 
+    if selection.has(Row::Pauses) {
+        for product in 0..plan.products.len() {
+            pauses::measure(product, &mut sheet)?;
+        }
+    }
+
     let mut subjects = Vec::new();
-    if selection.only != [Row::Save] {
+    if selection.needs_filled_group() {
         for product in 0..plan.products.len() {
             let mut subject = Subject::fill(plan, product, keys)?;
             subject.measure(selection, &mut sheet).with_context(|| subject.machines.ends_of_logs())?;
