@@ -152,6 +152,8 @@ pub enum Event {
 
     /// A round of the event loop begins. No input of it has been handled yet.
     RoundBegins,
+    /// [`Member::note_running`](crate::Member::note_running) has found a gap.
+    Woken,
     /// The commands of this round have run.
     BatchDone,
     /// A [`Timer::Tick`](base::restart_timers::Timer::Tick) has passed.

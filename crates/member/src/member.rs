@@ -111,6 +111,8 @@ impl Member {
             }
 
             Event::RoundBegins => restart.wake(now.ms, quorum.role_state.is_bound(), cx),
+            // The primary has noted the gap already. The event makes the driver apply the status.
+            Event::Woken => {}
             Event::BatchDone => {
                 restart.advance_check(now.ms, cx);
                 cx.node.advance_failover(now.ms);
@@ -219,6 +221,13 @@ impl Member {
     #[inline]
     pub fn begin_round(&mut self, now_ms: i64) -> bool {
         self.restart.wake_on_time(now_ms)
+    }
+
+    /// Notes that the event loop runs. Returns false if the primary of a commit quorum has had a gap, and the driver must
+    /// then send [`Event::Woken`].
+    #[inline]
+    pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
+        self.quorum.note_running(boot_ms)
     }
 
     /// Whether [`Member::poll`] would return an action. Most rounds have none, and this check is cheaper than a poll.
@@ -458,7 +467,7 @@ impl Member {
         self.committer.aof.is_idle() && !self.quorum.is_active() && !self.committer.gate.has_messages()
     }
 
-    /// Whether [`Member::commit`] reads its `boot_ms`.
+    /// Whether [`Member::commit`] and [`Member::note_running`] read their `boot_ms`.
     #[inline]
     pub fn needs_boot_clock(&self) -> bool {
         self.quorum.is_active()

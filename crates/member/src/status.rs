@@ -129,6 +129,8 @@ pub enum Reason {
     Handover,
     /// The server has stalled, and checks that its replicas still follow it.
     LeadershipCheck,
+    /// The primary of a commit quorum has not run for a while, and waits until a majority confirms it.
+    Waking,
     /// The server is stopping.
     Shutdown,
     /// A replica is about to be cut off for being too far behind, or voters must return over a full link.
@@ -150,7 +152,8 @@ impl Reason {
         Self::NoStorage,
         Self::TooFewReplicas,
     ];
-    const HOLDING: [Self; 4] = [Self::Handover, Self::LeadershipCheck, Self::Shutdown, Self::Backpressure];
+    const HOLDING: [Self; 5] =
+        [Self::Handover, Self::LeadershipCheck, Self::Waking, Self::Shutdown, Self::Backpressure];
 
     const fn bit_if(self, applies: bool) -> u16 {
         (applies as u16) << self as u16
@@ -187,6 +190,7 @@ impl Status {
             | Reason::TooFewReplicas.bit_if(!is_replica && settings.min_replicas > 0 && has_too_few())
             | Reason::Handover.bit_if(node.failover_stage() != Stage::None || node.is_paused_by_cluster())
             | Reason::LeadershipCheck.bit_if(restart.checks_leadership())
+            | Reason::Waking.bit_if(quorum.role_state.is_waking() && !breaks(Mutant::QuorumWritesAfterGap))
             | Reason::Shutdown.bit_if(node.stop_holds_writes() || stop.holds_writes())
             | Reason::Backpressure.bit_if(is_slowed || quorum.holds_writes())
             | Reason::AwaitsSuccessor.bit_if(cannot_store && !lacks_quorum && quorum.role_state.expects_successor());

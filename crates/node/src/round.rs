@@ -8,13 +8,18 @@
 //! The actions of an input are carried out before the next input. Those of commands wait for the end of the batch.
 
 use crate::{Host, clustered};
-use member::{Action, Event, Now, Start};
+use member::{Action, BootTime, Event, Now, Start};
 use repl::ClusterOrder;
 
 /// The I/O of a round. A host overrides a provided method only if it has the feature that the method serves.
 pub trait RoundHost: Host {
     /// The time of this round, as the member takes it.
     fn now(&self) -> Now;
+
+    /// Reads the clock of leases. Only a commit quorum needs it.
+    fn boot_ms(&self) -> BootTime {
+        BootTime::default()
+    }
 
     /// Carries out an action of the member.
     fn carry_out(&mut self, action: Action);
@@ -102,6 +107,19 @@ pub fn begin(host: &mut impl RoundHost, now_ms: i64) {
     if !host.node_mut().member.begin_round(now_ms) {
         host.handle(Event::RoundBegins);
     }
+    check_for_gap(host);
+}
+
+#[inline]
+fn check_for_gap(host: &mut impl RoundHost) {
+    if !host.node().member.needs_boot_clock() {
+        return;
+    }
+
+    let boot_ms = host.boot_ms();
+    if !host.node_mut().member.note_running(boot_ms) {
+        host.handle(Event::Woken);
+    }
 }
 
 /// Has `take` handle one input that is not a command, and carries out the resulting actions. The next input may depend on those actions:
@@ -161,6 +179,8 @@ pub fn commit_and_reply(host: &mut impl RoundHost) {
 
 /// Runs the member's timers. [`end`] must follow.
 pub fn tick(host: &mut impl RoundHost, has_sentinel_subscriber: bool) {
+    // The process may have stood still in the middle of this round, and a heartbeat may be due.
+    check_for_gap(host);
     input(host, |host| host.handle(Event::Tick { has_sentinel_subscriber }));
     host.tick_replication();
     input(host, |host| host.handle(Event::TickDone));

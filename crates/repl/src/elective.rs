@@ -56,6 +56,11 @@ impl Node {
         }
     }
 
+    /// Sets whether the heartbeats that are due are left out.
+    pub fn withhold_heartbeats(&mut self, withholds: bool) {
+        self.withholds_heartbeats = withholds;
+    }
+
     /// Makes the server a replica without a primary. A failover in progress ends, unless there is a `successor`: then the failover lasts
     /// until the server follows a primary again.
     pub fn resign(&mut self, now_ms: i64, successor: Option<(String, u16)>) {

@@ -212,6 +212,10 @@ pub enum Mutant {
     QuorumLeaseNotWaitedOut,
     /// A winner does not wait for the lease of a primary that has refused its connection.
     QuorumTakesRefusalForEndOfLease,
+    /// A primary runs writes as soon as it wakes from a freeze.
+    QuorumWritesAfterGap,
+    /// It appends heartbeats then.
+    QuorumBeatsAfterGap,
     /// A lease is judged by the time before the batch.
     QuorumClockBeforeBatch,
     /// Output that answers no request waits for nothing.

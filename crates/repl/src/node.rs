@@ -50,6 +50,8 @@ pub struct Node {
     pub(crate) guard: Guard,
     pub(crate) failover: Failover,
     pub(crate) stop: Option<Stop>,
+    /// The primary of a commit quorum may have been replaced, and does not know yet.
+    pub(crate) withholds_heartbeats: bool,
     /// The data is loaded, and the server has begun to serve.
     pub(crate) serves: bool,
     /// The server is loading its files again, and connects to no primary meanwhile.
@@ -96,6 +98,7 @@ impl Node {
             guard: Guard::default(),
             failover: Failover::default(),
             stop: None,
+            withholds_heartbeats: false,
             serves: false,
             is_reloading: false,
             is_watched: false,

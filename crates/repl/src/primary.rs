@@ -568,8 +568,10 @@ impl Node {
         // A heartbeat would give the target of a failover more to catch up with. A failover without a time limit still gets heartbeats,
         // or the other replicas would time out.
         let is_failing_over = self.failover.stage != Stage::None && self.failover.deadline_ms.is_some();
+        let is_held = is_failing_over || self.is_paused_by_cluster() || self.withholds_heartbeats;
+
         // A replica only passes on the heartbeats of its primary.
-        !self.is_replica() && !is_failing_over && !self.is_paused_by_cluster() && self.replicas.has_readers()
+        !self.is_replica() && !is_held && self.replicas.has_readers()
     }
 
     /// Disconnects the online replicas that have sent nothing for `repl-timeout`.

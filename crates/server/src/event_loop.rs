@@ -738,6 +738,11 @@ impl RoundHost for EventLoop {
         dispatch::membership::now(&self.engine)
     }
 
+    #[inline]
+    fn boot_ms(&self) -> member::BootTime {
+        member::BootTime::from_ms(clock::boot_ms())
+    }
+
     fn carry_out(&mut self, action: Action) {
         let cx = context!(self);
         match action {

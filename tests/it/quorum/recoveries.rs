@@ -61,6 +61,43 @@ fn assert_returned(group: &Voters, rollbacks: i64, full_syncs: i64) {
     assert_eq!(counts, [rollbacks, full_syncs], "{}", group.0[0].log());
 }
 
+/// Freezes the primary 0 while it has nothing that the others lack.
+fn freeze_idle_primary(group: &Voters) {
+    group.0[0].ok(&["CONFIG", "SET", "repl-ping-replica-period", "3600"]);
+    group.settle(3);
+    group.0[0].freeze();
+}
+
+#[test]
+fn a_primary_that_was_replaced_in_a_freeze_runs_no_waiting_write_and_loads_nothing() {
+    let group = Voters::start(&DURABLE);
+    let [mut writer, mut publisher] = [(); 2].map(|()| group.0[0].client());
+    writer.ok(&["SET", "early", "1"]);
+    publisher.ok(&["SELECT", "0"]);
+    freeze_idle_primary(&group);
+
+    writer.send(&["INCR", "late"]);
+    publisher.send(&["PUBLISH", "news", "late"]);
+    elect(&group, 1);
+    group.0[1].ok(&["SET", "after", "the failover"]);
+    group.0[0].thaw();
+
+    assert_returned(&group, 0, 0);
+    assert_eq!(group.0[0].int(&["EXISTS", "late"]), 0);
+}
+
+#[test]
+fn a_primary_that_keeps_its_role_through_a_freeze_answers_the_waiting_write() {
+    let group = Voters::start(&DURABLE);
+    let mut writer = group.0[0].client();
+    freeze_idle_primary(&group);
+
+    writer.send(&["INCR", "n"]);
+    group.wait(|| group.0[1].text(&["QUORUM", "STATUS"]).split(' ').nth(8).unwrap().parse::<u64>().unwrap() > 700);
+    group.0[0].thaw();
+    assert_eq!(writer.reply(), resp::Value::Int(1));
+}
+
 #[test]
 fn a_replica_resumes_after_elections_rewrites_and_restarts_of_the_others() {
     for preamble in ["yes", "no"] {

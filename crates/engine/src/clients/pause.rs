@@ -1,7 +1,6 @@
 //! Commands that are put off for a while: all of them, or only those that may write.
 //!
-//! Five hold commands back, each on its own account: `CLIENT PAUSE`, a shutdown that waits for its
-//! replicas, a failover, a replica that is too slow, and a sentinel that replaces us. One of them ending does not end the others' pause.
+//! Each [`Holder`] holds commands back on its own account, so the end of one pause does not end the others.
 
 /// Who holds commands back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +15,8 @@ pub enum Holder {
     SlowReplica = 3,
     /// `CLIENT PAUSE` of a sentinel, which makes a primary of a replica.
     Sentinel = 4,
+    /// The primary of a commit quorum that has not run for a while, until it knows whether it still leads.
+    Waking = 5,
 }
 
 /// Until when one holder holds what back, milliseconds on the steady clock.
@@ -28,7 +29,7 @@ struct Hold {
 /// The pauses that are in force, if any.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Pause {
-    holds: [Hold; 5],
+    holds: [Hold; 6],
     /// What was held back when [`Pause::lifted`] was last asked: nothing, writes, or everything.
     level: u8,
 }

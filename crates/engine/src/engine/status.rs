@@ -108,7 +108,7 @@ impl Engine {
         self.config.quorum_voters.0 = status.quorum_voters.into();
         self.config.quorum_group.0 = status.quorum_group;
 
-        for holder in [Holder::Failover, Holder::Shutdown, Holder::SlowReplica] {
+        for holder in [Holder::Failover, Holder::Shutdown, Holder::SlowReplica, Holder::Waking] {
             match (self.status.pauses.contains(&holder), status.pauses.contains(&holder)) {
                 (false, true) => self.pause_begin(holder, i64::MAX, true),
                 (true, false) => self.pause_end(holder),

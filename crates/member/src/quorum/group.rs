@@ -613,6 +613,13 @@ impl Quorum {
 
     // A round.
 
+    /// See [`Member::note_running`](crate::Member::note_running).
+    #[inline]
+    pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
+        let Role::Leader(leader) = &mut self.role_state.role else { return true };
+        leader.note_running(boot_ms)
+    }
+
     /// The offset and the probe that this round's replies wait for, if any. `boot_ms` was read after the batch.
     #[inline]
     pub fn barrier(&mut self, boot_ms: BootTime, cx: &Context) -> Option<CommitPoint> {
@@ -782,6 +789,9 @@ impl Quorum {
             return;
         }
 
+        let is_waking = self.role_state.is_waking() && !breaks(Mutant::QuorumBeatsAfterGap);
+        cx.node.withhold_heartbeats(is_waking);
+
         let now_ms = now.fresh();
         let state = self.role_state.peer_state(now_ms, cx);
         self.role_state.note_commit(cx);
@@ -804,7 +814,9 @@ impl Quorum {
 
         succession::examine(now_ms, is_awake, &mut self.role_state, aof, cx);
         self.call_spares(now_ms, cx);
-        self.switch.tick(now, &mut self.role_state, &self.voters, cx);
+        if !is_waking {
+            self.switch.tick(now, &mut self.role_state, &self.voters, cx);
+        }
         if self.role_state.leads() {
             self.tick_leader(now, is_awake, cx);
         } else {
@@ -900,6 +912,7 @@ impl Quorum {
 
         let Role::Leader(leader) = &mut self.role_state.role else { return };
         if cx.node.failover_stage() == Stage::None
+            && !leader.is_waking()
             && let Some((record, why)) =
                 self.voters.next_record(now, self.role_state.size, leader, &mut self.role_state.local, cx)
         {

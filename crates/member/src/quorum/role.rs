@@ -228,6 +228,12 @@ impl RoleState {
         matches!(&self.role, Role::Leader(leader) if leader.is_warming_up())
     }
 
+    /// See [`Leader::is_waking`].
+    #[inline]
+    pub fn is_waking(&self) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.is_waking())
+    }
+
     #[inline]
     pub fn is_congested(&self) -> bool {
         self.is_congested

@@ -146,6 +146,8 @@ pub enum Timer {
     // The server.
     /// After a gap this long between two rounds, answers may be waiting unread. Timeouts then wait as long.
     Stall,
+    /// After a gap this long between two rounds, a primary may have been replaced.
+    Gap,
     /// A probe or a commit that takes this long may be waiting on a congested link.
     Late,
     /// The period of a busy server's notices.
@@ -238,6 +240,7 @@ impl Timer {
             Self::Chained => 2000,
             Self::FirstCommit => 500,
             Self::Stall => 250,
+            Self::Gap => 500,
             Self::Late => 250,
             Self::Notice => 100,
             Self::Busy => 30_000,
@@ -271,6 +274,9 @@ const _: () = {
     // A server that has stalled gets a probe or a notice before its timeouts count again.
     assert!(Timer::Stall.outlasts(Timer::Probe, 2));
     assert!(Timer::Stall.outlasts(Timer::Notice, 2));
+    // An idle primary has no gap, and one that has missed a winner's first commit has had one.
+    assert!(Timer::Gap.outlasts(Timer::Probe, 4));
+    assert!(Timer::LeaseWait.outlasts(Timer::Gap, 1));
     // A healthy primary's probe does not count as late when its last write arrives.
     assert!(Timer::Late.outlasts(Timer::Probe, 2));
     // A voter that waits for an answer to its `LEAVE` does not become a spare meanwhile.

@@ -211,6 +211,7 @@ impl Membership {
         let mut pauses = Vec::new();
         for (holder, holds) in [
             (Holder::Failover, status.has(Reason::Handover) || status.has(Reason::LeadershipCheck)),
+            (Holder::Waking, status.has(Reason::Waking)),
             (Holder::Shutdown, status.has(Reason::Shutdown)),
             (Holder::SlowReplica, status.has(Reason::Backpressure)),
         ] {

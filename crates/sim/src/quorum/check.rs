@@ -538,6 +538,11 @@ impl Checker {
         }
     }
 
+    /// The latest epoch that a server of this group has won.
+    pub fn latest_epoch(&self, group: usize) -> u64 {
+        self.records[self.groups[group].latest_win].epoch
+    }
+
     fn judge_win(&mut self, server: usize, before: usize, number: usize) {
         let Record { group, epoch, version, .. } = self.records[number];
         let Group { answered: (answered, answered_in), latest_win, .. } = self.groups[group];

@@ -62,7 +62,7 @@ mod zones;
 
 pub use bad_disks::{DamagedFile, DiskTrial, HUNG_DISK_COUNTS, SLOW_DISKS_FAIL};
 pub use check::Counts;
-pub use driver::{Order, Point};
+pub use driver::{Order, Point, WRITES_AFTER_FREEZE};
 pub use faults::{Clocks, Fault, FaultKind, Loss, Moment, ProxyFault, Target, Way};
 pub use illness::{
     ILLNESS_STOPS_WRITES, Illness, IllnessTrial, NEEDLESS_FAILOVER, STALLED_VOTER_COUNTS, WRONG_CLOCK_LEADS,

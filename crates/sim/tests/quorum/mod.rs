@@ -22,6 +22,7 @@ mod sites;
 mod slow_work;
 mod stage;
 mod twins;
+mod waking;
 mod zones;
 
 use sim::explore;

@@ -3,10 +3,10 @@
 use super::stage::Verdict;
 use super::{
     addresses, bad_disks, crashes, disks, illness, last_resorts, listeners, machines, operations, outages, recoveries,
-    scenarios, sites, slow_work, twins, zones,
+    scenarios, sites, slow_work, twins, waking, zones,
 };
 use repl::mutants::{self, Mutant};
-use sim::quorum::{NEEDLESS_FULL_SYNC, NO_RECOVERY, Plan, run};
+use sim::quorum::{NEEDLESS_FULL_SYNC, NO_RECOVERY, Plan, WRITES_AFTER_FREEZE, run};
 
 /// How far the search for a rule goes.
 const SEEDS_MAX: u64 = 5000;
@@ -114,6 +114,8 @@ const BY_SCENARIO: &[Directed] = &[
         crashes::a_winner_waits_for_the_lease_of_a_primary_that_only_seems_gone,
         "not linearizable",
     ),
+    (Mutant::QuorumWritesAfterGap, waking::a_deposed_primary_runs_no_write_that_has_waited_for_it, WRITES_AFTER_FREEZE),
+    (Mutant::QuorumBeatsAfterGap, waking::a_deposed_primary_appends_no_heartbeat, "needs a rollback"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),
     (
         Mutant::QuorumDurabilityWeakenedLate,

@@ -3,6 +3,7 @@
 use super::holders::Holders;
 use super::probes::Probes;
 use super::storage::Storage;
+use super::waking::Waking;
 use crate::clocks::{BootTime, FreshTime};
 use crate::commit::{CommitPoint, Held};
 use crate::context::Context;
@@ -99,6 +100,7 @@ pub struct Leader {
     commit_limit: u64,
     busy: BusyVoters,
     pub probes: Probes,
+    waking: Waking,
     pub holders: Holders,
     behind: Option<Behind>,
     commit_times: DiskTimes,
@@ -138,6 +140,7 @@ impl Leader {
             commit_limit: 0,
             busy: BusyVoters::default(),
             probes: Probes::default(),
+            waking: Waking::default(),
             holders: Holders::default(),
             behind: None,
             commit_times: DiskTimes::default(),
@@ -611,7 +614,25 @@ impl Leader {
         local: &mut LocalVoter,
         cx: &mut Context,
     ) {
-        self.probes.advance(now_ms, boot_ms, held.probe, self.stored_commit, local, cx);
+        let wanted = held.probe.max(self.waking.awaited_probe(self.probes.confirmed()).unwrap_or(0));
+        self.probes.advance(now_ms, boot_ms, wanted, self.stored_commit, local, cx);
+    }
+
+    /// Rule 67: the event loop runs. Returns false after a gap.
+    #[inline]
+    pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
+        let is_on_time = self.waking.note_running(boot_ms);
+        if !is_on_time {
+            self.waking.await_probe(self.probes.next_number());
+        }
+        is_on_time
+    }
+
+    /// Rule 67: whether the stream waits until a majority has confirmed this primary after a gap. A timeout ends that
+    /// wait, so that the writers get their error.
+    #[inline]
+    pub fn is_waking(&self) -> bool {
+        self.waking.awaited_probe(self.probes.confirmed()).is_some() && self.serves()
     }
 
     /// Whether a `FAILOVER` is waiting, and all replies from before it have been sent. Stepping down earlier would close the clients of

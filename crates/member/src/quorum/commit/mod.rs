@@ -11,3 +11,4 @@ pub mod holders;
 pub mod leader;
 pub mod probes;
 pub mod storage;
+mod waking;

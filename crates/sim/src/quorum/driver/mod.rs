@@ -18,6 +18,7 @@ mod replies;
 mod script;
 mod sentinels;
 mod serve;
+mod waking;
 
 use super::check::{Author, Checker};
 use super::faults::{Clocks, Loss, Moment};
@@ -44,6 +45,7 @@ use repl::ReplicationId;
 use replies::{Change, Session, Shows};
 use std::collections::VecDeque;
 use std::time::Duration;
+pub use waking::WRITES_AFTER_FREEZE;
 
 /// The period of ticks by the server's own clock, milliseconds.
 const TICK_MS: i64 = 100;
@@ -174,6 +176,8 @@ pub struct Process {
     now_ns: u64,
     next_tick_ms: i64,
     freeze: Option<Freeze>,
+    /// It has led this epoch into a freeze between two rounds, during which a later one was won.
+    outdated_epoch: Option<u64>,
     busy: busy::Busy,
     /// It is to crash in this way, and for so long, when it next stores its voter file.
     pub crashes_at_store: Option<(Loss, u64)>,
@@ -371,6 +375,7 @@ impl Process {
             now_ns: machine.steady_ns(wire.now),
             next_tick_ms: now_ms + wire.rng.below(TICK_MS as u64) as i64,
             freeze: None,
+            outdated_epoch: None,
             busy: busy::Busy::default(),
             crashes_at_store: None,
             crashes_at_receipt: None,
@@ -409,6 +414,9 @@ impl Driver<'_> {
         if let Some((freeze, ms)) = thawed {
             self.tell(|| "continues".into());
             self.machine.thaw(freeze.clocks, ms);
+            if freeze.point == Point::BetweenRounds && freeze.clocks != Clocks::None {
+                self.note_missed_election(ms);
+            }
         }
         self.p.now_ns = self.machine.steady_ns(self.wire.now);
         let point = thawed.map_or(Point::BetweenRounds, |(freeze, _)| freeze.point);
@@ -715,6 +723,10 @@ impl RoundHost for Driver<'_> {
     fn now(&self) -> Now {
         let unix_s = (UNIX_ORIGIN_MS + self.wire.now as i64) / 1000 + self.machine.clock_error_s;
         Now { ms: self.p.now_ms, ns: self.p.now_ns, unix_s }
+    }
+
+    fn boot_ms(&self) -> member::BootTime {
+        member::BootTime::from_ms(self.machine.boot_ms(self.wire.now))
     }
 
     fn carry_out(&mut self, action: Action) {

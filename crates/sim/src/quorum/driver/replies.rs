@@ -304,6 +304,7 @@ impl Driver<'_> {
         let before = self.p.store.version;
         let answer = self.p.store.run(&mut self.check.tree, command, number);
         if self.p.store.version != before {
+            self.judge_change_after_freeze();
             self.p.has_written = true;
             let mut bytes = std::mem::take(&mut self.p.buffer);
             if let Command::Share(edit) = command {
