@@ -4,6 +4,7 @@
 
 pub mod disk;
 pub mod files;
+pub mod hash_key;
 pub mod headroom;
 pub mod last_save;
 pub mod leftovers;

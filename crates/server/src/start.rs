@@ -294,15 +294,14 @@ fn start(
         None => log!(Notice, "I/O backend: {}", net.backend()),
     }
 
-    let mut seeds = [0u8; 40];
-    fill_random(&mut seeds);
-    let word = |i: usize| u64::from_le_bytes(seeds[8 * i..8 * i + 8].try_into().expect("eight bytes"));
-    keyspace::seed([word(0), word(1), word(2), word(3)]);
+    crate::os::hash_key::install(!config.has_no_data());
+    let mut seed = [0u8; 8];
+    fill_random(&mut seed);
     let (mut run_id, mut entropy) = ([0; 20], [0; 20]);
     fill_random(&mut run_id);
     fill_random(&mut entropy);
     let run_id = repl::ReplicationId::from_random(run_id).to_string();
-    let mut engine = Engine::new(config, word(4), clock::stopwatch_ns);
+    let mut engine = Engine::new(config, u64::from_le_bytes(seed), clock::stopwatch_ns);
     engine.set_clocks(clock::unix_us(), clock::steady_ms());
     if !engine.config().aclfile.get().is_empty() {
         crate::commands::acl::start(&mut engine)

@@ -5,6 +5,7 @@ mod crashes;
 mod faults;
 mod files;
 mod first_base;
+mod hash_keys;
 mod rdb_files;
 mod received_bases;
 mod removals;

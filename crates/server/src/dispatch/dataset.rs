@@ -3,10 +3,15 @@
 use super::Membership;
 use crate::os::clock;
 use crate::os::log::log;
+use crate::os::worker;
 use base::private::Private;
 use engine::engine::Engine;
+use engine::rdb::Threads;
 use engine::rdb::{Loaded, SaveOptions};
 use std::path::{Path, PathBuf};
+
+/// The most builder threads, because one parser cannot keep more busy.
+const BUILDERS_MAX: usize = 7;
 
 /// The data file's path.
 pub fn data_path(engine: &Engine) -> PathBuf {
@@ -59,4 +64,17 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     engine.replace_shared(&loaded.shared);
     engine.replace_notes(loaded.notes);
     engine.flush_notifications();
+}
+
+/// One builder thread for each core but one. They suit a load during which the server has no data to serve.
+pub fn builder_threads() -> Option<Threads> {
+    let count = (std::thread::available_parallelism().ok()?.get() - 1).min(BUILDERS_MAX);
+    let spawn = |work: Box<dyn FnOnce() + Send>| {
+        let counted = || {
+            let _registered = keyspace::memory::register_thread();
+            work();
+        };
+        worker::run("rk-build", counted, || log!(Warning, "The thread rk-build has panicked"))
+    };
+    (count > 0).then_some(Threads { count, spawn })
 }

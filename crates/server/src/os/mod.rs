@@ -7,6 +7,7 @@ pub mod dialer;
 pub mod file_thread;
 pub mod freer;
 pub mod hangs;
+pub mod hash_key;
 pub mod launch;
 pub mod log;
 pub mod process;

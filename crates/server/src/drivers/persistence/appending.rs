@@ -196,7 +196,10 @@ impl Appending {
                 base.options.cancel = Some(self.cancel.clone());
                 self.base = Some(base);
             }
-            Action::WriteBase { rewrite, file } => self.write_base(engine, rewrite, file),
+            Action::WriteBase { rewrite, file } => {
+                crate::os::hash_key::keep();
+                self.write_base(engine, rewrite, file);
+            }
             Action::CancelBase => {
                 self.cancel.cancel();
                 self.freer.free(self.base.take(), Size::default());

@@ -11,7 +11,7 @@ use super::WorkerEvent;
 use super::appending::{self, SharedDirectory};
 use super::saving::is_nameless;
 use crate::dispatch::Membership;
-use crate::dispatch::dataset::{self, data_path};
+use crate::dispatch::dataset::{self, builder_threads, data_path};
 use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
@@ -23,7 +23,7 @@ use datafiles::files;
 use datafiles::replay::{self, Base, Rebuild};
 use engine::engine::Engine;
 use engine::error::Error;
-use engine::rdb::{LoadOptions, Loaded, Position, Threads};
+use engine::rdb::{LoadOptions, Loaded, Position};
 use member::files::{SnapshotHeader, Source};
 use member::{Event, ReloadError};
 use options::Config;
@@ -43,9 +43,6 @@ const QUICK_LOAD: Duration = Duration::from_millis(200);
 const FORKS_WAIT: Duration = Duration::from_secs(1);
 /// Smaller files load twice in less than that time.
 const FORKS_WAIT_BYTES_MIN: u64 = 8 << 20;
-
-/// The most builder threads, because one parser cannot keep more busy.
-const BUILDERS_MAX: usize = 7;
 
 /// The progress of loading, for `INFO`.
 #[derive(Debug, Default)]
@@ -106,19 +103,6 @@ impl LoadError {
     fn is_unsupported(&self) -> bool {
         matches!(self, Self::Rdb(error) | Self::Aof(AofError::Damaged { damage: Damage::Preamble(error), .. }) if error.is_unsupported())
     }
-}
-
-/// One builder thread for each core but one: at startup the server has nothing else to run.
-fn builder_threads() -> Option<Threads> {
-    let count = (std::thread::available_parallelism().ok()?.get() - 1).min(BUILDERS_MAX);
-    let spawn = |work: Box<dyn FnOnce() + Send>| {
-        let counted = || {
-            let _registered = keyspace::memory::register_thread();
-            work();
-        };
-        worker::run("rk-build", counted, || log!(Warning, "The thread rk-build has panicked"))
-    };
-    (count > 0).then_some(Threads { count, spawn })
 }
 
 /// Loads an RDB file.
@@ -207,6 +191,8 @@ fn load_aof(
         );
         log!(Warning, "AOF {} loaded anyway because aof-load-truncated is enabled", path.display());
     }
+    crate::os::hash_key::keep();
+
     let mut loaded = finish(rebuild, &opened);
     loaded.replication = loaded.replication.or(position);
     loaded.took_ms = began.elapsed().as_millis() as u64;

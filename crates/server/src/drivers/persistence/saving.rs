@@ -7,6 +7,7 @@ use super::WorkerEvent;
 use crate::dispatch::Membership;
 use crate::dispatch::dataset::{self, data_path};
 use crate::os::freer::{Freer, Size};
+use crate::os::hash_key;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use crate::os::{clock, process, signals};
@@ -324,6 +325,9 @@ impl Saving {
             let old = RealDisk.open(&data_path, Mode::Read);
             let result = files::put_in_place(path, &data_path);
             self.freer.free(old, Size::default());
+            if result.is_ok() {
+                hash_key::keep();
+            }
             if result.is_ok() && engine.config().quorum_voters.get() == 0 {
                 last_save::record(&data_path);
             }
@@ -381,6 +385,8 @@ fn save_snapshot(
     replacement.finish().map_err(|e| {
         format!("Error moving temp DB file {} on the final destination {}: {e}", temporary.display(), path.display())
     })?;
+
+    hash_key::keep();
 
     // Only a server that replicates needs the record, and a member of a commit quorum keeps its file in any case.
     if options.replication.as_ref().is_some_and(|position| position.quorum.is_none()) {

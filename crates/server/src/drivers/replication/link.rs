@@ -570,6 +570,9 @@ impl PrimaryLink {
         options.keep_expired = true;
         options.reading = Some(incoming.arrival.reading.clone());
         options.cancelled = incoming.cancel.clone();
+        if sync.old_data != OldData::Served {
+            options.threads = dataset::builder_threads();
+        }
 
         let stall = Duration::from_secs(config.repl_timeout.get().max(1) as u64);
         let arrival = incoming.arrival.clone();

@@ -1,0 +1,32 @@
+//! The key of this process's hash function, which a server with data files keeps for its next start.
+
+use super::fill_random;
+use super::log::log;
+use datafiles::hash_key::{self, HashKey};
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+/// A key that this process has drawn, and not stored yet. Like the hash function, it belongs to the whole process.
+static UNSTORED: Mutex<Option<HashKey>> = Mutex::new(None);
+
+/// Keys the hash function. The working directory is the data directory. A process without data reads no file.
+pub fn install(has_data: bool) {
+    let stored = if has_data { hash_key::read(Path::new(".")) } else { None };
+    let key = stored.unwrap_or_else(|| {
+        let mut key = HashKey::default();
+        fill_random(&mut key);
+        key
+    });
+    *UNSTORED.lock().unwrap_or_else(PoisonError::into_inner) = stored.is_none().then_some(key);
+
+    let word = |at: usize| u64::from_le_bytes(key[8 * at..8 * at + 8].try_into().expect("eight bytes"));
+    keyspace::seed([word(0), word(1), word(2), word(3)]);
+}
+
+/// The server has data files. Only the first call writes, so a key whose file an operator deletes does not come back.
+pub fn keep() {
+    let Some(key) = UNSTORED.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
+    if let Err(error) = hash_key::write(Path::new("."), &key) {
+        log!(Verbose, "The next start loads more slowly, since {} cannot be written: {error}", hash_key::NAME);
+    }
+}
