@@ -142,8 +142,9 @@ impl Server {
 
     /// The server at this port closes or refuses its link.
     fn hang_up(&mut self, port: u16) {
-        let links = self.links.extract_if(.., |_, (to, _)| *to == port).map(|(link, _)| link);
+        let links = self.links.iter().filter(|(_, (to, _))| *to == port).map(|(link, _)| *link);
         for link in Vec::from_iter(links) {
+            self.links.remove(&link);
             let closed = Event::Closed { link, miss: Miss::Refused, is_hangup: true, why: "it hangs up".into() };
             self.handle(crate::Event::Quorum(closed));
         }
