@@ -61,6 +61,11 @@ impl File for RealFile {
         _ = rustix::fs::fadvise(&self.0, bytes.start, NonZeroU64::new(bytes.end - bytes.start), Advice::DontNeed);
     }
 
+    fn read_ahead(&self) {
+        // This is only advice too.
+        _ = rustix::fs::fadvise(&self.0, 0, None, Advice::Sequential);
+    }
+
     fn stat(&self) -> io::Result<Stat> {
         stat(&self.0.metadata()?)
     }

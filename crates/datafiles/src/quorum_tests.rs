@@ -73,7 +73,7 @@ fn a_base_before_an_increment_without_marks_gives_a_voter_its_position_and_recor
             directory.find().unwrap();
             let mut rebuild = Rebuild::new(&Config::default(), 3000, &|_| {});
             let claim = cuts_to_mark.then_some(Claim { end: ClaimedEnd::LastMark, ..Claim::default() });
-            let options = RecoverOptions { cuts_torn_end: false, claim, backlog_bytes: 0, reads_history: false };
+            let options = RecoverOptions { cuts_torn_end: false, claim, backlog_bytes: 0, retention: None };
             let opened = aof::recover(&mut directory, options, &mut rebuild).unwrap();
             let record = rebuild.replayer.record().unwrap().to_owned();
             let position = opened.position.map(|(at, db)| (at.offset, db));

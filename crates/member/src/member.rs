@@ -876,6 +876,7 @@ impl Member {
             restart.join_quorum();
         }
 
+        cx.node.set_base_bytes(self.committer.aof.stats().base_bytes);
         cx.node.watch(has_sentinel_subscriber || sentinels.are_expected(now.ms));
         restart.advance_check(now.ms, cx);
         cx.node.handle(now.ms, repl::Event::Tick);

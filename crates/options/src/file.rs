@@ -374,7 +374,9 @@ fn rewrite_with(old: &[u8], config: &Config, mut user_lines: Rewriting, all: boo
     let defaults = Config::default();
     for option in OPTIONS.iter().filter(|option| !replaced.contains_key(option.name) && !settled.contains(&option.name))
     {
-        let is_changed = option.show(config) != option.show(&defaults) || config.is_implied_by_group(option);
+        let is_fixed = option.is_adaptive() && !config.adapts(option);
+        let is_changed =
+            option.show(config) != option.show(&defaults) || config.is_implied_by_group(option) || is_fixed;
         if (all || is_changed || config.is_set_elsewhere(option)) && !config.is_left_to_group(option) {
             added.extend(lines_of(option, config, option.name));
         }

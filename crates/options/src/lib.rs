@@ -7,6 +7,7 @@
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
 mod access;
+mod adaptive;
 mod addresses;
 pub mod backlog;
 mod cluster;
@@ -181,6 +182,8 @@ pub struct Config {
     implied: BTreeMap<&'static str, String>,
     /// Whether `repl-backlog-size` follows `maxmemory`, because `group` is given and that option is not.
     is_backlog_implied: bool,
+    /// The adaptive options that have been set since the start.
+    chosen: std::collections::BTreeSet<&'static str>,
     /// The file the settings came from, as an absolute path.
     pub file: Option<String>,
     /// Options that a file or the command line has set, by name, with the last line that did.
@@ -253,6 +256,9 @@ impl Config {
     pub fn take(&mut self, option: &'static OptionSpec, from: &Self) {
         option.copy(from, self);
         self.is_backlog_implied &= option.name != backlog::OPTION;
+        if option.is_adaptive() {
+            self.chosen.insert(option.name);
+        }
         // The new value supersedes the unsupported one in the file.
         self.ignored.retain(|ask| ask.option != Some(option.name));
     }

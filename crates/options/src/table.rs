@@ -319,6 +319,7 @@ options! {
     /// a core of its own.
     io_threads: Int<1, 128> = Int(1), "io-threads", Fixed, Works(Network), unit "threads";
     /// How much the file must grow, relative to its size after the last rewrite, to be rewritten automatically; 0 for never.
+    /// Unless it is set, a member of a commit quorum with more than 1 GB also rewrites at 25 % when that is cheap.
     auto_aof_rewrite_percentage: Natural = Int(100), "auto-aof-rewrite-percentage", Live, Works(AppendOnly), unit "percent";
     /// How long a cluster replica may have been without its primary and still take over. 0 is no limit.
     cluster_replica_validity_factor: Natural = Int(10), "cluster-replica-validity-factor" | "cluster-slave-validity-factor", Live, Works(Cluster), unit "node timeouts", hook Cluster, marks [Shared];
@@ -542,6 +543,7 @@ options! {
     /// The longest argument that a client may send, and the longest string that its commands may build. It does not apply to a primary's stream.
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients), marks [Shared];
     /// How far a replica that keeps reading may lag while the log is on the disk, and how much of the stream rewrites keep for `repl-backlog-disk`.
+    /// Unless it is set, it is at least a tenth of the append-only file's base.
     repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live, Works(Replication), marks [Own];
     /// How much of the replication stream is kept in memory, so that a replica can resume without a full sync. Values below 16kb count as 16kb,
     /// and with `group` the default follows `maxmemory`.

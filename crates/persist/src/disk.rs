@@ -111,6 +111,9 @@ pub trait File: Debug + Send + Sync {
     /// Asks that the next read of these bytes come from the disk, and not from a cache.
     fn uncache(&self, _bytes: core::ops::Range<u64>) {}
 
+    /// Says that the whole file is about to be read in order, so that the kernel reads further ahead.
+    fn read_ahead(&self) {}
+
     /// Fills `buffer` from byte `at` on, or fails if the file ends earlier.
     fn read_exact_at(&self, buffer: &mut [u8], at: u64) -> io::Result<()> {
         let mut filled = 0;

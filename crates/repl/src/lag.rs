@@ -103,6 +103,8 @@ struct Overruns {
 pub(crate) struct Lag {
     /// The driver can move the log to the disk.
     can_spill: bool,
+    /// The size of the base of the append-only file, or 0.
+    base_bytes: u64,
     pub room: Room,
     /// For how long the log in memory has been over the limit without shrinking, milliseconds.
     overflow_ms: i64,
@@ -117,6 +119,11 @@ impl Node {
     /// Sets whether the driver can move the older part of the log to the disk. Until that is set, the output limits apply to all replicas.
     pub fn set_can_spill(&mut self, can_spill: bool) {
         self.replicas.lag.can_spill = can_spill;
+    }
+
+    /// Sets the size of the base of the append-only file, with which the limit on the disk may grow.
+    pub fn set_base_bytes(&mut self, bytes: u64) {
+        self.replicas.lag.base_bytes = bytes;
     }
 
     /// How fast the stream has grown in the last few seconds, bytes per second.
@@ -157,7 +164,8 @@ impl Node {
         let overflows = unspilled_bytes > limit_bytes && unspilled_bytes >= lag.room.unspilled_bytes;
         lag.overflow_ms = if overflows { lag.overflow_ms + elapsed_ms } else { 0 };
         let is_on_disk = lag.can_spill && lag.overflow_ms < OVERFLOW_MS;
-        lag.room = Room { disk_bytes: if is_on_disk { self.settings.disk_bytes } else { 0 }, unspilled_bytes };
+        let disk_bytes = if is_on_disk { self.settings.disk_limit.bytes_for(lag.base_bytes) } else { 0 };
+        lag.room = Room { disk_bytes, unspilled_bytes };
     }
 
     /// The address by which a replica is recognized when it comes back. Tools and archivers have none.
@@ -243,7 +251,10 @@ mod tests {
     /// A primary with a limit of 2 MB and 50 MB on the disk, whose replica has resumed.
     fn primary() -> Node {
         let lag_limit = LagLimit { hard_bytes: 2 * MB as i64, ..LagLimit::default() };
-        let mut node = Node::new([1; 20], Settings { lag_limit, disk_bytes: 50 * MB as u64, ..Settings::default() });
+        let mut node = Node::new(
+            [1; 20],
+            Settings { lag_limit, disk_limit: crate::DiskLimit::fixed(50 * MB as u64), ..Settings::default() },
+        );
         node.restore(crate::ReplicationId::from_random([2; 20]), 0);
         node.begin_to_serve(0);
         let id = node.history().id;

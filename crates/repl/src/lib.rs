@@ -75,4 +75,4 @@ pub use progress::{Progress, ReplicaState};
 pub use replacement::{AtRisk, Offer};
 pub use replica::Reception;
 pub use replicas::{Contact, PRIORITY, Parts, Replicas};
-pub use settings::{DataPolicy, LagLimit, Settings};
+pub use settings::{DataPolicy, DiskLimit, LagLimit, Settings};

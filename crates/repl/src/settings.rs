@@ -24,6 +24,27 @@ pub enum DataPolicy {
     FlushBeforeLoad,
 }
 
+/// `repl-backlog-disk-size`: how much of the stream may be on the disk for replicas.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskLimit {
+    /// The option's value.
+    pub bytes: u64,
+    /// The operator has not set the option. More data takes longer to load, so the limit then grows with the data.
+    pub grows: bool,
+}
+
+impl DiskLimit {
+    /// A limit that does not depend on the data.
+    pub const fn fixed(bytes: u64) -> Self {
+        Self { bytes, grows: false }
+    }
+
+    /// The limit of a server whose append-only file has a base of this size.
+    pub fn bytes_for(self, base_bytes: u64) -> u64 {
+        if self.grows { self.bytes.max(base_bytes / 10) } else { self.bytes }
+    }
+}
+
 /// The options of replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
@@ -44,7 +65,7 @@ pub struct Settings {
     /// When a replica that is behind is cut off.
     pub lag_limit: LagLimit,
     /// How far a replica that keeps reading may lag, despite `lag_limit`, while the log is on the disk; `repl-backlog-disk-size`.
-    pub disk_bytes: u64,
+    pub disk_limit: DiskLimit,
     /// The percentage of the time that writes may wait for a replica that is near its limit; `repl-backpressure`.
     pub backpressure_percent: i64,
     /// Whether TCP merges small segments to replicas; `repl-disable-tcp-nodelay`.
@@ -66,7 +87,7 @@ impl Default for Settings {
             sync_delay_ms: 0,
             sync_replicas_max: 0,
             lag_limit: LagLimit { hard_bytes: 256 << 20, soft_bytes: 64 << 20, soft_ms: 60_000 },
-            disk_bytes: 1 << 30,
+            disk_limit: DiskLimit::fixed(1 << 30),
             backpressure_percent: 50,
             tcp_merges: false,
             data_policy: DataPolicy::Disabled,

@@ -149,6 +149,7 @@ impl Image {
 
 #[derive(Debug, Default)]
 struct State {
+    bytes_read: u64,
     image: Image,
     fault: Fault,
     syncs: u64,
@@ -214,6 +215,11 @@ impl SimDisk {
     /// How many syncs of files and directories this process has asked for.
     pub fn syncs(&self) -> u64 {
         self.state().syncs
+    }
+
+    /// How many bytes this process has read.
+    pub fn bytes_read(&self) -> u64 {
+        self.state().bytes_read
     }
 
     /// Flips a random bit of a file, and returns its byte.
@@ -286,7 +292,10 @@ impl SimFile {
 
 impl File for SimFile {
     fn read_at(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        self.0.state().image.inodes[self.1].cached.get(at as usize..).unwrap_or_default().read(buffer)
+        let mut state = self.0.state();
+        let len = state.image.inodes[self.1].cached.get(at as usize..).unwrap_or_default().read(buffer)?;
+        state.bytes_read += len as u64;
+        Ok(len)
     }
 
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {

@@ -18,12 +18,12 @@ use std::sync::Arc;
 /// The offset of the empty data set.
 const START: u64 = 100;
 const CLAIM: Claim = Claim { end: ClaimedEnd::LastMark, epoch: 3, stored_offset: 0 };
-const OPTIONS: RecoverOptions =
-    RecoverOptions { cuts_torn_end: false, claim: Some(CLAIM), backlog_bytes: 0, reads_history: false };
+pub const OPTIONS: RecoverOptions =
+    RecoverOptions { cuts_torn_end: false, claim: Some(CLAIM), backlog_bytes: 0, retention: None };
 
 /// The data is the bytes of all commands but `MULTI` and `EXEC`.
 #[derive(Default)]
-struct Data(Vec<u8>, Forks);
+pub struct Data(pub Vec<u8>, pub Forks);
 
 impl Replay for Data {
     fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<RdbError>> {
@@ -44,7 +44,7 @@ impl Replay for Data {
     }
 }
 
-fn directory(disk: &SimDisk) -> Directory {
+pub fn directory(disk: &SimDisk) -> Directory {
     let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
     directory.find().unwrap();
     directory
@@ -62,22 +62,22 @@ fn read(disk: &SimDisk, path: &Path) -> Vec<u8> {
 }
 
 /// A server under `appendfsync always`.
-struct Voter {
-    disk: SimDisk,
-    directory: Directory,
-    node: Node,
-    aof: Aof,
-    data: Vec<u8>,
+pub struct Voter {
+    pub disk: SimDisk,
+    pub directory: Directory,
+    pub node: Node,
+    pub aof: Aof,
+    pub data: Vec<u8>,
     /// The length of the data at each offset between two writes.
     versions: Vec<(u64, usize)>,
     snapshot: Vec<u8>,
     /// If set, it takes the jobs of the background lane, which then do not run.
     held: Option<Vec<Job>>,
-    now_ms: i64,
+    pub now_ms: i64,
 }
 
 impl Voter {
-    fn new(timestamps: bool) -> Self {
+    pub fn new(timestamps: bool) -> Self {
         let (disk, mut node) = (SimDisk::default(), Node::new([1; 20], repl::Settings::default()));
         let mut directory = directory(&disk);
         let opened = aof::create(&mut directory, false, |_| Ok(())).unwrap();
@@ -127,14 +127,14 @@ impl Voter {
     }
 
     /// The same with values of random lengths that no other write has, so that any gap shows.
-    fn write_unique(&mut self, rng: &mut Rng) {
+    pub fn write_unique(&mut self, rng: &mut Rng) {
         let number = self.versions.len();
         let values: Vec<_> =
             (0..1 + rng.below(3)).map(|_| format!("{number}{}", "v".repeat(rng.below(150) as usize))).collect();
         self.write_values(&values);
     }
 
-    fn write_values(&mut self, values: &[String]) {
+    pub fn write_values(&mut self, values: &[String]) {
         let writes: String =
             values.iter().map(|value| format!("*2\r\n$1\r\nW\r\n${}\r\n{value}\r\n", value.len())).collect();
         let (multi, exec) = if values.len() > 1 { ("*1\r\n$5\r\nMULTI\r\n", "*1\r\n$4\r\nEXEC\r\n") } else { ("", "") };
@@ -143,7 +143,7 @@ impl Voter {
         self.versions.push((self.node.offset(), self.data.len()));
     }
 
-    fn round(&mut self, expects_writers: bool) {
+    pub fn round(&mut self, expects_writers: bool) {
         let unix_s = self.versions.len() as i64;
         let context =
             Context { now_ms: self.now_ms, unix_s, can_snapshot: true, expects_writers, ..Context::default() };
@@ -165,12 +165,12 @@ impl Voter {
         }
     }
 
-    fn sync_all(&mut self) {
+    pub fn sync_all(&mut self) {
         (0..6).for_each(|_| self.round(false));
         assert_eq!(self.aof.synced_offset(), Some(self.node.offset()));
     }
 
-    fn last_file(&self) -> PathBuf {
+    pub fn last_file(&self) -> PathBuf {
         self.directory.path(self.directory.manifest().increments.last().unwrap())
     }
 

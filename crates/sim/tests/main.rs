@@ -4,6 +4,7 @@ mod checkers;
 mod cluster;
 mod cut_to_mark;
 mod durability;
+mod lean_starts;
 mod quorum;
 mod relays;
 mod replication;

@@ -7,7 +7,7 @@ use crate::format::stream_index::StreamIndex;
 use persist::RdbError;
 use persist::disk::{Cursor, Handle};
 use std::io::{self, BufRead, BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A longer line is read in pieces.
 const LINE_BYTES_MAX: u64 = 64 << 10;
@@ -43,6 +43,27 @@ impl Marks {
             return Err(AofError::Damaged { path: path.to_owned(), offset: intact, intact, damage });
         }
         Ok(scan)
+    }
+}
+
+/// The files whose marks a scan has found valid already, each with that scan and the end of its last mark.
+#[derive(Default)]
+pub(crate) struct Verified(Vec<(PathBuf, Scan, Option<u64>)>);
+
+impl Verified {
+    pub(crate) fn add(&mut self, path: PathBuf, scan: Scan, end: Option<u64>) {
+        assert_ne!(scan.last_mark, LastMark::Invalid, "only a valid file counts as verified");
+        self.0.push((path, scan, end));
+    }
+
+    /// [`Marks::verify`], unless the file is known. Also returns the end of the last valid mark.
+    pub(crate) fn verify(&self, file: &Handle, path: &Path) -> (Result<Scan, AofError>, Option<u64>) {
+        if let Some((_, scan, end)) = self.0.iter().find(|(known, ..)| known == path) {
+            return (Ok(*scan), *end);
+        }
+
+        let mut marks = Marks::default();
+        (marks.verify(file, path), marks.end)
     }
 }
 

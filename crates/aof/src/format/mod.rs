@@ -9,5 +9,6 @@ pub(crate) mod manifest;
 pub(crate) mod marks;
 pub(crate) mod padding;
 pub(crate) mod reader;
+pub(crate) mod recent;
 pub(crate) mod record;
 pub(crate) mod stream_index;

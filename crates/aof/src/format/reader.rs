@@ -164,6 +164,7 @@ pub fn read_file(
     replay: &mut dyn Replay,
     stream_index: &mut StreamIndex,
 ) -> Result<Scan, AofError> {
+    file.read_ahead();
     let preamble =
         has_preamble(file).then(|| replay.preamble(Cursor::new(file.clone()))).transpose().map_err(|error| {
             AofError::Damaged {
@@ -333,6 +334,7 @@ impl Reader<'_> {
         }
         self.run_batch(bytes)?;
         self.scan.checksum.add(&bytes[summed..at]);
+        self.stream_index.recent.take(self.scan.intact, &bytes[..at]);
         self.scan.intact += at as u64;
         self.replay.progress(at as u64);
         Ok(at)
@@ -395,6 +397,7 @@ impl Reader<'_> {
         };
         self.id = Some(id);
         self.replay.mark();
+        self.stream_index.recent.announce(start..place.start, mark.offset - mark.len..mark.offset);
         let follows_mark = self.segment.replace((place.end, self.intact_before(place.end))).is_some();
         self.scan.trail = Trail::Known(Position { id, offset: mark.offset }, self.db);
         if !self.transaction.contains(&place.start) {

@@ -8,6 +8,7 @@
 //! The index has one entry for about 256 KiB of file. Reading a stretch keeps the bytes that its marks cover and drops the rest.
 //! Each entry has the checksum of the file before it, so that every mark in it can be verified.
 
+use crate::format::recent::Recent;
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Record};
 use persist::disk::{Disk, Handle, Mode};
 use repl::mutants::{Mutant, breaks};
@@ -63,6 +64,10 @@ pub struct StreamIndex {
     stretches: VecDeque<Stretch>,
     /// The first offset and the stream of the stretch that a reader is in the middle of.
     cache: (u64, Vec<u8>),
+    /// The index has been cleared, so earlier files do not lead up to it.
+    has_gap: bool,
+    /// Only a start uses this.
+    pub(crate) recent: Recent,
 }
 
 impl StreamIndex {
@@ -85,7 +90,7 @@ impl StreamIndex {
     }
 
     pub(crate) fn clear(&mut self) {
-        *self = Self::default();
+        *self = Self { has_gap: true, ..Self::default() };
     }
 
     #[cfg(any(test, feature = "fuzz"))]
@@ -109,12 +114,38 @@ impl StreamIndex {
         count.checked_sub(1).map_or(0, |last| self.stretches[last].offsets.end - self.stretches[0].offsets.start)
     }
 
-    /// Forgets the stream before its last `bytes`, except in the file `current`, and returns the files that are still needed.
-    pub(crate) fn trim(&mut self, bytes: u64, current: Option<&Path>) -> Vec<PathBuf> {
-        let first = self.offsets().map_or(0, |offsets| offsets.end.saturating_sub(bytes));
-        while self.stretches.front().is_some_and(|old| old.offsets.end <= first && Some(&*old.path) != current) {
-            self.stretches.pop_front();
+    /// Puts the index of earlier files before this one, if their stream continues in it. Returns whether it does.
+    pub(crate) fn prepend(&mut self, mut earlier: Self) -> bool {
+        let Some(offsets) = earlier.offsets() else { return false };
+        if self.has_gap || self.offsets().is_some_and(|own| own.start != offsets.end) {
+            return false;
         }
+
+        earlier.stretches.append(&mut self.stretches);
+        self.stretches = earlier.stretches;
+        self.has_gap = earlier.has_gap;
+        true
+    }
+
+    /// How many stretches the oldest file has, if that is not `current` and has none of the stream's last `bytes`.
+    fn surplus(&self, bytes: u64, current: Option<&Path>) -> Option<usize> {
+        let oldest = &self.stretches.front().filter(|oldest| Some(&*oldest.path) != current)?.path;
+        let count = self.stretches.partition_point(|stretch| stretch.path == *oldest);
+        (self.stretches[count - 1].offsets.end <= self.offsets()?.end.saturating_sub(bytes)).then_some(count)
+    }
+
+    /// Whether [`StreamIndex::trim`] would forget a file.
+    pub(crate) fn has_surplus(&self, bytes: u64, current: Option<&Path>) -> bool {
+        self.surplus(bytes, current).is_some()
+    }
+
+    /// Forgets the files that have none of the stream's last `bytes`, except `current`, and returns those that are still
+    /// needed. A file that stays on the disk stays whole in the index.
+    pub(crate) fn trim(&mut self, bytes: u64, current: Option<&Path>) -> Vec<PathBuf> {
+        while let Some(count) = self.surplus(bytes, current) {
+            self.stretches.drain(..count);
+        }
+
         let mut paths: Vec<_> =
             self.stretches.iter().filter(|stretch| !stretch.offsets.is_empty()).map(|stretch| &stretch.path).collect();
         paths.dedup();

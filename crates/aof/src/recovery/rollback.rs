@@ -11,7 +11,7 @@ use crate::files::cut_files;
 use crate::files::directory::Directory;
 use crate::format::error::{AofError, Operation, Refusal};
 use crate::format::manifest::Entry;
-use crate::format::marks::Marks;
+use crate::format::marks::{Marks, Verified};
 use crate::format::reader::{Append, End, Forks, LastMark, Preamble, Replay, read_file};
 use crate::format::record::{Checksum, Mark, Position, unexpected};
 use crate::format::stream_index::StreamIndex;
@@ -68,6 +68,8 @@ struct Search<'a> {
     file: usize,
     places: Vec<Place>,
     last_mark: Option<Position>,
+    /// Where the last mark of the present file ends.
+    marked_len: Option<u64>,
 }
 
 impl Replay for Search<'_> {
@@ -81,6 +83,7 @@ impl Replay for Search<'_> {
 
     fn appended(&mut self, append: Append) {
         self.last_mark = Some(append.to);
+        self.marked_len = Some(append.end);
 
         for &fork in self.forks {
             let is_reached = (append.from..=append.to.offset).contains(&fork.offset);
@@ -91,12 +94,13 @@ impl Replay for Search<'_> {
     }
 }
 
-/// Cuts the files if they pass one of the forks.
+/// Cuts the files if they pass one of the forks. The search verifies their marks, and notes the valid files in `verified`.
+/// That holds only as long as the files are unchanged.
 ///
 /// # Errors
 /// If a change of the listed files has failed, so that they may differ from what the disk has.
-pub(crate) fn run(directory: &mut Directory, forks: &Forks) -> Result<Rollback, AofError> {
-    let Some((place, end)) = find(directory, forks) else { return Ok(Rollback::None) };
+pub(crate) fn run(directory: &mut Directory, forks: &Forks, verified: &mut Verified) -> Result<Rollback, AofError> {
+    let Some((place, end)) = find(directory, forks, verified) else { return Ok(Rollback::None) };
 
     let outcome = match prepare(directory, &place) {
         Err(error) => Ok(Rollback::Failed(error)),
@@ -124,12 +128,12 @@ fn replacement(directory: &Directory) -> PathBuf {
 }
 
 /// The place of the fork that applies, and the offset at which the files end. Damaged files have none: the load reports them.
-fn find(directory: &Directory, forks: &Forks) -> Option<(Place, u64)> {
+fn find(directory: &Directory, forks: &Forks, verified: &mut Verified) -> Option<(Place, u64)> {
     if forks.all().is_empty() {
         return None;
     }
 
-    let mut search = Search { forks: forks.all(), file: 0, places: Vec::new(), last_mark: None };
+    let mut search = Search { forks: forks.all(), file: 0, places: Vec::new(), last_mark: None, marked_len: None };
     for (index, entry) in directory.manifest().increments.iter().enumerate() {
         search.file = index;
         let file = open(directory, entry, Mode::Read).ok()?;
@@ -137,6 +141,7 @@ fn find(directory: &Directory, forks: &Forks) -> Option<(Place, u64)> {
         if matches!(scan.last_mark, LastMark::Void | LastMark::Invalid) {
             return None;
         }
+        verified.add(directory.path(entry), scan, search.marked_len.take());
     }
 
     let end = search.last_mark?;

@@ -11,15 +11,17 @@ use crate::files::{cut_files, doubt_file};
 use crate::format::doubt::Doubt;
 use crate::format::error::{AofError, Damage, Operation};
 use crate::format::manifest::{Entry, Manifest};
-use crate::format::marks::{Marks, last_whole_append};
+use crate::format::marks::{Marks, Verified, last_whole_append};
 use crate::format::padding::data_len;
 use crate::format::reader::{End, LastMark, Replay, Trail, has_preamble, read_file};
+use crate::format::recent::Recent;
 use crate::format::record::{Position, unexpected};
 use crate::format::stream_index::StreamIndex;
 use crate::recovery::damage::{self, Claim, ClaimedEnd};
 use crate::recovery::rollback::{self, Rollback};
 use persist::SinkError;
 use persist::disk::{Disk, Handle, Mode};
+use repl::DiskLimit;
 use repl::mutants::{Mutant, breaks};
 use std::path::{Path, PathBuf};
 
@@ -33,8 +35,8 @@ pub struct RecoverOptions {
     pub claim: Option<Claim>,
     /// `repl-backlog-size`, bytes.
     pub backlog_bytes: u64,
-    /// `repl-backlog-disk`: index the history files too.
-    pub reads_history: bool,
+    /// `repl-backlog-disk`: history files are indexed too, until the index has this much of the stream.
+    pub retention: Option<DiskLimit>,
 }
 
 /// The end of a file that [`cut`] removed.
@@ -121,17 +123,19 @@ pub fn recover(
 
     let mut manifest = directory.manifest().clone();
     let mut files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
-    let mut stream_index = if options.reads_history { index_history(directory) } else { StreamIndex::default() };
+    let mut stream_index = StreamIndex::default();
     let (mut position, mut joint, mut is_disjointed) = (None, None, false);
     let mut bytes = 0;
     let mut base_bytes = 0;
     let mut torn = None;
     let mut last = None;
     let mut rollback = Rollback::None;
+    let mut verified = Verified::default();
     for index in 0.. {
         if index == 1 && options.claim.is_some_and(|claim| claim.end == ClaimedEnd::LastMark) {
-            rollback = rollback::run(directory, &replay.forks())?;
+            rollback = rollback::run(directory, &replay.forks(), &mut verified)?;
             if !matches!(rollback, Rollback::None) {
+                verified = Verified::default();
                 manifest = directory.manifest().clone();
                 files = open_listed(directory.disk(), &directory.location().dir, &manifest)?;
             }
@@ -144,20 +148,26 @@ pub fn recover(
             return Err(damage::gap_in_manifest(directory));
         }
         let is_open = !is_base && index + 1 == files.len();
-        if cuts_to_mark && is_open {
-            torn = cut_to_mark(directory, path, file, position.is_some())?;
+        if matches!(rollback, Rollback::Done { .. }) {
+            // The rollback has verified the marks, and has left files that end in one.
+        } else if cuts_to_mark && is_open {
+            torn = cut_to_mark(directory, path, file, position.is_some(), &verified)?;
         } else if let Some(claim) = options.claim.filter(|_| !is_base) {
-            if let Err(error) = Marks::default().verify(file, path) {
+            if let (Err(error), _) = verified.verify(file, path) {
                 // A member can have padding before its voter file guarantees anything, and a power loss can tear that.
                 let may_be_torn = is_open && claim.end == ClaimedEnd::Unknown;
                 if !may_be_torn {
                     return Err(error);
                 }
-                torn = cut_to_mark(directory, path, file, position.is_some())?;
+                torn = cut_to_mark(directory, path, file, position.is_some(), &verified)?;
             }
         } else if options.claim.is_some() && entry.name.ends_with(".base.rdb") && !has_preamble(file) {
             // An empty file would pass for a base of no commands.
             return Err(AofError::Damaged { path: path.clone(), offset: 0, intact: 0, damage: Damage::Changed });
+        }
+
+        if is_open {
+            stream_index.recent = Recent::new(options.backlog_bytes, file.stat().map_or(0, |stat| stat.len));
         }
         let scan = read_file(file, path, replay, &mut stream_index)?;
         if scan.end != End::Whole {
@@ -222,6 +232,8 @@ pub fn recover(
             return Err(damage::gap_in_manifest(directory));
         }
         stream_index.clear();
+    } else if let Some(retention) = options.retention {
+        index_history(directory, retention.bytes_for(base_bytes), &mut stream_index);
     }
     let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);
     if position.is_some_and(|(at, _)| at.offset < stored_offset) {
@@ -259,14 +271,19 @@ fn remove_padding(disk: &dyn Disk, path: &Path, file: &Handle) -> Result<(), Aof
 
 /// Cuts off what an interrupted or damaged append has left after the last mark, and stores that the end is in doubt. `has_start`: the files
 /// before this one prove a position.
-fn cut_to_mark(directory: &Directory, path: &Path, file: &Handle, has_start: bool) -> Result<Option<Cut>, AofError> {
+fn cut_to_mark(
+    directory: &Directory,
+    path: &Path,
+    file: &Handle,
+    has_start: bool,
+    verified: &Verified,
+) -> Result<Option<Cut>, AofError> {
     if breaks(Mutant::AofTakesPaddingForData) && len_before_padding(path, file)?.is_some() {
         return Ok(None);
     }
 
-    let mut marks = Marks::default();
-    let verdict = marks.verify(file, path);
-    let good_len = marks.end.or(has_start.then_some(0));
+    let (verdict, marked_len) = verified.verify(file, path);
+    let good_len = marked_len.or(has_start.then_some(0));
     let len = match (verdict, good_len) {
         (Ok(scan), Some(len)) if scan.last_mark != LastMark::Void && (len < scan.intact || scan.end != End::Whole) => {
             len
@@ -294,31 +311,47 @@ impl Opened {
 }
 
 fn read_backlog(disk: &dyn Disk, stream_index: &mut StreamIndex, bytes: u64) -> Option<Vec<u8>> {
+    let recent = std::mem::take(&mut stream_index.recent);
     let offsets = stream_index.offsets()?;
-    let (mut backlog, mut at) = (Vec::new(), offsets.end.saturating_sub(bytes).max(offsets.start));
-    while at < offsets.end {
-        at += stream_index.read(disk, at, usize::MAX, &mut backlog).ok()? as u64;
+    let mut at = offsets.end.saturating_sub(bytes).max(offsets.start);
+    let mut recent = recent.finish(at..offsets.end);
+    let recent_start = offsets.end - recent.len() as u64;
+
+    let mut backlog = Vec::new();
+    while at < recent_start {
+        at += stream_index.read(disk, at, (recent_start - at) as usize, &mut backlog).ok()? as u64;
     }
+    if backlog.is_empty() {
+        return Some(recent);
+    }
+
+    backlog.append(&mut recent);
     Some(backlog)
 }
 
-/// Indexes the history files that lead up to the current ones without a gap. The others only cost a replica its partial resync.
-fn index_history(directory: &Directory) -> StreamIndex {
-    let (manifest, mut stream_index) = (directory.manifest(), StreamIndex::default());
-    let history = manifest.history.iter().rev().filter(|entry| entry.is_increment());
-    let entries: Vec<_> = history.chain(manifest.increments.first()).collect();
-    for pair in entries.windows(2) {
-        let path = directory.path(pair[0]);
-        let scan = directory
-            .disk()
-            .open(&path, Mode::Read)
-            .ok()
-            .and_then(|file| read_file(&file, &path, &mut Marks::default(), &mut stream_index).ok());
-        if !scan.is_some_and(|scan| matches!(scan.trail, Trail::Known(end, _) if Some(end) == pair[1].position)) {
-            stream_index.clear();
+/// Extends the index of the listed files back through the history files, until it has `wanted_bytes` of the stream or
+/// meets a gap. The other files are not read. That only costs a replica its partial resync.
+fn index_history(directory: &Directory, wanted_bytes: u64, stream_index: &mut StreamIndex) {
+    let manifest = directory.manifest();
+    let history = manifest.history.iter().filter(|entry| entry.is_increment());
+    let newest_first: Vec<_> = manifest.increments.first().into_iter().chain(history).collect();
+
+    for pair in newest_first.windows(2) {
+        if stream_index.offsets().is_some_and(|offsets| offsets.end - offsets.start >= wanted_bytes) {
+            return;
+        }
+
+        let path = directory.path(pair[1]);
+        let mut earlier = StreamIndex::default();
+        let file = directory.disk().open(&path, Mode::Read).ok();
+        let scan = file.and_then(|file| read_file(&file, &path, &mut Marks::default(), &mut earlier).ok());
+
+        let leads_on =
+            scan.is_some_and(|scan| matches!(scan.trail, Trail::Known(end, _) if Some(end) == pair[0].position));
+        if !leads_on || !stream_index.prepend(earlier) {
+            return;
         }
     }
-    stream_index
 }
 
 /// Starts an append-only file with a base that `write_base` fills: RDB data if `rdb`, otherwise commands.

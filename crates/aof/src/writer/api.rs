@@ -35,13 +35,16 @@ pub struct Settings {
     pub rdb_base: bool,
     /// `auto-aof-rewrite-percentage`; 0 disables automatic rewrites.
     pub rewrite_percent: u64,
+    /// A member of a commit quorum with a larger base rewrites early when that is cheap, bytes. `None` if the operator has
+    /// set `auto-aof-rewrite-percentage`.
+    pub early_rewrite_bytes: Option<u64>,
     /// `auto-aof-rewrite-min-size`, bytes.
     pub rewrite_min_bytes: u64,
     /// `aof-disable-auto-gc`.
     pub keeps_history: bool,
-    /// How many bytes of the stream stay in files for partial resyncs; 0 without `repl-backlog-disk`.
-    pub backlog_disk_bytes: u64,
-    /// `repl-backlog-disk auto`: `backlog_disk_bytes` applies only while the server is in a commit quorum.
+    /// How much of the stream stays in files for partial resyncs; `None` without `repl-backlog-disk`.
+    pub retention: Option<repl::DiskLimit>,
+    /// `repl-backlog-disk auto`: `retention` applies only while the server is in a commit quorum.
     pub retains_only_in_quorum: bool,
 }
 

@@ -11,6 +11,7 @@
 //! retried, because the kernel may have dropped the pages: only a new base ends the failure. `rewrites.rs` has the stages of a rewrite.
 
 pub(crate) mod api;
+mod early_rewrites;
 pub(crate) mod group_commit;
 mod leftovers;
 mod progress;
@@ -28,6 +29,7 @@ use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
 use api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
+use early_rewrites::EarlyRewrites;
 use leftovers::Leftovers;
 use persist::SinkError;
 use persist::disk::Handle;
@@ -69,6 +71,7 @@ pub struct Aof {
     stream_index: StreamIndex,
     retention: Retention,
     rewrites: Rewrites,
+    early_rewrites: EarlyRewrites,
     progress: Progress,
     /// The size of the files before the open file, bytes.
     closed_bytes: u64,
@@ -118,6 +121,7 @@ impl Aof {
         self.closed_bytes = closed_bytes;
         self.base_offset = base_offset;
         self.stats.base_bytes = base_bytes;
+        self.early_rewrites = EarlyRewrites::after_load(context.now_ms, base_bytes);
         self.needs_cleanup = true;
         self.leftovers = Leftovers::new(!opened.doubt.is_none(), opened.has_old_cuts);
 
@@ -159,7 +163,8 @@ impl Aof {
 
     /// Takes new settings. They apply from the next [`Aof::observe`].
     pub fn configure(&mut self, settings: Settings) {
-        let retention = |settings: &Settings| (settings.keeps_history, self.retention.bytes(settings));
+        let retention =
+            |settings: &Settings| (settings.keeps_history, self.retention.bytes(settings, self.stats.base_bytes));
         self.needs_cleanup |= retention(&settings) != retention(&self.settings);
         if self.settings.enabled && !settings.enabled {
             self.cancel_request();
@@ -623,6 +628,7 @@ impl Aof {
             }
 
             self.next_verify_ms = context.now_ms + PERIOD_MS;
+            self.needs_cleanup |= self.has_needless_history();
             return Some(Work::Verify(self.increment.as_ref().map_or(0, OpenIncrement::len)));
         }
         None
@@ -836,7 +842,11 @@ impl Aof {
                 State::Starting { .. } => self.rewrites.may_retry(now_ms),
                 State::On => {
                     let is_large = self.size() > lowered(self.settings.rewrite_min_bytes);
-                    let has_grown = || (1..=self.growth_percent()).contains(&lowered(self.settings.rewrite_percent));
+                    let is_cheap = self.retention.is_in_quorum
+                        && self.settings.early_rewrite_bytes.is_some_and(|bytes| self.stats.base_bytes > bytes)
+                        && self.early_rewrites.are_allowed(now_ms, rewrite_lead_percent);
+                    let percent = if is_cheap { early_rewrites::GROWTH_PERCENT } else { self.settings.rewrite_percent };
+                    let has_grown = || (1..=self.growth_percent()).contains(&lowered(percent));
                     is_large && has_grown() && self.failure.is_none() && self.rewrites.may_begin_automatically(now_ms)
                 }
             }
@@ -898,6 +908,9 @@ impl Aof {
         self.end_rewrite(context);
         self.closed_bytes = base_bytes;
         self.stats.base_bytes = self.size();
+        if self.rewrites.has_received_base() {
+            self.early_rewrites = EarlyRewrites::after_load(context.now_ms, base_bytes);
+        }
         self.stats.failed_rewrites = 0;
         self.rewrites.end_backoff();
         self.log(Level::Notice, "Background AOF rewrite finished successfully".into());
@@ -934,7 +947,10 @@ impl Aof {
     fn end_rewrite(&mut self, context: &Context) {
         self.rewrites.end();
         self.needs_cleanup = true;
-        self.stats.last_rewrite_ms = Some(self.rewrites.duration_ms(context.now_ms));
+
+        let took_ms = self.rewrites.duration_ms(context.now_ms);
+        self.stats.last_rewrite_ms = Some(took_ms);
+        self.early_rewrites = EarlyRewrites::after_rewrite(context.now_ms, took_ms);
     }
 
     /// The client was told that the rewrite had started, so it ends like one that has.
@@ -953,10 +969,16 @@ impl Aof {
         }
     }
 
+    /// Whether the later files have all that replicas may ask for, so that an old one can go before the next rewrite.
+    fn has_needless_history(&self) -> bool {
+        let bytes = self.retention.bytes(&self.settings, self.stats.base_bytes);
+        !self.rewrites.is_running()
+            && self.stream_index.has_surplus(bytes, self.increment.as_ref().map(OpenIncrement::path))
+    }
+
     fn kept_history(&mut self) -> Keep {
-        let needed = self
-            .stream_index
-            .trim(self.retention.bytes(&self.settings), self.increment.as_ref().map(OpenIncrement::path));
+        let bytes = self.retention.bytes(&self.settings, self.stats.base_bytes);
+        let needed = self.stream_index.trim(bytes, self.increment.as_ref().map(OpenIncrement::path));
         // The next measurement decides anew.
         self.retention.is_disk_short = false;
         if self.settings.keeps_history { Keep::All } else { Keep::Only(needed) }

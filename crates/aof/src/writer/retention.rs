@@ -17,12 +17,13 @@ pub(crate) struct Retention {
 impl Retention {
     /// Whether replicas may resume from the files.
     pub fn is_on(self, settings: &Settings) -> bool {
-        settings.backlog_disk_bytes > 0 && (self.is_in_quorum || !settings.retains_only_in_quorum)
+        settings.retention.is_some() && (self.is_in_quorum || !settings.retains_only_in_quorum)
     }
 
-    /// How many bytes of the stream rewrites keep.
-    pub fn bytes(self, settings: &Settings) -> u64 {
-        if self.is_on(settings) && !self.is_disk_short { settings.backlog_disk_bytes } else { 0 }
+    /// How many bytes of the stream the files keep beside a base of this size.
+    pub fn bytes(self, settings: &Settings, base_bytes: u64) -> u64 {
+        let limit = settings.retention.filter(|_| self.is_on(settings) && !self.is_disk_short);
+        limit.map_or(0, |limit| limit.bytes_for(base_bytes))
     }
 
     /// The old files may take half of the room that the disk has to spare.

@@ -47,6 +47,8 @@ pub(super) struct Rewrites {
     /// The number of the current or last rewrite.
     number: u64,
     began_ms: i64,
+    /// The current or last base has come with a full sync.
+    has_received_base: bool,
     /// Syncs that have run ahead of the next rewrite.
     early_syncs: u8,
     /// A rewrite was requested while `aof-use-rdb-preamble` had this value.
@@ -140,6 +142,7 @@ impl Rewrites {
 
     fn begin(&mut self, stage: Stage, now_ms: i64) {
         assert!(!self.is_running(), "one rewrite runs at a time");
+        self.has_received_base = matches!(stage, Stage::Received(_));
         self.stage = Some(stage);
         self.number += 1;
         self.began_ms = now_ms;
@@ -183,6 +186,10 @@ impl Rewrites {
             self.abandoned.push(received);
         }
         was_running
+    }
+
+    pub fn has_received_base(&self) -> bool {
+        self.has_received_base
     }
 
     /// How long the current or last rewrite has taken.

@@ -6,6 +6,9 @@ use options::Config;
 use options::values::{AppendFsync, BacklogDisk, DisklessLoad, KeepReplaced, QuorumReads, ShutdownMode};
 use repl::{DataPolicy, LagLimit};
 
+/// Less data loads within seconds, however it is stored.
+const EARLY_REWRITE_BYTES: u64 = 1 << 30;
+
 /// The options that the member acts on.
 pub fn settings(config: &Config) -> Settings {
     Settings {
@@ -93,7 +96,7 @@ fn replication(config: &Config) -> repl::Settings {
             soft_bytes: limit.soft_bytes,
             soft_ms: limit.soft_seconds.saturating_mul(1000),
         },
-        disk_bytes: config.repl_backlog_disk_size.get() as u64,
+        disk_limit: disk_limit(config),
         backpressure_percent: config.repl_backpressure.get(),
         tcp_merges: config.repl_disable_tcp_nodelay,
         keeps_replaced,
@@ -109,6 +112,11 @@ fn replication(config: &Config) -> repl::Settings {
     }
 }
 
+/// `repl-backlog-disk-size`.
+pub fn disk_limit(config: &Config) -> repl::DiskLimit {
+    repl::DiskLimit { bytes: config.repl_backlog_disk_size.get() as u64, grows: config.scales_disk_backlog() }
+}
+
 fn aof(config: &Config) -> aof::Settings {
     aof::Settings {
         enabled: config.appendonly && !config.has_no_data(),
@@ -122,11 +130,12 @@ fn aof(config: &Config) -> aof::Settings {
         timestamps: config.aof_timestamp_enabled,
         rdb_base: config.aof_use_rdb_preamble,
         rewrite_percent: config.auto_aof_rewrite_percentage.get() as u64,
+        early_rewrite_bytes: config.rewrites_early().then_some(EARLY_REWRITE_BYTES),
         rewrite_min_bytes: config.auto_aof_rewrite_min_size.get() as u64,
         keeps_history: config.aof_disable_auto_gc,
-        backlog_disk_bytes: match config.repl_backlog_disk {
-            BacklogDisk::Auto | BacklogDisk::Yes => config.repl_backlog_disk_size.get() as u64,
-            BacklogDisk::No => 0,
+        retention: match config.repl_backlog_disk {
+            BacklogDisk::Auto | BacklogDisk::Yes => Some(disk_limit(config)),
+            BacklogDisk::No => None,
         },
         retains_only_in_quorum: config.repl_backlog_disk == BacklogDisk::Auto,
     }

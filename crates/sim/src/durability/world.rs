@@ -119,14 +119,14 @@ pub fn run_seed(seed: u64, counts: &mut Counts) -> Result<(), Violation> {
         rewrite_percent: rng.below(2) * 100,
         rewrite_min_bytes: 500,
         keeps_history: rng.below(8) == 0,
-        backlog_disk_bytes: rng.below(3) * 400,
+        retention: Some(repl::DiskLimit::fixed(rng.below(3) * 400)).filter(|limit| limit.bytes > 0),
         ..Settings::default()
     };
     let options = RecoverOptions {
         cuts_torn_end: true,
         claim: None,
         backlog_bytes: rng.below(100),
-        reads_history: settings.backlog_disk_bytes > 0,
+        retention: settings.retention,
     };
     let (disk, mut model) = (SimDisk::default(), Model { versions: vec![Vec::new()], ..Model::default() });
     if rng.below(4) == 0 {

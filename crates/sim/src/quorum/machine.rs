@@ -312,7 +312,7 @@ impl Machine {
         let options = RecoverOptions {
             cuts_torn_end: true,
             backlog_bytes: plan.backlog_bytes,
-            reads_history: plan.resumes_from_files,
+            retention: plan.retention(),
             claim,
         };
         let mut rebuild = Rebuild(check, Store::EMPTY, forks);

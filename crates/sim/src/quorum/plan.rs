@@ -303,6 +303,16 @@ impl Plan {
         self
     }
 
+    /// How much of the stream the files keep.
+    pub(super) fn retention(&self) -> Option<repl::DiskLimit> {
+        self.resumes_from_files.then_some(repl::DiskLimit::fixed(1 << 20))
+    }
+
+    /// Whether the members rewrite their files early, as those with much data do.
+    pub(super) fn is_taken_for_large(&self) -> bool {
+        self.seed % 7 == 3
+    }
+
     /// Whether there is a second site.
     pub fn has_sites(&self) -> bool {
         self.servers.iter().any(|server| server.site > 0)

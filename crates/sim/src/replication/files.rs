@@ -66,7 +66,7 @@ impl AofFiles {
         let Ok(source) = choose(directory.find()?, snapshot.map(|_| UNIX_EPOCH), load);
         let first = match source {
             Source::Aof => {
-                let options = RecoverOptions { cuts_torn_end: true, claim: None, backlog_bytes, reads_history: false };
+                let options = RecoverOptions { cuts_torn_end: true, claim: None, backlog_bytes, retention: None };
                 let mut rebuild = Rebuild { tree, tables, data: Data::EMPTY, table: TableId::EMPTY };
                 let opened = aof::recover(directory, options, &mut rebuild)?;
                 let position = opened.position.map(|(position, _)| (position.id, position.offset));

@@ -41,7 +41,7 @@ pub(super) fn mix_in(rng: &mut Rng, plan: &mut Plan) {
         return;
     }
     for settings in &mut plan.settings {
-        settings.disk_bytes = [60_000, 1 << 20][rng.below(2) as usize];
+        settings.disk_limit = repl::DiskLimit::fixed([60_000, 1 << 20][rng.below(2) as usize]);
     }
     for _ in 0..rng.below(4).min(plan.faults.len() as u64) {
         let near = plan.faults[rng.below(plan.faults.len() as u64) as usize].at;
@@ -79,7 +79,7 @@ impl World {
         let replica = servers.clone().find(|s| self.follows(*s) == Some(primary)).expect("the primary has a replica");
         let settings = Settings {
             lag_limit: LagLimit { hard_bytes: LIMIT_BYTES as i64, ..LagLimit::default() },
-            disk_bytes: trial.disk_bytes,
+            disk_limit: repl::DiskLimit::fixed(trial.disk_bytes),
             backlog_bytes: 20_000,
             backpressure_percent: 0,
             ..self.servers[primary].settings

@@ -27,17 +27,26 @@ pub(super) enum OwnValue {
     Fixed(String),
     /// The backlog that `group` implies, which follows `maxmemory`.
     ImpliedBacklog,
+    /// A default that adapts to the data.
+    Adaptive,
 }
 
 impl OwnValue {
     fn of(config: &Config, option: &OptionSpec) -> Self {
-        if config.follows_maxmemory(option) { Self::ImpliedBacklog } else { Self::Fixed(option.show(config)) }
+        if config.follows_maxmemory(option) {
+            Self::ImpliedBacklog
+        } else if config.adapts(option) {
+            Self::Adaptive
+        } else {
+            Self::Fixed(option.show(config))
+        }
     }
 
     fn restore(&self, config: &mut Config, option: &'static OptionSpec) -> std::result::Result<(), String> {
         match self {
             Self::Fixed(value) => set(config, option, value.as_bytes())?,
             Self::ImpliedBacklog => config.imply_backlog(),
+            Self::Adaptive => config.let_adapt(option),
         }
         Ok(())
     }

@@ -6,6 +6,7 @@
 //! | `probes.rs` | the probes, and the lease that they grant |
 //! | `storage.rs` | the voters whose disks fail |
 //! | `holders.rs` | the standbys' reports, and which standby holds each site's link |
+//! | `waking.rs` | the hold of writes after a stall |
 
 pub mod holders;
 pub mod leader;

@@ -108,6 +108,7 @@ impl LoadError {
 /// Loads an RDB file.
 pub fn load_file(path: &Path, options: &LoadOptions, progress: &Progress) -> Result<Loaded, LoadError> {
     let file = RealDisk.open(path, Mode::Read).map_err(|error| LoadError::Unreadable(path.to_owned(), error))?;
+    file.read_ahead();
     progress.begin(file.stat().map_or(0, |stat| stat.len));
     Ok(replay::load_rdb(&Cursor::new(file), options, &|bytes| progress.add(bytes)).map_err(LoadError::Rdb)?.0)
 }
@@ -216,15 +217,16 @@ fn replay_directory(
         rebuild.forks_deadline = Some(Instant::now() + FORKS_WAIT);
     }
 
+    let reads_history = match config.repl_backlog_disk {
+        BacklogDisk::Auto => config.quorum_voters.get() > 0 || claim.is_some(),
+        BacklogDisk::Yes => true,
+        BacklogDisk::No => false,
+    };
     let options = RecoverOptions {
         cuts_torn_end: config.aof_load_truncated,
         claim,
         backlog_bytes: config.repl_backlog_size.get() as u64,
-        reads_history: match config.repl_backlog_disk {
-            BacklogDisk::Auto => config.quorum_voters.get() > 0 || claim.is_some(),
-            BacklogDisk::Yes => true,
-            BacklogDisk::No => false,
-        },
+        retention: reads_history.then(|| crate::config::member::disk_limit(config)),
     };
     aof::recover(directory, options, rebuild)
 }
@@ -406,6 +408,7 @@ impl Loading {
         claim: Claim,
     ) {
         dataset::clear(engine);
+        let old_data = engine.store_mut().keyspace.take_trash();
         self.since_ms = engine.store().now_ms;
         self.progress = Arc::default();
 
@@ -416,6 +419,11 @@ impl Loading {
         let work = move |handle: &LoopHandle<_>| {
             let _registered = keyspace::memory::register_thread();
             let began = Instant::now();
+
+            // The new data would not reuse this memory, because other threads allocate it.
+            drop(old_data);
+            keyspace::memory::purge();
+
             let add = |bytes| progress.add(bytes);
             let mut rebuild = Rebuild::new(&config, now_ms, &add);
             rebuild.options.threads = builder_threads();
