@@ -286,7 +286,7 @@ pub fn a_candidate_whose_disk_hangs_withdraws() -> Verdict {
     let mut plan = plan(5);
     plan.servers[1].priority = 1;
     let mut stage = Stage::new(plan)?;
-    stage.kill(0, Loss::Process);
+    stage.kill(0, Loss::Power);
     stage.run_for(500);
     stage.strike(1, FaultKind::HungDisk, FOR_EVER);
 
