@@ -11,7 +11,7 @@
 //! retried, because the kernel may have dropped the pages: only a new base ends the failure. `rewrites.rs` has the stages of a rewrite.
 
 pub(crate) mod api;
-mod early_rewrites;
+mod automatic_rewrites;
 pub(crate) mod group_commit;
 mod leftovers;
 mod progress;
@@ -29,7 +29,7 @@ use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
 use api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
-use early_rewrites::EarlyRewrites;
+use automatic_rewrites::Growth;
 use leftovers::Leftovers;
 use persist::SinkError;
 use persist::disk::Handle;
@@ -71,7 +71,6 @@ pub struct Aof {
     stream_index: StreamIndex,
     retention: Retention,
     rewrites: Rewrites,
-    early_rewrites: EarlyRewrites,
     progress: Progress,
     /// The size of the files before the open file, bytes.
     closed_bytes: u64,
@@ -121,7 +120,7 @@ impl Aof {
         self.closed_bytes = closed_bytes;
         self.base_offset = base_offset;
         self.stats.base_bytes = base_bytes;
-        self.early_rewrites = EarlyRewrites::after_load(context.now_ms, base_bytes);
+        self.rewrites.automatic.note_load(context.now_ms, base_bytes);
         self.needs_cleanup = true;
         self.leftovers = Leftovers::new(!opened.doubt.is_none(), opened.has_old_cuts);
 
@@ -830,39 +829,31 @@ impl Aof {
         })
     }
 
-    fn is_rewrite_due(&self, &Context { now_ms, rewrite_lead_percent, .. }: &Context) -> bool {
-        let lowered = |threshold: u64| threshold - threshold.saturating_mul(rewrite_lead_percent) / 100;
+    fn is_rewrite_due(&self, context: &Context) -> bool {
         // Closing the file cancels a running rewrite, so a request waits for that.
         if self.state != State::Off && !self.settings.enabled {
             return false;
         }
+
+        let is_in_quorum = self.retention.is_in_quorum;
         self.rewrites.is_requested()
             || match self.state {
                 State::Off => false,
-                State::Starting { .. } => self.rewrites.may_retry(now_ms),
-                State::On => {
-                    let is_large = self.size() > lowered(self.settings.rewrite_min_bytes);
-                    let is_cheap = self.retention.is_in_quorum
-                        && self.settings.early_rewrite_bytes.is_some_and(|bytes| self.stats.base_bytes > bytes)
-                        && self.early_rewrites.are_allowed(now_ms, rewrite_lead_percent);
-                    let percent = if is_cheap { early_rewrites::GROWTH_PERCENT } else { self.settings.rewrite_percent };
-                    let has_grown = || (1..=self.growth_percent()).contains(&lowered(percent));
-                    is_large && has_grown() && self.failure.is_none() && self.rewrites.may_begin_automatically(now_ms)
-                }
+                State::Starting { .. } => self.rewrites.may_retry(context.now_ms),
+                State::On if self.failure.is_some() => false,
+                State::On => self.rewrites.automatic.is_due(self.growth(), is_in_quorum, &self.settings, context),
             }
     }
 
-    fn growth_percent(&self) -> u64 {
-        (self.size() * 100 / self.stats.base_bytes.max(1)).saturating_sub(100)
+    fn growth(&self) -> Growth {
+        Growth { bytes: self.size(), base_bytes: self.stats.base_bytes }
     }
 
     fn begin_rewrite(&mut self, node: &Node, context: &Context) -> Work {
         let requested_rdb = self.rewrites.take_request();
         if requested_rdb.is_none() && self.state == State::On {
-            self.log(
-                Level::Notice,
-                format!("Starting automatic rewriting of AOF on {}% growth", self.growth_percent()),
-            );
+            let percent = self.growth().percent();
+            self.log(Level::Notice, format!("Starting automatic rewriting of AOF on {percent}% growth"));
         }
 
         self.append(node, context, true);
@@ -908,11 +899,8 @@ impl Aof {
         self.end_rewrite(context);
         self.closed_bytes = base_bytes;
         self.stats.base_bytes = self.size();
-        if self.rewrites.has_received_base() {
-            self.early_rewrites = EarlyRewrites::after_load(context.now_ms, base_bytes);
-        }
         self.stats.failed_rewrites = 0;
-        self.rewrites.end_backoff();
+        self.rewrites.note_success(context.now_ms, base_bytes);
         self.log(Level::Notice, "Background AOF rewrite finished successfully".into());
         if let Err(error) = cleanup {
             self.log(Level::Warning, format!("Can't remove the replaced append only files: {error}"));
@@ -937,7 +925,7 @@ impl Aof {
                 self.start_over();
             }
             State::On => {
-                if let Some(minutes) = self.rewrites.back_off(failures, context.now_ms) {
+                if let Some(minutes) = self.rewrites.automatic.back_off(failures, context.now_ms) {
                     self.log(Level::Warning, format!("Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"));
                 }
             }
@@ -945,12 +933,8 @@ impl Aof {
     }
 
     fn end_rewrite(&mut self, context: &Context) {
-        self.rewrites.end();
+        self.stats.last_rewrite_ms = Some(self.rewrites.finish(context.now_ms));
         self.needs_cleanup = true;
-
-        let took_ms = self.rewrites.duration_ms(context.now_ms);
-        self.stats.last_rewrite_ms = Some(took_ms);
-        self.early_rewrites = EarlyRewrites::after_rewrite(context.now_ms, took_ms);
     }
 
     /// The client was told that the rewrite had started, so it ends like one that has.

@@ -15,12 +15,9 @@
 //! If the file cannot be moved, a rewrite writes the base from memory.
 
 use crate::files::directory::ReceivedFile;
+use crate::writer::automatic_rewrites::AutomaticRewrites;
 use repl::mutants::{Mutant, breaks};
 
-/// Automatic rewrites back off from this many failures in a row, as in Redis: each failure leaves one more incremental file.
-const FAILURES_MAX: u32 = 3;
-/// The longest pause between automatic rewrites, minutes.
-const BACKOFF_MINUTES_MAX: i64 = 60;
 /// The longest pause between attempts while there is no usable base, seconds.
 const RETRY_S_MAX: u32 = 5;
 /// Writers wait while the old file gets its last sync, so beyond this many unsynced bytes it is synced ahead of the rewrite.
@@ -53,8 +50,8 @@ pub(super) struct Rewrites {
     early_syncs: u8,
     /// A rewrite was requested while `aof-use-rdb-preamble` had this value.
     requested_rdb: Option<bool>,
-    /// When the next automatic rewrite, and the next attempt at a missing base, may start.
-    automatic_ms: i64,
+    pub automatic: AutomaticRewrites,
+    /// When the next attempt at a missing base may start.
     retry_ms: i64,
     /// The received files that are no longer wanted, and that no job has removed yet.
     abandoned: Vec<ReceivedFile>,
@@ -188,13 +185,23 @@ impl Rewrites {
         was_running
     }
 
-    pub fn has_received_base(&self) -> bool {
-        self.has_received_base
+    /// Ends a rewrite that has succeeded or failed, and returns how long it has taken.
+    pub fn finish(&mut self, now_ms: i64) -> i64 {
+        self.end();
+
+        let took_ms = now_ms - self.began_ms;
+        self.automatic.note_rewrite(now_ms, took_ms);
+        took_ms
     }
 
-    /// How long the current or last rewrite has taken.
-    pub fn duration_ms(&self, now_ms: i64) -> i64 {
-        now_ms - self.began_ms
+    /// The finished rewrite has installed a base of this size.
+    pub fn note_success(&mut self, now_ms: i64, base_bytes: u64) {
+        self.automatic.end_backoff();
+
+        // Adopting a file says nothing about the time that it takes to write one.
+        if self.has_received_base {
+            self.automatic.note_load(now_ms, base_bytes);
+        }
     }
 
     #[inline]
@@ -209,21 +216,5 @@ impl Rewrites {
     /// Delays the next attempt at a missing base, after so many failures in a row.
     pub fn delay_retry(&mut self, failures: u32, now_ms: i64) {
         self.retry_ms = now_ms + i64::from(failures.min(RETRY_S_MAX)) * 1000;
-    }
-
-    pub fn may_begin_automatically(&self, now_ms: i64) -> bool {
-        now_ms >= self.automatic_ms
-    }
-
-    /// Delays automatic rewrites, after so many failures in a row. Returns the minutes, once the delay is that long.
-    pub fn back_off(&mut self, failures: u32, now_ms: i64) -> Option<i64> {
-        let doublings = failures.checked_sub(FAILURES_MAX);
-        let minutes = doublings.map(|doublings| (1 << doublings.min(6)).min(BACKOFF_MINUTES_MAX));
-        self.automatic_ms = now_ms + minutes.map_or(1000, |minutes| minutes * 60_000);
-        minutes
-    }
-
-    pub fn end_backoff(&mut self) {
-        self.automatic_ms = 0;
     }
 }
