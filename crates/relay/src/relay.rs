@@ -114,8 +114,7 @@ impl Relay {
     /// # Panics
     /// With the rule that is broken.
     pub fn check_invariants(&self) {
-        assert_eq!(self.sessions.iter().count(), self.tally.counts.sessions, "each session is counted");
-        self.sessions.check_invariants();
+        self.sessions.check_invariants(self.tally.counts.sessions, &self.scripts);
 
         for session in self.sessions.iter() {
             if let Phase::Framed(link) = &session.phase {
@@ -132,8 +131,6 @@ impl Relay {
             assert!(is_opening, "the session that tries the route is opening a link");
         }
 
-        let scripts: usize = self.sessions.iter().map(|session| session.token.scripts.len()).sum();
-        assert_eq!(self.scripts.uses(), scripts, "a text is kept for as long as a session has its script");
         self.reads.check_invariants();
     }
 

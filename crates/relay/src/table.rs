@@ -1,6 +1,7 @@
 //! The sessions of a relay by their IDs, and the deadlines of those that wait.
 
 use crate::api::{HostPort, SessionId, Usage};
+use crate::carried::ScriptTexts;
 use crate::session::{BUFFER_BYTES, Phase, Session};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -165,7 +166,11 @@ impl SessionTable {
         self.pending.iter().filter(|id| !matches!(self.get(**id).phase, Phase::Framed(_))).count()
     }
 
-    pub(crate) fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self, counted: usize, texts: &ScriptTexts) {
+        assert_eq!(self.iter().count(), counted, "each session is counted");
+
+        let scripts: usize = self.iter().map(|session| session.token.scripts.len()).sum();
+        assert_eq!(texts.uses(), scripts, "a text is kept for as long as a session has its script");
         assert!(self.pending.iter().all(|id| self.has(*id)), "each pending session exists");
 
         for (id, session) in self.slots.iter().enumerate() {
