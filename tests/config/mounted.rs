@@ -116,7 +116,7 @@ fn a_server_saves_its_settings_and_data_in_files_that_cannot_be_replaced() {
     client.text(&["BGSAVE"]);
     wait_until(PATIENCE, || client.text(&["INFO", "persistence"]).contains("rdb_bgsave_in_progress:0"));
     assert!(client.text(&["INFO", "persistence"]).contains("rdb_last_bgsave_status:ok"));
-    assert_eq!(names(&folder), ["a.conf", "dump.rdb", "log"]);
+    assert_eq!(names(&folder), [".hash-key", "a.conf", "dump.rdb", "log"]);
     drop(running);
     let again = Running::start(&data, &["server", &file], port, &folder).unwrap();
     assert_eq!(again.client().text(&["GET", "k"]), "short");

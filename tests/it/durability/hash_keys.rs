@@ -3,6 +3,7 @@
 use crate::support::client::texts;
 use crate::support::data::fill;
 use crate::support::{PATIENCE, Server, ours, wait_until};
+use resp::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -13,9 +14,10 @@ fn key_file(server: &Server) -> PathBuf {
     server.folder.path().join(".hash-key")
 }
 
-/// The order of the keys shows whether the hash key is the same.
+/// The order of a scan shows whether the hash key is the same.
 fn order(server: &Server) -> Vec<String> {
-    texts(&server.call(&["KEYS", "*"]))
+    let Value::Array(reply) = server.call(&["SCAN", "0", "COUNT", "100000"]) else { panic!("SCAN has failed") };
+    texts(&reply[1])
 }
 
 fn filled(options: &[&str]) -> Server {
