@@ -33,7 +33,7 @@ fn a_killed_primary_is_replaced_long_before_the_timer() {
 #[test]
 fn a_voter_reports_a_crash_only_when_asked_and_only_with_the_option() {
     let mut group = Voters::start(&[]);
-    group.0[1].ok(&["CONFIG", "SET", TIMER[0], TIMER[1]]);
+    group.0[1].ok(&["CONFIG", "SET", "quorum-failover-after", TIMER[1]]);
     kill_known_primary(&mut group);
 
     let reports_crash = |server: &Server| server.text(&["QUORUM", "STATUS", "CRASH"]).starts_with("CRASHED ");
