@@ -57,6 +57,7 @@ fn the_order_survives_a_restart_and_the_data_survives_any_file_of_the_key() {
             server.restart();
             assert_eq!(server.text(&["DEBUG", "DIGEST"]), digest, "{name}");
             assert_eq!(order(&server) == before, name == "none", "{name}");
+            assert!(name != "public" || server.log().contains(".hash-key is open to another user"));
 
             let renewed = order(&server);
             server.shutdown(&[]);
@@ -89,7 +90,7 @@ fn no_other_file_and_no_report_has_the_key() {
     assert!(outputs.iter().filter(|output| output.starts_with(b"REDIS")).count() >= 2);
 
     let stored = fs::read(key_file(&server)).unwrap();
-    for word in stored[stored.len() - 32..].chunks(8) {
+    for word in stored[stored.len() - 64..].chunks(8) {
         let number = u64::from_le_bytes(word.try_into().unwrap());
         let digits: String = word.iter().map(|byte| format!("{byte:02x}")).collect();
         for form in [word.to_vec(), number.to_string().into(), format!("{number:x}").into(), digits.into()] {

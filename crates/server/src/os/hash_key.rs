@@ -2,7 +2,7 @@
 
 use super::fill_random;
 use super::log::log;
-use datafiles::hash_key::{self, HashKey};
+use datafiles::hash_key::{self, HashKey, NoKey};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
@@ -11,7 +11,7 @@ static UNSTORED: Mutex<Option<HashKey>> = Mutex::new(None);
 
 /// Keys the hash function. The working directory is the data directory. A process without data reads no file.
 pub fn install(has_data: bool) {
-    let stored = if has_data { hash_key::read(Path::new(".")) } else { None };
+    let stored = if has_data { stored_key() } else { None };
     let key = stored.unwrap_or_else(|| {
         let mut key = HashKey::default();
         fill_random(&mut key);
@@ -23,10 +23,21 @@ pub fn install(has_data: bool) {
     keyspace::seed([word(0), word(1), word(2), word(3)]);
 }
 
+fn stored_key() -> Option<HashKey> {
+    let flaw = match hash_key::read(Path::new(".")) {
+        Ok(key) => return Some(key),
+        Err(NoKey::Missing) => return None,
+        Err(NoKey::Exposed) => "is open to another user",
+        Err(NoKey::Damaged) => "is damaged",
+    };
+    log!(Notice, "The file {} {flaw}, so this start draws a new hash key, and loads more slowly", hash_key::NAME);
+    None
+}
+
 /// The server has data files. Only the first call writes, so a key whose file an operator deletes does not come back.
 pub fn keep() {
     let Some(key) = UNSTORED.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
     if let Err(error) = hash_key::write(Path::new("."), &key) {
-        log!(Verbose, "The next start loads more slowly, since {} cannot be written: {error}", hash_key::NAME);
+        log!(Notice, "The next start loads more slowly, since {} cannot be written: {error}", hash_key::NAME);
     }
 }
