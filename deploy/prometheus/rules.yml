@@ -181,7 +181,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Clients of the group {{ $labels.group }} stopped waiting for writes that may have run"
-          description: A library that resends such a write runs it twice. Raise the library's timeout to 15 s; docs/production.md has the line for each library. The log of the client's proxy names the client. Without a proxy, read the logs of the servers that `rekindle group` lists.
+          description: A library that resends such a write runs it twice. Raise the library's timeout to 15 s; docs/reference/primary-port.md has the line for each library. The log of the client's proxy names the client. Without a proxy, read the logs of the servers that `rekindle group` lists.
 
       - alert: RekindleStandbyBehind
         expr: rekindle_site_lag_seconds > 10

@@ -734,7 +734,7 @@ impl Relay {
                 ),
                 Action::LeftInDoubt(text) => log!(
                     Warning,
-                    "{}: {text}. If its library resends the write, that runs twice. Raise the library's timeout to 15 s",
+                    "{}: {text}. If its library has timed out and resends the write, that runs twice. Raise the library's timeout to 15 s",
                     name_in_log(cx)
                 ),
                 Action::Note(text) => log!(Verbose, "{} closes {text}", name_in_log(cx)),
