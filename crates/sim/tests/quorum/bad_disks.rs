@@ -269,6 +269,21 @@ fn a_fast_voter_wins_with_the_promise_of_a_slow_one() -> Verdict {
     stage.end()
 }
 
+/// No sync has shown the slow disk yet, so the first candidacy takes it for one that hangs.
+#[test]
+fn a_candidate_learns_from_one_promise_that_it_stores_too_late() -> Verdict {
+    let mut plan = plan(3);
+    plan.servers[2].priority = 0;
+    let mut stage = Stage::new(plan)?;
+    stage.kill(0, Loss::Power);
+    stage.run_for(100);
+    stage.strike(1, FaultKind::SlowSyncs(700), FOR_EVER);
+
+    stage.await_leader(1)?;
+    assert!(stage.report(1).unwrap().epoch <= 3);
+    stage.end()
+}
+
 #[test]
 fn writes_resume_on_slow_disks() -> Verdict {
     for trial in [500, 700].into_iter().flat_map(|ms| [DiskTrial::SlowRewrite(ms), DiskTrial::SlowFailover(ms)]) {

@@ -181,6 +181,8 @@ impl Ballot {
             // No other voter campaigns beside a candidate, so one whose disk hangs has to give up.
             let limit_ms = Timer::Poll.ms() + local.patience.for_answer_ms() + local.patience.for_promise_ms();
             if now_ms - self.began_ms > limit_ms && !breaks(Mutant::QuorumCandidateHangs) {
+                // The disk may only be slow. Without this, each voter would need several failed epochs to learn that.
+                local.patience.note_own_promise(now_ms - self.began_ms);
                 return Some(Outcome::Lost("its voter file is not stored in time"));
             }
             return (!local.identity.is_storing()).then_some(Outcome::Lost("its voter file cannot be written"));
