@@ -789,8 +789,8 @@ impl Quorum {
             return;
         }
 
-        let is_waking = self.role_state.is_waking() && !breaks(Mutant::QuorumBeatsAfterGap);
-        cx.node.withhold_heartbeats(is_waking);
+        let withholds = self.role_state.withholds_heartbeats(cx) && !breaks(Mutant::QuorumBeatsAfterGap);
+        cx.node.withhold_heartbeats(withholds);
 
         let now_ms = now.fresh();
         let state = self.role_state.peer_state(now_ms, cx);
@@ -814,7 +814,7 @@ impl Quorum {
 
         succession::examine(now_ms, is_awake, &mut self.role_state, aof, cx);
         self.call_spares(now_ms, cx);
-        if !is_waking {
+        if !self.role_state.is_waking() {
             self.switch.tick(now, &mut self.role_state, &self.voters, cx);
         }
         if self.role_state.leads() {

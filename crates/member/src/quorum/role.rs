@@ -228,6 +228,11 @@ impl RoleState {
         matches!(&self.role, Role::Leader(leader) if leader.is_warming_up())
     }
 
+    /// See [`Leader::withholds_heartbeats`].
+    pub fn withholds_heartbeats(&self, cx: &Context) -> bool {
+        matches!(&self.role, Role::Leader(leader) if leader.withholds_heartbeats(cx.settings.replication.timeout_ms))
+    }
+
     /// See [`Leader::is_waking`].
     #[inline]
     pub fn is_waking(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
-use sim::quorum::{Clocks, Command, FaultKind, Plan, Point};
+use sim::quorum::{Clocks, Command, Cost, FaultKind, Plan, Point, Trial};
 
 /// The voters' answers take long enough for a tick to come first.
 fn distant_group(failover_after_ms: u64) -> Plan {
@@ -61,6 +61,14 @@ fn a_primary_that_keeps_its_role_loses_one_round_trip() -> Verdict {
         stage.end()?;
     }
     Ok(())
+}
+
+#[test]
+fn replicas_find_a_heartbeat_after_a_command_that_outlasts_their_timeout() -> Verdict {
+    let mut stage =
+        Stage::new(Plan { failover_after_ms: 600, replication_timeout_ms: 2200, ..Plan::quiet(3, 3, ALWAYS) })?;
+    stage.try_slow_work(Trial { command: Command::Set(0), cost: Cost { bytes: 0, ms: 2400 }, bytes_per_ms: 10 });
+    stage.end()
 }
 
 #[test]

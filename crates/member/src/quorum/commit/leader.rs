@@ -623,7 +623,7 @@ impl Leader {
     pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
         let is_on_time = self.waking.note_running(boot_ms);
         if !is_on_time {
-            self.waking.await_probe(self.probes.next_number());
+            self.waking.await_probe(boot_ms, self.probes.next_number());
         }
         is_on_time
     }
@@ -633,6 +633,12 @@ impl Leader {
     #[inline]
     pub fn is_waking(&self) -> bool {
         self.waking.awaited_probe(self.probes.confirmed()).is_some() && self.serves()
+    }
+
+    /// Rule 67: heartbeats wait too, but never so long that a replica times out. After a slow command, the voters
+    /// answer only when they have run it too.
+    pub fn withholds_heartbeats(&self, replication_timeout_ms: i64) -> bool {
+        self.is_waking() && self.waking.has_woken_within(replication_timeout_ms / 3)
     }
 
     /// Whether a `FAILOVER` is waiting, and all replies from before it have been sent. Stepping down earlier would close the clients of

@@ -10,8 +10,8 @@ use crate::quorum::timers::Timer;
 #[derive(Debug, Default)]
 pub struct Waking {
     ran_ms: Option<BootTime>,
-    /// The first probe that leaves after the last gap, until a majority has answered it.
-    awaited_probe: Option<u64>,
+    /// When the last gap has ended, and the first probe that leaves after it.
+    gap: Option<(BootTime, u64)>,
 }
 
 impl Waking {
@@ -21,13 +21,18 @@ impl Waking {
         self.ran_ms.replace(boot_ms).is_none_or(|ran_ms| boot_ms - ran_ms < Timer::Gap.ms())
     }
 
-    pub fn await_probe(&mut self, number: u64) {
-        self.awaited_probe = Some(number);
+    pub fn await_probe(&mut self, boot_ms: BootTime, number: u64) {
+        self.gap = Some((boot_ms, number));
+    }
+
+    /// Whether the last gap has ended less than this long ago.
+    pub fn has_woken_within(&self, ms: i64) -> bool {
+        self.gap.zip(self.ran_ms).is_some_and(|((woke_ms, _), ran_ms)| ran_ms - woke_ms < ms)
     }
 
     /// The probe that the stream waits for, given the last one that a majority has answered.
     #[inline]
     pub fn awaited_probe(&self, confirmed: u64) -> Option<u64> {
-        self.awaited_probe.filter(|number| *number > confirmed)
+        self.gap.map(|(_, number)| number).filter(|number| *number > confirmed)
     }
 }
