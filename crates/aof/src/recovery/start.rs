@@ -313,18 +313,20 @@ impl Opened {
 fn read_backlog(disk: &dyn Disk, stream_index: &mut StreamIndex, bytes: u64) -> Option<Vec<u8>> {
     let recent = std::mem::take(&mut stream_index.recent);
     let offsets = stream_index.offsets()?;
-    let mut at = offsets.end.saturating_sub(bytes).max(offsets.start);
-    let mut recent = recent.finish(at..offsets.end);
-    let recent_start = offsets.end - recent.len() as u64;
-
-    let mut backlog = Vec::new();
-    while at < recent_start {
-        at += stream_index.read(disk, at, (recent_start - at) as usize, &mut backlog).ok()? as u64;
-    }
-    if backlog.is_empty() {
+    let start = offsets.end.saturating_sub(bytes).max(offsets.start);
+    let mut recent = recent.finish(start..offsets.end);
+    let missing = (offsets.end - start) as usize - recent.len();
+    if missing == 0 {
         return Some(recent);
     }
 
+    // Reading whole stretches leaves nothing in the cache of the index.
+    let mut backlog = Vec::new();
+    while backlog.len() < missing {
+        stream_index.read(disk, start + backlog.len() as u64, usize::MAX, &mut backlog).ok()?;
+    }
+
+    backlog.truncate(missing);
     backlog.append(&mut recent);
     Some(backlog)
 }
