@@ -116,8 +116,10 @@ impl Driver<'_> {
         let aof = self.p.member().aof();
         let is_on = matches!(self.machine.options.persistence, crate::quorum::Persistence::Aof(_));
         let has_fault = self.machine.has_bad_disk || self.machine.has_failed_rollback || aof.hangs();
+        // The server gives up a rollback before the same round's append can show that the disk works again.
+        let is_healthy = aof.is_healthy() && !self.p.had_failing_files;
         let base_offset = match self.machine.aof.directory() {
-            Some(directory) if is_on && aof.is_healthy() && !has_fault => Some(directory.manifest().base_offset()),
+            Some(directory) if is_on && is_healthy && !has_fault => Some(directory.manifest().base_offset()),
             Some(_) | None => None,
         };
 

@@ -178,6 +178,8 @@ pub struct Process {
     freeze: Option<Freeze>,
     /// It has led this epoch into a freeze between two rounds, during which a later one was won.
     outdated_epoch: Option<u64>,
+    /// Its append-only file was failing when the present round began.
+    had_failing_files: bool,
     busy: busy::Busy,
     /// It is to crash in this way, and for so long, when it next stores its voter file.
     pub crashes_at_store: Option<(Loss, u64)>,
@@ -377,6 +379,7 @@ impl Process {
             next_tick_ms: now_ms + wire.rng.below(TICK_MS as u64) as i64,
             freeze: None,
             outdated_epoch: None,
+            had_failing_files: false,
             busy: busy::Busy::default(),
             crashes_at_store: None,
             crashes_at_receipt: None,
@@ -410,6 +413,8 @@ impl Process {
 impl Driver<'_> {
     /// Runs a round, or the rest of a frozen one. Returns after how many milliseconds the next is due.
     pub fn round(&mut self) -> u64 {
+        self.p.had_failing_files = self.p.member().aof().failure().is_some();
+
         let thawed = self.p.freeze.take_if(|freeze| freeze.until <= self.wire.now);
         let thawed = thawed.and_then(|freeze| Some((freeze, self.wire.now - freeze.since?)));
         if let Some((freeze, ms)) = thawed {
