@@ -10,7 +10,8 @@ use std::io::{Read, Write};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-const VALUE_BYTES: usize = 200;
+/// The usual size of a value.
+pub const VALUE_BYTES: usize = 200;
 const KEYS_PER_REQUEST: u64 = 500;
 /// So many requests are under way, so that the servers work while their disks sync.
 const WINDOW: u64 = 16;
@@ -19,13 +20,13 @@ const INTERRUPTIONS_MAX: usize = 5;
 /// Options that only make the fill faster. The one base at its end is the same without them.
 const WHILE_FILLING: [(&str, &str); 2] = [("auto-aof-rewrite-percentage", "0"), ("rdbcompression", "no")];
 
-fn request(numbers: Range<u64>) -> Result<Vec<u8>> {
+fn request(numbers: Range<u64>, value_bytes: usize) -> Result<Vec<u8>> {
     let keys: Vec<String> = numbers.map(|number| format!("key:{number:012}")).collect();
-    let mut values = vec![0; keys.len() * VALUE_BYTES];
+    let mut values = vec![0; keys.len() * value_bytes];
     openssl::rand::rand_bytes(&mut values)?;
 
     let mut words: Vec<&[u8]> = vec![b"MSET"];
-    for (key, value) in keys.iter().zip(values.chunks(VALUE_BYTES)) {
+    for (key, value) in keys.iter().zip(values.chunks(value_bytes)) {
         words.extend([key.as_bytes(), value]);
     }
 
@@ -35,11 +36,11 @@ fn request(numbers: Range<u64>) -> Result<Vec<u8>> {
 }
 
 /// Writes the `missing` keys. After an error, that range has those which were not acknowledged.
-fn write(client: &mut Control<impl Read + Write>, missing: &mut Range<u64>) -> Result<()> {
+pub fn write(client: &mut Control<impl Read + Write>, missing: &mut Range<u64>, value_bytes: usize) -> Result<()> {
     let mut next = missing.start;
     while !missing.is_empty() {
         while next < missing.end.min(missing.start + WINDOW * KEYS_PER_REQUEST) {
-            client.send_bytes(&request(next..missing.end.min(next + KEYS_PER_REQUEST))?)?;
+            client.send_bytes(&request(next..missing.end.min(next + KEYS_PER_REQUEST), value_bytes)?)?;
             next += KEYS_PER_REQUEST;
         }
 
@@ -56,7 +57,7 @@ pub fn save(product: &Product, keys: u64) -> Result<(Duration, u64)> {
     // The save may take minutes, and the measurement has its own deadline.
     stream.set_read_timeout(None)?;
     let mut client = Control::over(stream);
-    write(&mut client, &mut (0..keys))?;
+    write(&mut client, &mut (0..keys), VALUE_BYTES)?;
 
     let began = Instant::now();
     client.ask("SAVE")?;
@@ -64,17 +65,26 @@ pub fn save(product: &Product, keys: u64) -> Result<(Duration, u64)> {
 }
 
 /// Fills a group, and leaves each server with all data in the base of its append-only file. Returns the size of that.
-pub fn fill(machines: &mut Machines, keys: u64) -> Result<u64> {
+pub fn fill(machines: &mut Machines, keys: u64, value_bytes: usize) -> Result<u64> {
     let mut defaults = Vec::new();
     for (option, value) in WHILE_FILLING {
         defaults.push((option, machines.option(0, option)?));
         machines.set_option(option, value)?;
     }
 
+    let base_bytes = fill_as_configured(machines, keys, value_bytes)?;
+    for (option, value) in defaults {
+        machines.set_option(option, &value)?;
+    }
+    Ok(base_bytes)
+}
+
+/// A slower [`fill`] that sets no option. An option that was set, even to its default, no longer adapts to the data.
+pub fn fill_as_configured(machines: &mut Machines, keys: u64, value_bytes: usize) -> Result<u64> {
     let mut missing = 0..keys;
     for _ in 0..=INTERRUPTIONS_MAX {
         let primary = machines.await_whole()?;
-        match write(&mut machines.connect(primary)?, &mut missing) {
+        match write(&mut machines.connect(primary)?, &mut missing, value_bytes) {
             Ok(()) => break,
             Err(error) => note(&format!("the fill was interrupted: {error:#}")),
         }
@@ -85,8 +95,5 @@ pub fn fill(machines: &mut Machines, keys: u64) -> Result<u64> {
     ensure!(there == keys, "{there} keys instead of {keys}");
 
     machines.rewrite(&Vec::from_iter(0..MACHINES))?;
-    for (option, value) in defaults {
-        machines.set_option(option, &value)?;
-    }
     Ok(machines.info(primary)?.number("aof_base_size"))
 }

@@ -1,4 +1,4 @@
-//! What a server has written, and the room that its files take.
+//! What a server has read and written, and the room that its files take.
 
 use anyhow::{Context, Result};
 use std::collections::HashMap;
@@ -19,13 +19,19 @@ pub struct Written {
 
 impl Written {
     pub fn by(process: u32) -> Result<Written> {
-        let text = fs::read_to_string(format!("/proc/{process}/io"))?;
-        let field = |name: &str| {
-            let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-            value.with_context(|| format!("/proc/PID/io has no {name}"))
-        };
-        Ok(Written { bytes: field("wchar:")?, page_bytes: field("write_bytes:")? })
+        Ok(Written { bytes: counter(process, "wchar:")?, page_bytes: counter(process, "write_bytes:")? })
     }
+}
+
+/// The bytes of a process's calls of `read` and their kin, since its start.
+pub fn bytes_read(process: u32) -> Result<u64> {
+    counter(process, "rchar:")
+}
+
+fn counter(process: u32, name: &str) -> Result<u64> {
+    let text = fs::read_to_string(format!("/proc/{process}/io"))?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    value.with_context(|| format!("/proc/PID/io has no {name}"))
 }
 
 /// The room that the files in a folder take, with those that have no name but are open in the process.

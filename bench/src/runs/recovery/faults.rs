@@ -8,12 +8,13 @@ use rustix::process::Signal;
 use std::time::Duration;
 
 const FREEZE: Duration = Duration::from_secs(3);
-/// The key of the write that only the killed primary has.
+/// The key of the write that only the primary has when it is cut off.
 const LONE_KEY: &str = "lone";
 
 #[derive(Clone, Copy)]
 pub enum Fault {
     Freeze,
+    CutOff,
     Kill,
     LostDisk,
 }
@@ -22,6 +23,7 @@ impl Fault {
     pub fn name(self) -> &'static str {
         match self {
             Self::Freeze => "the primary freezes for 3 s",
+            Self::CutOff => "the primary is cut off, and rolls back",
             Self::Kill => "the primary is cut off and killed",
             Self::LostDisk => "a replica loses its disk",
         }
@@ -36,13 +38,16 @@ impl Fault {
                 std::thread::sleep(FREEZE);
                 machines.signal(&[primary], Signal::CONT)
             }
+            Self::CutOff => {
+                store_lone_write(machines, primary, &replicas)?;
+                machines.signal(&[primary], Signal::STOP)?;
+                elect(machines, replicas)?;
+                machines.signal(&[primary], Signal::CONT)
+            }
             Self::Kill => {
-                kill_with_lone_write(machines, primary, &replicas)?;
-
-                // With little data it would be back in time to win the election, and its write would survive.
-                machines.wait("an election", |machines| {
-                    Ok(machines.info(replicas[0])?.leads() || machines.info(replicas[1])?.leads())
-                })?;
+                store_lone_write(machines, primary, &replicas)?;
+                machines.kill(primary);
+                elect(machines, replicas)?;
                 machines.start(primary)
             }
             Self::LostDisk => {
@@ -54,9 +59,18 @@ impl Fault {
     }
 }
 
+/// Wakes the replicas, and waits until one leads. If the old primary were back in time, its lone write would survive.
+fn elect(machines: &mut Machines, replicas: [usize; 2]) -> Result<()> {
+    machines.signal(&replicas, Signal::CONT)?;
+    machines
+        .wait("an election", |machines| Ok(machines.info(replicas[0])?.leads() || machines.info(replicas[1])?.leads()))
+}
+
+/// Leaves the replicas frozen.
+///
 /// The cut needs neither root nor a proxy, which would slow the full syncs down: the primary closes its replicas'
 /// links, and they are frozen for those few milliseconds, so that they cannot connect again.
-fn kill_with_lone_write(machines: &mut Machines, primary: usize, replicas: &[usize]) -> Result<()> {
+fn store_lone_write(machines: &mut Machines, primary: usize, replicas: &[usize]) -> Result<()> {
     let mut client = machines.connect(primary)?;
 
     machines.signal(replicas, Signal::STOP)?;
@@ -72,17 +86,14 @@ fn kill_with_lone_write(machines: &mut Machines, primary: usize, replicas: &[usi
         end = info.number("master_repl_offset");
         Ok(has_run)
     })?;
-    until("the sync of the lone write", || Ok(machines.info(primary)?.number("aof_fsynced_offset") >= end))?;
-
-    machines.kill(primary);
-    machines.signal(replicas, Signal::CONT)
+    until("the sync of the lone write", || Ok(machines.info(primary)?.number("aof_fsynced_offset") >= end))
 }
 
 /// Fails if a server has the write that the group has never committed.
 pub fn check_lone_write_is_gone(machines: &mut Machines) -> Result<()> {
     for machine in 0..MACHINES {
         let count = machines.ask(machine, &format!("EXISTS {LONE_KEY}"))?;
-        ensure!(count == "0", "machine {machine} has the write that only the killed primary had");
+        ensure!(count == "0", "machine {machine} has the write that only the old primary had");
     }
     Ok(())
 }

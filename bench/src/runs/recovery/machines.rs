@@ -61,8 +61,8 @@ pub struct Machines {
     clients: [Option<Client>; MACHINES],
     pub folders: Arc<Folders>,
     peak_bytes: u64,
-    /// The full syncs that each process has served, by its run ID, because a restart resets the counter.
-    served: HashMap<String, u64>,
+    /// The counters of each process, by their field and its run ID, because a restart resets them.
+    counts: HashMap<&'static str, HashMap<String, u64>>,
 }
 
 impl Machines {
@@ -74,7 +74,7 @@ impl Machines {
             clients: Default::default(),
             folders: Arc::new(Folders::write(product)?),
             peak_bytes: 0,
-            served: HashMap::new(),
+            counts: HashMap::new(),
         };
 
         for machine in 0..MACHINES {
@@ -216,12 +216,14 @@ impl Machines {
         Ok(())
     }
 
-    /// The full syncs that have begun in the group so far.
-    pub fn full_syncs(&mut self) -> Result<u64> {
-        for info in self.infos()? {
-            self.served.insert(info.get("run_id").to_owned(), info.get("sync_full").parse()?);
+    /// The sum of a counter of `INFO` over all processes that the group has had.
+    pub fn count(&mut self, field: &'static str) -> Result<u64> {
+        let infos = self.infos()?;
+        let counts = self.counts.entry(field).or_default();
+        for info in infos {
+            counts.insert(info.get("run_id").to_owned(), info.get(field).parse()?);
         }
-        Ok(self.served.values().sum())
+        Ok(counts.values().sum())
     }
 
     pub fn measure_folders(&mut self) {

@@ -6,7 +6,10 @@ mod data;
 mod disk;
 mod faults;
 mod machines;
+mod memory;
 mod pauses;
+mod restart;
+mod rewrites;
 mod writers;
 
 use super::init::MACHINES;
@@ -18,6 +21,7 @@ use anyhow::{Context, Result, ensure};
 use disk::Written;
 use faults::Fault;
 use machines::{Machines, POLL};
+use memory::MemoryPeak;
 use std::time::{Duration, Instant};
 use writers::Writers;
 
@@ -30,10 +34,16 @@ enum Row {
     Save,
     /// The pause of a proxy's client when the primary of an empty group is killed or frozen
     Pauses,
+    /// A replica with two million short strings is killed, and starts again
+    Restart,
+    /// The automatic rewrites of a group with 1.1 GB, under 10 MB of writes a second
+    AutoRewrites,
     /// One BGREWRITEAOF of the primary
     Rewrite,
     /// The primary freezes for 3 s
     Freeze,
+    /// The primary is cut off with a write that only it has, and rolls that back
+    CutOff,
     /// The primary is cut off and killed, with a write that only it has
     Kill,
     /// A replica loses its disk
@@ -48,7 +58,7 @@ pub struct Selection {
     /// The number of keys, each with 200 random bytes
     #[arg(long, default_value_t = 4_000_000, value_parser = clap::value_parser!(u64).range(2..))]
     keys: u64,
-    /// The duration of the row "steady"
+    /// The duration of the rows "steady" and "auto-rewrites"
     #[arg(long, default_value_t = 180)]
     steady_seconds: u64,
     /// Only these rows
@@ -62,7 +72,9 @@ impl Selection {
     }
 
     fn needs_filled_group(&self) -> bool {
-        self.only.is_empty() || self.only.iter().any(|row| ![Row::Save, Row::Pauses].contains(row))
+        [Row::Rewrite, Row::Freeze, Row::CutOff, Row::Kill, Row::LostDisk, Row::Steady]
+            .into_iter()
+            .any(|row| self.has(row))
     }
 }
 
@@ -102,9 +114,15 @@ pub fn run(plan: &Plan, selection: &Selection) -> Result<Vec<Figure>> {
         }
     }
 
-    if selection.has(Row::Pauses) {
-        for product in 0..plan.products.len() {
+    for product in 0..plan.products.len() {
+        if selection.has(Row::Pauses) {
             pauses::measure(product, &mut sheet)?;
+        }
+        if selection.has(Row::Restart) {
+            restart::measure(product, &mut sheet)?;
+        }
+        if selection.has(Row::AutoRewrites) {
+            rewrites::measure(product, plan.scaled(selection.steady_seconds), &mut sheet)?;
         }
     }
 
@@ -130,7 +148,8 @@ impl Subject {
     fn fill(plan: &Plan, product: usize, keys: u64) -> Result<Subject> {
         let began = Instant::now();
         let mut machines = Machines::found(&plan.products[product])?;
-        let data_bytes = data::fill(&mut machines, keys).with_context(|| machines.ends_of_logs())? as f64;
+        let data_bytes =
+            data::fill(&mut machines, keys, data::VALUE_BYTES).with_context(|| machines.ends_of_logs())? as f64;
 
         let name = &plan.products[product].name;
         note(&format!("{name}: filled with {:.0} MB in {} s", data_bytes / 1e6, began.elapsed().as_secs()));
@@ -142,7 +161,12 @@ impl Subject {
             self.rewrite(sheet)?;
         }
 
-        let faults = [(Row::Freeze, Fault::Freeze), (Row::Kill, Fault::Kill), (Row::LostDisk, Fault::LostDisk)];
+        let faults = [
+            (Row::Freeze, Fault::Freeze),
+            (Row::CutOff, Fault::CutOff),
+            (Row::Kill, Fault::Kill),
+            (Row::LostDisk, Fault::LostDisk),
+        ];
         for _ in 0..sheet.plan.rounds {
             for (row, fault) in faults {
                 if selection.has(row) {
@@ -172,7 +196,9 @@ impl Subject {
         let machines = &mut self.machines;
         let writers = Writers::start(machines)?;
         let primary = machines.await_whole()?;
-        let syncs_before = machines.full_syncs()?;
+        let syncs_before = machines.count("sync_full")?;
+        let rollbacks_before = machines.count("quorum_rollbacks")?;
+        let memory = MemoryPeak::watch(machines.id(primary)?)?;
         machines.reset_peak();
 
         let began = Instant::now();
@@ -182,11 +208,17 @@ impl Subject {
 
         let acknowledged = writers.finish(machines)?;
         faults::check_lone_write_is_gone(machines)?;
-        let syncs = machines.full_syncs()? - syncs_before;
+        let syncs = machines.count("sync_full")? - syncs_before;
+        let rollbacks = machines.count("quorum_rollbacks")? - rollbacks_before;
 
         let case = fault.name();
         sheet.add(self.product, case, "writers pause, s", longest_gap(&acknowledged).as_secs_f64());
         sheet.add(self.product, case, "full syncs", syncs as f64);
+        match fault {
+            Fault::Freeze => sheet.add(self.product, case, "reloads", (rollbacks + syncs) as f64),
+            Fault::CutOff => sheet.add(self.product, case, "peak memory / memory before", memory.ratio()?),
+            Fault::Kill | Fault::LostDisk => {}
+        }
         sheet.add(self.product, case, "until the group survives a loss, s", took.as_secs_f64());
         self.add_peak(case, sheet);
         Ok(())

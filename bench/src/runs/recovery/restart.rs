@@ -5,7 +5,7 @@ use super::data;
 use super::disk::bytes_read;
 use super::machines::Machines;
 use crate::runs::init::MACHINES;
-use crate::server::all_threads_cpu;
+use crate::server::cpu;
 use anyhow::Result;
 use std::time::Instant;
 
@@ -39,8 +39,13 @@ fn restart(machines: &mut Machines, product: usize, case: &str, sheet: &mut Shee
 
         let id = machines.id(replica)?;
         sheet.add(product, case, "time, s", began.elapsed().as_secs_f64());
-        sheet.add(product, case, "CPU, s", all_threads_cpu(id)?.as_secs_f64());
-        sheet.add(product, case, "bytes read / (base + 2 increments)", bytes_read(id)? as f64 / (base_bytes + 2.0 * increment_bytes));
+        sheet.add(product, case, "CPU, s", cpu(id)?);
+        sheet.add(
+            product,
+            case,
+            "bytes read / (base + 2 increments)",
+            bytes_read(id)? as f64 / (base_bytes + 2.0 * increment_bytes),
+        );
         sheet.add(product, case, "memory, MB", machines.info(replica)?.number("used_memory") as f64 / 1e6);
     }
     Ok(())
