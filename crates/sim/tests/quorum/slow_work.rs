@@ -75,6 +75,14 @@ fn bytes_of_later_writes_do_not_excuse_the_hung_disks_of_the_replicas() -> Verdi
     stage.end()
 }
 
+/// The primary checks its link while the voters are busy, and their large answers then need another two seconds.
+#[test]
+fn a_check_waits_for_voters_that_are_busy() -> Verdict {
+    let mut stage = group(ALWAYS)?;
+    stage.try_slow_work(Trial { command: Command::Set(0), cost: Cost { bytes: 6000, ms: 1800 }, bytes_per_ms: 5 });
+    stage.end()
+}
+
 /// Each command takes longer than `quorum-timeout` and `repl-timeout`.
 #[test]
 fn a_slow_read_and_a_slow_write_are_answered() -> Verdict {

@@ -167,6 +167,7 @@ fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleStat
         }
         Role::Leader(leader) if !leads => {
             leader.note_busy_voter(now.fresh(), sender, local);
+            local.checks.note_busy_voter(now.fresh(), sender);
             if let Some(replica) = voters.replica_of(sender) {
                 cx.node.hear_replica(now.ms, replica);
             }

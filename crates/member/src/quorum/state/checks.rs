@@ -6,6 +6,7 @@
 //! checks.
 
 use super::disk::SyncTimes;
+use super::silence::postponed;
 use crate::api::{self, HostPort};
 use crate::clocks::FreshTime;
 use crate::context::Context;
@@ -64,6 +65,8 @@ struct Checked {
     /// The check that waits for its answer.
     open: Option<Check>,
     sent_ms: FreshTime,
+    /// When the voter last said that it was busy. It answers no check meanwhile.
+    busy_ms: Option<FreshTime>,
     /// The last comparison, and when its check was sent.
     compared: Option<(Comparison, FreshTime)>,
     /// When the last large check was sent that has arrived.
@@ -121,6 +124,7 @@ impl Checks {
             path: Path::Untried,
             open: None,
             sent_ms: now_ms + -Timer::Check.ms(),
+            busy_ms: None,
             compared: None,
             delivered_ms: None,
         });
@@ -176,6 +180,12 @@ impl Checks {
         }
     }
 
+    pub fn note_busy_voter(&mut self, now_ms: FreshTime, id: Id) {
+        if let Some(checked) = self.voters.get_mut(&id) {
+            checked.busy_ms = Some(now_ms);
+        }
+    }
+
     pub fn closed(&mut self, link: u64) {
         if let Some(checked) = self.voters.values_mut().find(|checked| checked.link == Some(link)) {
             checked.link = None;
@@ -190,11 +200,11 @@ impl Checks {
         self.voters.retain(|_, checked| {
             checked.compared.take_if(|(_, sent_ms)| now_ms - *sent_ms > Timer::Hint.ms());
 
-            let age_ms = now_ms - checked.sent_ms;
-            let is_unused = age_ms > Timer::UnusedLink.ms();
+            let is_unused = now_ms - checked.sent_ms > Timer::UnusedLink.ms();
+            let waited_ms = now_ms - postponed(checked.sent_ms, checked.busy_ms);
             if is_unused {
                 checked.close(cx);
-            } else if is_awake && checked.open.is_some() && age_ms > Timer::CheckAnswer.ms() {
+            } else if is_awake && checked.open.is_some() && waited_ms > Timer::CheckAnswer.ms() {
                 checked.time_out(cx);
             }
             !is_unused
