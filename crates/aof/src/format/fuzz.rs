@@ -5,6 +5,7 @@ use crate::format::error::{AofError, ManifestFault, Refusal};
 use crate::format::manifest::Manifest;
 use crate::format::padding::{Padding, data_len};
 use crate::format::reader::{End, Preamble, Replay, Scan, read_file};
+use crate::format::recent::Recent;
 use crate::format::record::{self, Checksum, Record};
 use crate::format::stream_index::StreamIndex;
 use persist::RdbError;
@@ -12,6 +13,9 @@ use persist::disk::{Cursor, File, Handle, Stat};
 use resp::Args;
 use std::io::{self, ErrorKind::ReadOnlyFilesystem, Read};
 use std::sync::Arc;
+
+/// Less than most inputs have, so that the collected stream drops its oldest bytes.
+const BACKLOG_BYTES: u64 = 64;
 
 #[derive(Debug)]
 struct ReadOnlyFile(Vec<u8>);
@@ -69,7 +73,12 @@ pub(crate) fn file_of(bytes: &[u8]) -> Handle {
 pub(crate) fn read_bytes(bytes: &[u8]) -> Result<(Scan, Commands), AofError> {
     let file = file_of(bytes);
     let (mut commands, mut stream_index) = (Commands::default(), StreamIndex::default());
+    stream_index.recent = Recent::new(BACKLOG_BYTES, bytes.len() as u64);
     let scan = read_file(&file, "file".as_ref(), &mut commands, &mut stream_index)?;
+
+    let recent = std::mem::take(&mut stream_index.recent);
+    assert!(recent.finish(stream_index.offsets().unwrap_or(0..0)).len() as u64 <= BACKLOG_BYTES);
+
     for stretch in stream_index.stretches() {
         // A forged mark may point into a command: that must end in an error, not in a panic.
         let _ = stretch.read(&file);
