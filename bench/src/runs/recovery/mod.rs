@@ -36,7 +36,7 @@ enum Row {
     Pauses,
     /// A replica with two million short strings is killed, and starts again
     Restart,
-    /// The automatic rewrites of a group with 1.1 GB, under 10 MB of writes a second
+    /// The automatic rewrites of a group with 1.1 GB, under 2.5 MB of writes a second
     AutoRewrites,
     /// One BGREWRITEAOF of the primary
     Rewrite,
@@ -58,7 +58,7 @@ pub struct Selection {
     /// The number of keys, each with 200 random bytes
     #[arg(long, default_value_t = 4_000_000, value_parser = clap::value_parser!(u64).range(2..))]
     keys: u64,
-    /// The duration of the rows "steady" and "auto-rewrites"
+    /// The duration of the row "steady"
     #[arg(long, default_value_t = 180)]
     steady_seconds: u64,
     /// Only these rows
@@ -122,7 +122,7 @@ pub fn run(plan: &Plan, selection: &Selection) -> Result<Vec<Figure>> {
             restart::measure(product, &mut sheet)?;
         }
         if selection.has(Row::AutoRewrites) {
-            rewrites::measure(product, plan.scaled(selection.steady_seconds), &mut sheet)?;
+            rewrites::measure(product, &mut sheet)?;
         }
     }
 

@@ -7,6 +7,7 @@ use super::machines::Machines;
 use crate::runs::init::MACHINES;
 use crate::server::cpu;
 use anyhow::Result;
+use std::path::Path;
 use std::time::Instant;
 
 /// Short strings, for which inserting costs the most.
@@ -28,9 +29,9 @@ pub fn measure(product: usize, sheet: &mut Sheet) -> Result<()> {
 fn restart(machines: &mut Machines, product: usize, case: &str, sheet: &mut Sheet) -> Result<()> {
     for _ in 0..sheet.plan.rounds {
         let replica = (machines.await_whole()? + 1) % MACHINES;
-        let info = machines.info(replica)?;
-        let base_bytes = info.number("aof_base_size") as f64;
-        let increment_bytes = info.number("aof_current_size") as f64 - base_bytes;
+        let folder = machines.folders.data_of(replica).join("appendonlydir");
+        sheet.add(product, case, "base, MB", megabytes(&folder, ".base.")?);
+        sheet.add(product, case, "increments, with those kept for replicas, MB", megabytes(&folder, ".incr.")?);
 
         machines.kill(replica);
         let began = Instant::now();
@@ -40,13 +41,19 @@ fn restart(machines: &mut Machines, product: usize, case: &str, sheet: &mut Shee
         let id = machines.id(replica)?;
         sheet.add(product, case, "time, s", began.elapsed().as_secs_f64());
         sheet.add(product, case, "CPU, s", cpu(id)?);
-        sheet.add(
-            product,
-            case,
-            "bytes read / (base + 2 increments)",
-            bytes_read(id)? as f64 / (base_bytes + 2.0 * increment_bytes),
-        );
-        sheet.add(product, case, "memory, MB", machines.info(replica)?.number("used_memory") as f64 / 1e6);
+        sheet.add(product, case, "read, MB", bytes_read(id)? as f64 / 1e6);
     }
     Ok(())
+}
+
+/// The size of the files whose names contain `kind`.
+fn megabytes(folder: &Path, kind: &str) -> Result<f64> {
+    let mut bytes = 0;
+    for entry in folder.read_dir()? {
+        let entry = entry?;
+        if entry.file_name().to_string_lossy().contains(kind) {
+            bytes += entry.metadata()?.len();
+        }
+    }
+    Ok(bytes as f64 / 1e6)
 }
