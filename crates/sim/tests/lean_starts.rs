@@ -75,6 +75,19 @@ fn a_start_reads_the_base_once_and_the_increments_twice_also_to_cut_them() {
 }
 
 #[test]
+fn a_backlog_that_reaches_into_the_history_costs_no_further_read() {
+    let mut voter = retaining(DiskLimit::fixed(1 << 30));
+    grow(&mut voter, 500);
+    rewrite(&mut voter);
+    grow(&mut voter, 20);
+
+    let with = |backlog_bytes| RecoverOptions { backlog_bytes, retention: Some(DiskLimit::fixed(1 << 30)), ..OPTIONS };
+    let (opened, bytes_read) = start(&voter, with(300_000), Forks::Unknown);
+    assert_eq!(opened.backlog.len(), 300_000);
+    assert_eq!(bytes_read, start(&voter, with(0), Forks::Unknown).1);
+}
+
+#[test]
 fn the_backlog_of_a_start_is_the_end_of_the_stream_whatever_its_size() {
     for seed in 0..10 {
         let rng = &mut Rng::new(seed);

@@ -23,7 +23,8 @@ impl Recent {
     pub fn new(limit: u64, file_len: u64) -> Self {
         // The marks of short appends take more room than their commands.
         let unmarked_at = file_len.saturating_sub(limit.saturating_mul(3));
-        Self { limit: limit as usize, unmarked_at, ..Self::default() }
+        let stream = VecDeque::with_capacity(limit.min(file_len) as usize);
+        Self { limit: limit as usize, unmarked_at, stream, ..Self::default() }
     }
 
     /// A valid mark says that these bytes of the file are the stream between these offsets.
@@ -63,6 +64,17 @@ impl Recent {
         let bytes = &self.unmarked[part.start.max(part.end.saturating_sub(self.limit))..part.end];
         self.stream.drain(..(self.stream.len() + bytes.len()).saturating_sub(self.limit));
         self.stream.extend(bytes);
+    }
+
+    /// Puts what was collected from an earlier file before this, if nothing lies between.
+    pub fn prepend(&mut self, mut earlier: Self) {
+        if self.stream.is_empty() {
+            *self = earlier;
+        } else if earlier.end + self.stream.len() as u64 == self.end {
+            earlier.stream.reserve_exact(self.stream.len());
+            earlier.stream.append(&mut self.stream);
+            self.stream = earlier.stream;
+        }
     }
 
     /// What was collected of the stream between these offsets. It ends at their end, or is empty.

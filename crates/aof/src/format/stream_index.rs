@@ -124,6 +124,7 @@ impl StreamIndex {
         earlier.stretches.append(&mut self.stretches);
         self.stretches = earlier.stretches;
         self.has_gap = earlier.has_gap;
+        self.recent.prepend(earlier.recent);
         true
     }
 

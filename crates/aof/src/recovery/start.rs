@@ -233,7 +233,7 @@ pub fn recover(
         }
         stream_index.clear();
     } else if let Some(retention) = options.retention {
-        index_history(directory, retention.bytes_for(base_bytes), &mut stream_index);
+        index_history(directory, retention.bytes_for(base_bytes), options.backlog_bytes, &mut stream_index);
     }
     let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);
     if position.is_some_and(|(at, _)| at.offset < stored_offset) {
@@ -333,20 +333,23 @@ fn read_backlog(disk: &dyn Disk, stream_index: &mut StreamIndex, bytes: u64) -> 
 
 /// Extends the index of the listed files back through the history files, until it has `wanted_bytes` of the stream or
 /// meets a gap. The other files are not read. That only costs a replica its partial resync.
-fn index_history(directory: &Directory, wanted_bytes: u64, stream_index: &mut StreamIndex) {
+fn index_history(directory: &Directory, wanted_bytes: u64, backlog_bytes: u64, stream_index: &mut StreamIndex) {
     let manifest = directory.manifest();
     let history = manifest.history.iter().filter(|entry| entry.is_increment());
     let newest_first: Vec<_> = manifest.increments.first().into_iter().chain(history).collect();
 
     for pair in newest_first.windows(2) {
-        if stream_index.offsets().is_some_and(|offsets| offsets.end - offsets.start >= wanted_bytes) {
+        let indexed_bytes = stream_index.offsets().map(|offsets| offsets.end - offsets.start);
+        if indexed_bytes >= Some(wanted_bytes) {
             return;
         }
 
         let path = directory.path(pair[1]);
+        let Ok(file) = directory.disk().open(&path, Mode::Read) else { return };
+        let missing_bytes = backlog_bytes.saturating_sub(indexed_bytes.unwrap_or(0));
         let mut earlier = StreamIndex::default();
-        let file = directory.disk().open(&path, Mode::Read).ok();
-        let scan = file.and_then(|file| read_file(&file, &path, &mut Marks::default(), &mut earlier).ok());
+        earlier.recent = Recent::new(missing_bytes, file.stat().map_or(0, |stat| stat.len));
+        let scan = read_file(&file, &path, &mut Marks::default(), &mut earlier).ok();
 
         let leads_on =
             scan.is_some_and(|scan| matches!(scan.trail, Trail::Known(end, _) if Some(end) == pair[0].position));
