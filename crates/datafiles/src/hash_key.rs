@@ -4,7 +4,7 @@
 //!   "rekindle hash key 1\n" │ 32 random bytes │ the same bytes, inverted
 //! ```
 //! A snapshot has its keys in the order of their hashes. Under the same hash key a load inserts them in order, which
-//! saves nearly half of its work. No load relies on that, so the file is not synced. Whoever knows the key can slow the
+//! spares it most cache misses. No load relies on that, so the file is not synced. Whoever knows the key can slow the
 //! server down with colliding names, so the file is private. Damage could leave a key that is easy to guess, such as
 //! zeros, which the inverted copy reveals.
 

@@ -50,7 +50,13 @@ impl Batch {
 
 /// Inserts one entry for each hash.
 pub(super) fn insert(db: &mut Db, hashes: &[u64], entries: impl Iterator<Item = Entry>) -> Visit {
-    db.prefetch(hashes, &());
+    // The top bits of a hash choose the branch. Under the hash key that wrote the file, neighbours share them, and
+    // their way is in the cache already.
+    let are_neighbours = hashes.windows(2).all(|pair| pair[0] >> 56 == pair[1] >> 56);
+    if !are_neighbours {
+        db.prefetch(hashes, &());
+    }
+
     for (hash, entry) in hashes.iter().zip(entries) {
         if let Err(entry) = db.insert_new(*hash, entry) {
             let key = base::private::Private(base::text::quoted(entry.key()));
