@@ -22,8 +22,11 @@ impl Retention {
 
     /// How many bytes of the stream the files keep beside a base of this size.
     pub fn bytes(self, settings: &Settings, base_bytes: u64) -> u64 {
-        let limit = settings.retention.filter(|_| self.is_on(settings) && !self.is_disk_short);
-        limit.map_or(0, |limit| limit.bytes_for(base_bytes))
+        if !self.is_on(settings) || self.is_disk_short {
+            return 0;
+        }
+
+        settings.retention.map_or(0, |limit| limit.bytes_for(base_bytes))
     }
 
     /// The old files may take half of the room that the disk has to spare.
