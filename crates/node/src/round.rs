@@ -179,7 +179,7 @@ pub fn commit_and_reply(host: &mut impl RoundHost) {
 
 /// Runs the member's timers. [`end`] must follow.
 pub fn tick(host: &mut impl RoundHost, has_sentinel_subscriber: bool) {
-    // The process may have stood still in the middle of this round, and a heartbeat may be due.
+    // The process may have stalled in the middle of this round, and a heartbeat may be due.
     check_for_gap(host);
     input(host, |host| host.handle(Event::Tick { has_sentinel_subscriber }));
     host.tick_replication();

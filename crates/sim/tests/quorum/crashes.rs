@@ -9,7 +9,9 @@ const TIMER_MS: u64 = 3000;
 /// Only the first three servers may lead.
 fn group(voters: u8) -> Plan {
     let mut plan = Plan { failover_after_ms: TIMER_MS, ..Plan::quiet(voters, voters.into(), ALWAYS) };
-    plan.servers.iter_mut().skip(3).for_each(|server| server.priority = 0);
+    for server in plan.servers.iter_mut().skip(3) {
+        server.priority = 0;
+    }
     plan
 }
 

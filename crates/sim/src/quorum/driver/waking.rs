@@ -14,7 +14,7 @@ impl Driver<'_> {
         let Some((group, epoch)) = self.group().zip(self.status().led_epoch) else { return };
         let is_replaced = self.check.latest_epoch(group) > epoch;
 
-        // A script that has begun goes on, and the voters that `FORCE` has left behind may still confirm their primary.
+        // A running script continues, and the voters that `FORCE` has abandoned may still confirm their primary.
         if is_replaced && frozen_ms >= GAP_MS && self.p.script.is_none() && self.check.counts.forces == 0 {
             self.p.outdated_epoch = Some(epoch);
         }
