@@ -2,13 +2,13 @@
 
 use super::show::not_an_integer;
 use super::{Need, Outcome, bulk, error, ok, shown, text};
-use crate::addr::Lookup;
 use crate::api::{ClientId, LogLevel, Reply};
-use crate::config::is_name;
-use crate::failover::Manual;
-use crate::instance::InstanceId;
+use crate::failover::leader::Manual;
+use crate::formats::addr::Lookup;
+use crate::formats::config::is_name;
 use crate::mutants::{Mutant, breaks};
-use crate::state::{Sentinel, Simulated};
+use crate::sentinel::{Sentinel, Simulated};
+use crate::view::instance::InstanceId;
 use alloc::format;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -101,7 +101,7 @@ impl Sentinel {
         let (name, host) = (text(args[2])?, text(args[3])?);
         let bad_host = || error("Invalid IP address or hostname specified");
         let by_name = host.parse::<IpAddr>().is_err();
-        if by_name && (!self.options.resolve_hostnames || !crate::addr::is_host(host)) {
+        if by_name && (!self.options.resolve_hostnames || !crate::formats::addr::is_host(host)) {
             return Err(bad_host());
         }
         match self.look_up(host) {

@@ -8,9 +8,9 @@ mod set;
 mod show;
 
 use crate::api::{Action, ClientId, LogLevel, Reply};
-use crate::instance::InstanceId;
 use crate::links::HELLO_CHANNEL;
-use crate::state::Sentinel;
+use crate::sentinel::Sentinel;
+use crate::view::instance::InstanceId;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};

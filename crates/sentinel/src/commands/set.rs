@@ -4,10 +4,10 @@
 
 use super::{Need, Outcome, bulk, error, ok, shown, text};
 use crate::api::{Action, LogLevel, Reply};
-use crate::config::{level_name, yes_or_no};
-use crate::instance::InstanceId;
-use crate::logins::conflict;
-use crate::state::{Periods, Sentinel};
+use crate::formats::config::{level_name, yes_or_no};
+use crate::links::logins::conflict;
+use crate::sentinel::{Periods, Sentinel};
+use crate::view::instance::InstanceId;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};

@@ -2,9 +2,9 @@
 
 use super::{bulk, bulk_number, error};
 use crate::api::Reply;
-use crate::info::Role;
-use crate::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports};
-use crate::state::Sentinel;
+use crate::formats::info::Role;
+use crate::sentinel::Sentinel;
+use crate::view::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;

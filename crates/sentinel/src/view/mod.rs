@@ -1,0 +1,3 @@
+//! What this sentinel knows.
+
+pub mod instance;

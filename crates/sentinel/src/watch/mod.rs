@@ -1,0 +1,5 @@
+//! Asking the instances, and taking their answers.
+
+pub mod hellos;
+pub mod polls;
+pub mod reports;
