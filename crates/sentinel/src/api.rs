@@ -1,10 +1,9 @@
 //! What goes in and what comes out: the whole interface between Sentinel and the world.
 //!
-//! The driver owns sockets, files, processes, names and clocks. It tells what happened with [`Event`]s and does what
-//! [`Action`]s say. Everything that can wake Sentinel or that it can do to the world is on this page.
+//! The driver owns sockets, files, processes, names and clocks. It reports [`Event`]s, and carries out [`Action`]s.
 //!
-//! A *link* is one connection, made by [`Action::Connect`]. Its id is never used again, so what still arrives for a link
-//! that Sentinel has closed is ignored, and the driver needs no care for such races.
+//! A *link* is one connection, made by [`Action::Connect`]. Its ID is never used again. So the sentinel ignores what
+//! still arrives for a link that it has closed, and the driver need not prevent such races.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -112,9 +111,9 @@ pub enum Event {
         /// What.
         reply: Reply,
     },
-    /// A client sent `SENTINEL …`, `PUBLISH …` or `ROLE`. Every one is answered by exactly one [`Action::Answer`], in
-    /// order for each client, though perhaps later. Meanwhile the driver holds back its own answers to that client (to a
-    /// PING, say), since the protocol knows answers by their order alone.
+    /// A client sent `SENTINEL …`, `PUBLISH …` or `ROLE`. Each gets exactly one [`Action::Answer`], perhaps later, and
+    /// in order for each client. Meanwhile the driver holds back its own answers to that client, such as to a PING,
+    /// since the protocol matches answers by their order.
     Command {
         /// Who.
         client: ClientId,
@@ -126,7 +125,7 @@ pub enum Event {
         /// Who.
         client: ClientId,
     },
-    /// A save has ended. Without error the text is on the disk, *synced*, with the directory entry: votes depend on it.
+    /// A save has ended. Without an error, the text and its directory entry are *synced*: votes depend on that.
     Saved {
         /// Which one.
         save: SaveId,
@@ -161,7 +160,8 @@ pub enum Event {
         /// Whether this process may execute it.
         executable: bool,
     },
-    /// The passwords in [`crate::Sentinel::password_files`], by path. The driver reports them once a second, and before a link opens.
+    /// The passwords in [`crate::Sentinel::password_files`], by path. The driver reports them once a second, and
+    /// before a link opens.
     Passwords(BTreeMap<String, String>),
 }
 
@@ -206,8 +206,8 @@ pub enum Action {
         /// What.
         reply: Reply,
     },
-    /// Something happened that people and programs watch for: log `"{name} {text}"` at `level` if that is logged, and, unless
-    /// the level is `Debug`, publish `text` on the channel `name`.
+    /// An event that people and programs watch for. Log `"{name} {text}"` at `level`. Unless the level is `Debug`, also
+    /// publish `text` on the channel `name`.
     Emit {
         /// How important.
         level: LogLevel,
@@ -225,8 +225,7 @@ pub enum Action {
     },
     /// Log only from this level on.
     SetLogLevel(LogLevel),
-    /// Start a process with these arguments (the first is the path), our environment and no descriptors beyond 0–2; report
-    /// that it started, and how it ended.
+    /// Start a process with this process's environment, and only the descriptors 0 to 2. Report its start and its end.
     RunScript {
         /// To be named in the reports.
         script: ScriptId,

@@ -3,7 +3,7 @@
 
 use crate::api::{Action, ClientId, Event, LogLevel, Millis, Reply, Setup};
 use crate::{Hello, IncludedLine, InfoReport, Sentinel, limits};
-use alloc::string::ToString;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use base::group_name::GroupName;
 use core::net::{IpAddr, Ipv4Addr};
@@ -215,11 +215,10 @@ pub fn fuzz_config(data: &[u8]) {
     let data = base::fuzz::spelled(data, WORDS);
     fuzz_as_included(&data);
     let Ok(mut first) = sentinel(&data) else { return };
-    let written = saved(&mut first);
+    let (written, names) = saved_with_lookups(&mut first);
     let mut second = sentinel(&written).expect("what we write we can read");
     assert_eq!(first.views(), second.views());
     assert_eq!(saved(&mut second), written, "writing again changes nothing");
-    let names = first.names.asked.clone();
     if !names.is_empty() {
         for name in names {
             let addresses = alloc::vec![Ipv4Addr::new(10, 0, 0, 2).into()];
@@ -250,29 +249,30 @@ fn fuzz_as_included(data: &[u8]) {
 
 /// The file as a sentinel writes it.
 fn saved(sentinel: &mut Sentinel) -> Vec<u8> {
+    saved_with_lookups(sentinel).0
+}
+
+/// The same, with the names for which the sentinel has asked the resolver since its actions were last fetched.
+fn saved_with_lookups(sentinel: &mut Sentinel) -> (Vec<u8>, Vec<String>) {
     let args = [b"SENTINEL".to_vec(), b"FLUSHCONFIG".to_vec()].to_vec();
     sentinel.handle(Millis { monotonic: 2, wall: 2 }, Event::Command { client: ClientId(1), args });
-    let mut text = None;
-    loop {
-        let actions = drain(sentinel);
-        let Some(save) =
-            actions.iter().find_map(|a| if let Action::Save { save, .. } = a { Some(*save) } else { None })
-        else {
-            return text.expect("FLUSHCONFIG saves");
-        };
-        for action in actions {
-            if let Action::Save { text: t, .. } = action {
-                text = Some(t);
-            }
+
+    let mut file = None;
+    let mut names = Vec::new();
+    while let Some(action) = sentinel.poll_action() {
+        if let Action::Save { save, text } = action {
+            file = Some(text);
+            sentinel.handle(Millis { monotonic: 2, wall: 2 }, Event::Saved { save, error: None });
+        } else if let Action::Resolve { name } = action {
+            names.push(name);
         }
-        sentinel.handle(Millis { monotonic: 2, wall: 2 }, Event::Saved { save, error: None });
     }
+    (file.expect("FLUSHCONFIG saves"), names)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::String;
     use proptest::prelude::*;
     use std::{fs, path::PathBuf, vec};
 

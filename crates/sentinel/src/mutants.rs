@@ -1,7 +1,7 @@
 //! Faults that are put into the rules on purpose, one at a time, to show that the simulator would find them.
 //!
-//! Each rule that can be broken asks [`breaks`]. That is the constant `false` without debug assertions, so it costs a released
-//! server nothing.
+//! Each rule that can be broken asks [`breaks`]. That is the constant `false` without debug assertions, so it costs
+//! a released server nothing.
 
 /// A rule that is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,12 +2,13 @@
 //!
 //! All values of a command are checked before the first is changed.
 
-use super::{Need, Outcome, bulk, error, ok, shown, text};
 use crate::api::{Action, LogLevel, Reply};
-use crate::formats::config::{level_name, yes_or_no};
-use crate::links::logins::conflict;
-use crate::sentinel::{Periods, Sentinel};
+use crate::commands::{Executor, named};
+use crate::context::answers::{Need, Outcome};
+use crate::formats::config::{conflict, level_name, not_empty, yes_or_no};
+use crate::formats::replies::{bulk, error, ok, shown, text};
 use crate::view::instance::InstanceId;
+use crate::view::options::Periods;
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -15,10 +16,10 @@ use alloc::vec::Vec;
 use base::glob::glob_matches;
 use base::num::parse_i64;
 
-/// The greatest time or count; so that sums of them cannot overflow.
+/// The greatest time or count. Sums of such numbers cannot overflow.
 const NUMBER_MAX: i64 = 1 << 40;
 
-/// One option of `SET`, understood.
+/// One option of `SET`, parsed.
 enum Change {
     DownAfter(u64),
     FailoverTimeout(u64),
@@ -33,7 +34,7 @@ enum Change {
     Rename(String, String),
 }
 
-/// Finds a period among all.
+/// The accessor of one period.
 type Period = fn(&mut Periods) -> &mut u64;
 
 /// Names of `DEBUG` in its order, and the period of each.
@@ -53,7 +54,8 @@ const PERIODS: [(&str, Period); 13] = [
     ("SCRIPT-RETRY-DELAY", |p| &mut p.script_retry_delay),
 ];
 
-/// Only its exact name shows it: tools that publish `CONFIG GET *` expect Redis's options.
+/// `CONFIG GET` shows this option only for its exact name, since tools that publish `CONFIG GET *`
+/// expect Redis's options.
 const PASS_FILE: &str = "sentinel-pass-file";
 
 /// Options of `CONFIG`, in the order in which a pattern shows them.
@@ -68,19 +70,15 @@ const OPTIONS: [&str; 8] = [
     "loglevel",
 ];
 
-fn not_empty(value: &str) -> Option<String> {
-    Some(value.to_owned()).filter(|v| !v.is_empty())
-}
-
 fn level(text: &str) -> Option<LogLevel> {
     use LogLevel::{Debug, Nothing, Notice, Verbose, Warning};
     [Debug, Verbose, Notice, Warning, Nothing].into_iter().find(|l| level_name(*l).eq_ignore_ascii_case(text))
 }
 
-impl Sentinel {
+impl Executor<'_> {
     /// `SET name option value …`.
     pub(super) fn set(&mut self, args: &[&[u8]]) -> Result<Outcome, Reply> {
-        let id = self.named_or_error(args[2])?;
+        let id = named(&self.cx.view, args[2])?;
         let mut changes = Vec::new();
         let mut rest = &args[3..];
         while let [option, ..] = rest {
@@ -92,7 +90,8 @@ impl Sentinel {
             }
             rest = after;
         }
-        let primary = self.at(id).primary();
+
+        let primary = self.cx.options_of(id);
         let (mut password, mut file) = (&primary.auth_pass, &primary.auth_pass_file);
         for (change, _) in &changes {
             if let Change::AuthPass(new) = change {
@@ -107,13 +106,13 @@ impl Sentinel {
         for (change, words) in changes {
             self.apply_change(id, change, words);
         }
-        self.changed();
+        self.cx.saving.changed();
         Ok(self.after_save())
     }
 
     /// The sentinel sends a password file's content to servers, so whoever may name one can read any file.
     fn check_password_file_allowed(&self) -> Result<(), Reply> {
-        if self.options.deny_scripts_reconfig {
+        if self.cx.options.deny_scripts_reconfig {
             return Err(error(
                 "Reconfiguration of password files is denied for security reasons. Check the \
                  deny-scripts-reconfig configuration directive in your Sentinel configuration",
@@ -152,7 +151,7 @@ impl Sentinel {
                 Change::Rename(text(from)?.to_owned(), text(to)?.to_owned())
             }
             (script @ ("notification-script" | "client-reconfig-script"), [path]) => {
-                if self.options.deny_scripts_reconfig {
+                if self.cx.options.deny_scripts_reconfig {
                     return Err(error(
                         "Reconfiguration of scripts path is denied for security reasons. Check the \
                          deny-scripts-reconfig configuration directive in your Sentinel configuration",
@@ -161,7 +160,8 @@ impl Sentinel {
                 let path = text(path)?;
                 let notification = script == "notification-script";
                 if !path.is_empty() {
-                    match self.executables.get(path) {
+                    let checked = self.checked_path.as_ref().filter(|(checked, _)| checked == path);
+                    match checked.map(|(_, is_executable)| *is_executable) {
                         Some(true) => {}
                         Some(false) if notification => {
                             return Err(error("Notification script seems non existing or non executable"));
@@ -170,7 +170,7 @@ impl Sentinel {
                             return Err(error("Client reconfiguration script seems non existing or non executable"));
                         }
                         None => {
-                            self.push(Action::CheckExecutable { path: path.to_owned() });
+                            self.cx.out.push(Action::CheckExecutable { path: path.to_owned() });
                             return Ok(Err(Need::Path(path.to_owned())));
                         }
                     }
@@ -186,7 +186,7 @@ impl Sentinel {
     fn apply_change(&mut self, id: InstanceId, change: Change, words: &[&[u8]]) {
         let secret = matches!(change, Change::AuthPass(_));
         let reconnect = secret || matches!(change, Change::AuthUser(_) | Change::AuthPassFile(_));
-        let primary = self.at_mut(id).primary_mut();
+        let primary = &mut self.cx.view.primary_mut(id).options;
         match change {
             Change::DownAfter(ms) => primary.down_after_ms = ms,
             Change::FailoverTimeout(ms) => primary.failover_timeout_ms = ms,
@@ -200,26 +200,28 @@ impl Sentinel {
             Change::AuthUser(user) => primary.auth_user = user,
             Change::Rename(from, to) => {
                 let key = from.to_ascii_uppercase();
-                // A name for itself is no renaming.
+                // Renaming a command to its own name ends the renaming.
                 match from.eq_ignore_ascii_case(&to) {
                     true => primary.renamed.remove(&key),
                     false => primary.renamed.insert(key, (from, to)),
                 };
             }
         }
+
         if reconnect {
-            self.disconnect(id);
-            for replica in self.at(id).primary().replicas.clone() {
-                self.disconnect(replica);
+            self.links.disconnect(self.cx, id);
+            for replica in self.cx.view.primary(id).replicas.clone() {
+                self.links.disconnect(self.cx, replica);
             }
         }
-        self.touch(id);
-        self.touch_others(id);
+        self.cx.touch(id);
+        self.cx.touch_others(id);
+
         let mut shown_words: Vec<String> = words.iter().map(|w| shown(w)).collect();
         if secret {
             shown_words[1] = "******".into();
         }
-        self.emit_for(LogLevel::Warning, "+set", id, &shown_words.join(" "));
+        self.cx.emit_detail(LogLevel::Warning, "+set", id, &shown_words.join(" "));
     }
 
     /// `CONFIG GET` and `CONFIG SET`.
@@ -247,7 +249,7 @@ impl Sentinel {
             }
         }
         let yes = |b: bool| if b { "yes" } else { "no" }.to_owned();
-        let o = &self.options;
+        let o = &self.cx.options;
         let value = |option: &str| match option {
             "resolve-hostnames" => yes(o.resolve_hostnames),
             "announce-hostnames" => yes(o.announce_hostnames),
@@ -263,7 +265,7 @@ impl Sentinel {
 
     fn config_set(&mut self, args: &[&[u8]]) -> Result<Outcome, Reply> {
         let mut seen: Vec<&str> = Vec::new();
-        let mut options = self.options.clone();
+        let mut options = self.cx.options.clone();
         for pair in args.chunks(2) {
             let given = shown(pair[0]);
             let Some(option) = OPTIONS.into_iter().find(|o| o.eq_ignore_ascii_case(&given)) else {
@@ -296,7 +298,7 @@ impl Sentinel {
             return Err(error(conflict("sentinel-pass")));
         }
         if !options.resolve_hostnames
-            && let Some(unresolved) = self.instances.values().find(|instance| instance.addr.ip.is_none())
+            && let Some(unresolved) = self.cx.view.instances().find(|instance| instance.addr.ip.is_none())
         {
             return Err(error(format!(
                 "resolve-hostnames can't be turned off while '{}' has no address: the next start would refuse that name",
@@ -305,15 +307,15 @@ impl Sentinel {
         }
         if seen.contains(&"loglevel") {
             self.file.log_level_changed = true;
-            self.push(Action::SetLogLevel(options.log_level));
+            self.cx.out.push(Action::SetLogLevel(options.log_level));
         }
-        self.options = options;
-        self.changed();
+        self.cx.options = options;
+        self.cx.saving.changed();
         if seen.iter().any(|o| o.starts_with("sentinel-")) {
-            // The others have to see us with the new name and password.
-            for id in self.primary_ids() {
-                for other in self.at(id).primary().sentinels.values().copied().collect::<Vec<_>>() {
-                    self.disconnect(other);
+            // The links to the other sentinels must log in again.
+            for id in self.cx.view.primary_ids() {
+                for other in self.cx.view.sentinels_of(id) {
+                    self.links.disconnect(self.cx, other);
                 }
             }
         }
@@ -322,7 +324,7 @@ impl Sentinel {
 
     /// `DEBUG`: shows the periods, or changes some.
     pub(super) fn debug(&mut self, args: &[&[u8]]) -> Result<Reply, Reply> {
-        let mut periods = self.periods.clone();
+        let mut periods = self.cx.periods.clone();
         if args.is_empty() {
             let shown = PERIODS.map(|(name, period)| (bulk(name), bulk(&period(&mut periods).to_string())));
             return Ok(Reply::Map(shown.into()));
@@ -340,11 +342,8 @@ impl Sentinel {
             };
             *period(&mut periods) = ms.unsigned_abs();
         }
-        self.periods = periods;
-        for id in self.primary_ids() {
-            self.touch(id);
-            self.touch_others(id);
-        }
+        self.cx.periods = periods;
+        self.cx.touch_all();
         Ok(ok())
     }
 }

@@ -1,11 +1,16 @@
 //! Commands that show: the fields of instances, addresses, help.
 
-use super::{bulk, bulk_number, error};
 use crate::api::Reply;
+use crate::commands::named;
+use crate::context::Context;
+use crate::failover::state::Failover;
+use crate::failover::{Failovers, election};
 use crate::formats::info::Role;
-use crate::sentinel::Sentinel;
-use crate::view::instance::{Instance, InstanceId, Kind, Peer, Primary, Reconf, Replica, Reports};
-use alloc::format;
+use crate::formats::replies::{bulk, bulk_number};
+use crate::links::Links;
+use crate::view::instance::{Instance, InstanceId, Kind, Primary, Reconf, Replica};
+use crate::view::peer::Peer;
+use crate::view::reports::Reports;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -20,57 +25,73 @@ fn number(fields: &mut Fields, name: &str, value: u64) {
     fields.push((bulk(name), bulk_number(value)));
 }
 
-impl Sentinel {
-    pub(super) fn show_primaries(&self) -> Reply {
-        Reply::Array(self.primaries.values().map(|id| self.show(*id)).collect())
+/// The parts that these commands read.
+pub(super) struct Listing<'a> {
+    pub cx: &'a Context,
+    pub links: &'a Links,
+    pub failovers: &'a Failovers,
+}
+
+impl Listing<'_> {
+    /// `ROLE`.
+    pub fn role(&self) -> Reply {
+        let names = self.cx.view.primaries().map(|id| bulk(&self.cx.view[id].name));
+        Reply::Array(vec![bulk("sentinel"), Reply::Array(names.collect())])
     }
 
-    pub(super) fn show_replicas(&self, id: InstanceId) -> Reply {
-        let listed = self.at(id).primary().replicas.iter().filter(|r| self.at(**r).replica().announced);
-        Reply::Array(listed.map(|r| self.show(*r)).collect())
+    pub fn primaries(&self) -> Reply {
+        Reply::Array(self.cx.view.primaries().map(|id| self.instance(id)).collect())
     }
 
-    pub(super) fn show_sentinels(&self, id: InstanceId) -> Reply {
-        Reply::Array(self.at(id).primary().sentinels.values().map(|s| self.show(*s)).collect())
+    pub fn replicas(&self, id: InstanceId) -> Reply {
+        let view = &self.cx.view;
+        let listed = view.primary(id).replicas.iter().filter(|replica| view.replica(**replica).announced);
+        Reply::Array(listed.map(|replica| self.instance(*replica)).collect())
     }
 
-    /// All that we know of an instance, in Redis's order.
-    pub(super) fn show(&self, id: InstanceId) -> Reply {
-        let (instance, link) = (self.at(id), self.link(id));
-        let since = |at: u64| self.now.saturating_sub(at);
+    pub fn sentinels(&self, id: InstanceId) -> Reply {
+        Reply::Array(self.cx.view.primary(id).sentinels.values().map(|peer| self.instance(*peer)).collect())
+    }
+
+    /// The fields of an instance, in Redis's order.
+    pub fn instance(&self, id: InstanceId) -> Reply {
+        let instance = &self.cx.view[id];
+        let link = self.links.of(id);
+        let since = |at: u64| self.cx.now.saturating_sub(at);
         let mut fields = Fields::new();
         let f = &mut fields;
+
         field(f, "name", &instance.name);
-        field(f, "ip", self.announced(&instance.addr));
+        field(f, "ip", self.cx.announced(&instance.addr));
         number(f, "port", u64::from(instance.addr.port));
         field(f, "runid", instance.run_id.as_deref().unwrap_or(""));
         field(f, "flags", self.flags(instance));
         number(f, "link-pending-commands", link.commands_pending() as u64);
-        number(f, "link-refcount", link.users.len() as u64);
+        number(f, "link-refcount", link.users().len() as u64);
+        if let Some(failover) = self.failovers.running(id) {
+            field(f, "failover-state", failover.step().name());
+        }
+
+        number(f, "last-ping-sent", link.pings().pending_since().map_or(0, since));
+        number(f, "last-ok-ping-reply", since(link.pings().last_good_reply()));
+        number(f, "last-ping-reply", since(link.pings().last_reply()));
+        if let Some(at) = instance.s_down.down_since() {
+            number(f, "s-down-time", since(at));
+        }
         if let Kind::Primary(primary) = &instance.kind
-            && let Some(failover) = &primary.failover
+            && let Some(at) = primary.o_down.down_since()
         {
-            field(f, "failover-state", failover.step.name());
+            number(f, "o-down-time", since(at));
         }
-        number(f, "last-ping-sent", link.ping_pending_since.map_or(0, since));
-        number(f, "last-ok-ping-reply", since(link.last_available));
-        number(f, "last-ping-reply", since(link.last_pong));
-        if instance.s_down {
-            number(f, "s-down-time", instance.s_down_since.map_or(0, since));
-        }
-        if let Kind::Primary(primary) = &instance.kind
-            && primary.o_down
-        {
-            number(f, "o-down-time", primary.o_down_since.map_or(0, since));
-        }
-        number(f, "down-after-milliseconds", self.owner(id).down_after_ms);
+        number(f, "down-after-milliseconds", self.cx.options_of(id).down_after_ms);
+
         if let Some(reports) = instance.reports() {
-            self.show_reports(f, reports);
+            show_reports(f, reports, self.cx.now);
         }
         match &instance.kind {
             Kind::Primary(primary) => show_primary(f, primary),
             Kind::Replica(replica) => show_replica(f, replica),
-            Kind::Sentinel(peer) => self.show_peer(f, peer),
+            Kind::Sentinel(peer) => show_peer(f, peer, self.cx.now),
         }
         Reply::Map(fields)
     }
@@ -83,103 +104,95 @@ impl Sentinel {
             }
         };
         let primary = match &instance.kind {
-            Kind::Primary(p) => Some(p),
+            Kind::Primary(primary) => Some(primary),
             Kind::Replica(_) | Kind::Sentinel(_) => None,
         };
-        flag(instance.s_down, "s_down");
-        flag(primary.is_some_and(|p| p.o_down), "o_down");
+        let own_failover = self.failovers.running(instance.id);
+        let promoted = self.failovers.running(instance.owner).and_then(Failover::promoted);
+
+        flag(instance.s_down.is_down(), "s_down");
+        flag(primary.is_some_and(|primary| primary.o_down.is_down()), "o_down");
         flag(true, instance.type_name());
-        flag(self.link(instance.id).disconnected(), "disconnected");
-        flag(matches!(&instance.kind, Kind::Sentinel(Peer { primary_down: true, .. })), "master_down");
-        flag(primary.is_some_and(|p| p.failover.is_some()), "failover_in_progress");
-        let promoted = self.owner(instance.id).failover.as_ref().and_then(|f| f.promoted);
+        flag(self.links.of(instance.id).disconnected(), "disconnected");
+        flag(matches!(&instance.kind, Kind::Sentinel(peer) if peer.opinion.says_down()), "master_down");
+        flag(own_failover.is_some(), "failover_in_progress");
         flag(promoted == Some(instance.id), "promoted");
         if let Kind::Replica(replica) = &instance.kind {
             flag(matches!(replica.reconf, Reconf::Sent(_)), "reconf_sent");
             flag(replica.reconf == Reconf::InProgress, "reconf_inprog");
             flag(replica.reconf == Reconf::Done, "reconf_done");
         }
-        let forced =
-            primary.is_some_and(|p| p.failover.as_ref().is_some_and(|f| f.manual.is_some_and(|manual| !manual.adopts)));
-        flag(forced, "force_failover");
+        flag(own_failover.is_some_and(Failover::is_requested), "force_failover");
         flag(instance.script_kill_sent, "script_kill_sent");
-        flag(primary.is_some_and(|p| p.rebooted_at.is_some()), "master_reboot");
+        flag(primary.is_some_and(|primary| primary.rebooted_at.is_some()), "master_reboot");
         flags.join(",")
     }
 
-    fn show_reports(&self, f: &mut Fields, reports: &Reports) {
-        number(f, "info-refresh", reports.at.map_or(0, |at| self.now - at));
-        field(f, "role-reported", if reports.role == Role::Primary { "master" } else { "slave" });
-        number(f, "role-reported-time", self.now - reports.role_since);
-    }
-
-    fn show_peer(&self, f: &mut Fields, peer: &Peer) {
-        number(f, "last-hello-message", self.now - peer.last_hello);
-        field(f, "voted-leader", peer.vote.leader.as_deref().unwrap_or("?"));
-        number(f, "voted-leader-epoch", peer.vote.epoch);
-    }
-
-    pub(super) fn show_address(&self, name: &[u8]) -> Reply {
-        let Ok(id) = self.named_or_error(name) else { return Reply::NullArray };
-        let addr = self.current_address(id);
-        if self.link(id).is_stranger && *addr == self.at(id).addr {
+    /// `GET-MASTER-ADDR-BY-NAME`.
+    pub fn address(&self, name: &[u8]) -> Reply {
+        let view = &self.cx.view;
+        let Ok(id) = named(view, name) else { return Reply::NullArray };
+        let addr = view.current_address(id);
+        if self.links.of(id).is_stranger() && *addr == view[id].addr {
             // Clients do not check whom they reach, and their writes would go to another group.
             return Reply::NullArray;
         }
-        Reply::Array(vec![bulk(&self.announced(addr)), bulk_number(u64::from(addr.port))])
+        Reply::Array(vec![bulk(&self.cx.announced(addr)), bulk_number(u64::from(addr.port))])
     }
 
-    pub(super) fn show_info_cache(&self, names: &[&[u8]]) -> Reply {
-        let mut ids: Vec<InstanceId> = names.iter().filter_map(|name| self.named_or_error(name).ok()).collect();
+    /// `INFO-CACHE`: the last INFO of these primaries and their replicas, each with its age.
+    pub fn info_cache(&self, names: &[&[u8]]) -> Reply {
+        let view = &self.cx.view;
+        let mut ids: Vec<InstanceId> = names.iter().filter_map(|name| named(view, name).ok()).collect();
         ids.sort();
         ids.dedup();
+
+        let cached = |server: &InstanceId| {
+            let reports = view.reports(*server);
+            let age = reports.at().map_or(0, |at| self.cx.now - at);
+            Reply::Array(vec![Reply::Int(age as i64), reports.text.clone().map_or(Reply::Null, Reply::Bulk)])
+        };
         let mut items = Vec::new();
-        for id in ids {
-            items.push(bulk(&self.at(id).name));
-            let cached = self.info_cache(id).into_iter().map(|(age, text)| {
-                let text = text.map_or(Reply::Null, |t| Reply::Bulk(t.clone()));
-                Reply::Array(vec![Reply::Int(age as i64), text])
-            });
-            items.push(Reply::Array(cached.collect()));
+        for id in &ids {
+            items.push(bulk(&view[*id].name));
+            items.push(Reply::Array(core::iter::once(id).chain(&view.primary(*id).replicas).map(cached).collect()));
         }
         Reply::Array(items)
     }
 
-    pub(super) fn show_quorum(&self, id: InstanceId) -> Reply {
-        match self.quorum_message(id) {
+    /// `CKQUORUM`.
+    pub fn quorum(&self, id: InstanceId) -> Reply {
+        match election::check_quorum(&self.cx.view, id) {
             Ok(text) => Reply::Status(text.into_bytes()),
             Err(text) => Reply::Error(text.into_bytes()),
         }
     }
+}
 
-    /// The answer to `SENTINEL CKQUORUM`.
-    pub(crate) fn quorum_message(&self, id: InstanceId) -> Result<String, String> {
-        let (usable, quorum, majority) = self.check_quorum(id);
-        let mut problems = Vec::new();
-        if !quorum {
-            problems.push("Not enough available Sentinels to reach the specified quorum for this master");
-        }
-        if !majority {
-            problems.push("Not enough available Sentinels to reach the majority and authorize a failover");
-        }
-        if problems.is_empty() {
-            return Ok(format!("OK {usable} usable Sentinels. Quorum and failover authorization can be reached"));
-        }
-        Err(format!("NOQUORUM {usable} usable Sentinels. {}", problems.join(". ")))
-    }
+fn show_reports(f: &mut Fields, reports: &Reports, now: u64) {
+    number(f, "info-refresh", reports.at().map_or(0, |at| now - at));
+    field(f, "role-reported", if reports.role == Role::Primary { "master" } else { "slave" });
+    number(f, "role-reported-time", now - reports.role_since);
+}
+
+fn show_peer(f: &mut Fields, peer: &Peer, now: u64) {
+    let vote = peer.opinion.vote();
+    number(f, "last-hello-message", now - peer.last_hello);
+    field(f, "voted-leader", vote.leader.as_deref().unwrap_or("?"));
+    number(f, "voted-leader-epoch", vote.epoch);
 }
 
 fn show_primary(f: &mut Fields, primary: &Primary) {
     number(f, "config-epoch", primary.config_epoch);
     number(f, "num-slaves", primary.replicas.len() as u64);
     number(f, "num-other-sentinels", primary.sentinels.len() as u64);
-    number(f, "quorum", u64::from(primary.quorum));
-    number(f, "failover-timeout", primary.failover_timeout_ms);
-    number(f, "parallel-syncs", primary.parallel_syncs);
-    if let Some(path) = &primary.notification_script {
+    number(f, "quorum", u64::from(primary.options.quorum));
+    number(f, "failover-timeout", primary.options.failover_timeout_ms);
+    number(f, "parallel-syncs", primary.options.parallel_syncs);
+    if let Some(path) = &primary.options.notification_script {
         field(f, "notification-script", path);
     }
-    if let Some(path) = &primary.client_reconfig_script {
+    if let Some(path) = &primary.options.client_reconfig_script {
         field(f, "client-reconfig-script", path);
     }
 }
@@ -243,9 +256,4 @@ pub(super) fn help() -> Reply {
         "    Print this help.",
     ];
     Reply::Array(LINES.iter().map(|line| Reply::Status(line.as_bytes().to_vec())).collect())
-}
-
-/// An answer that a value is not a number.
-pub(super) fn not_an_integer() -> Reply {
-    error("value is not an integer or out of range")
 }

@@ -1,95 +1,68 @@
-//! Events: their texts, their log lines and the notification script.
+//! Events about an instance: their texts, and the scripts that they run.
 
-use crate::api::{Action, LogLevel};
-use crate::sentinel::Sentinel;
-use crate::view::instance::InstanceId;
+use crate::api::LogLevel;
+use crate::context::Context;
+use crate::formats::addr::Addr;
+use crate::view::instance::{Instance, InstanceId};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
 
-impl Sentinel {
-    /// An event that concerns no instance.
-    pub(crate) fn emit(&mut self, level: LogLevel, name: &'static str, text: String) {
-        self.push(Action::Emit { level, name, text });
+impl Context {
+    /// Emits an event whose text is the instance's description.
+    pub fn emit(&mut self, level: LogLevel, name: &'static str, id: InstanceId) {
+        self.emit_text(level, name, id, self.describe(id));
     }
 
-    /// An event about an instance: `<type> <name> <ip> <port>`, for replicas and sentinels also
-    /// ` @ <primary's name> <ip> <port>`, then ` <more>`.
-    pub(crate) fn emit_for(&mut self, level: LogLevel, name: &'static str, id: InstanceId, more: &str) {
-        let mut text = self.describe(id);
-        if !more.is_empty() {
-            text.push(' ');
-            text.push_str(more);
+    /// The same with a `detail` after the description.
+    pub fn emit_detail(&mut self, level: LogLevel, name: &'static str, id: InstanceId, detail: &str) {
+        self.emit_text(level, name, id, format!("{} {detail}", self.describe(id)));
+    }
+
+    /// Emits an event with a text of its own. A warning also runs the notification script of the instance's primary.
+    pub fn emit_text(&mut self, level: LogLevel, name: &'static str, id: InstanceId, text: String) {
+        if level == LogLevel::Warning
+            && let Some(path) = self.options_of(id).notification_script.clone()
+        {
+            self.scripts.schedule(vec![path, name.to_string(), text.clone()], self.now);
         }
-        self.emit_text(level, name, id, text);
+        self.out.emit(level, name, text);
     }
 
-    /// An event about an instance with a text of its own.
-    pub(crate) fn emit_text(&mut self, level: LogLevel, name: &'static str, id: InstanceId, text: String) {
-        let script = self.owner(id).notification_script.clone();
-        if let Some(path) = script.filter(|_| level == LogLevel::Warning) {
-            self.schedule_script(vec![path, name.to_string(), text.clone()]);
-        }
-        self.push(Action::Emit { level, name, text });
+    /// Says that this sentinel refuses something that it was told.
+    pub fn log_refusal(&mut self, reason: String) {
+        self.out.log_refusal(self.now, reason);
     }
 
-    /// A line for the log.
-    pub(crate) fn log(&mut self, level: LogLevel, text: String) {
-        self.push(Action::Log { level, text });
+    /// `<type> <name> <ip> <port>`, and for a replica or a sentinel also ` @ <primary's name> <ip> <port>`.
+    pub fn describe(&self, id: InstanceId) -> String {
+        let instance = &self.view[id];
+        let place = |of: &Instance| format!("{} {} {}", of.name, self.announced(&of.addr), of.addr.port);
+        let own = format!("{} {}", instance.type_name(), place(instance));
+        if instance.is_primary() { own } else { format!("{own} @ {}", place(&self.view[instance.owner])) }
     }
 
-    /// Says that something that others told us is refused; at most once a second, since they may tell it often.
-    pub(crate) fn log_refusal(&mut self, reason: String) {
-        if self.refusal_logged_at.is_none_or(|at| self.now >= at + 1000) {
-            self.refusal_logged_at = Some(self.now);
-            self.emit(LogLevel::Warning, "-refused", reason);
-        }
+    /// Emits `+switch-master`, which clients wait for.
+    pub fn emit_switch(&mut self, primary: InstanceId, from: &Addr, to: &Addr) {
+        self.view.primary_mut(primary).switches += 1;
+        let name = &self.view[primary].name;
+        let text = format!("{name} {} {} {} {}", self.announced(from), from.port, self.announced(to), to.port);
+        self.emit_text(LogLevel::Warning, "+switch-master", primary, text);
     }
 
-    pub(crate) fn describe(&self, id: InstanceId) -> String {
-        let instance = self.at(id);
-        let one =
-            |i: &crate::view::instance::Instance| format!("{} {} {}", i.name, self.announced(&i.addr), i.addr.port);
-        let own = format!("{} {}", instance.type_name(), one(instance));
-        if instance.is_primary() { own } else { format!("{own} @ {}", one(self.at(instance.owner))) }
-    }
-}
-
-/// Day and time as `ctime` prints them, in UTC: `Wed Jun  5 20:16:50 2024`.
-pub(crate) fn utc_text(wall_ms: i64) -> String {
-    const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let seconds = wall_ms.max(0) / 1000;
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    let weekday = DAYS[(days % 7) as usize];
-    // Days to a date: count from March of year 0, so that the leap day comes last (Hinnant, "chrono-compatible
-    // low-level date algorithms").
-    let z = days + 719_468;
-    let (era, day_of_era) = (z / 146_097, z % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 2 } else { shifted - 10 };
-    let year = year_of_era + era * 400 + i64::from(month < 2);
-    let (h, m, s) = (second / 3600, second / 60 % 60, second % 60);
-    format!("{weekday} {} {day:>2} {h:02}:{m:02}:{s:02} {year}", MONTHS[month as usize])
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dates_are_printed_as_ctime_prints_them() {
-        // Checked with `date -u -d @N`.
-        for (seconds, text) in [
-            (0, "Thu Jan  1 00:00:00 1970"),
-            (951_782_400, "Tue Feb 29 00:00:00 2000"),
-            (1_717_618_610, "Wed Jun  5 20:16:50 2024"),
-            (4_107_542_399, "Sun Feb 28 23:59:59 2100"),
-        ] {
-            assert_eq!(utc_text(seconds * 1000 + 999), text);
-        }
+    /// Runs the script that tells clients where the primary is now.
+    pub fn call_reconfig_script(&mut self, primary: InstanceId, role: &str, from: &Addr, to: &Addr) {
+        let Some(path) = self.options_of(primary).client_reconfig_script.clone() else { return };
+        let argv = vec![
+            path,
+            self.view[primary].name.clone(),
+            role.to_string(),
+            "start".to_string(),
+            self.announced(from),
+            from.port.to_string(),
+            self.announced(to),
+            to.port.to_string(),
+        ];
+        self.scripts.schedule(argv, self.now);
     }
 }

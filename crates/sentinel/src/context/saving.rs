@@ -1,7 +1,7 @@
-//! Saving the configuration, and holding back what must not be said before it is saved.
+//! Which changes of the configuration are on the disk, and what must not be said before they are.
 //!
-//! A sentinel that votes and forgets its vote in a crash may vote again in the same epoch, and two leaders may be elected. So what
-//! reveals an epoch or a vote waits until the file that has it is on the disk:
+//! A sentinel that forgets its vote in a crash may vote again in the same epoch, and two leaders may be elected. So a
+//! message that reveals an epoch or a vote waits until the file has it:
 //!
 //! ```text
 //!   changes 1 2 3 4 5 6          every change of what the file holds is counted
@@ -12,11 +12,9 @@
 //! A failed save is tried again each second. Until one succeeds, nothing waits for the disk, as in Redis: a second vote
 //! would also need a crash during an election, while sentinels that do not vote would prevent every failover.
 
-use crate::api::{Action, LogLevel, SaveId};
+use crate::api::SaveId;
+use crate::context::NEVER;
 use crate::mutants::{Mutant, breaks};
-use crate::sentinel::{NEVER, Sentinel};
-use alloc::format;
-use alloc::string::String;
 
 /// A failed save is tried again after this long.
 const RETRY_MS: u64 = 1000;
@@ -31,17 +29,26 @@ struct Save {
     epoch: u64,
 }
 
-/// Which changes are on the disk.
+/// How a save has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SaveEnd {
+    /// The changes up to this number are on the disk.
+    Saved(u64),
+    /// The save has failed, for the first time with these changes.
+    Failed,
+    /// The save has failed again, and nothing had changed in between.
+    FailedAgain,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Saving {
-    /// Changes so far.
-    pub changes: u64,
-    /// The last one that is an epoch or a vote.
-    pub last_epoch_change: u64,
-    /// Changes on the disk.
-    pub saved: u64,
-    /// The current epoch as it is on the disk.
-    pub saved_epoch: u64,
+    /// The number of changes so far.
+    changes: u64,
+    /// The number of the last change of an epoch or a vote.
+    last_epoch_change: u64,
+    /// The number of the last change that is on the disk.
+    saved: u64,
+    saved_epoch: u64,
     under_way: Option<Save>,
     next: u64,
     retry_at: Option<u64>,
@@ -50,88 +57,71 @@ pub(crate) struct Saving {
 }
 
 impl Saving {
+    /// The file that was read has this current epoch.
+    pub fn loaded(&mut self, epoch: u64) {
+        self.saved_epoch = epoch;
+    }
+
+    /// Something has changed that the file holds.
+    pub fn changed(&mut self) {
+        self.changes += 1;
+    }
+
+    /// An epoch or a vote has changed. No message may reveal it before it is saved.
+    pub fn epoch_changed(&mut self) {
+        self.changed();
+        self.last_epoch_change = self.changes;
+    }
+
+    pub fn last_change(&self) -> u64 {
+        self.changes
+    }
+
+    pub fn last_epoch_change(&self) -> u64 {
+        self.last_epoch_change
+    }
+
+    /// The current epoch as the file has it.
+    pub fn saved_epoch(&self) -> u64 {
+        self.saved_epoch
+    }
+
     pub fn retry_at(&self) -> u64 {
         self.retry_at.unwrap_or(NEVER)
     }
-}
 
-impl Sentinel {
-    /// Something changed that the file holds. Returns the number of the change.
-    pub(crate) fn changed(&mut self) -> u64 {
-        self.saving.changes += 1;
-        self.saving.changes
+    /// Whether this sentinel's epochs and votes may be shown: they are on the disk, or the disk fails.
+    pub fn may_show_epochs(&self) -> bool {
+        let gives_way = self.failed.is_some() && !breaks(Mutant::VotesNeedDisk);
+        gives_way || self.saved >= self.last_epoch_change
     }
 
-    /// An epoch or a vote changed: nothing that reveals it may leave before it is saved.
-    pub(crate) fn epoch_changed(&mut self) -> u64 {
-        let change = self.changed();
-        self.saving.last_epoch_change = change;
-        change
-    }
-
-    /// Whether our epochs and votes may be shown: they are on the disk, or the disk fails.
-    pub(crate) fn may_show_epochs(&self) -> bool {
-        let gives_way = self.saving.failed.is_some() && !breaks(Mutant::VotesNeedDisk);
-        gives_way || self.saving.saved >= self.saving.last_epoch_change
-    }
-
-    /// Starts a save if there are changes and none is under way.
-    pub(crate) fn save_if_needed(&mut self) {
-        let saving = &mut self.saving;
-        if saving.changes <= saving.saved
-            || saving.under_way.is_some()
-            || saving.retry_at.is_some_and(|at| at > self.now)
-        {
-            return;
-        }
-        let save = SaveId(saving.next);
-        saving.next += 1;
-        saving.under_way = Some(Save { id: save, changes: saving.changes, epoch: self.current_epoch });
-        saving.retry_at = None;
-        let text = self.configuration_text();
-        self.push(Action::Save { save, text });
-    }
-
-    /// A save has ended.
-    pub(crate) fn handle_saved(&mut self, save: SaveId, error: Option<String>) {
-        let Some(Save { changes, epoch, .. }) = self.saving.under_way.take_if(|pending| pending.id == save) else {
-            return;
-        };
-        match error {
-            None => {
-                self.saving.saved = changes;
-                self.saving.saved_epoch = epoch;
-                self.saving.failed = None;
-                self.log(LogLevel::Notice, "Sentinel new configuration saved on disk".into());
-                self.finish_saved_answers(changes, true);
-            }
-            Some(error) => {
-                let is_repeated = self.saving.failed == Some(changes);
-                self.saving.failed = Some(changes);
-                self.saving.retry_at = Some(self.now + RETRY_MS);
-                if !is_repeated {
-                    let text = format!(
-                        "WARNING: Sentinel was not able to save the new configuration on disk!!!: {error} \
-                         This sentinel still votes, and a restart would make it forget its votes."
-                    );
-                    self.log(LogLevel::Warning, text);
-                }
-                self.finish_saved_answers(self.saving.changes, false);
-            }
+    /// Begins a save, if there are unsaved changes and no save is under way.
+    pub fn begin(&mut self, now: u64, current_epoch: u64) -> Option<SaveId> {
+        if self.changes <= self.saved || self.under_way.is_some() || self.retry_at.is_some_and(|at| at > now) {
+            return None;
         }
 
-        for id in self.primary_ids() {
-            self.touch(id);
-            self.touch_others(id);
-        }
+        let id = SaveId(self.next);
+        self.next += 1;
+        self.under_way = Some(Save { id, changes: self.changes, epoch: current_epoch });
+        self.retry_at = None;
+        Some(id)
     }
 
-    /// Has replicas and sentinels of a primary looked at: their hellos may have waited.
-    pub(crate) fn touch_others(&mut self, id: crate::view::instance::InstanceId) {
-        let primary = self.at(id).primary();
-        let others: alloc::vec::Vec<_> = primary.replicas.iter().chain(primary.sentinels.values()).copied().collect();
-        for other in others {
-            self.touch(other);
+    /// Takes the driver's report. Returns nothing if that save is not under way.
+    pub fn end(&mut self, id: SaveId, has_succeeded: bool, now: u64) -> Option<SaveEnd> {
+        let save = self.under_way.take_if(|save| save.id == id)?;
+        if has_succeeded {
+            self.saved = save.changes;
+            self.saved_epoch = save.epoch;
+            self.failed = None;
+            return Some(SaveEnd::Saved(save.changes));
         }
+
+        let is_repeated = self.failed == Some(save.changes);
+        self.failed = Some(save.changes);
+        self.retry_at = Some(now + RETRY_MS);
+        Some(if is_repeated { SaveEnd::FailedAgain } else { SaveEnd::Failed })
     }
 }

@@ -1,13 +1,15 @@
-//! Scripts: `notification-script` for every warning, `client-reconfig-script` when the primary changes.
+//! The queue of scripts: `notification-script` for each warning, and `client-reconfig-script` for a new primary.
 //!
-//! They run one process each, at most 16 at a time, oldest first. One that runs longer than a minute is killed. Exit status 1, or a
-//! signal, means "try again", after 30 s, then twice as long each time, ten times in all; any other status is final.
+//! Each script is one process. At most 16 run at a time, the oldest first, and one that runs for over a minute is
+//! killed. After the exit status 1 or a signal, a script runs again: after 30 s, then after twice as long each time,
+//! and ten times in all. Any other status is final.
 
 use crate::api::{Action, LogLevel, Reply, ScriptEnd, ScriptId};
-use crate::formats::addr::Addr;
+use crate::context::NEVER;
+use crate::context::outbox::Outbox;
+use crate::formats::replies::{bulk, bulk_number};
 use crate::limits::{SCRIPT_QUEUE_MAX, SCRIPT_TRIES_MAX, SCRIPTS_RUNNING_MAX};
-use crate::sentinel::{NEVER, Sentinel};
-use crate::view::instance::InstanceId;
+use crate::view::options::Periods;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -16,7 +18,7 @@ use alloc::vec::Vec;
 
 #[derive(Debug, PartialEq, Eq)]
 enum State {
-    /// Since it was put into the queue or failed; not before that moment.
+    /// It does not start before this moment.
     Waiting(u64),
     Running {
         script: ScriptId,
@@ -45,50 +47,29 @@ impl Scripts {
     pub fn counts(&self) -> (usize, usize) {
         (self.queue.iter().filter(|j| matches!(j.state, State::Running { .. })).count(), self.queue.len())
     }
-}
 
-impl Sentinel {
-    /// Puts a script into the queue.
-    pub(crate) fn schedule_script(&mut self, argv: Vec<String>) {
-        let queue = &mut self.scripts.queue;
-        if queue.len() >= SCRIPT_QUEUE_MAX
-            && let Some(oldest) = queue.iter().position(|j| matches!(j.state, State::Waiting(_)))
+    /// Puts a script into the queue. In a full queue it replaces the oldest one that waits.
+    pub fn schedule(&mut self, argv: Vec<String>, now: u64) {
+        if self.queue.len() >= SCRIPT_QUEUE_MAX
+            && let Some(oldest) = self.queue.iter().position(|job| matches!(job.state, State::Waiting(_)))
         {
-            queue.remove(oldest);
+            self.queue.remove(oldest);
         }
-        queue.push_back(Job { argv, state: State::Waiting(self.now), tries: 0, pid: 0 });
-    }
-
-    /// The script that tells clients where the primary is now.
-    pub(crate) fn call_reconfig_script(&mut self, id: InstanceId, role: &str, from: &Addr, to: &Addr) {
-        let Some(path) = self.at(id).primary().client_reconfig_script.clone() else { return };
-        let name = self.at(id).name.clone();
-        let port = |addr: &Addr| addr.port.to_string();
-        let argv = vec![
-            path,
-            name,
-            role.to_string(),
-            "start".to_string(),
-            self.announced(from),
-            port(from),
-            self.announced(to),
-            port(to),
-        ];
-        self.schedule_script(argv);
+        self.queue.push_back(Job { argv, state: State::Waiting(now), tries: 0, pid: 0 });
     }
 
     /// Starts what is due and kills what takes too long.
-    pub(crate) fn run_scripts(&mut self) {
-        let (now, limit) = (self.now, self.periods.script_max_runtime);
-        let mut room = SCRIPTS_RUNNING_MAX - self.scripts.counts().0.min(SCRIPTS_RUNNING_MAX);
+    pub fn run(&mut self, now: u64, periods: &Periods, out: &mut Outbox) {
+        let limit = periods.script_max_runtime;
+        let mut room = SCRIPTS_RUNNING_MAX - self.counts().0.min(SCRIPTS_RUNNING_MAX);
         let mut actions = Vec::new();
         let mut timed_out = Vec::new();
-        for job in &mut self.scripts.queue {
+        for job in &mut self.queue {
             match &mut job.state {
                 State::Waiting(at) if *at <= now && room > 0 => {
                     room -= 1;
-                    let script = ScriptId(self.scripts.next);
-                    self.scripts.next += 1;
+                    let script = ScriptId(self.next);
+                    self.next += 1;
                     job.tries += 1;
                     job.state = State::Running { script, since: now, killed: false };
                     actions.push(Action::RunScript { script, argv: job.argv.clone() });
@@ -102,18 +83,18 @@ impl Sentinel {
             }
         }
         for text in timed_out {
-            self.emit(LogLevel::Warning, "-script-timeout", text);
+            out.emit(LogLevel::Warning, "-script-timeout", text);
         }
         for action in actions {
-            self.push(action);
+            out.push(action);
         }
     }
 
-    /// When [`Self::run_scripts`] has something to do.
-    pub(crate) fn scripts_deadline(&self) -> u64 {
-        let limit = self.periods.script_max_runtime;
-        let full = self.scripts.counts().0 >= SCRIPTS_RUNNING_MAX;
-        let due = self.scripts.queue.iter().map(|job| match job.state {
+    /// When [`Self::run`] has something to do.
+    pub fn deadline(&self, periods: &Periods) -> u64 {
+        let limit = periods.script_max_runtime;
+        let full = self.counts().0 >= SCRIPTS_RUNNING_MAX;
+        let due = self.queue.iter().map(|job| match job.state {
             State::Waiting(at) if !full => at,
             State::Running { since, killed: false, .. } => since + limit + 1,
             State::Waiting(_) | State::Running { .. } => NEVER,
@@ -121,18 +102,18 @@ impl Sentinel {
         due.min().unwrap_or(NEVER)
     }
 
-    fn job(&mut self, script: ScriptId) -> Option<usize> {
-        self.scripts.queue.iter().position(|j| matches!(j.state, State::Running { script: s, .. } if s == script))
+    fn job(&self, script: ScriptId) -> Option<usize> {
+        self.queue.iter().position(|j| matches!(j.state, State::Running { script: s, .. } if s == script))
     }
 
-    pub(crate) fn handle_script_started(&mut self, script: ScriptId, pid: i64) {
+    pub fn handle_started(&mut self, script: ScriptId, pid: i64, out: &mut Outbox) {
         if let Some(i) = self.job(script) {
-            self.scripts.queue[i].pid = pid;
-            self.emit(LogLevel::Debug, "+script-child", pid.to_string());
+            self.queue[i].pid = pid;
+            out.emit(LogLevel::Debug, "+script-child", pid.to_string());
         }
     }
 
-    pub(crate) fn handle_script_ended(&mut self, script: ScriptId, end: ScriptEnd) {
+    pub fn handle_ended(&mut self, script: ScriptId, end: ScriptEnd, now: u64, periods: &Periods, out: &mut Outbox) {
         let Some(i) = self.job(script) else { return };
         let (status, signal) = match end {
             ScriptEnd::Exited(status) => (status, 0),
@@ -140,38 +121,37 @@ impl Sentinel {
             // As Redis reports a failed fork: signal 99.
             ScriptEnd::NotStarted => (0, 99),
         };
-        let (now, delay) = (self.now, self.periods.script_retry_delay);
-        let job = &mut self.scripts.queue[i];
-        let (pid, path) = (core::mem::take(&mut job.pid), job.argv[0].clone());
+
+        let job = &mut self.queue[i];
+        let pid = core::mem::take(&mut job.pid);
+        let path = job.argv[0].clone();
         let retry = (signal != 0 || status == 1) && job.tries < SCRIPT_TRIES_MAX;
         if retry {
-            job.state = State::Waiting(now + (delay << (job.tries - 1).min(16)));
+            job.state = State::Waiting(now + (periods.script_retry_delay << (job.tries - 1).min(16)));
         } else {
-            self.scripts.queue.remove(i);
+            self.queue.remove(i);
         }
         if end != ScriptEnd::NotStarted {
-            self.emit(LogLevel::Debug, "-script-child", format!("{pid} {status} {signal}"));
+            out.emit(LogLevel::Debug, "-script-child", format!("{pid} {status} {signal}"));
         }
         if end == ScriptEnd::NotStarted || (!retry && (signal != 0 || status != 0)) {
-            self.emit(LogLevel::Warning, "-script-error", format!("{path} {signal} {status}"));
+            out.emit(LogLevel::Warning, "-script-error", format!("{path} {signal} {status}"));
         }
     }
 
     /// `SENTINEL PENDING-SCRIPTS`.
-    pub(crate) fn pending_scripts(&self) -> Reply {
-        let text = |t: &str| Reply::Bulk(t.as_bytes().to_vec());
-        let number = |n: u64| Reply::Bulk(n.to_string().into_bytes());
-        let jobs = self.scripts.queue.iter().map(|job| {
+    pub fn listing(&self, now: u64) -> Reply {
+        let jobs = self.queue.iter().map(|job| {
             let (flags, time) = match job.state {
-                State::Running { since, .. } => ("running", ("run-time", self.now - since)),
-                State::Waiting(at) => ("scheduled", ("run-delay", at.saturating_sub(self.now))),
+                State::Running { since, .. } => ("running", ("run-time", now - since)),
+                State::Waiting(at) => ("scheduled", ("run-delay", at.saturating_sub(now))),
             };
             Reply::Map(vec![
-                (text("argv"), Reply::Array(job.argv.iter().map(|a| text(a)).collect())),
-                (text("flags"), text(flags)),
-                (text("pid"), Reply::Bulk(job.pid.to_string().into_bytes())),
-                (text(time.0), number(time.1)),
-                (text("retry-num"), number(u64::from(job.tries))),
+                (bulk("argv"), Reply::Array(job.argv.iter().map(|a| bulk(a)).collect())),
+                (bulk("flags"), bulk(flags)),
+                (bulk("pid"), Reply::Bulk(job.pid.to_string().into_bytes())),
+                (bulk(time.0), bulk_number(time.1)),
+                (bulk("retry-num"), bulk_number(u64::from(job.tries))),
             ])
         });
         Reply::Array(jobs.collect())

@@ -1,352 +1,347 @@
-//! Manual fail-overs that lose nothing: the old primary is told first.
+//! Manual failovers that lose nothing, because the old primary is told first.
 //!
-//! Redis promotes the chosen replica while the old primary goes on taking writes, and tells that one ten seconds later; all that
-//! it acknowledged since is thrown away. Here, where the old primary is alive:
+//! Redis promotes the chosen replica while the old primary still takes writes. It tells that one ten seconds later, and
+//! the writes in between are lost. Here, if the old primary is alive:
 //!
 //! ```text
 //!  plain         CLIENT PAUSE ms WRITE ─► INFO until the replica's offset is the primary's ─► SLAVEOF NO ONE
-//!                (writers wait, nothing is acknowledged)                                     ─► SLAVEOF the new one, at once
-//!  COORDINATED   FAILOVER TO host port TIMEOUT ms ─► INFO until the replica is a primary      (the primary does it all)
+//!                (writers wait, nothing is acknowledged)                                   ─► SLAVEOF the new one
+//!  COORDINATED   FAILOVER TO host port TIMEOUT ms ─► INFO until the replica is a primary   (the primary does it all)
 //! ```
 //!
-//! A pause is at most half of `down-after-milliseconds`, and renewed only while the replica is being promoted, since it blocks other
-//! sentinels' links to the primary, too: their hellos are PUBLISH, which counts as a write. If the replica does not catch up in that time,
-//! the pause is lifted and the fail-over given up: the user can try again, but lost writes do not come back. `FAILOVER` gets more time,
-//! since a Redis primary waits for its replicas to acknowledge, which they do once a second. An old server that knows no such pause is failed over
-//! as by Redis, but told at once.
+//! A pause also blocks the other sentinels' links to the primary, since a hello is a PUBLISH, which counts as a write.
+//! So it lasts at most half of `down-after-milliseconds`, and is renewed only while the replica is being promoted. If
+//! the replica does not catch up in that time, the failover is given up: a user can try again, but lost writes do not
+//! come back. `FAILOVER` gets more time, since a Redis primary waits for an acknowledgement, which comes once a second.
+//! A server that is too old for such a pause is failed over as by Redis, but is told at once.
 //!
 //! The plain form is a forced failover, so it does not wait for a primary that is silent or is loading its data. A
 //! silent primary finds the pause and its new role waiting. A loading one gets its new role after the load.
 //!
-//! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a fail-over. Then our own hello may be
-//! held back, and our request behind it: that is sent again on a new connection.
+//! Somebody else may have paused the writers already, as Bitnami's chart does before it asks for a failover. That may
+//! hold back this sentinel's hello, and its request behind it. The request is then sent again on a new connection.
 
 use crate::api::{LogLevel, Reply};
-use crate::failover::leader::FailoverStep;
+use crate::context::NEVER;
+use crate::failover::leader::Leader;
+use crate::failover::state::{FailoverStep, HandOver};
 use crate::formats::info::{InfoReport, Role};
-use crate::links::Asked;
-use crate::sentinel::{NEVER, Sentinel};
-use crate::view::instance::InstanceId;
+use crate::formats::replies::ok;
+use crate::links::asked::Asked;
+use crate::links::link::Lane;
+use crate::links::requests::{self, NewRole};
 use alloc::format;
 use alloc::string::{String, ToString};
 
 /// The longest pause.
 const PAUSE_MAX_MS: u64 = 5000;
-/// The shortest.
+/// The shortest pause.
 const PAUSE_MIN_MS: u64 = 100;
 /// The shortest limit of `FAILOVER`.
 const COORDINATED_MIN_MS: u64 = 1500;
-/// How much longer than its time limit a coordinated hand-over is waited for.
+/// How much longer than its time limit a coordinated handover is waited for.
 const GRACE_MS: u64 = 500;
-/// A plain failover stops waiting for a primary that is silent for this long. Our primaries notice such a stall.
+/// A plain failover stops waiting for a primary that is silent for this long. A Rekindle primary notices such a stall.
 const SILENCE_MS: u64 = 1500;
 /// A request that has waited behind a hello for this long is sent again, well before the primary counts as silent.
 const STUCK_MS_MAX: u64 = 500;
 
 const LAGS: &str = "the replica could not catch up with the primary in time; try again when its lag is small";
 
-/// What a hand-over waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HandOver {
-    /// That the primary has paused its writers.
-    Pausing,
-    /// A new connection to the primary, since our request was stuck behind a hello.
-    Reconnecting,
-    /// That the replica has all that the primary has.
-    CatchingUp,
-    /// That the primary accepts `FAILOVER`.
-    Accepting,
-    /// That the replica is a primary.
-    Switching,
-}
-
-impl Sentinel {
-    /// Whether writes on an instance may be held back by us.
-    pub(crate) fn is_paused(&self, id: InstanceId) -> bool {
-        let instance = self.at(id);
-        instance.is_primary()
-            && instance
-                .primary()
-                .failover
-                .as_ref()
-                .is_some_and(|f| f.paused_until.is_some_and(|until| self.now < until))
-    }
-
-    /// Begins with the old primary, if it is there. The replica is chosen.
-    pub(crate) fn begin_handover(&mut self, id: InstanceId) -> bool {
-        let Some(manual) = self.failover(id).manual else { return false };
+impl Leader<'_> {
+    /// Begins a handover to the chosen replica, if the failover is manual. Returns whether the promotion must not
+    /// follow now, because the handover has begun or the failover has ended.
+    pub(super) fn begin_handover(&mut self) -> bool {
+        let Some(manual) = self.failover().manual else { return false };
         // In a commit quorum the replica fetches what it lacks before it wins.
-        if !manual.coordinated && self.is_in_group(id) {
+        if !manual.coordinated && self.watched().has_commit_quorum() {
             return false;
         }
-        let (instance, primary) = (self.at(id), self.at(id).primary());
-        let alive = !instance.s_down && self.is_open(id) && primary.reports.role == Role::Primary;
-        if !alive {
+
+        let view = &self.cx.view;
+        let is_alive = !view.is_down(self.id) && self.is_open() && view.reports(self.id).role == Role::Primary;
+        if !is_alive {
             if manual.coordinated {
-                self.abort_failover(
-                    id,
-                    "-failover-abort-no-good-slave",
-                    "the primary does not answer, so it cannot hand over",
-                );
+                self.abort("-failover-abort-no-good-slave", "the primary does not answer, so it cannot hand over");
             }
             return manual.coordinated;
         }
-        let pause = self.pause_ms(id).max(if manual.coordinated { COORDINATED_MIN_MS } else { 0 });
-        let until = self.now + pause;
-        self.ask_primary(id, until);
-        self.failover_mut(id).paused_until = Some(until);
+
+        let pause = if manual.coordinated { self.pause_ms().max(COORDINATED_MIN_MS) } else { self.pause_ms() };
+        let until = self.cx.now + pause;
+        self.ask_primary(until);
+        self.failover_mut().paused_until = Some(until);
         true
     }
 
+    /// Whether a command can be sent to the old primary.
+    fn is_open(&self) -> bool {
+        self.links.of(self.id).is_open()
+    }
+
+    fn is_in(&self, stage: HandOver) -> bool {
+        self.running.as_ref().is_some_and(|failover| failover.step == FailoverStep::HandOver(stage))
+    }
+
+    /// How long the old primary's writers are held back at a time.
+    fn pause_ms(&self) -> u64 {
+        (self.cx.options_of(self.id).down_after_ms / 2).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS)
+    }
+
+    fn send_pause(&mut self, asked: Asked) {
+        let pause = self.pause_ms().to_string();
+        self.links.send(self.cx, self.id, asked, &["CLIENT", "PAUSE", &pause, "WRITE"]);
+    }
+
     /// Asks the primary to pause its writers, or to hand over before `until`.
-    fn ask_primary(&mut self, id: InstanceId, until: u64) {
-        if self.failover(id).manual.is_some_and(|manual| manual.coordinated) {
-            let (host, port) = self.new_primary(id).expect("a replica was chosen");
-            let words = ["FAILOVER", "TO", &host, &port.to_string(), "TIMEOUT", &(until - self.now).to_string()];
-            self.send(id, false, Asked::HandOver(id), &words);
-            self.enter(id, FailoverStep::HandOver(HandOver::Accepting));
+    fn ask_primary(&mut self, until: u64) {
+        if self.failover().is_coordinated() {
+            let addr = &self.cx.view[self.promoted()].addr;
+            let host = self.cx.announced(addr);
+            let words =
+                ["FAILOVER", "TO", &host, &addr.port.to_string(), "TIMEOUT", &(until - self.cx.now).to_string()];
+            self.links.send(self.cx, self.id, Asked::HandOver(self.id), &words);
+            self.enter(FailoverStep::HandOver(HandOver::Accepting));
         } else {
-            let pause = self.pause_ms(id);
-            self.send(id, false, Asked::Pause(id), &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
-            self.enter(id, FailoverStep::HandOver(HandOver::Pausing));
+            self.send_pause(Asked::Pause(self.id));
+            self.enter(FailoverStep::HandOver(HandOver::Pausing));
         }
     }
 
-    /// Goes on with a hand-over.
-    pub(crate) fn hand_over(&mut self, id: InstanceId, stage: HandOver) -> u64 {
-        let until = self.failover(id).paused_until.expect("set when it began");
-        // Time is needed for the promotion, too.
-        let pause = until - self.failover(id).step_since.min(until);
+    /// Takes the next step of a handover.
+    pub(super) fn hand_over(&mut self, stage: HandOver) -> u64 {
+        let now = self.cx.now;
+        let until = self.failover().paused_until.expect("set when it began");
+        let pause = until.saturating_sub(self.failover().step_since);
         let limit = match stage {
+            // The last quarter of the pause is left for the promotion.
             HandOver::Pausing | HandOver::Reconnecting | HandOver::CatchingUp => until - pause / 4,
             HandOver::Accepting | HandOver::Switching => until + GRACE_MS,
         };
-        if self.failover(id).manual.is_some_and(|manual| manual.coordinated) {
-            return self.advance_handover(id, stage, pause, limit);
+        if self.failover().is_coordinated() {
+            return self.advance_handover(stage, pause, limit);
         }
 
-        let began = until.saturating_sub(self.pause_ms(id));
-        let heard_at = self.link(id).last_pong.max(self.at(id).primary().reports.at.unwrap_or(0)).max(began);
+        let began = until.saturating_sub(self.pause_ms());
+        let reported_at = self.cx.view.reports(self.id).at().unwrap_or(0);
+        let heard_at = self.links.of(self.id).pings().last_reply().max(reported_at).max(began);
         let silent_at = heard_at + SILENCE_MS;
-        if self.now >= silent_at {
-            self.force_failover(id, "does not answer");
+        if now >= silent_at {
+            self.force_failover("does not answer");
             return NEVER;
         }
-        // Only an answer shows that the replica is to blame.
-        if self.now > limit && heard_at <= limit {
+
+        // Only an answer of the primary shows that the replica is to blame for the delay.
+        if now > limit && heard_at <= limit {
             return silent_at;
         }
-        if self.now <= limit && !self.is_open(id) && stage != HandOver::Reconnecting {
-            self.enter(id, FailoverStep::HandOver(HandOver::Reconnecting));
+        if now <= limit && !self.is_open() && stage != HandOver::Reconnecting {
+            self.enter(FailoverStep::HandOver(HandOver::Reconnecting));
             return silent_at;
         }
-        self.advance_handover(id, stage, pause, limit).min(silent_at)
+        self.advance_handover(stage, pause, limit).min(silent_at)
     }
 
-    /// Takes the next step with a primary that takes part. `pause` is the time that this stage began with.
-    fn advance_handover(&mut self, id: InstanceId, stage: HandOver, pause: u64, limit: u64) -> u64 {
-        let until = self.failover(id).paused_until.expect("set when it began");
-        if stage == HandOver::Reconnecting && self.now <= limit {
-            if self.is_open(id) {
-                self.ask_primary(id, until);
+    /// Takes the next step with a primary that takes part. `pause` is the time that was left when this stage began.
+    fn advance_handover(&mut self, stage: HandOver, pause: u64, limit: u64) -> u64 {
+        let now = self.cx.now;
+        let until = self.failover().paused_until.expect("set when it began");
+        if stage == HandOver::Reconnecting && now <= limit {
+            if self.is_open() {
+                self.ask_primary(until);
             }
             return limit + 1;
         }
-        if !self.is_open(id) && stage != HandOver::Switching {
-            self.abort_failover(id, "-failover-abort-slave-timeout", "the link to the primary was lost");
+
+        if !self.is_open() && stage != HandOver::Switching {
+            self.abort("-failover-abort-slave-timeout", "the link to the primary was lost");
             return NEVER;
         }
-        if self.now > limit {
+        if now > limit {
             let has_paused = !matches!(stage, HandOver::Pausing | HandOver::Reconnecting);
-            return self
-                .give_up_handover(id, if has_paused { LAGS } else { "the primary has paused its writers too late" });
+            return self.give_up_handover(if has_paused {
+                LAGS
+            } else {
+                "the primary has paused its writers too late"
+            });
         }
-        if matches!(stage, HandOver::Pausing | HandOver::CatchingUp) && self.is_leaving_role(id) {
-            return self.give_up_handover(id, "the primary is handing over by itself");
+        if matches!(stage, HandOver::Pausing | HandOver::CatchingUp) && self.is_leaving_role() {
+            return self.give_up_handover("the primary is handing over by itself");
         }
-        if stage == HandOver::CatchingUp && self.has_caught_up(id) {
-            self.enter_promotion(id);
+        if stage == HandOver::CatchingUp && self.has_caught_up() {
+            self.enter_promotion();
             return NEVER;
         }
-        if matches!(stage, HandOver::Pausing | HandOver::Accepting) && self.is_hello_pending(id) {
-            let stuck_at = (until - pause / 2).min(self.failover(id).step_since + STUCK_MS_MAX);
-            if self.now < stuck_at {
+
+        // Somebody else's pause blocks a hello, and with it each later request on that connection.
+        let is_hello_pending = self.links.of(self.id).awaits(Asked::Publish(self.id));
+        if matches!(stage, HandOver::Pausing | HandOver::Accepting) && is_hello_pending {
+            let stuck_at = (until - pause / 2).min(self.failover().step_since + STUCK_MS_MAX);
+            if now < stuck_at {
                 return stuck_at;
             }
-            self.close_channel(self.at(id).link, false);
-            self.enter(id, FailoverStep::HandOver(HandOver::Reconnecting));
+            self.links.close(self.cx, self.id, Lane::Command);
+            self.enter(FailoverStep::HandOver(HandOver::Reconnecting));
         }
         limit + 1
     }
 
     /// Whether the primary reports a handover of its own, or another role.
-    fn is_leaving_role(&self, id: InstanceId) -> bool {
-        let reports = &self.at(id).primary().reports;
+    fn is_leaving_role(&self) -> bool {
+        let reports = self.cx.view.reports(self.id);
         reports.hands_over || reports.role != Role::Primary
     }
 
-    /// Whether a hello awaits its reply. Somebody else's pause blocks it, and with it every later request on that connection.
-    fn is_hello_pending(&self, id: InstanceId) -> bool {
-        self.link(id).command.asked.contains(&Asked::Publish(id))
+    /// Whether the chosen replica has the whole of the paused primary's history.
+    fn has_caught_up(&self) -> bool {
+        let replica = self.cx.view.replica(self.promoted());
+        let replid = &self.cx.view.reports(self.id).replid;
+        let has_same_history = replid.is_none() || *replid == replica.reports.replid;
+        replica.link_up && has_same_history && self.failover().end_offset.is_some_and(|end| replica.offset >= end)
     }
 
     /// Promotes the replica without waiting for what the primary has.
-    fn force_failover(&mut self, id: InstanceId, why: &str) {
-        let text = format!("The primary '{}' {why}, so it cannot hand over: failing over without it", self.at(id).name);
-        self.log(LogLevel::Warning, text);
-        self.enter_promotion(id);
+    fn force_failover(&mut self, why: &str) {
+        let text = format!("The primary '{}' {why}, so it cannot hand over: failing over without it", self.name());
+        self.cx.out.log(LogLevel::Warning, text);
+        self.enter_promotion();
     }
 
-    fn give_up_handover(&mut self, id: InstanceId, why: &str) -> u64 {
-        self.log(LogLevel::Warning, format!("Failover of '{}' given up: {why}", self.at(id).name));
-        self.abort_failover(id, "-failover-abort-slave-timeout", why);
+    fn give_up_handover(&mut self, why: &str) -> u64 {
+        let text = format!("Failover of '{}' given up: {why}", self.name());
+        self.cx.out.log(LogLevel::Warning, text);
+        self.abort("-failover-abort-slave-timeout", why);
         NEVER
     }
 
-    /// While the replica is being promoted the old primary's writers go on waiting: what it acknowledged would be lost. Returns when to look
-    /// again.
-    pub(crate) fn renew_pause(&mut self, id: InstanceId) -> u64 {
-        let failover = self.failover(id);
-        let Some(until) = failover.paused_until.filter(|_| failover.manual.is_some_and(|manual| !manual.coordinated))
-        else {
+    /// Keeps the old primary's writers waiting while the replica is being promoted, since their writes would be lost.
+    pub(super) fn renew_pause(&mut self) -> u64 {
+        let failover = self.failover();
+        let Some(until) = failover.paused_until else { return NEVER };
+        if failover.is_coordinated() {
             return NEVER;
-        };
-        let pause = self.pause_ms(id);
-        let (due, end) = (until.saturating_sub(pause / 2), failover.step_since + PAUSE_MAX_MS);
-        if self.now < due || self.now >= end || !self.is_open(id) {
-            return if self.now < due { due } else { NEVER };
         }
-        self.send(id, false, Asked::Nothing, &["CLIENT", "PAUSE", &pause.to_string(), "WRITE"]);
-        let until = self.now + pause;
-        self.failover_mut(id).paused_until = Some(until);
-        until - pause / 2
+
+        let now = self.cx.now;
+        let pause = self.pause_ms();
+        let due = until.saturating_sub(pause / 2);
+        if now < due {
+            return due;
+        }
+        if now >= failover.step_since + PAUSE_MAX_MS || !self.is_open() {
+            return NEVER;
+        }
+
+        self.send_pause(Asked::Nothing);
+        self.failover_mut().paused_until = Some(now + pause);
+        now + pause - pause / 2
     }
 
-    /// How long the old primary's writers are held back at a time.
-    fn pause_ms(&self, id: InstanceId) -> u64 {
-        (self.at(id).primary().down_after_ms / 2).clamp(PAUSE_MIN_MS, PAUSE_MAX_MS)
-    }
-
-    /// Whether the chosen replica has the whole of the paused primary's history.
-    fn has_caught_up(&self, id: InstanceId) -> bool {
-        let replica = self.at(self.promoted(id)).replica();
-        let (ours, theirs) = (&self.at(id).primary().reports, &replica.reports);
-        let same_history = ours.replid.is_none() || ours.replid == theirs.replid;
-        let end = self.failover(id).end_offset;
-        replica.link_up && same_history && end.is_some_and(|offset| replica.offset >= offset)
-    }
-
-    /// The primary answered to `CLIENT PAUSE`.
-    pub(crate) fn handle_paused(&mut self, id: InstanceId, reply: &Reply) {
-        if !self.is_in(id, HandOver::Pausing) {
+    /// Takes the primary's reply to `CLIENT PAUSE`.
+    pub fn handle_paused(&mut self, reply: &Reply) {
+        if !self.is_in(HandOver::Pausing) {
             return;
         }
+
         if let Reply::Error(error) = reply {
             let error = String::from_utf8_lossy(error);
-            let text =
-                format!("The primary '{}' cannot pause its writers, failing over without: {error}", self.at(id).name);
-            self.log(LogLevel::Warning, text);
-            self.failover_mut(id).paused_until = None;
-            self.enter_promotion(id);
+            let text = format!("The primary '{}' cannot pause its writers, failing over without: {error}", self.name());
+            self.cx.out.log(LogLevel::Warning, text);
+            self.failover_mut().paused_until = None;
+            self.enter_promotion();
             return;
         }
-        self.enter(id, FailoverStep::HandOver(HandOver::CatchingUp));
-        self.want_info(id);
-        self.want_info(self.promoted(id));
+
+        self.enter(FailoverStep::HandOver(HandOver::CatchingUp));
+        self.cx.want_info(self.id);
+        self.cx.want_info(self.promoted());
     }
 
-    /// The primary answered to `FAILOVER`.
-    pub(crate) fn handle_handover_reply(&mut self, id: InstanceId, reply: &Reply) {
-        if !self.is_in(id, HandOver::Accepting) {
+    /// Takes the primary's reply to `FAILOVER`.
+    pub fn handle_handover_reply(&mut self, reply: &Reply) {
+        if !self.is_in(HandOver::Accepting) {
             return;
         }
+
         if let Reply::Error(error) = reply {
-            let why = format!("the primary cannot hand over: {}", String::from_utf8_lossy(error));
-            self.log(LogLevel::Warning, format!("Failover of '{}' given up: {why}", self.at(id).name));
-            self.failover_mut(id).paused_until = None;
-            self.abort_failover(id, "-failover-abort-slave-timeout", &why);
+            self.failover_mut().paused_until = None;
+            self.give_up_handover(&format!("the primary cannot hand over: {}", String::from_utf8_lossy(error)));
             return;
         }
-        self.end_handover(id, Ok(()));
-        self.enter(id, FailoverStep::HandOver(HandOver::Switching));
-        let replica = self.promoted(id);
-        self.emit_for(LogLevel::Notice, "+failover-state-wait-promotion", replica, "");
-        self.want_info(replica);
+
+        self.answer_client(ok());
+        self.enter(FailoverStep::HandOver(HandOver::Switching));
+        self.cx.emit(LogLevel::Notice, "+failover-state-wait-promotion", self.promoted());
+        self.cx.want_info(self.promoted());
     }
 
-    /// The primary answered to INFO. Replies come in order, so what it says after its answer to the pause is true during the pause.
-    pub(crate) fn note_offset(&mut self, id: InstanceId, report: &InfoReport) {
-        if !self.is_in(id, HandOver::CatchingUp) {
-            return;
+    /// Takes the primary's INFO.
+    pub fn note_report(&mut self, report: &InfoReport) {
+        let Some(failover) = self.running.as_mut() else { return };
+        if failover.awaits_load && !report.loading {
+            // A primary that was replaced during its load can take its new role now.
+            failover.awaits_load = false;
+            if failover.step == FailoverStep::ReconfReplicas && report.role == Role::Primary {
+                self.repoint_old_primary();
+            }
         }
 
+        // Replies come in order, so a report after the reply to the pause describes the paused primary.
+        if !self.is_in(HandOver::CatchingUp) {
+            return;
+        }
         if report.loading && report.role == Role::Primary {
-            self.failover_mut(id).awaits_load = true;
-            self.force_failover(id, "is loading its data");
+            self.failover_mut().awaits_load = true;
+            self.force_failover("is loading its data");
         } else {
-            self.failover_mut(id).end_offset = report.offset;
+            self.failover_mut().end_offset = report.offset;
         }
     }
 
-    /// The primary answered to INFO. If it was replaced during its load and has finished that, it gets its new role.
-    pub(crate) fn note_load(&mut self, id: InstanceId, report: &InfoReport) {
-        let failover = self.at_mut(id).primary_mut().failover.as_mut();
-        let Some(failover) = failover.filter(|failover| failover.awaits_load && !report.loading) else { return };
-
-        failover.awaits_load = false;
-        if failover.step == FailoverStep::ReconfReplicas && report.role == Role::Primary {
-            self.repoint_old_primary(id);
-        }
-    }
-
-    fn is_in(&self, id: InstanceId, stage: HandOver) -> bool {
-        self.instances.get(&id).is_some_and(|i| {
-            i.is_primary() && i.primary().failover.as_ref().is_some_and(|f| f.step == FailoverStep::HandOver(stage))
-        })
-    }
-
-    /// The promotion was seen: the old primary follows at once, and lets its clients ask who is the primary.
-    pub(crate) fn repoint_old_primary(&mut self, id: InstanceId) {
-        let failover = self.failover(id);
-        let (Some(manual), paused, replica) = (failover.manual, failover.paused_until.is_some(), self.promoted(id))
-        else {
+    /// After a manual promotion, the old primary follows at once, and its clients must ask again who the primary is.
+    pub(super) fn repoint_old_primary(&mut self) {
+        let failover = self.failover();
+        if !failover.is_requested() {
             return;
+        }
+
+        let replica = self.promoted();
+        let role = match failover.paused_until {
+            Some(_) => NewRole::UnpausedReplicaOf(replica),
+            None => NewRole::ReplicaOf(replica),
         };
-        let is_sent = !manual.adopts && self.send_slaveof(id, self.new_primary(id), paused);
-        if is_sent && self.failover(id).awaits_load {
+        let is_sent = requests::change_role(self.cx, self.links, self.id, role);
+        if is_sent && self.failover().awaits_load {
             // The order will most likely be refused. The pause would then block the sentinels that are to repeat it.
-            self.send(id, false, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
+            self.links.send(self.cx, self.id, Asked::Nothing, &["CLIENT", "UNPAUSE"]);
         } else if is_sent {
-            let text = format!("The old primary of '{}' was told to follow the new one", self.at(id).name);
-            self.log(LogLevel::Notice, text);
+            let text = format!("The old primary of '{}' was told to follow the new one", self.name());
+            self.cx.out.log(LogLevel::Notice, text);
         }
-        if manual.coordinated {
-            // It was promoted by the old primary; its file and its clients are still to be seen to.
-            self.send_slaveof(replica, None, false);
+
+        if self.failover().is_coordinated() {
+            // The old primary has promoted the replica, but has neither rewritten its file nor closed its clients.
+            requests::change_role(self.cx, self.links, replica, NewRole::Primary);
         }
-        self.failover_mut(id).paused_until = None;
+        self.failover_mut().paused_until = None;
     }
 
-    /// A fail-over is given up: writers need not wait any longer.
-    pub(crate) fn resume_old_primary(&mut self, id: InstanceId) {
-        let Some(failover) = &self.at(id).primary().failover else { return };
-        let coordinated = failover.manual.is_some_and(|m| m.coordinated);
-        if failover.paused_until.is_none() || !self.is_open(id) {
-            return;
+    /// The failover ends early, if there is one. Its client hears why, and the primary's writers stop waiting.
+    pub(super) fn release_primary(&mut self, why: &str) {
+        self.answer_client(Reply::Error(format!("FAILOVERABORTED {why}").into_bytes()));
+
+        let Some(failover) = self.running.as_ref() else { return };
+        if failover.paused_until.is_some() && self.is_open() {
+            let command = if failover.is_coordinated() { ["FAILOVER", "ABORT"] } else { ["CLIENT", "UNPAUSE"] };
+            self.links.send(self.cx, self.id, Asked::Nothing, &command);
         }
-        let command: &[&str] = if coordinated { &["FAILOVER", "ABORT"] } else { &["CLIENT", "UNPAUSE"] };
-        self.send(id, false, Asked::Nothing, command);
     }
 
-    /// Answers the client that waits for a coordinated fail-over, if there is one.
-    pub(crate) fn end_handover(&mut self, id: InstanceId, result: Result<(), String>) {
-        let primary = self.at_mut(id).primary_mut();
-        let manual = primary.failover.as_mut().and_then(|f| f.manual.as_mut());
-        let Some(client) = manual.and_then(|m| m.client.take()) else { return };
-        let reply = match result {
-            Ok(()) => Reply::Status(b"OK".to_vec()),
-            Err(why) => Reply::Error(format!("FAILOVERABORTED {why}").into_bytes()),
-        };
-        self.answer_waiting(client, id, reply);
+    /// Answers the client that waits for a coordinated failover, if there is one.
+    pub(super) fn answer_client(&mut self, reply: Reply) {
+        let manual = self.running.as_mut().and_then(|failover| failover.manual.as_mut());
+        if let Some(client) = manual.and_then(|manual| manual.client.take()) {
+            self.cx.answers.settle_handover(client, self.id, reply, &mut self.cx.out);
+        }
     }
 }

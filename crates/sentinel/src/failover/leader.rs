@@ -1,550 +1,338 @@
-//! The fail-over, step by step.
-//!
-//! ```text
-//!  odown ─► WaitStart ──► SelectReplica ──► SendSlaveofNoOne ──► WaitPromotion ──► ReconfReplicas ──► UpdateConfig
-//!  or a      votes until    the best one       role, file,          INFO says        SLAVEOF for        the promoted one is
-//!  user's    elected        (select.rs)        clients              role:master      the others         the primary now
-//!  wish                          │                  ▲                    ▲
-//!                                └─► HandOver ──────┴────────────────────┘     by hand, old primary alive (handover.rs)
-//! ```
-//!
-//! Until the promotion is seen, a fail-over can be given up. With it the configuration epoch of the primary becomes the
-//! epoch of the election, and from then on the new configuration spreads and wins over older ones. A fail-over whose
-//! leader dies afterwards is finished by the others, as they learn of it and repair what differs.
+//! Driving one primary's failover through its steps, and the steps from the choice of a replica to the switch.
 
-use crate::api::{Action, ClientId, LogLevel};
-use crate::context::events::utc_text;
-use crate::failover::election::Election;
-use crate::failover::handover::HandOver;
+use crate::api::{Action, LogLevel};
+use crate::context::{Context, NEVER};
+use crate::failover::attempts::Attempts;
+use crate::failover::inquiry::Inquiry;
+use crate::failover::repointing::Repointing;
+use crate::failover::selection::select_replica;
+use crate::failover::state::{Failover, FailoverStep, SimulatedCrashes};
+use crate::failover::switch::{self, Switch};
+use crate::formats::addr::Addr;
 use crate::formats::info::Role;
-use crate::sentinel::{NEVER, Sentinel};
-use crate::view::instance::{InstanceId, Reconf};
+use crate::judgement::quorum::is_candidate;
+use crate::judgement::{Watched, down};
+use crate::links::requests::{self, NewRole};
+use crate::links::{Links, roster};
+use crate::view::instance::{Deposed, InstanceId};
 use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
 
-/// A manual fail-over needs no agreement; but it asks for it this long, so that its epoch is its own.
-const MANUAL_ELECTION_MS: u64 = 300;
-
-/// A choice waits this long for what replicas have since the primary went down: their last INFO may be ten seconds old.
+/// How long the choice waits for the replicas' reports from after the primary went down. Their last ones may be ten
+/// seconds old.
 const REPORTS_MS: u64 = 200;
 
-/// How far such an epoch may be from the last one.
-const EPOCH_LEAP: u64 = 1 << 16;
-
-/// What a fail-over waits for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailoverStep {
-    WaitStart,
-    SelectReplica,
-    HandOver(HandOver),
-    SendSlaveofNoOne,
-    WaitPromotion,
-    ReconfReplicas,
-    UpdateConfig,
+/// This sentinel in its role as the leader of one primary's failover, or as a candidate for that role.
+///
+/// A method that takes a step returns when to look again.
+pub(crate) struct Leader<'a> {
+    pub(super) cx: &'a mut Context,
+    pub(super) links: &'a mut Links,
+    /// The primary.
+    pub(super) id: InstanceId,
+    pub(super) attempts: &'a mut Attempts,
+    pub(super) running: &'a mut Option<Failover>,
+    pub(super) simulated: SimulatedCrashes,
 }
 
-impl FailoverStep {
-    /// `failover-state`; a hand-over is shown as the step that it leads to.
-    pub fn name(self) -> &'static str {
-        match self {
-            FailoverStep::WaitStart => "wait_start",
-            FailoverStep::SelectReplica => "select_slave",
-            FailoverStep::HandOver(_) | FailoverStep::SendSlaveofNoOne => "send_slaveof_noone",
-            FailoverStep::WaitPromotion => "wait_promotion",
-            FailoverStep::ReconfReplicas => "reconf_slaves",
-            FailoverStep::UpdateConfig => "update_config",
+impl Leader<'_> {
+    /// Begins a failover if one is needed, and takes all steps that are possible now.
+    pub fn drive(&mut self) -> u64 {
+        let has_recovered = down::judge_objectively(self.cx, self.id);
+        if has_recovered {
+            self.attempts.cancel_candidacy();
         }
-    }
-}
 
-/// A fail-over that needs no agreement that the primary is down: a user asked for it, or the servers have decided.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Manual {
-    /// By the primary's own `FAILOVER`.
-    pub coordinated: bool,
-    /// Who waits for the answer to that.
-    pub client: Option<ClientId>,
-    /// It goes on without a majority, in an epoch drawn by chance.
-    pub has_random_epoch: bool,
-    /// It only names the primary that a commit quorum has elected.
-    pub adopts: bool,
-}
-
-impl Manual {
-    pub const ADOPTION: Self = Self { coordinated: false, client: None, has_random_epoch: false, adopts: true };
-}
-
-/// A fail-over that this sentinel leads or wants to lead.
-#[derive(Debug)]
-pub(crate) struct Failover {
-    pub step: FailoverStep,
-    /// Of the election, and of the configuration that comes out of it.
-    pub epoch: u64,
-    pub started_at: u64,
-    pub step_since: u64,
-    pub manual: Option<Manual>,
-    pub promoted: Option<InstanceId>,
-    /// Until when the old primary holds its writers back.
-    pub paused_until: Option<u64>,
-    /// The end of its history during the pause: what the replica must have.
-    pub end_offset: Option<u64>,
-    /// The old primary loads its data, and refuses a new role until it has finished.
-    pub awaits_load: bool,
-}
-
-impl Sentinel {
-    /// The acting half for a primary. Returns when to look again.
-    pub(crate) fn drive_failover(&mut self, id: InstanceId) -> u64 {
-        self.check_objectively_down(id);
-        let mut next = self.start_adoption(id).unwrap_or_else(|| self.start_if_needed(id));
+        let mut next = self.start_adoption().unwrap_or_else(|| self.start_if_needed());
         loop {
-            let before = self.at(id).primary().failover.as_ref().map(|f| (f.step, f.epoch));
-            let wait = before.map_or(NEVER, |(step, _)| self.advance(id, step));
-            if self.at(id).primary().failover.as_ref().map(|f| (f.step, f.epoch)) == before {
-                return next.min(wait).min(self.ask_others(id));
+            let before = self.position();
+            let wait = before.map_or(NEVER, |(step, _)| self.advance(step));
+            if self.position() == before {
+                let inquiry = Inquiry::new(self.cx, self.id, self.running.as_ref());
+                return next.min(wait).min(inquiry.ask_others(self.cx, self.links));
             }
-            next = next.min(self.now + 1);
+            next = next.min(self.cx.now + 1);
         }
     }
 
-    fn start_if_needed(&mut self, id: InstanceId) -> u64 {
-        let primary = self.at(id).primary();
-        if !primary.o_down || primary.failover.is_some() {
-            return NEVER;
-        }
-
-        // Without replicas nothing can come of it. And who knows none has just been set up and may not know the other sentinels
-        // either: it would elect itself.
-        if primary.replicas.is_empty() {
-            return NEVER;
-        }
-
-        let not_before = primary.attempt_not_before;
-        // All may have been away at once, and a replica is back before the others.
-        let has_one_now = primary.found_none && (self.select_replica(id).is_some() || self.can_be_reinstated(id));
-        if self.now < not_before && !self.leader_has_died(id) && !has_one_now {
-            self.log_failover_delay(id);
-            // The one that we have voted for may die.
-            return not_before.min(self.now + self.periods.ping);
-        }
-
-        let at = self.candidacy_at(id);
-        if self.now < at {
-            return at;
-        }
-
-        self.start_failover(id, None);
-        NEVER
+    /// The step and the epoch of the running failover.
+    fn position(&self) -> Option<(FailoverStep, u64)> {
+        self.running.as_ref().map(|failover| (failover.step, failover.epoch))
     }
 
-    /// Logs, once for each attempt, when the next one may begin.
-    fn log_failover_delay(&mut self, id: InstanceId) {
-        let primary = self.at(id).primary();
-        if primary.delay_logged == primary.attempt_at {
-            return;
-        }
-        let when = utc_text(self.wall.saturating_add_unsigned(primary.attempt_not_before - self.now));
-        let primary = self.at_mut(id).primary_mut();
-        primary.delay_logged = primary.attempt_at;
-        self.log(LogLevel::Notice, format!("Next failover delay: I will not start a failover before {when} UTC"));
-    }
-
-    /// Whether the sentinel that we have voted for has died since, and cannot end what it has begun. If it had promoted a replica already, that
-    /// one is chosen again. One that was down for us before may be reached by others, and lead.
-    fn leader_has_died(&self, id: InstanceId) -> bool {
-        let primary = self.at(id).primary();
-        let leader = primary.vote.leader.as_ref().and_then(|leader| primary.sentinels.get(leader));
-        leader.is_some_and(|leader| self.at(*leader).s_down && self.at(*leader).s_down_since > primary.attempt_at)
-    }
-
-    /// Begins an attempt in a new epoch.
-    pub(crate) fn start_failover(&mut self, id: InstanceId, manual: Option<Manual>) {
-        self.current_epoch += 1;
-        self.epoch_changed();
-
-        let now = self.now;
-        let epoch = self.current_epoch;
-        let primary = self.at_mut(id).primary_mut();
-        primary.candidacy_at = None;
-        primary.found_none = false;
-        primary.attempt_at = Some(now);
-        primary.attempt_not_before = now + primary.failover_timeout_ms * 2;
-        primary.failover = Some(Failover {
-            step: FailoverStep::WaitStart,
-            epoch,
-            started_at: now,
-            step_since: now,
-            manual,
-            promoted: None,
-            paused_until: None,
-            end_offset: None,
-            awaits_load: false,
-        });
-
-        self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());
-        self.emit_for(LogLevel::Warning, "+try-failover", id, "");
-        self.touch(id);
-    }
-
-    fn advance(&mut self, id: InstanceId, step: FailoverStep) -> u64 {
-        let has_adopted = self.adopt_winner(id, step);
+    fn advance(&mut self, step: FailoverStep) -> u64 {
+        let has_adopted = self.adopt_winner(step);
         if has_adopted {
             return NEVER;
         }
 
         match step {
-            FailoverStep::WaitStart => self.wait_start(id),
-            FailoverStep::SelectReplica => self.choose_replica(id),
-            FailoverStep::HandOver(stage) => self.hand_over(id, stage),
-            FailoverStep::SendSlaveofNoOne => self.promote(id),
-            FailoverStep::WaitPromotion => self.wait_promotion(id),
-            FailoverStep::ReconfReplicas => self.reconf_replicas(id),
-            FailoverStep::UpdateConfig => self.update_config(id),
+            FailoverStep::WaitStart => self.wait_for_votes(),
+            FailoverStep::SelectReplica => self.choose_replica(),
+            FailoverStep::HandOver(stage) => self.hand_over(stage),
+            FailoverStep::SendSlaveofNoOne => self.promote(),
+            FailoverStep::WaitPromotion => self.wait_for_promotion(),
+            FailoverStep::ReconfReplicas => self.repoint_replicas(),
+            FailoverStep::UpdateConfig => self.update_config(),
         }
     }
 
-    /// The fail-over under way.
-    pub(crate) fn failover(&self, id: InstanceId) -> &Failover {
-        self.at(id).primary().failover.as_ref().expect("called in a step of a fail-over")
+    pub(super) fn watched(&self) -> Watched<'_> {
+        Watched::of(self.cx, self.links, self.id)
     }
 
-    pub(crate) fn failover_mut(&mut self, id: InstanceId) -> &mut Failover {
-        self.at_mut(id).primary_mut().failover.as_mut().expect("called in a step of a fail-over")
+    pub(super) fn failover(&self) -> &Failover {
+        self.running.as_ref().expect("called in a step of a failover")
     }
 
-    /// Goes on to the next step.
-    pub(crate) fn enter(&mut self, id: InstanceId, step: FailoverStep) {
-        let now = self.now;
-        let failover = self.failover_mut(id);
+    pub(super) fn failover_mut(&mut self) -> &mut Failover {
+        self.running.as_mut().expect("called in a step of a failover")
+    }
+
+    pub(super) fn promoted(&self) -> InstanceId {
+        self.failover().promoted.expect("chosen in an earlier step")
+    }
+
+    /// The primary's name.
+    pub(super) fn name(&self) -> &str {
+        &self.cx.view[self.id].name
+    }
+
+    /// `failover-timeout`.
+    pub(super) fn timeout_ms(&self) -> u64 {
+        self.cx.options_of(self.id).failover_timeout_ms
+    }
+
+    pub(super) fn enter(&mut self, step: FailoverStep) {
+        let now = self.cx.now;
+        let failover = self.failover_mut();
         failover.step = step;
         failover.step_since = now;
-        self.touch(id);
+        self.cx.touch(self.id);
     }
 
-    fn wait_start(&mut self, id: InstanceId) -> u64 {
-        let &Failover { epoch, manual, started_at, .. } = self.failover(id);
-        if manual.is_none() && !self.at(id).s_down {
-            // The primary answers again. Redis would continue the failover.
-            self.abort_failover(id, "-failover-abort-not-elected", "the primary is back");
-            self.at_mut(id).primary_mut().attempt_not_before = self.now;
+    fn choose_replica(&mut self) -> u64 {
+        if self.failover().manual.is_some_and(|manual| manual.adopts) {
+            self.abort("-failover-abort-no-good-slave", "the elected server does not lead any more");
             return NEVER;
         }
 
-        let deadline = started_at + self.election_ms(id);
-        match self.count_votes(id, epoch) {
-            Election::Won => self.become_leader(id),
-            Election::Open if self.now <= deadline => deadline + 1,
-            Election::Open | Election::Lost => match manual {
-                Some(manual) => self.proceed_without_majority(id, manual),
-                None => self.lose_election(id),
-            },
-        }
-    }
-
-    /// How long the failover under way waits for votes.
-    fn election_ms(&self, id: InstanceId) -> u64 {
-        match self.failover(id).manual {
-            Some(_) => MANUAL_ELECTION_MS,
-            None => self.periods.election_timeout.min(self.at(id).primary().failover_timeout_ms),
-        }
-    }
-
-    /// A manual failover needs no majority, but it needs an epoch that nobody else uses and that is on the disk.
-    fn proceed_without_majority(&mut self, id: InstanceId, manual: Manual) -> u64 {
-        if !manual.has_random_epoch {
-            self.take_random_epoch(id, manual);
-            return NEVER;
-        }
-        if self.may_show_epochs() {
-            return self.become_leader(id);
-        }
-
-        // An epoch that is not saved could be used again after a crash.
-        let deadline = self.failover(id).started_at + self.periods.election_timeout;
-        if self.now <= deadline { deadline + 1 } else { self.lose_election(id) }
-    }
-
-    /// Without a majority another sentinel may lead in the same epoch. A random one, far ahead of those that elections reach, avoids that.
-    fn take_random_epoch(&mut self, id: InstanceId, manual: Manual) {
-        self.current_epoch += 1 + self.rng.below(EPOCH_LEAP);
-        self.epoch_changed();
-        let epoch = self.current_epoch;
-        let failover = self.failover_mut(id);
-        failover.epoch = epoch;
-        failover.manual = Some(Manual { has_random_epoch: true, ..manual });
-        self.emit_text(LogLevel::Warning, "+new-epoch", id, epoch.to_string());
-    }
-
-    fn lose_election(&mut self, id: InstanceId) -> u64 {
-        self.note_lost_election(id, self.failover(id).epoch);
-        self.abort_failover(id, "-failover-abort-not-elected", "this sentinel was not elected");
-        NEVER
-    }
-
-    fn become_leader(&mut self, id: InstanceId) -> u64 {
-        self.at_mut(id).primary_mut().elections_lost = 0;
-        self.emit_for(LogLevel::Warning, "+elected-leader", id, "");
-        if self.simulated.crash_after_election {
-            self.crash();
-        }
-        self.enter(id, FailoverStep::SelectReplica);
-        self.emit_for(LogLevel::Warning, "+failover-state-select-slave", id, "");
-        NEVER
-    }
-
-    /// Whether a replica that can answer has not said yet how far it got.
-    fn awaits_reports(&self, id: InstanceId) -> bool {
-        let primary = self.at(id);
-        let asked = if primary.s_down { primary.s_down_since } else { None };
-        let is_late = |replica: &InstanceId| {
-            let reports = self.at(*replica).reports().expect("a replica is asked for INFO");
-            self.may_send(*replica) && !self.at(*replica).s_down && reports.at.max(Some(reports.not_before)) < asked
-        };
-        primary.primary().replicas.iter().any(is_late)
-    }
-
-    fn choose_replica(&mut self, id: InstanceId) -> u64 {
-        if self.failover(id).manual.is_some_and(|manual| manual.adopts) {
-            self.abort_failover(id, "-failover-abort-no-good-slave", "the elected server does not lead any more");
-            return NEVER;
-        }
-
-        let until = self.failover(id).step_since + REPORTS_MS;
-        if self.now < until && self.handed_over_to(id).is_none() && self.awaits_reports(id) {
+        let until = self.failover().step_since + REPORTS_MS;
+        if self.cx.now < until && self.watched().handed_over_to().is_none() && self.awaits_reports() {
             return until;
         }
 
-        let best = self.select_replica(id);
-        let is_reinstated = self.reinstate(id, best);
-        if is_reinstated {
+        let best = select_replica(self.cx, self.links, self.id);
+        if self.should_reinstate(best) {
+            self.reinstate();
             return NEVER;
         }
         let Some(replica) = best else {
-            self.abort_failover(id, "-failover-abort-no-good-slave", "no replica is fit to be promoted");
-            self.at_mut(id).primary_mut().found_none = true;
+            self.abort("-failover-abort-no-good-slave", "no replica is fit to be promoted");
+            self.attempts.find_none();
             return NEVER;
         };
 
-        self.emit_for(LogLevel::Warning, "+selected-slave", replica, "");
-        self.failover_mut(id).promoted = Some(replica);
-        let hands_over = self.begin_handover(id);
+        self.cx.emit(LogLevel::Warning, "+selected-slave", replica);
+        self.failover_mut().promoted = Some(replica);
+        let hands_over = self.begin_handover();
         if !hands_over {
-            self.enter_promotion(id);
+            self.enter_promotion();
         }
         NEVER
+    }
+
+    /// Whether a replica that can answer has not reported since the primary went down.
+    fn awaits_reports(&self) -> bool {
+        let view = &self.cx.view;
+        let Some(down_since) = view[self.id].s_down.down_since() else { return false };
+        view.primary(self.id).replicas.iter().any(|&replica| {
+            let can_answer = self.links.of(replica).may_send() && !view.is_down(replica);
+            can_answer && view.reports(replica).requests.is_awaited_since(down_since)
+        })
+    }
+
+    /// Whether a stranded primary (`judgement/successor.rs`) is a better choice than the `best` replica.
+    fn should_reinstate(&self, best: Option<InstanceId>) -> bool {
+        let view = &self.cx.view;
+        let is_better = |best: InstanceId| {
+            let best = view.replica(best);
+            best.reports.role == Role::Primary || Some(best.offset) > view.reports(self.id).offset
+        };
+        self.watched().can_be_reinstated() && self.failover().manual.is_none() && !best.is_some_and(is_better)
+    }
+
+    /// Makes a stranded primary a primary again, and ends the failover.
+    fn reinstate(&mut self) {
+        let successor = self.watched().followed_replica().expect("it is stranded");
+        let text = format!("The successor of the primary '{}' has failed: the primary gets its role back", self.name());
+        self.cx.out.log(LogLevel::Warning, text);
+
+        requests::change_role(self.cx, self.links, self.id, NewRole::Primary);
+        self.cx.view.replica_mut(successor).deposed = Some(Deposed::of(&self.cx.view[self.id]));
+        self.cx.want_info(self.id);
+
+        self.abort("-failover-abort-no-good-slave", "the primary has the most data");
+        self.attempts.allow_at(self.cx.now + self.cx.options_of(self.id).down_after_ms);
     }
 
     /// The chosen replica may be promoted now.
-    pub(crate) fn enter_promotion(&mut self, id: InstanceId) {
-        let replica = self.promoted(id);
-        self.enter(id, FailoverStep::SendSlaveofNoOne);
-        self.emit_for(LogLevel::Notice, "+failover-state-send-slaveof-noone", replica, "");
+    pub(super) fn enter_promotion(&mut self) {
+        self.enter(FailoverStep::SendSlaveofNoOne);
+        self.cx.emit(LogLevel::Notice, "+failover-state-send-slaveof-noone", self.promoted());
     }
 
-    pub(crate) fn promoted(&self, id: InstanceId) -> InstanceId {
-        self.failover(id).promoted.expect("chosen in an earlier step")
-    }
-
-    fn promote(&mut self, id: InstanceId) -> u64 {
-        let replica = self.promoted(id);
-        if !self.needs_no_promotion(id, replica) {
-            let is_sent = self.send_slaveof(replica, None, false);
+    fn promote(&mut self) -> u64 {
+        let replica = self.promoted();
+        // A member of a commit quorum may stand, or may have won, without being told to.
+        let needs_order = !is_candidate(&self.cx.view, replica) && self.watched().elected() != Some(replica);
+        if needs_order {
+            let is_sent = requests::change_role(self.cx, self.links, replica, NewRole::Primary);
             if !is_sent {
-                return self.abort_if_overdue(id);
+                return self.abort_if_overdue();
             }
         }
 
-        self.renew_pause(id);
-        self.emit_for(LogLevel::Notice, "+failover-state-wait-promotion", replica, "");
-        self.enter(id, FailoverStep::WaitPromotion);
-        // Its answer comes right behind that to SLAVEOF.
-        self.want_info(replica);
+        self.renew_pause();
+        self.cx.emit(LogLevel::Notice, "+failover-state-wait-promotion", replica);
+        self.enter(FailoverStep::WaitPromotion);
+        // The report comes right behind the reply to SLAVEOF.
+        self.cx.want_info(replica);
         NEVER
     }
 
-    fn wait_promotion(&mut self, id: InstanceId) -> u64 {
-        let has_given_up = self.give_up_candidacy(id);
+    fn wait_for_promotion(&mut self) -> u64 {
+        let has_given_up = self.give_up_lost_candidate();
         if has_given_up {
             return NEVER;
         }
-        let next = self.renew_pause(id);
-        next.min(self.abort_if_overdue(id))
+
+        let next = self.renew_pause();
+        next.min(self.abort_if_overdue())
     }
 
     /// Whether the chosen replica is down, or has restarted during this step.
-    fn promoted_has_failed(&self, id: InstanceId) -> bool {
-        let promoted = self.at(self.promoted(id));
-        promoted.s_down || promoted.replica().reports.restarted_at >= Some(self.failover(id).step_since)
+    fn promoted_has_failed(&self) -> bool {
+        let promoted = self.promoted();
+        let has_restarted = self.cx.view.reports(promoted).restarted_at >= Some(self.failover().step_since);
+        self.cx.view.is_down(promoted) || has_restarted
     }
 
-    fn abort_if_overdue(&mut self, id: InstanceId) -> u64 {
-        let replica = self.promoted(id);
-        if self.promoted_has_failed(id) {
-            self.abort_failover(id, "-failover-abort-slave-timeout", "the chosen replica does not answer any more");
-            // Another one can be promoted at once.
-            self.at_mut(id).primary_mut().attempt_not_before = self.now;
+    fn abort_if_overdue(&mut self) -> u64 {
+        if self.promoted_has_failed() {
+            self.abort("-failover-abort-slave-timeout", "the chosen replica does not answer any more");
+            // Another replica can be promoted at once.
+            self.attempts.allow_at(self.cx.now);
             return NEVER;
         }
 
-        let limit = self.failover(id).step_since + self.at(id).primary().failover_timeout_ms;
-        if self.now > limit {
-            self.abort_failover(id, "-failover-abort-slave-timeout", "the chosen replica was not promoted in time");
+        let limit = self.failover().step_since + self.timeout_ms();
+        if self.cx.now > limit {
+            self.abort("-failover-abort-slave-timeout", "the chosen replica was not promoted in time");
             return NEVER;
         }
-        (limit + 1).min(self.now + self.ping_period(replica))
+        (limit + 1).min(self.cx.now + self.cx.ping_period(self.id))
     }
 
     /// The chosen replica says that it is a primary.
-    pub(crate) fn handle_promoted(&mut self, id: InstanceId) {
-        let epoch = self.failover(id).epoch;
-        let replica = self.promoted(id);
-        if self.at(id).primary().config_epoch >= epoch {
-            // Another fail-over has come out in the meantime, in a later epoch.
-            return self.abort_failover(id, "-failover-abort-not-elected", "a newer configuration is known");
+    pub fn handle_promoted(&mut self) {
+        let epoch = self.failover().epoch;
+        let replica = self.promoted();
+        let primary = self.cx.view.primary_mut(self.id);
+        if primary.config_epoch >= epoch {
+            // A failover in a later epoch has ended meanwhile.
+            return self.abort("-failover-abort-not-elected", "a newer configuration is known");
         }
 
-        self.at_mut(id).primary_mut().config_epoch = epoch;
-        self.epoch_changed();
-        self.enter(id, FailoverStep::ReconfReplicas);
+        primary.config_epoch = epoch;
+        primary.replaced_by = Some(replica);
+        self.cx.saving.epoch_changed();
+        self.enter(FailoverStep::ReconfReplicas);
 
-        self.emit_for(LogLevel::Warning, "+promoted-slave", replica, "");
-        if self.simulated.crash_after_promotion {
+        self.cx.emit(LogLevel::Warning, "+promoted-slave", replica);
+        if self.simulated.after_promotion {
             self.crash();
         }
-        self.emit_for(LogLevel::Warning, "+failover-state-reconf-slaves", id, "");
+        self.cx.emit(LogLevel::Warning, "+failover-state-reconf-slaves", self.id);
 
-        let from = self.at(id).addr.clone();
-        let to = self.at(replica).addr.clone();
-        self.call_reconfig_script(id, "leader", &from, &to);
-        self.repoint_old_primary(id);
-        self.broadcast_configuration(id);
+        let from = self.cx.view[self.id].addr.clone();
+        let to = self.cx.view[replica].addr.clone();
+        self.cx.call_reconfig_script(self.id, "leader", &from, &to);
+        self.repoint_old_primary();
+        self.cx.want_hellos(self.id);
     }
 
-    /// Points the remaining replicas at the new primary, `parallel-syncs` at a time.
-    fn reconf_replicas(&mut self, id: InstanceId) -> u64 {
-        if self.is_promoted_superseded(id) {
+    fn repoint_replicas(&mut self) -> u64 {
+        let promoted = self.promoted();
+        if self.watched().is_promoted_superseded(promoted) {
             // No replica may be taken from the later primary, which is adopted next.
-            self.emit_for(LogLevel::Warning, "+failover-end", id, "");
-            self.enter(id, FailoverStep::UpdateConfig);
+            self.cx.emit(LogLevel::Warning, "+failover-end", self.id);
+            self.enter(FailoverStep::UpdateConfig);
             return NEVER;
         }
 
-        let promoted = self.promoted(id);
-        let primary = self.at(id).primary();
-        let parallel_syncs = primary.parallel_syncs;
-        let replicas: Vec<InstanceId> = primary.replicas.iter().copied().filter(|r| *r != promoted).collect();
-        let mut in_progress = replicas.iter().filter(|r| self.at(**r).replica().reconf.is_under_way()).count() as u64;
-        let mut next = NEVER;
+        // If the new primary has already failed, the failover ends at once, so that this sentinel can take part in the
+        // next election. Redis waits here for as long as the new primary is down.
+        let limit = self.failover().step_since + self.timeout_ms();
+        let is_over = self.cx.now > limit || self.promoted_has_failed();
 
-        for &replica in &replicas {
-            if let Reconf::Sent(at) = self.at(replica).replica().reconf {
-                let limit = at + self.periods.slave_reconf_timeout;
-                if self.now > limit {
-                    self.give_up_reconf(replica);
-                    in_progress -= 1;
-                } else {
-                    next = next.min(limit + 1);
-                }
-            }
-
-            // A replica that somebody else has promoted takes writes that will be lost, so it does not wait for its turn.
-            let takes_writes = self.at(replica).replica().reports.role == Role::Primary;
-            if in_progress >= parallel_syncs && !takes_writes {
-                continue;
-            }
-
-            let is_sent = self.send_reconf(id, replica);
-            if is_sent {
-                self.note_reconf_sent(replica);
-                in_progress += 1;
-            }
+        let mut repointing = Repointing::new(self.cx, self.links, promoted);
+        let next = repointing.advance();
+        if !is_over && !repointing.is_complete() {
+            return next.min(limit + 1);
         }
 
-        next.min(self.detect_end(id, &replicas))
-    }
-
-    /// Points a replica at the promoted one, unless it has been told already or is a candidate. Returns whether the commands were sent.
-    fn send_reconf(&mut self, id: InstanceId, replica: InstanceId) -> bool {
-        self.at(replica).replica().reconf == Reconf::None
-            && !self.is_candidate(replica)
-            && self.send_slaveof(replica, self.new_primary(id), false)
-    }
-
-    fn note_reconf_sent(&mut self, replica: InstanceId) {
-        self.at_mut(replica).replica_mut().reconf = Reconf::Sent(self.now);
-        self.emit_for(LogLevel::Notice, "+slave-reconf-sent", replica, "");
-        self.want_info(replica);
-    }
-
-    /// Stops waiting for a replica that makes no progress. A later repair corrects its configuration.
-    fn give_up_reconf(&mut self, replica: InstanceId) {
-        self.emit_for(LogLevel::Notice, "-slave-reconf-sent-timeout", replica, "");
-        self.at_mut(replica).replica_mut().reconf = Reconf::Done;
-    }
-
-    /// The address of the promoted replica as it is told to servers.
-    pub(crate) fn new_primary(&self, id: InstanceId) -> Option<(String, u16)> {
-        let addr = &self.at(self.promoted(id)).addr;
-        Some((self.announced(addr), addr.port))
-    }
-
-    fn detect_end(&mut self, id: InstanceId, replicas: &[InstanceId]) -> u64 {
-        let limit = self.failover(id).step_since + self.at(id).primary().failover_timeout_ms;
-        let left = replicas.iter().filter(|r| !self.at(**r).s_down && self.at(**r).replica().reconf != Reconf::Done);
-        // When the new primary is down already, there is no time to lose: everybody has its configuration, and whether it is to be
-        // replaced is a matter of votes again, of ours too. (Redis waits here for as long as it is down.)
-        let over = self.now > limit || self.promoted_has_failed(id);
-        if left.count() > 0 && !over {
-            return limit + 1;
-        }
-
-        if over {
-            self.emit_for(LogLevel::Warning, "+failover-end-for-timeout", id, "");
-        }
-        self.emit_for(LogLevel::Warning, "+failover-end", id, "");
-        if over {
-            for replica in replicas {
-                let is_sent = self.send_reconf(id, *replica);
-                if is_sent {
-                    self.emit_for(LogLevel::Notice, "+slave-reconf-sent-be", *replica, "");
-                }
-            }
-        }
-
-        self.enter(id, FailoverStep::UpdateConfig);
-        NEVER
+        repointing.end(is_over);
+        self.enter(FailoverStep::UpdateConfig);
+        next
     }
 
     /// The promoted replica is the primary from now on.
-    fn update_config(&mut self, id: InstanceId) -> u64 {
-        let from = self.at(id).addr.clone();
-        let to = self.at(self.promoted(id)).addr.clone();
-        self.emit_switch(id, &from, &to);
-        self.switch_primary(id, to);
-        self.broadcast_configuration(id);
+    fn update_config(&mut self) -> u64 {
+        let from = self.cx.view[self.id].addr.clone();
+        let to = self.cx.view[self.promoted()].addr.clone();
+        self.switch(&from, to);
+        self.cx.want_hellos(self.id);
         NEVER
     }
 
-    /// Gives up a fail-over, which is possible as long as no promotion was seen.
-    pub(crate) fn abort_failover(&mut self, id: InstanceId, event: &'static str, why: &str) {
-        self.emit_for(LogLevel::Warning, event, id, "");
-        self.end_handover(id, Err(why.into()));
-        self.resume_old_primary(id);
-
-        let now = self.now;
-        let primary = self.at_mut(id).primary_mut();
-        let manual = primary.failover.take().is_some_and(|f| f.manual.is_some());
-        if manual {
-            // What a user tried must not delay what a failure needs.
-            primary.attempt_not_before = now;
-        }
-        self.touch(id);
+    /// The primary is now at `to`, by this sentinel's failover or by another's. Clients knew it at `from`.
+    pub fn switch(&mut self, from: &Addr, to: Addr) {
+        self.cx.emit_switch(self.id, from, &to);
+        let switch = Switch::prepare(self.cx, self.links, self.id, to);
+        self.forget_failover();
+        switch.apply(self.cx, self.links);
     }
 
-    /// Ends this process because `SENTINEL SIMULATE-FAILURE` asked for it.
-    fn crash(&mut self) {
-        self.log(LogLevel::Warning, "Sentinel CRASH because of SENTINEL simulate-failure".into());
-        self.push(Action::Exit { status: 99 });
+    /// `SENTINEL RESET`: forgets all that was learnt of the primary at run time, and undoes its failover.
+    pub fn reset(&mut self) {
+        self.forget_failover();
+        roster::remove_replicas(self.cx, self.links, self.id);
+        roster::remove_sentinels(self.cx, self.links, self.id);
+        switch::forget_server(self.cx, self.links, self.id);
+    }
+
+    fn forget_failover(&mut self) {
+        self.release_primary("the primary was reset");
+        *self.running = None;
+        self.attempts.reset();
+    }
+
+    /// Gives the failover up. That is possible until the promotion is seen.
+    pub(super) fn abort(&mut self, event: &'static str, why: &str) {
+        self.cx.emit(LogLevel::Warning, event, self.id);
+        self.release_primary(why);
+
+        let aborted = self.running.take();
+        if aborted.is_some_and(|failover| failover.manual.is_some()) {
+            // A user's failed attempt must not delay the answer to a real failure.
+            self.attempts.allow_at(self.cx.now);
+        }
+        self.cx.touch(self.id);
+    }
+
+    /// Ends this process because `SENTINEL SIMULATE-FAILURE` has asked for it.
+    pub(super) fn crash(&mut self) {
+        self.cx.out.log(LogLevel::Warning, "Sentinel CRASH because of SENTINEL simulate-failure".into());
+        self.cx.out.push(Action::Exit { status: 99 });
     }
 }

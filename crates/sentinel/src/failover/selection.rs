@@ -1,159 +1,141 @@
 //! Which replica becomes the primary.
 //!
-//! Not fit are replicas that are down or not connected, have not answered PING for five PING periods, have priority 0, whose last
-//! INFO is too old (five PING periods if the primary is down, three INFO periods otherwise), or that have been without the primary for
-//! longer than it has not answered us plus ten times `down-after-milliseconds`. (Redis counts from when it found the primary down, which
-//! may be much later than when it died: after TILT, say. Then no replica is ever fit again.) One that has had no primary since it started is
-//! fit where the primary is down: after a power cut there may be no other. Where the primary came back without its data, only those that
-//! still have it are fit.
+//! A replica is *fit* unless one of these holds:
 //!
-//! A replica that already is the primary, by its own word and by that of the primary, which follows it, goes before all others: the
-//! primary has handed over to it by itself (`FAILOVER`, or before a stop), and what was written since is there alone.
+//! - It is down, or its last answers are too old (`Watched::is_responsive`).
+//! - Its priority is 0.
+//! - The primary has come back without its data, and this replica does not have that data.
+//! - It lost its link over ten times `down-after-milliseconds` before the primary last answered. Redis counts from when
+//!   it found the primary down. After TILT that can be so late that no replica is ever fit again. A replica that has
+//!   had no link since its start is still fit while the primary is down, since a power cut may leave no other.
 //!
-//! Where the primary died before it could say so, a replica that says it is the primary, and whose history continues that of the dead one, has
-//! been promoted since: by the primary, or by a sentinel whose fail-over was not finished. It goes before the others, too.
+//! The choice is, in this order:
 //!
-//! Of the others, the first by:
+//! 1. The replica to which the primary has handed over by itself. Only that one has the writes since then.
+//! 2. A fit replica that says it is a primary, and whose history continues the dead primary's. It was promoted by that
+//!    primary just before its death, or by a sentinel that did not finish its failover.
+//! 3. The first fit replica by the match of its history (offsets of different histories cannot be compared), then by
+//!    whether it has had a link since its start (otherwise it has only what it once saved), and then as in Redis: by
+//!    lower priority, greater offset, and smaller run ID.
 //!
-//! 1. whose data it has: the primary's history, what that goes on from, another one. Offsets of different histories tell nothing: a replica
-//!    that is about to copy the primary may have a great one;
-//! 2. whether it has had a primary since it started: otherwise its data is what it had once saved;
-//! 3. lower priority, greater offset, smaller run id, as in Redis.
-//!
-//! In a commit quorum the rules of `quorum.rs` apply instead.
+//! In a commit quorum any member is safe to propose, so `select_member` has its own order.
 
+use crate::context::Context;
 use crate::formats::info::{NEVER_LINKED, Role};
-use crate::sentinel::Sentinel;
+use crate::judgement::Watched;
+use crate::judgement::quorum::is_candidate;
+use crate::links::Links;
+use crate::view::View;
 use crate::view::instance::InstanceId;
-use alloc::string::String;
 use core::cmp::Reverse;
 
-/// How many PING periods old what a replica says may be.
-const PINGS: u64 = 5;
-/// How many INFO periods old while the primary is up.
-const INFOS: u64 = 3;
-/// How many times `down-after-milliseconds` it may have been without its primary.
+/// For how many times `down-after-milliseconds` a replica may have been without its primary.
 const DOWN_AFTERS: u64 = 10;
 
 /// Whose history a replica's data is part of, the best first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum HistoryMatch {
-    /// The primary's, or one that goes on from that.
+    /// The primary's, or one that continues it.
     Same,
-    /// The one that the primary's goes on from.
+    /// The one that the primary's continues.
     Earlier,
-    /// Another one.
     Other,
 }
 
-impl Sentinel {
-    /// The best replica of a primary, if one is fit.
-    pub(crate) fn select_replica(&self, id: InstanceId) -> Option<InstanceId> {
-        if self.is_in_group(id) {
-            return self.select_member(id);
-        }
-        if let Some(taker) = self.handed_over_to(id) {
-            return Some(taker);
-        }
-        let fit = self.at(id).primary().replicas.iter().copied().filter(|r| self.is_fit(id, *r));
-        if let Some(successor) =
-            fit.clone().filter(|r| self.continues(id, *r)).max_by_key(|r| self.at(*r).reports().map(|r| r.offset))
-        {
-            return Some(successor);
-        }
-        fit.min_by_key(|r| {
-            let (instance, replica) = (self.at(*r), self.at(*r).replica());
-            // Old servers have no run id; they come last.
-            let run_id = instance.run_id.as_ref();
-            let never_linked = replica.link_down_ms == NEVER_LINKED;
-            let rank = (replica.priority, Reverse(replica.offset), run_id.is_none(), run_id);
-            (self.history_match(id, *r), never_linked, rank)
-        })
+/// The best replica of a primary, if one is fit.
+pub(crate) fn select_replica(cx: &Context, links: &Links, id: InstanceId) -> Option<InstanceId> {
+    let view = &cx.view;
+    let watched = Watched::of(cx, links, id);
+    if watched.has_commit_quorum() {
+        return watched.elected().or_else(|| select_member(view, watched));
+    }
+    if let Some(successor) = watched.handed_over_to() {
+        return Some(successor);
     }
 
-    /// The replica that the primary says it follows.
-    pub(crate) fn followed_replica(&self, id: InstanceId) -> Option<InstanceId> {
-        let primary = self.at(id).primary();
-        let (host, port) = primary.follows.as_ref()?;
-        let is_it = |r: &InstanceId| self.at(*r).addr.port == *port && self.is_host_of(&self.at(*r).addr, host);
-        primary.replicas.iter().copied().find(is_it)
+    let lost_data = watched.lost_its_data();
+    let fit = view.primary(id).replicas.iter().copied().filter(|&replica| {
+        watched.is_responsive(replica)
+            && view.replica(replica).priority != 0
+            && (!lost_data || watched.has_kept_data(replica))
+            && !watched.successor_lost_data(replica)
+            && had_link_recently(cx, links, id, replica)
+    });
+    let promoted = fit.clone().filter(|replica| continues(view, id, *replica));
+    if let Some(successor) = promoted.max_by_key(|replica| view.reports(*replica).offset) {
+        return Some(successor);
     }
 
-    /// Whether the primary follows its own address. It is no member of a commit quorum, which repairs that by itself.
-    pub(crate) fn follows_itself(&self, id: InstanceId) -> bool {
-        let instance = self.at(id);
-        let is_own =
-            |(host, port): &(String, u16)| instance.addr.port == *port && self.is_host_of(&instance.addr, host);
-        instance.primary().follows.as_ref().is_some_and(is_own) && !self.is_in_group(id)
+    fit.min_by_key(|&replica| {
+        // A primary that has lost data reports an older history than any replica that still has that data.
+        let history = if lost_data { HistoryMatch::Same } else { history_match(view, id, replica) };
+        // Old servers have no run ID, and come last.
+        let run_id = view[replica].run_id.as_ref();
+        let replica = view.replica(replica);
+        let never_linked = replica.link_down_ms == NEVER_LINKED;
+        (history, never_linked, replica.priority, Reverse(replica.offset), run_id.is_none(), run_id)
+    })
+}
+
+/// The member of a commit quorum to propose. The one that is furthest has the least to fetch.
+fn select_member(view: &View, watched: Watched) -> Option<InstanceId> {
+    let fit = watched.members().filter(|&member| {
+        let replica = view.replica(member);
+        let may_campaign = replica.reports.quorum.can_stand && replica.priority != 0;
+        may_campaign && replica.reports.role == Role::Replica && watched.is_responsive(member)
+    });
+
+    fit.min_by_key(|&member| {
+        let replica = view.replica(member);
+        let position = Reverse((replica.reports.quorum.epoch, replica.offset));
+        // A second candidate would only disturb the first.
+        let is_new_candidate = !is_candidate(view, member);
+        (replica.candidacies_lost, is_new_candidate, replica.priority, position, view[member].run_id.as_ref())
+    })
+}
+
+/// Whether a replica says that it is a primary, with a history that continues the primary's.
+fn continues(view: &View, id: InstanceId, replica: InstanceId) -> bool {
+    let reports = view.reports(replica);
+    let replid = &view.reports(id).replid;
+    reports.role == Role::Primary && replid.is_some() && reports.second_replid == *replid
+}
+
+fn history_match(view: &View, id: InstanceId, replica: InstanceId) -> HistoryMatch {
+    let ours = view.reports(id);
+    let theirs = view.reports(replica);
+    // A replica that left the primary's history before its end has other data.
+    let continues = ours.replid.is_some() && ours.replid == theirs.second_replid && theirs.second_offset >= ours.offset;
+
+    if ours.replid == theirs.replid || continues {
+        HistoryMatch::Same
+    } else if ours.second_replid.is_some() && ours.second_replid == theirs.replid {
+        HistoryMatch::Earlier
+    } else {
+        HistoryMatch::Other
+    }
+}
+
+/// Whether a replica lost its link not long before the primary failed, or the length of that outage proves nothing.
+fn had_link_recently(cx: &Context, links: &Links, id: InstanceId, replica: InstanceId) -> bool {
+    let link_down_ms = cx.view.replica(replica).link_down_ms;
+    let allowed_ms = cx.options_of(id).down_after_ms * DOWN_AFTERS;
+    if !cx.view.is_down(id) {
+        return link_down_ms <= allowed_ms;
     }
 
-    /// The replica to which the primary has handed over by itself, if both say so and it is up.
-    pub(crate) fn handed_over_to(&self, id: InstanceId) -> Option<InstanceId> {
-        let taker = self.followed_replica(id)?;
-        let (instance, link) = (self.at(taker), self.link(taker));
-        let (reports, patience) = (&instance.replica().reports, self.periods.ping * PINGS);
-        let is_primary = reports.role == Role::Primary && reports.at.is_some_and(|at| self.now <= at + patience);
-        (is_primary && !instance.s_down && !link.disconnected() && !self.successor_lost_data(id, taker))
-            .then_some(taker)
-    }
+    let silent_ms = cx.now - links.of(id).pings().last_good_reply();
+    link_down_ms <= silent_ms + allowed_ms || link_down_ms == NEVER_LINKED || nobody_leads(cx, links, id)
+}
 
-    /// Whether a replica says that it is a primary, with a history that continues the primary's.
-    fn continues(&self, id: InstanceId, replica: InstanceId) -> bool {
-        let (reports, replid) = (&self.at(replica).replica().reports, &self.at(id).primary().reports.replid);
-        reports.role == Role::Primary && replid.is_some() && reports.second_replid == *replid
-    }
+/// Whether no server is a primary or hears one, because somebody has made the primary a replica of its own replica.
+/// None of them will get a link again, so the lengths of their outages tell nothing.
+fn nobody_leads(cx: &Context, links: &Links, id: InstanceId) -> bool {
+    let primary = cx.view.primary(id);
+    let is_lost = |role: Role, link_down_ms: u64| role == Role::Replica && link_down_ms > 0;
+    let up = primary.replicas.iter().filter(|replica| !cx.view.is_down(**replica));
 
-    fn history_match(&self, id: InstanceId, replica: InstanceId) -> HistoryMatch {
-        let (ours, theirs) = (&self.at(id).primary().reports, &self.at(replica).replica().reports);
-        // Where it left the primary's history before the end of that, it has something else.
-        let goes_on =
-            ours.replid.is_some() && ours.replid == theirs.second_replid && theirs.second_offset >= ours.offset;
-        // A primary that has lost data tells a history that is older than that of any replica that still has it.
-        if ours.replid == theirs.replid || goes_on || self.lost_its_data(id) {
-            HistoryMatch::Same
-        } else if ours.second_replid.is_some() && ours.second_replid == theirs.replid {
-            HistoryMatch::Earlier
-        } else {
-            HistoryMatch::Other
-        }
-    }
-
-    /// Whether no server is a primary or hears one: somebody has made the primary a replica of its own replica. None of them ever gets a link
-    /// again, so that for how long they have had none tells nothing.
-    fn nobody_leads(&self, id: InstanceId) -> bool {
-        let primary = self.at(id).primary();
-        let answers = self.now <= self.link(id).last_available + primary.down_after_ms;
-        let is_lost = |role: Role, link_down_ms: u64| role == Role::Replica && link_down_ms > 0;
-        let replicas = primary.replicas.iter().map(|r| self.at(*r)).filter(|r| !r.s_down);
-        answers
-            && is_lost(primary.reports.role, primary.link_down_ms)
-            && replicas.map(|r| r.replica()).all(|r| is_lost(r.reports.role, r.link_down_ms))
-    }
-
-    /// Whether a replica is up, and has answered PING and INFO lately.
-    pub(crate) fn is_responsive(&self, id: InstanceId, replica: InstanceId) -> bool {
-        let (instance, link) = (self.at(replica), self.link(replica));
-        let patience = if self.at(id).s_down { self.periods.ping * PINGS } else { self.periods.info * INFOS };
-        !instance.s_down
-            && !link.disconnected()
-            && self.now <= link.last_available + self.periods.ping * PINGS
-            && instance.replica().reports.at.is_some_and(|at| self.now <= at + patience)
-    }
-
-    fn is_fit(&self, id: InstanceId, replica: InstanceId) -> bool {
-        self.is_responsive(id, replica)
-            && self.at(replica).replica().priority != 0
-            && self.has_best_data(id, replica)
-            && !self.successor_lost_data(id, replica)
-            && self.had_link_recently(id, replica)
-    }
-
-    /// Whether a replica lost its link not much earlier than the primary failed, or the length of that outage proves nothing.
-    fn had_link_recently(&self, id: InstanceId, replica: InstanceId) -> bool {
-        let primary = self.at(id);
-        let down_for = if primary.s_down { self.now - self.link(id).last_available } else { 0 };
-        let link_down_ms = self.at(replica).replica().link_down_ms;
-        link_down_ms <= down_for + primary.primary().down_after_ms * DOWN_AFTERS
-            || primary.s_down && (link_down_ms == NEVER_LINKED || self.nobody_leads(id))
-    }
+    Watched::of(cx, links, id).answers()
+        && is_lost(primary.reports.role, primary.link_down_ms)
+        && up.map(|id| cx.view.replica(*id)).all(|replica| is_lost(replica.reports.role, replica.link_down_ms))
 }

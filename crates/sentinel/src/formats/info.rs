@@ -1,9 +1,9 @@
 //! Reading `INFO`: the fields that Sentinel needs, from text that may be anything.
 //!
-//! A field that is missing or does not make sense is as if it were not there. Nothing is believed about lengths; see `limits.rs`.
+//! A field with a senseless value counts as missing. `limits.rs` bounds how much is read.
 
 use crate::formats::addr::{is_host, parse_port};
-use crate::judgement::quorum::QuorumReport;
+use crate::formats::quorum::QuorumReport;
 use crate::limits::{INFO_BYTES_MAX, OFFSET_MAX, REPLICAS_MAX};
 use alloc::borrow::ToOwned;
 use alloc::string::String;
@@ -32,7 +32,7 @@ pub struct InfoReport {
     pub role: Role,
     /// `slaveN`: host and port of each replica.
     pub replicas: Vec<(String, u16)>,
-    /// `master_link_down_since_seconds`, in milliseconds; 0 if it is up, and longer than anything if it never was.
+    /// `master_link_down_since_seconds`, in milliseconds: 0 if the link is up, and `NEVER_LINKED` if it never was.
     pub link_down_ms: u64,
     /// `master_host`.
     pub primary_host: Option<String>,
@@ -54,9 +54,9 @@ pub struct InfoReport {
     pub second_replid: Option<String>,
     /// `master_repl_offset`.
     pub offset: Option<u64>,
-    /// It is one of ours, which remembers its sentinels: see `hello.rs`.
+    /// It is a Rekindle server, which remembers its sentinels: see `watch/hellos.rs`.
     pub remembers: bool,
-    /// `awaits_sentinels`: see `confirmation.rs`.
+    /// `awaits_sentinels`: see `repair/confirmation.rs`.
     pub awaits_sentinels: bool,
     /// `loading`.
     pub loading: bool,
@@ -64,7 +64,8 @@ pub struct InfoReport {
     pub hands_over: bool,
     /// `second_repl_offset`: the first byte of its present history that the second id does not cover.
     pub second_offset: Option<u64>,
-    /// Its data is what it has loaded at its start and has got since: it keeps no AOF, or one with positions. False where it does not tell.
+    /// Its offsets tell how much data it has loaded, since it keeps no AOF, or one with positions. This is false if
+    /// the fields that say so are missing.
     pub tells_start: bool,
     /// Its data began with nothing: no keys were loaded at its start, and none expired meanwhile.
     pub loaded_nothing: bool,
@@ -76,7 +77,7 @@ pub struct InfoReport {
     pub quorum: QuorumReport,
 }
 
-/// Fields that mean something together only.
+/// Fields that have a meaning only together.
 #[derive(Default)]
 struct Loaded {
     keys: Option<u64>,

@@ -1,35 +1,35 @@
-//! Our own stalls: a process that did not run has heard nothing, which says nothing about others.
+//! This sentinel's own stalls. A process that did not run has heard nothing, which says nothing about the others.
 //!
 //! ```text
 //!   a server   ──PONG──────PONG──────PONG──────PONG──
-//!   we         ──┤ stopped for 700 ms ├─reads─┤ judges
+//!   sentinel   ──┤ stopped for 700 ms ├─reads─┤ judges
 //!                                      ▲       ▲ as long as it stood still, READING_MS at most
-//!                                      └ woken later than we had asked for
+//!                                      └ woken later than it had asked for
 //! ```
-//! Whoever is woken late reads first what has come meanwhile, and gives those an answer's time who stood still with it: all processes of
-//! a machine do when that stalls. Nobody is found down and no step of a failover times out until then. Longer stalls lead to
-//! TILT.
+//! A sentinel that is woken late first reads what has come meanwhile. That also gives the other processes of a stalled
+//! machine the time to answer. Until then nobody is found down, and no step of a failover times out. Longer stalls
+//! lead to TILT.
 //!
-//! Limits: a sentinel that is woken late again and again judges after [`READING_MS_MAX`] all the same.
+//! Limits: a sentinel that is woken late again and again still judges after [`READING_MS_MAX`].
 
-/// Being woken so late is nothing to speak of.
+/// A delay up to this long is no stall.
 const TOLERATED_MS: u64 = 10;
-/// How long is read at most after one stall.
+/// The longest time for reading after one stall.
 const READING_MS: u64 = 100;
-/// How long after several of them, each of which has interrupted the reading.
+/// The same for a series of stalls, each of which has interrupted the reading.
 const READING_MS_MAX: u64 = 3000;
 
 /// This sentinel's recent stalls. The default has had none.
 #[derive(Debug, Default)]
-pub(crate) struct Stall {
-    /// When the first one ended that has not been read up after.
+pub(super) struct Stall {
+    /// When the first stall of the present series ended.
     since: u64,
-    /// Until when is read.
+    /// When the time for reading ends.
     until: u64,
 }
 
 impl Stall {
-    /// We are woken at `now`, and had to be at `due`.
+    /// This sentinel is woken at `now`, and had asked for `due`.
     pub fn wake(&mut self, now: u64, due: u64) {
         let late = now.saturating_sub(due);
         if late <= TOLERATED_MS {
@@ -41,7 +41,7 @@ impl Stall {
         self.until = (now + late.min(READING_MS)).min(self.since + READING_MS_MAX);
     }
 
-    /// Until when nobody is judged; nothing where we have read what has come.
+    /// When the time for reading ends, if it has not yet.
     pub fn reads_until(&self, now: u64) -> Option<u64> {
         (now < self.until).then_some(self.until)
     }

@@ -1,16 +1,16 @@
 //! Log lines for what goes wrong on a link: commands that a server refuses, and connections that fail.
 //!
-//! A sentinel retries most things every second, so each cause is logged once, and again only after the same thing has worked.
+//! A sentinel retries most things every second. So each cause is logged once, and again only after a success.
 
 use crate::api::{LogLevel, Reply};
-use crate::sentinel::Sentinel;
+use crate::context::Context;
 use crate::view::instance::InstanceId;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 /// The topic of failures to connect. Other topics are the names of commands.
-pub(crate) const CONNECTING: &str = "connecting";
+pub(super) const CONNECTING: &str = "connecting";
 /// Causes that are remembered for one link. Further ones are not logged.
 const CAUSES_MAX: usize = 16;
 /// Bytes of an error reply that are logged.
@@ -18,7 +18,7 @@ const ERROR_BYTES_MAX: usize = 300;
 
 /// The causes that have been logged for a link, with their topics.
 #[derive(Debug, Default)]
-pub(crate) struct Complaints(Vec<(&'static str, String)>);
+pub(super) struct Complaints(Vec<(&'static str, String)>);
 
 impl Complaints {
     /// Something has worked, so its next failure is news.
@@ -33,6 +33,28 @@ impl Complaints {
             self.0.push((topic, cause.into()));
         }
         is_new
+    }
+
+    /// A connection to an instance could not be made, or has ended before any reply.
+    pub fn of_connection(&mut self, cx: &mut Context, id: InstanceId, cause: &str) {
+        let is_new = self.insert(CONNECTING, cause);
+        if is_new {
+            cx.out.log(LogLevel::Warning, format!("Can't connect to {}: {cause}", cx.describe(id)));
+        }
+    }
+
+    /// Logs the reply to a command that is repeated, if it is a new error.
+    pub fn check_reply(&mut self, cx: &mut Context, id: InstanceId, command: &'static str, reply: &Reply) {
+        let Reply::Error(error) = reply else { return self.forget(command) };
+        // These are states of a healthy server.
+        if error.starts_with(b"LOADING") || error.starts_with(b"MASTERDOWN") {
+            return;
+        }
+
+        let is_new = self.insert(command, &cause(error));
+        if is_new {
+            log_errors(cx, id, command, reply);
+        }
     }
 }
 
@@ -51,38 +73,16 @@ fn advice(cause: &str) -> &'static str {
     }
 }
 
-impl Sentinel {
-    /// A connection to an instance could not be made, or ended before any reply.
-    pub(crate) fn complain_of_connection(&mut self, id: InstanceId, cause: &str) {
-        if self.link_mut(id).complaints.insert(CONNECTING, cause) {
-            self.log(LogLevel::Warning, format!("Can't connect to {}: {cause}", self.describe(id)));
-        }
-    }
-
-    /// Logs the reply to a command that is repeated, if it is a new error.
-    pub(crate) fn check_reply(&mut self, id: InstanceId, command: &'static str, reply: &Reply) {
-        let complaints = &mut self.link_mut(id).complaints;
-        let Reply::Error(error) = reply else { return complaints.forget(command) };
-        // These are states of a healthy server.
-        let passes = error.starts_with(b"LOADING") || error.starts_with(b"MASTERDOWN");
-        if !passes && complaints.insert(command, &cause(error)) {
-            self.log_errors(id, command, reply);
-        }
-    }
-
-    /// Logs a reply if it is an error, and the errors within the reply to EXEC.
-    pub(crate) fn log_errors(&mut self, id: InstanceId, command: &str, reply: &Reply) {
-        if let Reply::Error(error) = reply {
-            let cause = cause(error);
-            self.log(
-                LogLevel::Warning,
-                format!("{command} was refused by {}: {cause}{}", self.describe(id), advice(&cause)),
-            );
-        } else if let Reply::Array(replies) = reply {
-            for (command, reply) in ["SLAVEOF", "CONFIG REWRITE", "CLIENT KILL"].into_iter().zip(replies) {
-                if matches!(reply, Reply::Error(_)) {
-                    self.log_errors(id, command, reply);
-                }
+/// Logs a reply if it is an error, and the errors within the reply to EXEC.
+pub(super) fn log_errors(cx: &mut Context, id: InstanceId, command: &str, reply: &Reply) {
+    if let Reply::Error(error) = reply {
+        let cause = cause(error);
+        let text = format!("{command} was refused by {}: {cause}{}", cx.describe(id), advice(&cause));
+        cx.out.log(LogLevel::Warning, text);
+    } else if let Reply::Array(replies) = reply {
+        for (command, reply) in ["SLAVEOF", "CONFIG REWRITE", "CLIENT KILL"].into_iter().zip(replies) {
+            if matches!(reply, Reply::Error(_)) {
+                log_errors(cx, id, command, reply);
             }
         }
     }

@@ -1,143 +1,134 @@
-//! Repairs: servers whose role is not what our configuration says are set right.
+//! Repairs: a server whose role differs from this sentinel's configuration is told the right one.
 //!
-//! A *replica that says it is a primary* may be an old primary that came back, which has to follow the new one, or one that
-//! another sentinel has just promoted, of which we have not heard yet. Demoting the second kind would undo a fail-over. Redis waits
-//! eight seconds in both cases, for the news to arrive; an old primary takes writes all the time, and they are lost.
+//! A *replica that says it is a primary* may be an old primary that has come back, and must follow the new one. Or
+//! another sentinel may just have promoted it, and demoting it would undo a failover. Redis waits eight seconds in both
+//! cases, for the news to arrive. An old primary takes writes all that time, and they are lost.
 //!
-//! The configuration epoch says who is right: a newer promotion has a greater epoch than ours. Two facts prove, without waiting,
-//! that a claim to be the primary is *older* than our configuration:
+//! Two facts prove without waiting that such a claim is *older* than this sentinel's configuration:
 //!
-//! 1. It has the replication id that it had as the primary that we replaced. A server that becomes a replica takes the id of its new
-//!    primary, and one that is promoted makes a new id. So it has been a primary without a break since before our epoch.
-//! 2. It was restarted and has not been a replica since: it says so, or has no second replication id, or the second one is the id that it had as the
-//!    primary that we replaced, or the one that this went on from: its data file has kept it. It could have been promoted in a newer
-//!    epoch all the same (before it had heard from its new primary, or before the restart); so we also need to know that our epoch is
-//!    the newest: a majority of the sentinels, which any newer election would have needed, has told us within a hello period that it
-//!    knows none newer.
+//! 1. The server still has the replication ID that it had as the replaced primary. A server takes a new ID when it
+//!    becomes a replica, and when it is promoted. So it has been a primary without a break since before this epoch.
+//! 2. The server has restarted, and has not been a replica since. It says so, or it has no second replication ID, or
+//!    its second ID comes from the data file that it wrote as the replaced primary. It could still have been promoted
+//!    in a newer epoch, before its restart or before it reached its new primary. But a newer election needs a majority
+//!    of the sentinels. So a majority must also have told within a hello period that it knows no newer epoch.
 //!
-//! With one of them, for an instance that we know as the old primary, it is told as soon as it answers PING and INFO (`-sdown` comes
-//! first, as people know it). Otherwise Redis's rule holds. In both cases the new primary must look sane: up, connected, a primary by its own word, heard of lately.
+//! With either proof, a known old primary is told as soon as it answers PING and INFO, after the usual `-sdown`.
+//! Otherwise Redis's rule holds. In both cases the new primary must look sane: it is up and connected, has answered
+//! lately, and says that it is a primary.
 //!
-//! A *replica of another primary* is set right after `failover-timeout`, as in Redis: the leader of a fail-over may just be at it, and it may
-//! do so for `parallel-syncs` replicas at a time only. One that was unreachable during the fail-over is set right as soon as it is back and a
-//! majority confirms our epoch: the leader has skipped it. The same goes for a server that follows itself, which no leader has asked for.
+//! A *replica of another primary* is told after `failover-timeout`, as in Redis, since the leader of a failover may
+//! still be repointing the replicas in turn. Two kinds are told as soon as a majority confirms this sentinel's epoch: a
+//! replica that the leader has skipped because it was unreachable, and one that follows itself, which no leader orders.
 
 pub mod confirmation;
 
 use crate::api::LogLevel;
-use crate::formats::addr::Addr;
+use crate::context::Context;
+use crate::failover::Failovers;
 use crate::formats::info::Role;
-use crate::sentinel::Sentinel;
-use crate::view::instance::{InstanceId, Kind};
+use crate::judgement::Watched;
+use crate::judgement::quorum::is_candidate;
+use crate::links::Links;
+use crate::links::requests::{self, NewRole};
+use crate::view::instance::InstanceId;
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 
-/// How many publish periods a promotion of unknown origin may last until it is undone.
+/// For how many hello periods a promotion of unknown origin may last before it is undone.
 const PERIODS: u64 = 4;
-/// The same repair is not tried more often.
+/// One server is repaired at most once in this time.
 const AGAIN_MS: u64 = 1000;
 
-impl Sentinel {
+#[derive(Debug, Default)]
+pub(crate) struct Repairs {
+    /// The servers that were repaired lately, and when each may be repaired again.
+    not_before: BTreeMap<InstanceId, u64>,
+}
+
+impl Repairs {
     /// A replica says that it is a primary.
-    pub(crate) fn demote_if_stale_primary(&mut self, id: InstanceId) {
-        let wait = self.periods.publish * PERIODS;
-        let role_since = self.at(id).reports().expect("a replica reports").role_since;
-        let slow = self.not_down_for(id, wait) && self.now > role_since + wait;
-        let soon = !self.at(id).s_down && self.claim_is_old(id);
-        if self.may_repair(id)
-            && (slow || soon)
-            && self.repair(id, "+convert-to-slave")
-            && let Some(deposed) = &mut self.at_mut(id).replica_mut().deposed
-        {
+    pub fn demote_if_stale(&mut self, cx: &mut Context, links: &mut Links, failovers: &Failovers, id: InstanceId) {
+        let is_overdue = has_lasted(cx, id, cx.view.reports(id).role_since, cx.periods.publish * PERIODS);
+        let is_proved = !cx.view.is_down(id) && claim_is_old(cx, links, id);
+        if !(is_overdue || is_proved) || !self.may_repair(cx, links, failovers, id) {
+            return;
+        }
+
+        let is_sent = self.repair(cx, links, id, "+convert-to-slave");
+        if is_sent && let Some(deposed) = &mut cx.view.replica_mut(id).deposed {
             deposed.is_converted = true;
         }
     }
 
-    /// A former primary that asked its sentinels comes back as a replica and needs no repair. People alert on the event all the same,
-    /// and expect it after `-sdown`.
-    pub(crate) fn announce_return(&mut self, id: InstanceId) {
-        let instance = self.at_mut(id);
-        if let Kind::Replica(replica) = &mut instance.kind
-            && !instance.s_down
-            && core::mem::take(&mut replica.has_returned)
-        {
-            self.emit_for(LogLevel::Notice, "+convert-to-slave", id, "");
+    /// A replica says whom it follows.
+    pub fn repoint_if_wrong(&mut self, cx: &mut Context, links: &mut Links, failovers: &Failovers, id: InstanceId) {
+        if cx.follows(id, &cx.view[cx.view[id].owner].addr) {
+            cx.view.replica_mut(id).missed_failover = false;
+            return;
+        }
+
+        let replica = cx.view.replica(id);
+        let is_overdue = has_lasted(cx, id, replica.conf_changed_at, cx.options_of(id).failover_timeout_ms);
+        let is_skipped = replica.missed_failover || cx.follows(id, &cx.view[id].addr);
+        let is_proved = is_skipped && !cx.view.is_down(id) && Watched::of(cx, links, id).majority_agrees();
+        if (is_overdue || is_proved) && self.may_repair(cx, links, failovers, id) {
+            self.repair(cx, links, id, "+fix-slave-config");
         }
     }
 
-    /// Whether it provably claims to be the primary since before our configuration.
-    fn claim_is_old(&self, id: InstanceId) -> bool {
-        let replica = self.at(id).replica();
-        let Some(deposed) = &replica.deposed else { return false };
-        let reports = &replica.reports;
-        let had = |replid: &Option<String>| deposed.replid.is_some() && deposed.replid == *replid;
-        let second = &reports.second_replid;
-        let restarted = reports.never_replica || had(second) || (second.is_some() && deposed.second_replid == *second);
-        had(&reports.replid) || (restarted && self.majority_agrees(self.at(id).owner))
-    }
-
-    /// Whether more than half of the sentinels have told lately that they know no newer configuration.
-    pub(crate) fn majority_agrees(&self, primary: InstanceId) -> bool {
-        let (epoch, lately) = (self.at(primary).primary().config_epoch, self.periods.publish + 1000);
-        let sentinels = &self.at(primary).primary().sentinels;
-        let told = |s: &&InstanceId| {
-            self.at(**s).peer().told.is_some_and(|(at, theirs)| self.now <= at + lately && theirs <= epoch)
-        };
-        1 + sentinels.values().filter(told).count() > sentinels.len().div_ceil(2)
-    }
-
-    /// A replica follows somebody; is it our primary?
-    pub(crate) fn repoint_if_misconfigured(&mut self, id: InstanceId) {
-        let owner = self.at(id).owner;
-        let (instance, replica) = (self.at(owner), self.at(id).replica());
-        let follows = |addr: &Addr| {
-            replica.primary_port == addr.port
-                && replica.primary_host.as_ref().is_some_and(|host| self.is_host_of(addr, host))
-        };
-        let right = follows(&instance.addr);
-        let wait = instance.primary().failover_timeout_ms;
-        let slow = self.not_down_for(id, wait) && self.now > replica.conf_changed_at + wait;
-        let is_skipped = replica.missed_failover || follows(&self.at(id).addr);
-        let soon = is_skipped && !self.at(id).s_down && self.majority_agrees(owner);
-        if right {
-            self.at_mut(id).replica_mut().missed_failover = false;
-        } else if self.may_repair(id) && (slow || soon) {
-            self.repair(id, "+fix-slave-config");
-        }
-    }
-
-    fn may_repair(&self, id: InstanceId) -> bool {
-        let owner = self.at(self.at(id).owner);
-        let recently = self.at(id).replica().repaired_at.is_some_and(|at| self.now < at + AGAIN_MS);
-        let primary = owner.primary();
-        let heard = primary.reports.at.is_some_and(|at| self.now < at + self.periods.info * 2);
-        // One that has stopped after it handed over is not found down for long, and must not be followed meanwhile.
-        let link = self.link(owner.id);
-        let answers = !link.disconnected() && self.now <= link.last_available + self.periods.ping * 2;
-        !recently
-            && answers
-            && primary.failover.is_none()
-            && primary.reports.role == Role::Primary
-            && !owner.s_down
-            && !primary.o_down
-            && heard
-            && !self.is_candidate(id)
-            && !self.is_superseded(owner.id)
-    }
-
-    fn not_down_for(&self, id: InstanceId, ms: u64) -> bool {
-        let instance = self.at(id);
-        !instance.s_down && instance.s_down_since.is_none_or(|at| self.now > at + ms)
+    fn may_repair(&self, cx: &Context, links: &Links, failovers: &Failovers, id: InstanceId) -> bool {
+        let owner = cx.view[id].owner;
+        self.not_before.get(&id).is_none_or(|at| cx.now >= *at)
+            && failovers.running(owner).is_none()
+            && !is_candidate(&cx.view, id)
+            && looks_sane(cx, links, owner)
     }
 
     /// Returns whether the commands were sent.
-    fn repair(&mut self, id: InstanceId, event: &'static str) -> bool {
-        let addr = self.at(self.at(id).owner).addr.clone();
-        let is_sent = self.send_slaveof(id, Some((self.announced(&addr), addr.port)), false);
+    fn repair(&mut self, cx: &mut Context, links: &mut Links, id: InstanceId, event: &'static str) -> bool {
+        let role = NewRole::ReplicaOf(cx.view[id].owner);
+        let is_sent = requests::change_role(cx, links, id, role);
         if is_sent {
-            self.at_mut(id).replica_mut().repaired_at = Some(self.now);
-            self.emit_for(LogLevel::Notice, event, id, "");
-            self.want_info(id);
+            self.not_before.retain(|_, at| cx.now < *at);
+            self.not_before.insert(id, cx.now + AGAIN_MS);
+            cx.emit(LogLevel::Notice, event, id);
+            cx.want_info(id);
         }
         is_sent
     }
+}
+
+/// Whether a server's state from `since` has lasted for over `wait`, and the server has not gone down in that time.
+fn has_lasted(cx: &Context, id: InstanceId, since: u64, wait: u64) -> bool {
+    let verdict = cx.view[id].s_down;
+    !verdict.is_down() && verdict.last_went_down().is_none_or(|at| cx.now > at + wait) && cx.now > since + wait
+}
+
+/// Whether a replica's claim to be the primary is provably older than this sentinel's configuration.
+fn claim_is_old(cx: &Context, links: &Links, id: InstanceId) -> bool {
+    let replica = cx.view.replica(id);
+    let Some(deposed) = &replica.deposed else { return false };
+    let reports = &replica.reports;
+
+    let had = |replid: &Option<String>| deposed.replid.is_some() && deposed.replid == *replid;
+    let second = &reports.second_replid;
+    let restarted = reports.never_replica || had(second) || (second.is_some() && deposed.second_replid == *second);
+    had(&reports.replid) || (restarted && Watched::of(cx, links, id).majority_agrees())
+}
+
+/// Whether servers may be pointed at a primary.
+fn looks_sane(cx: &Context, links: &Links, id: InstanceId) -> bool {
+    let primary = cx.view.primary(id);
+    let has_reported = primary.reports.at().is_some_and(|at| cx.now < at + cx.periods.info * 2);
+    // A primary may stop right after it has handed over. It must not be followed in the long time until it is sdown.
+    let link = links.of(id);
+    let answers = !link.disconnected() && cx.now <= link.pings().last_good_reply() + cx.periods.ping * 2;
+
+    answers
+        && has_reported
+        && primary.reports.role == Role::Primary
+        && !cx.view.is_down(id)
+        && !primary.o_down.is_down()
+        && !Watched::of(cx, links, id).is_superseded()
 }

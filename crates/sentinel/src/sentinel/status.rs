@@ -1,10 +1,40 @@
-//! The values that INFO and the metrics report of a sentinel.
+//! What the driver can read of a sentinel: for INFO, the metrics, the displays and the checks.
 
-use crate::InstanceId;
+use crate::failover::election;
+use crate::failover::state::Failover;
 use crate::sentinel::Sentinel;
+use crate::view::instance::InstanceId;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+/// A primary as this sentinel sees it, for displays and checks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PrimaryView {
+    /// Its name in the configuration.
+    pub name: String,
+    /// Host of the current primary; during a failover that of the promoted replica as soon as it is one.
+    pub host: String,
+    /// Its port.
+    pub port: u16,
+    /// The epoch of the failover that made it the primary.
+    pub config_epoch: u64,
+    /// It does not answer this sentinel.
+    pub s_down: bool,
+    /// Enough sentinels say so.
+    pub o_down: bool,
+    /// The epoch of the failover that this sentinel leads or wants to lead now.
+    pub failover_epoch: Option<u64>,
+    /// The epoch of this sentinel's last vote.
+    pub vote_epoch: u64,
+    /// For whom it was, if that is still known.
+    pub vote_leader: Option<String>,
+    /// Known replicas, with their names and whether they are down.
+    pub replicas: Vec<(String, bool)>,
+    /// How many other sentinels it knows.
+    pub sentinels: usize,
+}
 
 /// The state of the sentinel itself.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -52,13 +82,13 @@ pub struct PrimaryStatus {
     pub failover_timeout_ms: u64,
     /// The option `parallel-syncs`.
     pub parallel_syncs: u64,
-    /// The epoch of the last fail-over.
+    /// The epoch of the last failover.
     pub config_epoch: u64,
-    /// Fail-overs that this sentinel has led or heard of since it started.
+    /// Failovers that this sentinel has led or heard of since it started.
     pub failovers: u64,
 }
 
-/// The nodes of a watched group, each as its host, its port and whether it is sdown, and the logins that they get.
+/// The nodes of a watched group, and the logins that they get. A node is its host, its port and whether it is sdown.
 pub struct GroupStatus {
     /// The name that it is watched under.
     pub name: String,
@@ -81,57 +111,120 @@ pub struct GroupStatus {
 }
 
 impl Sentinel {
+    /// This sentinel's run ID.
+    pub fn id(&self) -> &str {
+        &self.cx.my_id
+    }
+
+    /// The greatest epoch that it has heard of.
+    pub fn current_epoch(&self) -> u64 {
+        self.cx.epochs.current()
+    }
+
+    /// Whether it has stood still for long, and only watches.
+    pub fn in_tilt(&self) -> bool {
+        self.tilt.is_on()
+    }
+
+    /// The files whose passwords the driver is to report with the event `Passwords`.
+    pub fn password_files(&self) -> BTreeSet<&str> {
+        let of_primaries = self.cx.view.primaries().map(|id| &self.cx.options_of(id).auth_pass_file);
+        of_primaries.chain([&self.cx.options.auth_pass_file]).filter_map(Option::as_deref).collect()
+    }
+
+    /// The paths of the configured scripts, each with the error for a driver that cannot execute it and must not start.
+    pub fn configured_scripts(&self) -> Vec<(String, &'static str)> {
+        let mut scripts = Vec::new();
+        for id in self.cx.view.primaries() {
+            let options = self.cx.options_of(id);
+            if let Some(path) = &options.notification_script {
+                scripts.push((path.clone(), "Notification script seems non existing or non executable."));
+            }
+            if let Some(path) = &options.client_reconfig_script {
+                scripts.push((path.clone(), "Client reconfiguration script seems non existing or non executable."));
+            }
+        }
+        scripts
+    }
+
+    /// The primaries that it watches.
+    pub fn views(&self) -> Vec<PrimaryView> {
+        self.cx.view.primaries().map(|id| self.primary_view(id)).collect()
+    }
+
+    fn primary_view(&self, id: InstanceId) -> PrimaryView {
+        let view = &self.cx.view;
+        let primary = view.primary(id);
+        let addr = view.current_address(id);
+        PrimaryView {
+            name: view[id].name.clone(),
+            host: self.cx.announced(addr),
+            port: addr.port,
+            config_epoch: primary.config_epoch,
+            s_down: view.is_down(id),
+            o_down: primary.o_down.is_down(),
+            failover_epoch: self.failovers.running(id).map(Failover::epoch),
+            vote_epoch: primary.vote.epoch,
+            vote_leader: primary.vote.leader.clone(),
+            replicas: primary.replicas.iter().map(|id| (view[*id].name.clone(), view.is_down(*id))).collect(),
+            sentinels: primary.sentinels.len(),
+        }
+    }
+
     /// The watched group whose name comes first.
     pub fn first_group(&self) -> Option<GroupStatus> {
-        let id = self.primaries.values().next()?;
-        let primary = self.at(*id).primary();
-        let node = |id: &InstanceId| (self.announced(&self.at(*id).addr), self.at(*id).addr.port, self.at(*id).s_down);
+        let view = &self.cx.view;
+        let id = view.primaries().next()?;
+        let primary = view.primary(id);
+        let node = |id: &InstanceId| (self.cx.announced(&view[*id].addr), view[*id].addr.port, view.is_down(*id));
         Some(GroupStatus {
-            name: self.at(*id).name.clone(),
-            primary: node(id),
+            name: view[id].name.clone(),
+            primary: node(&id),
             replicas: primary.replicas.iter().map(node).collect(),
             sentinels: primary.sentinels.values().map(node).collect(),
-            quorum: primary.quorum,
-            down_after_ms: primary.down_after_ms,
-            failover_timeout_ms: primary.failover_timeout_ms,
-            login: self.login_for(*id),
-            sentinel_login: self.login_for_sentinels(),
+            quorum: primary.options.quorum,
+            down_after_ms: primary.options.down_after_ms,
+            failover_timeout_ms: primary.options.failover_timeout_ms,
+            login: self.links.passwords().login_for(&self.cx, id),
+            sentinel_login: self.links.passwords().login_for_sentinels(&self.cx.options),
         })
     }
 
     /// Its own state at the time of the last event.
     pub fn status(&self) -> Status {
-        let (running_scripts, queued_scripts) = self.scripts.counts();
+        let (running_scripts, queued_scripts) = self.cx.scripts.counts();
+        let simulated = self.failovers.simulated;
         Status {
-            primaries: self.primaries.len(),
-            tilt_ms: self.tilt_since.map(|since| self.now - since),
+            primaries: self.cx.view.primaries().len(),
+            tilt_ms: self.tilt.since().map(|since| self.cx.now - since),
             running_scripts,
             queued_scripts,
-            simulated_failures: u8::from(self.simulated.crash_after_election)
-                | u8::from(self.simulated.crash_after_promotion) << 1,
+            simulated_failures: u8::from(simulated.after_election) | u8::from(simulated.after_promotion) << 1,
         }
     }
 
     /// The watched primaries at the time of the last event, ordered by name.
     pub fn primary_statuses(&self) -> impl Iterator<Item = PrimaryStatus> {
-        self.primaries.values().map(|&id| {
-            let (instance, primary) = (self.at(id), self.at(id).primary());
-            let is_up = |id: &&InstanceId| !self.at(**id).s_down;
+        let view = &self.cx.view;
+        view.primaries().map(move |id| {
+            let instance = &view[id];
+            let primary = instance.primary();
+            let is_up = |id: &&InstanceId| !view.is_down(**id);
             PrimaryStatus {
                 name: instance.name.clone(),
-                address: format!("{}:{}", self.announced(&instance.addr), instance.addr.port),
-                sdown: instance.s_down,
-                odown: primary.o_down,
-                silent_ms: self.now.saturating_sub(self.link(id).last_available),
+                address: format!("{}:{}", self.cx.announced(&instance.addr), instance.addr.port),
+                sdown: instance.s_down.is_down(),
+                odown: primary.o_down.is_down(),
+                silent_ms: self.cx.now.saturating_sub(self.links.of(id).pings().last_good_reply()),
                 replicas: primary.replicas.len(),
                 replicas_up: primary.replicas.iter().filter(is_up).count(),
                 sentinels: primary.sentinels.len() + 1,
                 sentinels_up: primary.sentinels.values().filter(is_up).count() + 1,
-                quorum_check: self.quorum_message(id),
-                quorum: primary.quorum,
-                down_after_ms: primary.down_after_ms,
-                failover_timeout_ms: primary.failover_timeout_ms,
-                parallel_syncs: primary.parallel_syncs,
+                quorum_check: election::check_quorum(view, id),
+                quorum: primary.options.quorum,
+                down_after_ms: primary.options.down_after_ms,
+                failover_timeout_ms: primary.options.failover_timeout_ms,
+                parallel_syncs: primary.options.parallel_syncs,
                 config_epoch: primary.config_epoch,
                 failovers: primary.switches,
             }

@@ -1,47 +1,41 @@
-//! What a sentinel knows of each primary, replica and other sentinel.
+//! One watched process: a primary, a replica or another sentinel.
 
-use crate::failover::leader::Failover;
 use crate::formats::addr::Addr;
-use crate::formats::info::Role;
-use crate::judgement::data_loss::DataLossCheck;
-use crate::judgement::quorum::{Membership, QuorumReport};
-use crate::links::LinkKey;
+use crate::formats::info::{InfoReport, Role};
+use crate::formats::quorum::QuorumState;
+use crate::view::data_loss::DataLossCheck;
+use crate::view::options::PrimaryOptions;
+use crate::view::peer::{Peer, Vote};
+use crate::view::reports::Reports;
+use crate::view::verdict::Verdict;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// An instance that we watch. Never used twice: what arrives for one that is gone finds nothing.
+/// The number of an instance. It is never used twice, so a late reply about a forgotten instance finds nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InstanceId(pub u32);
 
-/// One watched process. The same other sentinel is one instance for each primary that it watches with us.
+/// Another sentinel is one instance for each primary that it watches together with this one.
 #[derive(Debug)]
 pub(crate) struct Instance {
     pub id: InstanceId,
-    /// The primary that it belongs to; itself for a primary.
+    /// The primary that it belongs to. A primary belongs to itself.
     pub owner: InstanceId,
-    /// The primary's name, a replica's address, a sentinel's run id.
+    /// A primary's name, a replica's address, or a sentinel's run ID.
     pub name: String,
     pub addr: Addr,
     pub run_id: Option<String>,
-    pub link: LinkKey,
-    /// Subjectively down: it does not answer us.
-    pub s_down: bool,
-    /// When it last went down; kept after it is up again.
-    pub s_down_since: Option<u64>,
-    /// A busy script was killed since it went down.
+    /// Subjectively down: in this sentinel's own judgement.
+    pub s_down: Verdict,
+    /// This sentinel has sent `SCRIPT KILL` since the instance went down.
     pub script_kill_sent: bool,
     /// When the next hello is to be published through it.
     pub hello_at: u64,
-    /// When it has something to do next; its key in the table of timers.
-    pub wake_at: u64,
-    /// It is in the list of those to be looked at before the end of this event.
-    pub touched: bool,
     pub kind: Kind,
 }
 
-/// What differs.
 #[derive(Debug)]
 pub(crate) enum Kind {
     Primary(Box<Primary>),
@@ -49,155 +43,111 @@ pub(crate) enum Kind {
     Sentinel(Peer),
 }
 
-/// What `INFO` of a data server told us.
 #[derive(Debug)]
-pub(crate) struct Reports {
-    /// The whole text.
-    pub text: Option<Vec<u8>>,
-    /// When the last one came.
-    pub at: Option<u64>,
-    /// It shall be asked at once.
-    pub wanted: bool,
-    /// When the one under way was asked for.
-    pub asked_at: Option<u64>,
-    /// When the last one that came was asked for.
-    pub answered_ask: Option<u64>,
-    /// It refused, and is not asked again before this moment.
-    pub not_before: u64,
-    pub role: Role,
-    /// Since when it reports this role.
-    pub role_since: u64,
-    /// When it was seen to have been restarted.
-    pub restarted_at: Option<u64>,
-    /// Replication id of its history.
-    pub replid: Option<String>,
-    /// It has never been a replica since it started: it says so, or has no second replication id.
-    pub never_replica: bool,
-    /// Replication id of the history that its own one goes on from.
-    pub second_replid: Option<String>,
-    /// Where it does so: the first byte that is its own.
-    pub second_offset: Option<u64>,
-    /// `master_repl_offset`.
-    pub offset: Option<u64>,
-    /// It is handing its role over by itself.
-    pub hands_over: bool,
-    /// It has restarted, and refuses writes until a sentinel confirms its role.
-    pub awaits_sentinels: bool,
-    /// The next hello is also given to the server itself.
-    pub introduce: bool,
-    /// It has been since we are connected to it.
-    pub greeted: bool,
-    /// Its place in a commit quorum.
-    pub quorum: QuorumReport,
-    /// Its last answer to PING was `NOQUORUM`.
-    pub cannot_commit: bool,
+pub(crate) struct Primary {
+    pub options: PrimaryOptions,
+    pub reports: Reports,
+    /// The address that it follows, while it reports the role of a replica.
+    pub follows: Option<(String, u16)>,
+    /// Whether its link to that address is up.
+    pub link_up: bool,
+    /// For how long that link has been down.
+    pub link_down_ms: u64,
+    /// The epoch of the failover that made this address the primary.
+    pub config_epoch: u64,
+    pub replicas: Vec<InstanceId>,
+    /// The replica that this sentinel has promoted, from its first report of the new role to the end of the failover.
+    pub replaced_by: Option<InstanceId>,
+    /// The other sentinels, by run ID.
+    pub sentinels: BTreeMap<String, InstanceId>,
+    /// Objectively down: enough sentinels say so.
+    pub o_down: Verdict,
+    /// When this sentinel saw that the server had restarted. This is cleared when it answers PONG.
+    pub rebooted_at: Option<u64>,
+    /// Whether it still had its data after its last restart.
+    pub data_loss: DataLossCheck,
+    pub membership: Membership,
+    /// This sentinel's last vote.
+    pub vote: Vote,
+    /// How often the primary's address has changed since this sentinel started.
+    pub switches: u64,
 }
 
-impl Reports {
-    pub fn new(role: Role, now: u64) -> Self {
+impl Primary {
+    pub fn new(options: PrimaryOptions, now: u64) -> Self {
         Self {
-            text: None,
-            at: None,
-            wanted: true,
-            asked_at: None,
-            not_before: 0,
-            role,
-            role_since: now,
-            restarted_at: None,
-            replid: None,
-            never_replica: false,
-            second_replid: None,
-            second_offset: None,
-            hands_over: false,
-            awaits_sentinels: false,
-            offset: None,
-            introduce: false,
-            greeted: false,
-            answered_ask: None,
-            quorum: QuorumReport::default(),
-            cannot_commit: false,
+            options,
+            reports: Reports::new(Role::Primary, now),
+            follows: None,
+            link_up: false,
+            link_down_ms: 0,
+            config_epoch: 0,
+            replicas: Vec::new(),
+            replaced_by: None,
+            sentinels: BTreeMap::new(),
+            o_down: Verdict::default(),
+            rebooted_at: None,
+            data_loss: DataLossCheck::default(),
+            membership: Membership::Unknown,
+            vote: Vote::default(),
+            switches: 0,
         }
     }
 
-    /// Fresh reports that keep only the role and the position in the replication history.
-    pub fn history_only(&self, now: u64) -> Self {
-        let (replid, second_replid) = (self.replid.clone(), self.second_replid.clone());
-        Self { replid, second_replid, offset: self.offset, ..Self::new(self.role, now) }
+    /// Forgets what was learnt of the server at run time.
+    pub fn reset(&mut self, now: u64) {
+        self.reports = Reports::new(Role::Primary, now);
+        self.o_down.come_up();
+        self.rebooted_at = None;
+        self.data_loss = DataLossCheck::default();
+        // The vote's epoch stays, so that no second vote is given in it.
+        self.vote.leader = None;
+        self.replaced_by = None;
+        self.follows = None;
+        self.membership = Membership::Unknown;
     }
 }
 
-/// A vote of a sentinel.
+/// Whether a watched primary is in a commit quorum. This outlasts a change of its address, and a restart without data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Vote {
-    /// For whom. The file keeps the epoch alone, so after a restart it is unknown, but it is never given again.
-    pub leader: Option<String>,
-    /// In which epoch.
-    pub epoch: u64,
+pub(crate) enum Membership {
+    /// The primary has not said, so its replicas are believed.
+    #[default]
+    Unknown,
+    Outside,
+    /// The commit quorum's name, and the last of its epochs in which the watched primary was seen to lead.
+    Member(String, u64),
 }
 
-#[derive(Debug)]
-pub(crate) struct Primary {
-    pub reports: Reports,
-    /// Whom it follows by its own word, while it says that it is a replica.
-    pub follows: Option<(String, u16)>,
-    /// Whether it says that its link to that one is up.
-    pub link_up: bool,
-    /// How long it says that its link to that one is down.
-    pub link_down_ms: u64,
-    /// The epoch of the fail-over that made this address the primary.
-    pub config_epoch: u64,
-    pub quorum: u32,
-    pub parallel_syncs: u64,
-    pub down_after_ms: u64,
-    pub failover_timeout_ms: u64,
-    pub reboot_down_after_ms: u64,
-    pub auth_user: Option<String>,
-    pub auth_pass: Option<String>,
-    pub auth_pass_file: Option<String>,
-    pub notification_script: Option<String>,
-    pub client_reconfig_script: Option<String>,
-    /// Original name in capitals to the new one as given, with the original as given.
-    pub renamed: BTreeMap<String, (String, String)>,
-    pub replicas: Vec<InstanceId>,
-    /// By run id.
-    pub sentinels: BTreeMap<String, InstanceId>,
-    /// Objectively down: enough sentinels say so.
-    pub o_down: bool,
-    pub o_down_since: Option<u64>,
-    /// Since when it is known to have restarted, while it does not answer PONG yet.
-    pub rebooted_at: Option<u64>,
-    /// Whether it had its data after that.
-    pub data_loss: DataLossCheck,
-    /// Whether it is in a commit quorum.
-    pub membership: Membership,
-    /// What we voted.
-    pub vote: Vote,
-    pub failover: Option<Failover>,
-    /// When the last attempt at a fail-over began, ours or that of the one we voted for.
-    pub attempt_at: Option<u64>,
-    /// No attempt of ours before this moment.
-    pub attempt_not_before: u64,
-    /// Our last attempt found no replica that could be promoted.
-    pub found_none: bool,
-    /// Elections lost in a row for want of votes.
-    pub elections_lost: u32,
-    /// How often its address has changed since we started.
-    pub switches: u64,
-    /// The attempt whose delay was logged.
-    pub delay_logged: Option<u64>,
-    /// The moment drawn for our candidacy once the primary is objectively down.
-    pub candidacy_at: Option<u64>,
+impl Membership {
+    /// Takes a report of the primary.
+    pub fn note(&mut self, report: &InfoReport) {
+        let quorum = &report.quorum;
+        if quorum.state == QuorumState::Off && !report.loading {
+            *self = Self::Outside;
+        } else if let Some(group) = &quorum.group
+            && quorum.is_member()
+        {
+            let known = match self {
+                Self::Member(name, epoch) if name == group => *epoch,
+                Self::Member(..) | Self::Unknown | Self::Outside => 0,
+            };
+            // A deposed primary reports its successor's epoch.
+            let led = if report.role == Role::Primary { quorum.epoch } else { 0 };
+            *self = Self::Member(group.clone(), known.max(led));
+        }
+    }
 }
 
-/// Where a replica is in being pointed at the new primary.
+/// How far a failover has got with pointing a replica at the new primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reconf {
     None,
-    /// `SLAVEOF` was sent then.
+    /// `SLAVEOF` was sent at this moment.
     Sent(u64),
-    /// It says that it follows the new primary.
+    /// The replica says that it follows the new primary.
     InProgress,
-    /// Its link to the new primary is up, or we gave up.
+    /// Its link to the new primary is up, or the failover has stopped waiting for it.
     Done,
 }
 
@@ -208,14 +158,12 @@ impl Reconf {
     }
 }
 
-/// What a primary was when it lost its role; see `repair.rs`.
+/// What a primary was when it lost its role. `repair/` recognizes it by this.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Deposed {
-    /// Its replication id then.
     pub replid: Option<String>,
-    /// The one that this goes on from: all that its data file names, where it has not been saved since its promotion.
+    /// The ID of the history before that. Its data file has only this one, if it has not saved since its promotion.
     pub second_replid: Option<String>,
-    /// Its run id then.
     pub run_id: Option<String>,
     /// It lost its role by failing, and not by handing over.
     pub has_failed: bool,
@@ -232,7 +180,7 @@ impl Deposed {
             replid: reports.replid.clone(),
             second_replid: reports.second_replid.clone(),
             run_id: primary.run_id.clone(),
-            has_failed: (primary.s_down && reports.role != Role::Replica) || restarted_as_replica,
+            has_failed: (primary.s_down.is_down() && reports.role != Role::Replica) || restarted_as_replica,
             is_converted: false,
         }
     }
@@ -242,58 +190,94 @@ impl Deposed {
 pub(crate) struct Replica {
     pub reports: Reports,
     pub priority: i64,
-    /// Whether it wants to be listed.
+    /// Whether it wants to be listed to clients.
     pub announced: bool,
-    /// How long it says that its link to the primary is down.
+    /// For how long its link to its primary has been down.
     pub link_down_ms: u64,
     pub primary_host: Option<String>,
     pub primary_port: u16,
     pub link_up: bool,
     /// `slave_repl_offset`: how much of the primary's history it has.
     pub offset: u64,
-    /// It has keys.
     pub has_keys: bool,
     /// When the address that it follows last changed.
     pub conf_changed_at: u64,
     pub reconf: Reconf,
-    /// It was the primary until a fail-over, and has not been seen as a replica since.
+    /// It was the primary until a failover, and has not been seen as a replica since.
     pub deposed: Option<Deposed>,
     /// It is a former primary that came back as a replica by itself, and that has not been announced yet.
     pub has_returned: bool,
-    /// It said that it is a primary both before and after a restart. If it becomes ours, its data is judged then.
+    /// It reported the role of a primary both before and after a restart. If it is promoted, its data is judged then.
     pub data_loss: DataLossCheck,
-    /// It was unreachable during a fail-over, and has not been seen following the new primary.
+    /// It was unreachable during a failover, and has not been seen following the new primary.
     pub missed_failover: bool,
-    /// When it was last told whom to follow, outside a fail-over.
-    pub repaired_at: Option<u64>,
-    /// How often we have proposed it to the voters of its commit quorum in vain.
+    /// How many elections of its commit quorum it has lost after this sentinel had proposed it.
     pub candidacies_lost: u64,
 }
 
-#[derive(Debug)]
-pub(crate) struct Peer {
-    /// It says that the primary is down.
-    pub primary_down: bool,
-    /// When it last answered whether the primary is down.
-    pub answered_at: u64,
-    /// When it was last asked.
-    pub asked_at: Option<u64>,
-    /// The epoch of the vote that it was last asked for, or 0.
-    pub asked_epoch: u64,
-    /// The epoch of our candidacy to which it has answered, with a vote or without.
-    pub answered_epoch: u64,
-    /// Its vote.
-    pub vote: Vote,
-    pub last_hello: u64,
-    /// It is no invention: it was reached, or has been heard for long. See `hello.rs`.
-    pub verified: bool,
-    /// When it was first heard.
-    pub since: u64,
-    /// The configuration epoch that it last told for this primary, and when. For knowing whether we are up to date.
-    pub told: Option<(u64, u64)>,
+impl Replica {
+    pub fn new(now: u64) -> Self {
+        Self {
+            reports: Reports::new(Role::Replica, now),
+            priority: 100,
+            announced: true,
+            link_down_ms: 0,
+            primary_host: None,
+            primary_port: 0,
+            link_up: false,
+            offset: 0,
+            has_keys: false,
+            conf_changed_at: now,
+            reconf: Reconf::None,
+            deposed: None,
+            has_returned: false,
+            data_loss: DataLossCheck::default(),
+            missed_failover: false,
+            candidacies_lost: 0,
+        }
+    }
+
+    /// Takes a report. Most fields exist only while the server has the role of a replica.
+    pub fn note(&mut self, report: &InfoReport, now: u64) {
+        self.link_down_ms = report.link_down_ms;
+        if report.role != Role::Replica {
+            return;
+        }
+
+        if let Some(host) = &report.primary_host
+            && self.primary_host.as_ref().is_none_or(|known| !known.eq_ignore_ascii_case(host))
+        {
+            self.primary_host = Some(host.clone());
+            self.conf_changed_at = now;
+        }
+        if let Some(port) = report.primary_port
+            && self.primary_port != port
+        {
+            self.primary_port = port;
+            self.conf_changed_at = now;
+        }
+
+        self.link_up = report.link_up.unwrap_or(self.link_up);
+        self.priority = report.priority.unwrap_or(self.priority);
+        self.offset = report.replica_offset.unwrap_or(self.offset);
+        self.announced = report.announced.unwrap_or(self.announced);
+        self.has_keys = report.has_keys;
+
+        // The server follows somebody now, so its past as a primary is over.
+        if let Some(deposed) = self.deposed.take() {
+            let was_away = deposed.has_failed || deposed.run_id.is_some_and(|run_id| report.run_id != Some(run_id));
+            self.has_returned = was_away && !deposed.is_converted;
+        }
+        self.data_loss = DataLossCheck::default();
+    }
 }
 
 impl Instance {
+    pub(super) fn new(id: InstanceId, owner: InstanceId, name: String, addr: Addr, kind: Kind, now: u64) -> Self {
+        let s_down = Verdict::default();
+        Self { id, owner, name, addr, run_id: None, s_down, script_kill_sent: false, hello_at: now, kind }
+    }
+
     /// What only a primary has.
     pub fn primary(&self) -> &Primary {
         match &self.kind {

@@ -1,5 +1,7 @@
-//! Asking the instances, and taking their answers.
+//! The routine of watching: PING, INFO and hellos at their periods, and what this sentinel learns from the answers.
 
 pub mod hellos;
+pub mod peers;
 pub mod polls;
 pub mod reports;
+pub mod strangers;

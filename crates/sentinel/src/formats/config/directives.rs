@@ -1,4 +1,5 @@
-//! The table of the `sentinel` lines of a configuration file, from which the manuals are made. The parser takes no line that is not here.
+//! The table of the `sentinel` lines of a configuration file. The manuals are made from it, and the parser accepts no
+//! other line.
 //!
 //! After a change, regenerate the reference: `cargo run -- manuals --update-page docs/reference/configuration.md`.
 

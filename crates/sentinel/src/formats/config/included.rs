@@ -1,10 +1,10 @@
 //! The sentinel lines of included files, which are obeyed and never written.
 //!
-//! Of two lines for one option the later one counts, wherever it stands. The exception is state: the sentinel's ID, its epochs and
-//! the address of a primary. The main file gets the newest state, so its line always counts.
+//! Of two lines for one option the later one counts, wherever it stands. The exception is state: the sentinel's ID, its
+//! epochs and the address of a primary. The main file gets the newest state, so its line always counts.
 //!
-//! A value is not copied into the main file while it is the included one, so a password stays in its secrets file and can be rotated
-//! there. A value that has changed is written below the `include`.
+//! An included value is not copied into the main file, so a password stays in its secrets file and can be rotated
+//! there. A value that has changed at run time is written below the `include`.
 
 use super::rewrite::SIGNATURE;
 use super::{ConfigError, Statement, line};
@@ -22,8 +22,8 @@ pub struct IncludedLine {
     pub line: usize,
     /// The line.
     pub bytes: Vec<u8>,
-    /// The number of the `include` line in the main file. None for an `include` on the command line, which counts as standing
-    /// between the operator's lines and those that the sentinel has added.
+    /// The number of the `include` line in the main file. An `include` on the command line has none, and counts as
+    /// standing between the operator's lines and those that the sentinel has added.
     pub included_at: Option<usize>,
 }
 
