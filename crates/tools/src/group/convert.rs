@@ -11,8 +11,7 @@ use super::shard_error::ShardError;
 use super::words::{machine_of, name, names};
 use super::{bus, failover, restart, spread, unshardable, voters};
 use crate::init::conversion::{
-    self, OPTION, first_shard, has_other_shards, is_converted, next_shard, next_value, record_conversion,
-    with_first_shard,
+    OPTION, first_shard, has_other_shards, next_shard, next_value, record_conversion, with_first_shard,
 };
 use crate::init::folders::{self, SERVER_FILE};
 use crate::init::shards::{self, OPEN_BUS, USUAL_PRIORITY};
@@ -29,7 +28,6 @@ use client::group::Picture;
 use client::health::Release;
 use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
-use std::time::Duration;
 
 /// The record of a group lists at most so many removed machines.
 const REMOVED_MAX: usize = 256;
@@ -85,21 +83,6 @@ pub fn run(options: &Options) -> Result<(), Error> {
     } else {
         convert(&mut remote, &admin, &file, &before, options)
     }
-}
-
-/// Brings a copy of the admin folder from before a finished conversion up to date. Any other folder stays as it is.
-pub fn update_old_copy(admin: AdminFolder, access: &Access, patience: Duration) -> Result<AdminFolder, Error> {
-    if admin.file().has_shards() || admin.file().founded.is_none() {
-        return Ok(admin);
-    }
-
-    let quorum = ListedQuorum::of_shard(admin.name(), &first_shard(admin.file())?);
-    let group = Remote::of_folder(admin.clone(), access, patience)?.of_quorum(&quorum).look()?;
-    if !is_converted(&group) {
-        return Ok(admin);
-    }
-
-    Ok(conversion::catch_up(&admin, &group)?)
 }
 
 fn convert(

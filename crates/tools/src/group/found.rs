@@ -18,7 +18,7 @@ use super::pending::Pending;
 use super::remote::Remote;
 use super::shard_error::ShardError;
 use super::words::{self, describe, name, names};
-use super::{bus, convert, spread, voters};
+use super::{bus, spread, voters};
 use crate::init::folders::{self, APP_URL};
 use crate::init::{app_folder, updates};
 use crate::set_up::{self, Passwords, SHARED_ROLES};
@@ -40,7 +40,7 @@ use std::time::{Duration, Instant};
 pub fn run(admin: AdminFolder, patience: Duration, lost: &[ShardNumber]) -> Result<(), Error> {
     let users = hashes(&admin)?;
     folders::check_writable(&admin)?;
-    let admin = convert::update_old_copy(admin, &Access::default(), patience)?;
+    let admin = parts::update_old_copy(admin, &Access::default(), patience)?;
     let open = if lost.is_empty() { Deployment::open } else { Deployment::with_shards };
     let deployment = open(admin, &Access::default(), patience)?;
     let Deployment { admin, file, .. } = &deployment;

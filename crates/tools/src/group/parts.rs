@@ -1,11 +1,11 @@
 //! Splits a command into one part for each shard that it concerns. A group without shards is one part.
 
-use super::convert;
 use super::error::Error;
 use super::remote::{self, Reach, Remote, Timeout};
 use super::shard_error::ShardError;
 use super::silence;
 use super::words::machine_of;
+use crate::init::conversion::{self, first_shard, is_converted};
 use crate::init::{self, folders, machines, updates};
 use base::machine::Machine;
 use base::shard::ShardNumber;
@@ -72,7 +72,7 @@ impl Deployment {
 
     /// The same for a command that needs shards.
     pub fn with_shards(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, Error> {
-        let admin = convert::update_old_copy(admin, access, patience)?;
+        let admin = update_old_copy(admin, access, patience)?;
         if admin.file().has_shards() { Self::open(admin, access, patience) } else { Err(ShardError::NoShards.into()) }
     }
 
@@ -133,6 +133,21 @@ pub fn open(scope: &Scope, patience: Duration, hosts: &[String], kind: Hosts) ->
         parts.push(Part { remote, named });
     }
     Ok(parts)
+}
+
+/// Brings a copy of the admin folder from before a finished conversion up to date. Any other folder stays as it is.
+pub fn update_old_copy(admin: AdminFolder, access: &Access, patience: Duration) -> Result<AdminFolder, Error> {
+    if admin.file().has_shards() || admin.file().founded.is_none() {
+        return Ok(admin);
+    }
+
+    let quorum = ListedQuorum::of_shard(admin.name(), &first_shard(admin.file())?);
+    let group = Remote::of_folder(admin.clone(), access, patience)?.of_quorum(&quorum).look()?;
+    if !is_converted(&group) {
+        return Ok(admin);
+    }
+
+    Ok(conversion::catch_up(&admin, &group)?)
 }
 
 /// An admin folder's file, with the shards and the machines of the running cluster.
