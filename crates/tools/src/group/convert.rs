@@ -3,13 +3,15 @@
 //! The servers keep their data and their votes. Once the files are copied, a crash converts a server too, so each step
 //! first looks after whichever servers run in cluster mode by then.
 
-use super::decision::{self, Decision, Order, Replies, Request, wait};
-use super::error::Error;
-use super::primaries;
-use super::remote::{self, Remote, Timeout};
-use super::shard_error::ShardError;
-use super::words::{machine_of, name, names};
-use super::{bus, failover, restart, spread, unshardable, voters};
+use crate::group::cluster::primaries;
+use crate::group::cluster::{bus, unshardable};
+use crate::group::decisions::decision::{self, Decision, Order, Replies, Request, wait};
+use crate::group::decisions::error::Error;
+use crate::group::decisions::shard_error::ShardError;
+use crate::group::decisions::words::{machine_of, name, names};
+use crate::group::primary::{failover, restart, spread};
+use crate::group::servers::remote::{self, Remote, Timeout};
+use crate::group::servers::voters;
 use crate::init::conversion::{
     OPTION, first_shard, has_other_shards, next_shard, next_value, record_conversion, with_first_shard,
 };
@@ -207,7 +209,7 @@ fn restart_all(
 }
 
 /// Checks that each machine runs, could run in either mode, and can be restarted without stopping the group.
-pub(super) fn check(group: &Picture, replies: &Replies) -> Decision<()> {
+pub fn check(group: &Picture, replies: &Replies) -> Decision<()> {
     let has_site = group.members().any(|member| member.server.site_or_default() != base::site::DEFAULT);
     if has_site || !group.residents().is_empty() {
         return Err(ShardError::HasSite.into());
@@ -246,7 +248,7 @@ fn successor(group: &Picture, replies: &Replies) -> Decision<Option<Address>> {
 }
 
 /// Waits until the next start of each running server would succeed, with the wanted option.
-pub(super) fn have_files(group: &Picture, wanted: Wanted) -> Decision<()> {
+pub fn have_files(group: &Picture, wanted: Wanted) -> Decision<()> {
     let mut lacking = Vec::new();
     for address in group.machines() {
         let Some(server) = group.server(&address) else { continue };
@@ -326,7 +328,7 @@ fn introduce(group: &Picture, replies: &Replies) -> Decision<()> {
 }
 
 /// The next server that runs in the other mode, with the ID of its process, once all have caught up.
-pub(super) fn next_to_restart(group: &Picture, wanted: Wanted) -> Decision<Option<(Address, String)>> {
+pub fn next_to_restart(group: &Picture, wanted: Wanted) -> Decision<Option<(Address, String)>> {
     let primary = decision::primary(group)?;
     decision::caught_up(group, &group.machines())?;
     voters::confirmed(group)?;

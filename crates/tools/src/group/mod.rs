@@ -3,74 +3,49 @@
 //! A command keeps no state. It looks at the group, takes the next step that the group needs, and looks again. So it follows a failover,
 //! and a command that was killed continues when it is repeated. Each step is decided without I/O, from a `client::group::Picture`.
 //!
-//! | file | has |
+//! Each part imports only those above it, which `tests/tidy.rs` checks. A folder's `mod.rs` lists its files. In the
+//! file of a subcommand, `run` has the I/O, and the functions that return a `Decision` have none.
+//!
+//! | part | owns |
 //! |---|---|
+//! | `decisions/` | the form of a decision, its waits and refusals, and which machine the operator means |
+//! | `cluster/` | the bus, the shards' primaries, and the requests that shards break |
+//! | `servers/` | the loop that carries decisions out, a command's commit quorums, their voters, new machines' folders |
+//! | `primary/` | `failover`, `restart`, `switch` and `recover`; the places of the shards' primaries |
+//! | `convert.rs` | `convert` |
+//! | `founding/` | `found` |
+//! | `machines/` | `add`, `remove` and `tend` |
+//! | `moves/` | which slots move, their sizes, whether they fit, and their jobs |
+//! | `resharding/` | `add-shard` and `remove-shard` |
 //! | `status.rs` | the table and the health, also without a subcommand |
-//! | `decision.rs` | what a decision can be: a result, a wait, a question, an order or a refusal |
-//! | `remote.rs` | the loop that looks at the group and carries decisions out |
-//! | `pending.rs`, `words.rs`, `error.rs`, `shard_error.rs` | what a wait waits for, the sentences about a machine, and the refusals |
-//! | `choice.rs`, `voters.rs` | the decisions that several commands share |
-//! | `silence.rs` | which silent servers could change a decision |
-//! | `newcomers.rs` | the machines that need a folder |
-//! | `parts.rs` | which commit quorums a command concerns. It makes the same decisions in each |
-//! | `bus.rs`, `primaries.rs`, `dealing.rs`, `spread.rs` | what only shards need: meeting and leaving, slots, their first owners, and the primaries' places |
-//! | `balance.rs`, `weights.rs`, `room.rs`, `moving.rs` | which slots move, their sizes, whether they fit, and the jobs that move them |
-//! | `addition.rs`, `removal.rs`, `mover.rs`, `intent.rs` | the steps of `add-shard` and `remove-shard`, and what the shard stores of them |
-//! | `resharding.rs`, `scripted.rs` | the loops that take those steps: on real servers, and in the simulator |
-//! | `unshardable.rs` | the counts of the requests that shards break |
-//! | `tend.rs` | the command that runs beside a server, and reuses the decisions of `found.rs` and `voters.rs` |
-//! | the others | one subcommand each: `run` has its I/O, and the other functions decide |
 //! | `tests/` | a table for each decision |
 
-mod add;
-mod add_shard;
-mod addition;
-mod balance;
-mod bus;
-mod choice;
+mod cluster;
 mod convert;
-mod dealing;
-mod decision;
-mod error;
-mod failover;
-mod found;
-mod intent;
-mod interrupted;
-mod mover;
-mod moving;
-mod newcomers;
-mod parts;
-mod pending;
-mod primaries;
-mod recover;
-mod remote;
-mod removal;
-mod remove;
-mod remove_shard;
+mod decisions;
+mod founding;
+mod machines;
+mod moves;
+mod primary;
 mod resharding;
-mod restart;
-mod room;
-pub mod scripted;
-mod shard_error;
-mod silence;
-mod spread;
+mod servers;
 mod status;
-mod switch;
-mod tend;
 #[cfg(test)]
 mod tests;
-mod unshardable;
-mod voters;
-mod weights;
-mod words;
+
+pub use resharding::scripted;
 
 use crate::inquiry::{self, PATIENCE};
 use base::shard::ShardNumber;
 use clap::{CommandFactory, Subcommand};
 use client::{AdminFolder, tool};
-use error::Error;
-use parts::{Hosts, Scope};
-use remote::{PATIENCE_OF_ADD, Reach, Remote};
+use decisions::error::Error;
+use founding::found;
+use machines::{add, remove, tend};
+use primary::{failover, recover, restart, switch};
+use resharding::{add_shard, remove_shard};
+use servers::parts::{self, Hosts, Scope};
+use servers::remote::{self, PATIENCE_OF_ADD, Reach, Remote};
 use std::process::ExitCode;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! `rekindle group status`, or no subcommand: the verdict on a group's health, and a table of its machines.
 
-use super::error::Error;
 use crate::findings::{self, number, object, string};
+use crate::group::decisions::error::Error;
 use crate::inquiry::ANSWER_TIME;
 use base::machine::files::PROXY_OPTIONS;
 use base::shard::ShardNumber;

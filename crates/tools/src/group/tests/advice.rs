@@ -4,8 +4,11 @@ use super::commands::{
     DB3_DOWN, MAJORITY_DOWN, SECOND_DISASTER, SITES, UNRESOLVED, addition, recovery, sightings, unlinked,
 };
 use super::shop::{Shop, shown};
-use crate::group::decision::{self, Decision};
-use crate::group::{choice, found, remove, switch};
+use crate::group::decisions::choice;
+use crate::group::decisions::decision::{self, Decision};
+use crate::group::founding::found;
+use crate::group::machines::remove;
+use crate::group::primary::switch;
 use base::rights::Role;
 use client::group::Named;
 use client::health::{Health, Level, SetUp, advise_for_pods};
@@ -165,7 +168,7 @@ fn begin(shop: &Shop, words: &[String]) -> Decision<String> {
             addition(host, option("--zones").as_slice()).check(&group, option("--site").as_deref())?;
         }
         "remove" => _ = remove::plan(&group, &remove::choose(&group, &words[1..], false)?)?,
-        "restart" => crate::group::restart::all_run(&group, &group.machines())?,
+        "restart" => crate::group::primary::restart::all_run(&group, &group.machines())?,
         "convert" => shop.decide(&[], crate::group::convert::check)?,
         // It follows the conversion.
         "add-shard" => assert_eq!(words[1..], ["HOST"; 3]),

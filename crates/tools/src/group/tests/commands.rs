@@ -1,12 +1,15 @@
 //! One table for each decision.
 
 use super::shop::{Shop, address, table};
-use crate::group::add::{self, Addition};
-use crate::group::decision::Decision;
-use crate::group::recover::{self, Diagnosis};
-use crate::group::voters::{self, Change};
-use crate::group::words::{arguments, name};
-use crate::group::{choice, failover, found, interrupted, remove, restart, switch};
+use crate::group::decisions::choice;
+use crate::group::decisions::decision::Decision;
+use crate::group::decisions::words::{arguments, name};
+use crate::group::founding::{found, interrupted};
+use crate::group::machines::add::{self, Addition};
+use crate::group::machines::remove;
+use crate::group::primary::recover::{self, Diagnosis};
+use crate::group::primary::{failover, restart, switch};
+use crate::group::servers::voters::{self, Change};
 use crate::init::kit::Place;
 use crate::init::renew;
 use crate::init::zones::Zones;

@@ -1,7 +1,7 @@
 //! What is said of a machine that loads or copies.
 
 use super::shop::{Shop, address};
-use crate::group::pending::Pending;
+use crate::group::decisions::pending::Pending;
 
 /// Each row has the fields of db2, those of its source db1, and the progress of db2.
 #[track_caller]

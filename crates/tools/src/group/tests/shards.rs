@@ -2,9 +2,10 @@
 
 use super::commands::{DB3_DOWN, SITES};
 use super::shop::{Shop, table};
-use crate::group::parts::{self, Hosts};
-use crate::group::words::name;
-use crate::group::{addition, convert};
+use crate::group::convert;
+use crate::group::decisions::words::name;
+use crate::group::resharding::addition_steps;
+use crate::group::servers::parts::{self, Hosts};
 use base::machine::Machine;
 use base::shard::ShardNumber;
 use client::admin_folder::{GroupFile, Problem};
@@ -75,8 +76,11 @@ fn add_shard_continues_an_unfinished_shard_before_it_takes_the_lowest_free_numbe
         (&unfinished, "a b x", "shard 4 is being added"),
     ] {
         let machines: Vec<Machine> = hosts.split(' ').map(|host| host.parse().unwrap()).collect();
-        let chosen =
-            addition::choose(&GroupFile::parse(file.as_bytes()).unwrap(), &Shop::new("all down").topology(), machines);
+        let chosen = addition_steps::choose(
+            &GroupFile::parse(file.as_bytes()).unwrap(),
+            &Shop::new("all down").topology(),
+            machines,
+        );
         let shown = chosen.map_or_else(|error| error.to_string(), |line| line.to_string());
         assert!(shown.starts_with(expected), "{shown}");
     }

@@ -8,8 +8,8 @@
 //! slots, and the servers of a shard with the word `apart` have not met the others. One with `just-met` knows the
 //! others only by their IP addresses.
 
-use crate::group::decision::{Decision, Next, Replies, Request};
-use crate::group::words::name;
+use crate::group::decisions::decision::{Decision, Next, Replies, Request};
+use crate::group::decisions::words::name;
 use base::shard::ShardNumber;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Named, Picture, Tracker};

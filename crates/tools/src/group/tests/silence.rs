@@ -2,10 +2,13 @@
 
 use super::commands::{recovery, sightings};
 use super::shop::{Shop, address, table};
-use crate::group::decision::{self, Decision, Next};
-use crate::group::primaries::Primaries;
-use crate::group::words::arguments;
-use crate::group::{choice, failover, found, remove, restart, silence};
+use crate::group::cluster::primaries::Primaries;
+use crate::group::decisions::decision::{self, Decision, Next};
+use crate::group::decisions::words::arguments;
+use crate::group::decisions::{choice, silence};
+use crate::group::founding::found;
+use crate::group::machines::remove;
+use crate::group::primary::{failover, restart};
 use crate::init::renew;
 use base::shard::ShardNumber;
 use client::admin_folder::GroupFile;

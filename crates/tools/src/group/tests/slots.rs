@@ -2,14 +2,19 @@
 
 use super::commands::DB3_DOWN;
 use super::shop::{Shop, address, shown, table};
-use crate::group::balance::{Goal, Transfer};
-use crate::group::decision::Decision;
-use crate::group::moving::Move;
-use crate::group::primaries::Primaries;
-use crate::group::shard_error::with_commas;
-use crate::group::weights::Weights;
-use crate::group::words::name;
-use crate::group::{bus, dealing, parts, removal, room, spread};
+use crate::group::cluster::bus;
+use crate::group::cluster::primaries::Primaries;
+use crate::group::decisions::decision::Decision;
+use crate::group::decisions::shard_error::with_commas;
+use crate::group::decisions::words::name;
+use crate::group::founding::dealing;
+use crate::group::moves::balance::{Goal, Transfer};
+use crate::group::moves::moving::Move;
+use crate::group::moves::room;
+use crate::group::moves::weights::Weights;
+use crate::group::primary::spread;
+use crate::group::resharding::removal_steps;
+use crate::group::servers::parts;
 use base::shard::ShardNumber;
 use client::admin_folder::GroupFile;
 
@@ -255,7 +260,7 @@ fn a_shard_that_has_the_number_of_a_listed_one_is_known_by_its_id() {
     ];
     for (second, expected) in rows {
         table(&[(&format!("db1 slots:0-8191 || {second}"), expected)], |shop| {
-            let successor = removal::successor_id(&shop.picture(), &shop.file.shards[1]);
+            let successor = removal_steps::successor_id(&shop.picture(), &shop.file.shards[1]);
             Ok(successor.unwrap_or("the listed one".into()))
         });
     }

@@ -1,7 +1,7 @@
 //! The steps that `tend` takes by itself, and those that it leaves to a person.
 
 use super::shop::{Shop, address, table};
-use crate::group::tend::Tender;
+use crate::group::machines::tend::Tender;
 use client::Login;
 use client::admin_folder::GroupFile;
 use client::group::{Named, Tracker};

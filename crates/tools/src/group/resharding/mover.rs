@@ -1,0 +1,100 @@
+//! The order of the decisions in a move of slots, and how far a command has come with them. No I/O.
+
+use super::driver::{Patience, Reached};
+use crate::group::decisions::decision::{Decision, Next, Replies};
+use crate::group::moves::balance::{Goal, Transfer};
+use crate::group::moves::moving::Move;
+use crate::group::moves::weights::Weights;
+use base::slots::SLOTS;
+use client::group::Picture;
+
+/// A move of slots under way.
+#[derive(Debug)]
+pub struct Mover {
+    plan: Move,
+    weights: Weights,
+    stage: Stage,
+}
+
+#[derive(Debug)]
+enum Stage {
+    Beginning,
+    Weighing,
+    Fitting,
+    Planning,
+    Moving(Box<Transfer>),
+}
+
+impl Mover {
+    pub fn new(plan: Move) -> Self {
+        Self { plan, weights: Weights::default(), stage: Stage::Beginning }
+    }
+
+    /// Whether the targets were ready, and the data fitted them.
+    pub fn is_checked(&self) -> bool {
+        matches!(self.stage, Stage::Planning | Stage::Moving(_))
+    }
+
+    /// Takes the next step. Returns `None` if no slot is left to move.
+    pub fn step(&mut self, shard: &Picture, replies: &Replies) -> Decision<Option<Reached>> {
+        // A second command with this goal may find the first one in a job at each look.
+        let moved = match self.plan.goal {
+            Goal::Fill(_) => shard.slot_count(),
+            Goal::Empty(_) => SLOTS.saturating_sub(shard.slot_count()),
+        };
+        match self.advance(shard, replies) {
+            Err(Next::Wait(pending)) => Err(pending.while_counting(moved).into()),
+            decision => decision,
+        }
+    }
+
+    fn advance(&mut self, shard: &Picture, replies: &Replies) -> Decision<Option<Reached>> {
+        match &self.stage {
+            Stage::Beginning => {
+                self.plan.can_begin(shard, replies)?;
+                self.stage = Stage::Weighing;
+            }
+            Stage::Weighing => {
+                self.weights = self.plan.weigh(shard, replies)?;
+                self.stage = Stage::Fitting;
+            }
+            Stage::Fitting => {
+                self.plan.fits(shard, &self.weights)?;
+                self.stage = Stage::Planning;
+            }
+            Stage::Planning => {
+                let Some(step) = self.plan.next(shard, replies, &mut self.weights)? else { return Ok(None) };
+                self.stage = Stage::Moving(Box::new(step.job.clone()));
+                return Ok(Some(Reached::Planned(Box::new(step))));
+            }
+            Stage::Moving(job) => {
+                self.plan.carry_out(shard, replies, job)?;
+                return Ok(self.end_job());
+            }
+        }
+        Ok(Some(Reached::Next))
+    }
+
+    /// The slots of the present job have left their source, if there is such a job.
+    pub fn end_job(&mut self) -> Option<Reached> {
+        let Stage::Moving(job) = &self.stage else { return None };
+        let reached = Reached::Moved(job.clone());
+        self.stage = Stage::Planning;
+        Some(reached)
+    }
+
+    /// `command` is the one that the operator would repeat. `may_undo` says whether it has anything to call off.
+    pub fn patience(&self, command: &str, may_undo: bool) -> (Patience, String) {
+        let undo = if may_undo { format!(", or call it off: {command} --undo") } else { ".".into() };
+        let unbegun = format!("This command has moved no slot. Fix that and repeat it{undo}");
+
+        match self.stage {
+            Stage::Beginning | Stage::Weighing => (Patience::Servers, unbegun),
+            Stage::Fitting => (Patience::Check, unbegun),
+            Stage::Planning | Stage::Moving(_) => (
+                Patience::Servers,
+                format!("The slots that have moved stay where they are. Repeat the command to continue{undo}"),
+            ),
+        }
+    }
+}
