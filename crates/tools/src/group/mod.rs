@@ -44,8 +44,8 @@ use founding::found;
 use machines::{add, remove, tend};
 use primary::{failover, recover, restart, switch};
 use resharding::{add_shard, remove_shard};
-use servers::parts::{self, Hosts, Scope};
-use servers::remote::{self, PATIENCE_OF_ADD, Reach, Remote};
+use servers::parts::{self, HostKind, Scope};
+use servers::remote::{self, PATIENCE_OF_ADD, ReachOptions, Remote};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -110,7 +110,7 @@ enum Command {
         /// The site, as rekindle group shows it.
         site: String,
         #[command(flatten)]
-        reach: Reach,
+        reach: ReachOptions,
     },
     /// Stops one server at a time, the primary last, and waits until its supervisor has started it again.
     Restart {
@@ -196,14 +196,14 @@ fn run(command: &Command) -> Result<u8, Error> {
             switch::run(&mut Remote::open(reach, PATIENCE, &[])?, site)
         }
         Command::Remove { hosts, unknown, scope } => {
-            remove::run(parts::open(scope, PATIENCE, hosts, Hosts::Leaving { may_be_unknown: *unknown })?, *unknown)
+            remove::run(parts::open(scope, PATIENCE, hosts, HostKind::Leaving { may_be_unknown: *unknown })?, *unknown)
         }
         Command::Failover { host, scope } => {
-            failover::run(parts::open(scope, PATIENCE, host.as_slice(), Hosts::Members)?)
+            failover::run(parts::open(scope, PATIENCE, host.as_slice(), HostKind::Members)?)
         }
-        Command::Restart { hosts, scope } => restart::run(parts::open(scope, PATIENCE, hosts, Hosts::Members)?),
+        Command::Restart { hosts, scope } => restart::run(parts::open(scope, PATIENCE, hosts, HostKind::Members)?),
         Command::Recover { host, yes, scope } => {
-            recover::run(parts::open(scope, PATIENCE, host.as_slice(), Hosts::Members)?, *yes)
+            recover::run(parts::open(scope, PATIENCE, host.as_slice(), HostKind::Members)?, *yes)
         }
     };
     done.map(|()| 0)

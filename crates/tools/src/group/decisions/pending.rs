@@ -141,7 +141,7 @@ impl Pending {
 }
 
 /// Tells the progress of a wait from its standstill, and decides when the wait is reported.
-pub struct Watch {
+pub struct ProgressWatch {
     /// When the first step ended, or the last one that made progress.
     moved: Option<Instant>,
     best_stage: u64,
@@ -153,7 +153,7 @@ pub struct Watch {
     reported: (Instant, Option<(u64, String)>),
 }
 
-impl Watch {
+impl ProgressWatch {
     pub fn new(now: Instant) -> Self {
         Self { moved: None, best_stage: 0, last: (0, 0), heard: BTreeSet::new(), reported: (now, None) }
     }
@@ -205,7 +205,7 @@ mod tests {
     /// The seconds without progress after steps that are a minute apart.
     fn standstill(steps: &[(u64, u64)]) -> u64 {
         let began = Instant::now();
-        let mut watch = Watch::new(began);
+        let mut watch = ProgressWatch::new(began);
         let times = steps.iter().zip(0..).map(|(&(stage, amount), minute)| {
             watch.note(began + Duration::from_secs(60 * minute), &Pending { stage, amount, ..Pending::new("") })
         });
@@ -224,7 +224,7 @@ mod tests {
     fn only_the_first_answer_of_a_server_is_progress() {
         let began = Instant::now();
         let servers = [1, 2].map(|port| Address { host: "db".into(), port });
-        let mut watch = Watch::new(began);
+        let mut watch = ProgressWatch::new(began);
 
         for (minute, answering, standstill) in [(0, 0, 0), (1, 1, 0), (2, 1, 60), (3, 2, 0), (4, 0, 60), (5, 2, 120)] {
             let now = began + Duration::from_secs(60 * minute);

@@ -10,9 +10,9 @@ use crate::group::decisions::words::{add_command, machine_of, name, names};
 use crate::group::founding::found::warn_of_closed_ports;
 use crate::group::primary::spread;
 use crate::group::servers::newcomers::{self, Newcomers};
-use crate::group::servers::parts::{self, Hosts, Scope};
+use crate::group::servers::parts::{self, HostKind, Scope};
 use crate::group::servers::remote::Remote;
-use crate::group::servers::voters::{self, Change};
+use crate::group::servers::voters::{self, Resize};
 use crate::init::kit::{Place, Site};
 use crate::init::zones::Zones;
 use crate::init::{self, folders, machines, updates};
@@ -32,7 +32,7 @@ use std::time::{Duration, Instant};
 const CALLS_TIME: Duration = Duration::from_secs(6);
 
 /// The machines that the operator adds.
-pub struct Addition {
+pub struct MachineAddition {
     pub machines: Vec<Machine>,
     pub zones: Zones,
     pub has_admin_folder: bool,
@@ -60,7 +60,7 @@ pub struct Options {
 
 /// An addition to one commit quorum that has been checked.
 struct Checked {
-    addition: Addition,
+    addition: MachineAddition,
     before: Picture<'static>,
     /// The servers that it has already.
     others: Vec<Machine>,
@@ -71,15 +71,18 @@ struct Checked {
 
 pub fn run(options: &Options, patience: Duration) -> Result<(), Error> {
     Zones::of(&machines::parse(&options.hosts)?, &options.zones)?;
-    let kind = Hosts::Joining { like: options.like.as_deref() };
+    let kind = HostKind::Joining { like: options.like.as_deref() };
     let mut parts = parts::open(&options.scope, patience, &options.hosts, kind)?;
 
     let mut all = Vec::new();
     for part in &mut parts {
         let new = machines::parse(&part.hosts())?;
         let zones: Vec<String> = part.named.keys().filter_map(|at| options.zones.get(*at).cloned()).collect();
-        let addition =
-            Addition { zones: Zones::of(&new, &zones)?, machines: new, has_admin_folder: part.remote.admin.is_some() };
+        let addition = MachineAddition {
+            zones: Zones::of(&new, &zones)?,
+            machines: new,
+            has_admin_folder: part.remote.admin.is_some(),
+        };
         all.push(part.remote.within(|remote| check(remote, addition, options))?);
     }
     prepare(&parts[0].remote, &all)?;
@@ -95,7 +98,7 @@ pub fn run(options: &Options, patience: Duration) -> Result<(), Error> {
     outcome
 }
 
-fn check(remote: &mut Remote, addition: Addition, options: &Options) -> Result<Checked, Error> {
+fn check(remote: &mut Remote, addition: MachineAddition, options: &Options) -> Result<Checked, Error> {
     if remote.shard().is_some() && options.site.is_some() {
         return Err(init::Error::SiteWithShards.into());
     }
@@ -151,7 +154,7 @@ fn add(remote: &mut Remote, checked: &Checked, hosts: &[String], notes: &mut Not
 
     let began = Instant::now();
     remote.wait(&advice, |group, _| addition.is_callable(group, began.elapsed()))?;
-    let group = voters::settle(remote, Change::Grow)?;
+    let group = voters::settle(remote, Resize::Grow)?;
     if let Some(admin) = &remote.admin {
         warn_of_closed_ports(&addition.machines, admin.file());
         notes.add(updates::record_machines(admin, &group, &addition.machines)?);
@@ -234,7 +237,7 @@ fn silent_machines(all: &[Checked]) -> Newcomers {
     newcomers
 }
 
-impl Addition {
+impl MachineAddition {
     fn addresses(&self) -> Vec<Address> {
         self.machines.iter().map(address_of).collect()
     }

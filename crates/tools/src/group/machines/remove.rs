@@ -11,7 +11,7 @@ use crate::group::decisions::words::{add_command, name, names};
 use crate::group::primary::{failover, spread};
 use crate::group::servers::parts::Part;
 use crate::group::servers::remote::Remote;
-use crate::group::servers::voters::{self, Change};
+use crate::group::servers::voters::{self, Resize};
 use crate::init::{folders, updates};
 use crate::wording::{Notes, say};
 use client::admin_folder::address_of;
@@ -63,7 +63,7 @@ fn remove(remote: &mut Remote, before: &Picture, leaving: &[Address]) -> Result<
     spread::pass_preference_on(remote, leaving)?;
     let mut forgetting = Forgetting::default();
     remote.wait(REPEAT, |group, replies| advance(&mut forgetting, before, group, replies, leaving))?;
-    let group = voters::settle(remote, Change::Shrink)?;
+    let group = voters::settle(remote, Resize::Shrink)?;
     if remote.shard().is_some() {
         remote.wait(REPEAT, |group, _| bus::reset(group, leaving))?;
         spread::return_role(remote)?;

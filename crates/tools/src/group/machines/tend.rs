@@ -21,7 +21,7 @@ use crate::group::decisions::shard_error::ShardError;
 use crate::group::decisions::words::name;
 use crate::group::founding::found;
 use crate::group::servers::remote::{self, Remote};
-use crate::group::servers::voters::{self, Change};
+use crate::group::servers::voters::{self, Resize};
 use crate::init::machines;
 use crate::inquiry::{PATIENCE, Paces};
 use crate::wording::progress;
@@ -248,11 +248,11 @@ fn follow_machines(group: &Picture, replies: &Replies) -> Decision<()> {
     machines.extend(extra.iter().cloned());
     machines.retain(|address| !group.is_standby(address) && !group.is_removed(address));
     let machines = voters::willing(group, replies, machines)?;
-    let size = voters::choose_size(group, replies, &machines, Change::Grow)?;
+    let size = voters::choose_size(group, replies, &machines, Resize::Grow)?;
 
     // A list that shrinks while further machines run could keep two of those, and lose its majority when they go.
     if extra.is_empty() {
-        voters::choose_size(group, replies, &machines, Change::Shrink)?;
+        voters::choose_size(group, replies, &machines, Resize::Shrink)?;
     }
 
     let voters = group.voters();

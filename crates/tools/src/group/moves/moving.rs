@@ -27,7 +27,7 @@ pub struct Move {
 
 /// The next job, and how many slots are left with it.
 #[derive(Clone, Debug)]
-pub struct Step {
+pub struct NextJob {
     pub job: Transfer,
     pub slots_left: u64,
 }
@@ -136,7 +136,7 @@ impl Move {
     }
 
     /// The next job, if any is left. A voter that has failed since the beginning does not stop the move.
-    pub fn next(&self, group: &Picture, replies: &Replies, weights: &mut Weights) -> Decision<Option<Step>> {
+    pub fn next(&self, group: &Picture, replies: &Replies, weights: &mut Weights) -> Decision<Option<NextJob>> {
         let primaries = self.at_rest(group, replies)?;
         let transfers = self.plan(&primaries, weights);
         let Some(first) = transfers.first() else { return Ok(None) };
@@ -146,7 +146,7 @@ impl Move {
         weights.measure(primaries.get(first.from), replies, &first.first_slots())?;
         let job = first.first_job(|slot| weights.bytes_of(slot));
         room::check(group.topology(), &primaries, weights, std::slice::from_ref(&job))?;
-        Ok(Some(Step { job, slots_left: transfers.iter().map(|transfer| transfer.slots.len() as u64).sum() }))
+        Ok(Some(NextJob { job, slots_left: transfers.iter().map(|transfer| transfer.slots.len() as u64).sum() }))
     }
 
     /// Orders the job, until the source no longer has its slots.

@@ -3,7 +3,7 @@
 //! The shard stores that it is joining before it meets the cluster, so each command that sees the shard sees that too.
 //! Until then only the admin folder knows of it, by a line without an ID.
 
-use super::driver::{Patience, Reached, Resharding};
+use super::driver::{Reached, Resharding, Timing};
 use super::intent::{self, Intention};
 use super::mover::Mover;
 use crate::group::cluster::bus;
@@ -36,11 +36,11 @@ pub struct Addition {
     pub expired: Vec<Address>,
     intention: Intention,
     mover: Mover,
-    stage: Stage,
+    phase: Phase,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum Phase {
     /// Servers of a removed shard with this number may still run on the machines.
     Clearing,
     Checking,
@@ -106,7 +106,7 @@ impl Addition {
             expired: Vec::new(),
             intention: Intention::new(ShardIntent::Joining, false),
             mover: Mover::new(Move { goal: Goal::Fill(line.number()), has_archive: file.archive.is_some() }),
-            stage: Stage::Clearing,
+            phase: Phase::Clearing,
             line,
         }
     }
@@ -130,7 +130,7 @@ impl Addition {
         }
 
         let intention = Intention::new(ShardIntent::Joining, true);
-        Ok(Self { intention, stage: Stage::Meeting, ..Self::new(file, line) })
+        Ok(Self { intention, phase: Phase::Meeting, ..Self::new(file, line) })
     }
 
     /// Refuses if another command has given the number to a shard on other machines.
@@ -184,7 +184,7 @@ impl Addition {
 
     fn end(&mut self, shard: &Picture) -> Reached {
         self.line.id = shard.id().map(String::from);
-        self.stage = Stage::Ended;
+        self.phase = Phase::Ended;
         Reached::End
     }
 }
@@ -199,75 +199,75 @@ impl Resharding for Addition {
             return Ok(self.mover.end_job().unwrap_or_else(|| self.end(shard)));
         }
 
-        let is_unfounded = matches!(self.stage, Stage::Checking | Stage::AwaitingServers | Stage::Founding(..));
+        let is_unfounded = matches!(self.phase, Phase::Checking | Phase::AwaitingServers | Phase::Founding(..));
         if is_unfounded && is_left_behind(shard) {
-            self.stage = Stage::Clearing;
+            self.phase = Phase::Clearing;
         }
-        if !matches!(self.stage, Stage::Clearing) {
+        if !matches!(self.phase, Phase::Clearing) {
             self.check_number(shard)?;
             self.intention.check(shard)?;
             intent::refuse_rivals(shard)?;
         }
 
-        let (next, reached) = match &mut self.stage {
-            Stage::Clearing => {
+        let (next, reached) = match &mut self.phase {
+            Phase::Clearing => {
                 if is_left_behind(shard) {
                     bus::reset_members(shard)?;
                 }
-                (Stage::Checking, Reached::Cleared)
+                (Phase::Checking, Reached::Cleared)
             }
-            Stage::Checking if Self::has_slots(shard, replies)? => (Stage::Meeting, Reached::Next),
-            Stage::Checking => (Stage::AwaitingServers, Reached::NeedsServers),
-            Stage::AwaitingServers => {
+            Phase::Checking if Self::has_slots(shard, replies)? => (Phase::Meeting, Reached::Next),
+            Phase::Checking => (Phase::AwaitingServers, Reached::NeedsServers),
+            Phase::AwaitingServers => {
                 let first = found::check(shard, &self.quorum, &self.expired)?;
-                (Stage::Founding(first, Leaderless::default()), Reached::ServersRun)
+                (Phase::Founding(first, Leaderless::default()), Reached::ServersRun)
             }
-            Stage::Founding(first, leaderless) => {
+            Phase::Founding(first, leaderless) => {
                 found::form_quorum(shard, replies, first, leaderless.is_stuck(now, shard))?;
-                (Stage::Meeting, Reached::Founded)
+                (Phase::Meeting, Reached::Founded)
             }
-            Stage::Meeting => {
+            Phase::Meeting => {
                 self.intention.store(now, shard)?;
                 Primaries::around(shard)?.introduce(replies, self.line.number())?;
-                (Stage::Filling, Reached::Met)
+                (Phase::Filling, Reached::Met)
             }
-            Stage::Filling => {
+            Phase::Filling => {
                 self.intention.store(now, shard)?;
                 intent::await_turn(shard)?;
                 match self.mover.step(shard, replies)? {
-                    Some(reached) => (Stage::Filling, reached),
-                    None => (Stage::Finishing, Reached::Next),
+                    Some(reached) => (Phase::Filling, reached),
+                    None => (Phase::Finishing, Reached::Next),
                 }
             }
-            Stage::Finishing | Stage::Ended => {
+            Phase::Finishing | Phase::Ended => {
                 if decision::primary(shard)?.server.shard_intent == Some(ShardIntent::Joining) {
                     return intent::change(shard, ShardIntent::Joining, ShardIntent::Staying);
                 }
                 return Ok(self.end(shard));
             }
         };
-        self.stage = next;
+        self.phase = next;
         Ok(reached)
     }
 
-    fn patience(&self) -> (Patience, String) {
+    fn timing(&self) -> (Timing, String) {
         let command = self.line.command(ShardIntent::Joining);
         let number = self.line.number();
 
-        match self.stage {
-            Stage::Clearing => (Patience::Servers, "When that is fixed, repeat the command.".into()),
-            Stage::Checking => (Patience::PatientCheck, "Nothing was changed.".into()),
-            Stage::AwaitingServers => (
-                Patience::Operator,
+        match self.phase {
+            Phase::Clearing => (Timing::Servers, "When that is fixed, repeat the command.".into()),
+            Phase::Checking => (Timing::PatientCheck, "Nothing was changed.".into()),
+            Phase::AwaitingServers => (
+                Timing::Operator,
                 format!(
                     "Repeat the command when the servers run. If a host was mistyped, delete the files {} that were written.",
                     number.file()
                 ),
             ),
-            Stage::Founding(..) | Stage::Meeting | Stage::Finishing | Stage::Ended => {
-                (Patience::Servers, format!("Fix that and repeat the command, or call it off: {command} --undo"))
+            Phase::Founding(..) | Phase::Meeting | Phase::Finishing | Phase::Ended => {
+                (Timing::Servers, format!("Fix that and repeat the command, or call it off: {command} --undo"))
             }
-            Stage::Filling => self.mover.patience(&command, true),
+            Phase::Filling => self.mover.timing(&command, true),
         }
     }
 
@@ -275,7 +275,7 @@ impl Resharding for Addition {
         // The running shard may have got other machines meanwhile.
         let is_known = |own: &&ShardLine| own.id.is_some() && own.id == self.line.id;
         let mut line = file.shard(self.line.number()).filter(is_known).unwrap_or(&self.line).clone();
-        if !matches!(self.stage, Stage::Ended) {
+        if !matches!(self.phase, Phase::Ended) {
             line.id = None;
         }
         file.set_shard(line);

@@ -6,7 +6,7 @@
 use crate::group::decisions::decision::{Decision, Replies};
 use crate::group::decisions::error::Error;
 use crate::group::moves::balance::Transfer;
-use crate::group::moves::moving::Step;
+use crate::group::moves::moving::NextJob;
 use crate::group::servers::parts::{Deployment, without_begun_shards};
 use crate::group::servers::remote::{Remote, Timeout};
 use crate::init::updates;
@@ -27,7 +27,7 @@ pub trait Resharding {
     fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached>;
 
     /// How long that step may take, and what the operator can do if it fails.
-    fn patience(&self) -> (Patience, String);
+    fn timing(&self) -> (Timing, String);
 
     /// Changes an admin folder's file to what the steps have reached.
     fn record(&self, file: &mut GroupFile);
@@ -49,7 +49,7 @@ pub enum Reached {
     /// They have met the cluster.
     Met,
     /// This job is next.
-    Planned(Box<Step>),
+    Planned(Box<NextJob>),
     /// Its slots have moved.
     Moved(Box<Transfer>),
     /// The other shards have all slots.
@@ -60,7 +60,7 @@ pub enum Reached {
 
 /// Whom a step waits for.
 #[derive(Clone, Copy, Debug)]
-pub enum Patience {
+pub enum Timing {
     /// Nobody: it is a condition.
     Check,
     /// The same, but an election may meet it.
@@ -88,7 +88,7 @@ pub fn run(
             Reached::Next => {}
             Reached::Cleared => remote = shards.shard(task.line()),
             Reached::Planned(step) => {
-                let Step { job, slots_left } = &**step;
+                let NextJob { job, slots_left } = &**step;
                 let bar =
                     bar.get_or_insert_with(|| progress_bar("{msg} {wide_bar} {pos} of {len} slots, {eta} left", 0));
                 remote.print_above(bar);
@@ -116,15 +116,15 @@ pub fn run(
 }
 
 fn take_step(task: &mut impl Resharding, remote: &mut Remote, timeout: &Timeout) -> Result<Reached, Error> {
-    let (patience, advice) = task.patience();
+    let (timing, advice) = task.timing();
     let step = |shard: &Picture<'static>, replies: &Replies| task.step(Instant::now(), shard, replies);
 
     remote.set_patience(timeout.for_servers());
-    match patience {
-        Patience::Check => remote.require(&advice, step),
-        Patience::PatientCheck => remote.expect(&advice, step),
-        Patience::Servers => remote.wait(&advice, step),
-        Patience::Operator => {
+    match timing {
+        Timing::Check => remote.require(&advice, step),
+        Timing::PatientCheck => remote.expect(&advice, step),
+        Timing::Servers => remote.wait(&advice, step),
+        Timing::Operator => {
             remote.set_patience(timeout.for_operator());
             remote.wait(&advice, step)
         }

@@ -1,6 +1,6 @@
 //! The order of the decisions in a move of slots, and how far a command has come with them. No I/O.
 
-use super::driver::{Patience, Reached};
+use super::driver::{Reached, Timing};
 use crate::group::decisions::decision::{Decision, Next, Replies};
 use crate::group::moves::balance::{Goal, Transfer};
 use crate::group::moves::moving::Move;
@@ -13,11 +13,11 @@ use client::group::Picture;
 pub struct Mover {
     plan: Move,
     weights: Weights,
-    stage: Stage,
+    phase: Phase,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum Phase {
     Beginning,
     Weighing,
     Fitting,
@@ -27,12 +27,12 @@ enum Stage {
 
 impl Mover {
     pub fn new(plan: Move) -> Self {
-        Self { plan, weights: Weights::default(), stage: Stage::Beginning }
+        Self { plan, weights: Weights::default(), phase: Phase::Beginning }
     }
 
     /// Whether the targets were ready, and the data fitted them.
     pub fn is_checked(&self) -> bool {
-        matches!(self.stage, Stage::Planning | Stage::Moving(_))
+        matches!(self.phase, Phase::Planning | Phase::Moving(_))
     }
 
     /// Takes the next step. Returns `None` if no slot is left to move.
@@ -49,25 +49,25 @@ impl Mover {
     }
 
     fn advance(&mut self, shard: &Picture, replies: &Replies) -> Decision<Option<Reached>> {
-        match &self.stage {
-            Stage::Beginning => {
+        match &self.phase {
+            Phase::Beginning => {
                 self.plan.can_begin(shard, replies)?;
-                self.stage = Stage::Weighing;
+                self.phase = Phase::Weighing;
             }
-            Stage::Weighing => {
+            Phase::Weighing => {
                 self.weights = self.plan.weigh(shard, replies)?;
-                self.stage = Stage::Fitting;
+                self.phase = Phase::Fitting;
             }
-            Stage::Fitting => {
+            Phase::Fitting => {
                 self.plan.fits(shard, &self.weights)?;
-                self.stage = Stage::Planning;
+                self.phase = Phase::Planning;
             }
-            Stage::Planning => {
+            Phase::Planning => {
                 let Some(step) = self.plan.next(shard, replies, &mut self.weights)? else { return Ok(None) };
-                self.stage = Stage::Moving(Box::new(step.job.clone()));
+                self.phase = Phase::Moving(Box::new(step.job.clone()));
                 return Ok(Some(Reached::Planned(Box::new(step))));
             }
-            Stage::Moving(job) => {
+            Phase::Moving(job) => {
                 self.plan.carry_out(shard, replies, job)?;
                 return Ok(self.end_job());
             }
@@ -77,22 +77,22 @@ impl Mover {
 
     /// The slots of the present job have left their source, if there is such a job.
     pub fn end_job(&mut self) -> Option<Reached> {
-        let Stage::Moving(job) = &self.stage else { return None };
+        let Phase::Moving(job) = &self.phase else { return None };
         let reached = Reached::Moved(job.clone());
-        self.stage = Stage::Planning;
+        self.phase = Phase::Planning;
         Some(reached)
     }
 
     /// `command` is the one that the operator would repeat. `may_undo` says whether it has anything to call off.
-    pub fn patience(&self, command: &str, may_undo: bool) -> (Patience, String) {
+    pub fn timing(&self, command: &str, may_undo: bool) -> (Timing, String) {
         let undo = if may_undo { format!(", or call it off: {command} --undo") } else { ".".into() };
         let unbegun = format!("This command has moved no slot. Fix that and repeat it{undo}");
 
-        match self.stage {
-            Stage::Beginning | Stage::Weighing => (Patience::Servers, unbegun),
-            Stage::Fitting => (Patience::Check, unbegun),
-            Stage::Planning | Stage::Moving(_) => (
-                Patience::Servers,
+        match self.phase {
+            Phase::Beginning | Phase::Weighing => (Timing::Servers, unbegun),
+            Phase::Fitting => (Timing::Check, unbegun),
+            Phase::Planning | Phase::Moving(_) => (
+                Timing::Servers,
                 format!("The slots that have moved stay where they are. Repeat the command to continue{undo}"),
             ),
         }

@@ -4,7 +4,7 @@
 //! does the cluster forget it, so a command may stall between any two steps.
 
 use super::addition_steps;
-use super::driver::{Patience, Reached, Resharding};
+use super::driver::{Reached, Resharding, Timing};
 use super::intent::{self, Intention};
 use super::mover::Mover;
 use crate::group::cluster::bus;
@@ -33,12 +33,12 @@ pub struct Removal {
     line: ShardLine,
     intention: Intention,
     mover: Mover,
-    stage: Stage,
+    phase: Phase,
     forgetting: bus::Forgetting,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum Phase {
     Emptying,
     /// The other shards had all slots. A move that had begun before can still bring some back.
     Closing,
@@ -151,7 +151,7 @@ impl Removal {
         Self {
             intention: Intention::new(ShardIntent::Leaving, is_undo),
             mover: Mover::new(Move { goal: Goal::Empty(line.number()), has_archive: file.archive.is_some() }),
-            stage: Stage::Emptying,
+            phase: Phase::Emptying,
             forgetting: bus::Forgetting::default(),
             line,
         }
@@ -267,21 +267,21 @@ impl Resharding for Removal {
 
         let others = Primaries::beside(shard)?;
         let has_slots = !others.unowned().is_empty();
-        match self.stage {
-            Stage::Emptying | Stage::Closing if has_slots => {
+        match self.phase {
+            Phase::Emptying | Phase::Closing if has_slots => {
                 decision::primary(shard)?;
                 self.empty(now, shard, replies)
             }
-            Stage::Emptying => Ok(self.mover.end_job().unwrap_or_else(|| {
-                self.stage = Stage::Closing;
+            Phase::Emptying => Ok(self.mover.end_job().unwrap_or_else(|| {
+                self.phase = Phase::Closing;
                 Reached::Emptied
             })),
-            Stage::Closing => {
+            Phase::Closing => {
                 self.close(now, shard, replies, &others)?;
-                self.stage = Stage::Forgetting;
+                self.phase = Phase::Forgetting;
                 Ok(Reached::Next)
             }
-            Stage::Forgetting => {
+            Phase::Forgetting => {
                 // A shard that was lost may have returned.
                 if shard.primary().is_some() {
                     self.close(now, shard, replies, &others)?;
@@ -291,13 +291,13 @@ impl Resharding for Removal {
         }
     }
 
-    fn patience(&self) -> (Patience, String) {
-        match self.stage {
-            Stage::Emptying => {
+    fn timing(&self) -> (Timing, String) {
+        match self.phase {
+            Phase::Emptying => {
                 let may_undo = self.intention.is_stored() || self.mover.is_checked();
-                self.mover.patience(&self.line.command(ShardIntent::Leaving), may_undo)
+                self.mover.timing(&self.line.command(ShardIntent::Leaving), may_undo)
             }
-            Stage::Closing | Stage::Forgetting => (Patience::Servers, "When that is fixed, repeat the command.".into()),
+            Phase::Closing | Phase::Forgetting => (Timing::Servers, "When that is fixed, repeat the command.".into()),
         }
     }
 

@@ -17,9 +17,9 @@ use client::topology::Topology;
 
 /// The machines, in the order in which the operator has named them.
 #[derive(Default)]
-pub struct Newcomers(Vec<Newcomer>);
+pub struct Newcomers(Vec<NewMachine>);
 
-struct Newcomer {
+struct NewMachine {
     machine: Machine,
     place: Place,
     /// The shards whose servers are to start.
@@ -58,7 +58,7 @@ impl Newcomers {
         if let Some(running) = renew::place_of(machine, &Picture::all_in(group.topology())) {
             place.zone = place.zone.or(running.zone);
         }
-        self.0.push(Newcomer { machine: machine.clone(), place, shards: Vec::from_iter(group.shard()) });
+        self.0.push(NewMachine { machine: machine.clone(), place, shards: Vec::from_iter(group.shard()) });
     }
 
     /// Has a shard prefer the one among these machines that the fewest shards prefer so far.

@@ -1,6 +1,6 @@
 //! Splits a command into one part for each shard that it concerns. A group without shards is one part.
 
-use super::remote::{self, Reach, Remote, Timeout};
+use super::remote::{self, ReachOptions, Remote, Timeout};
 use crate::group::decisions::error::Error;
 use crate::group::decisions::shard_error::ShardError;
 use crate::group::decisions::silence;
@@ -26,12 +26,12 @@ pub struct Scope {
     #[arg(long, value_name = "N,…", value_delimiter = ',')]
     shard: Vec<ShardNumber>,
     #[command(flatten)]
-    reach: Reach,
+    reach: ReachOptions,
 }
 
 /// What a command's hosts are to the group.
 #[derive(Clone, Copy, Debug)]
-pub enum Hosts<'a> {
+pub enum HostKind<'a> {
     Members,
     /// They may be new, and then get the shards of `--shard` or of the machine `like`.
     Joining {
@@ -105,9 +105,9 @@ impl Part {
 }
 
 /// Finds the commit quorums that a command concerns, each of which has been founded.
-pub fn open(scope: &Scope, patience: Duration, hosts: &[String], kind: Hosts) -> Result<Vec<Part>, Error> {
+pub fn open(scope: &Scope, patience: Duration, hosts: &[String], kind: HostKind) -> Result<Vec<Part>, Error> {
     let reach = &scope.reach;
-    let needs_shards = !scope.shard.is_empty() || matches!(kind, Hosts::Joining { like: Some(_) });
+    let needs_shards = !scope.shard.is_empty() || matches!(kind, HostKind::Joining { like: Some(_) });
     let admin = if reach.member.is_some() { None } else { Some(remote::admin_folder(true)?) };
 
     if !needs_shards && !admin.as_ref().is_some_and(|admin| admin.file().has_shards()) {
@@ -225,7 +225,7 @@ pub fn split(
     file: &GroupFile,
     hosts: &[String],
     chosen: &[ShardNumber],
-    kind: Hosts,
+    kind: HostKind,
     has_left: impl Fn(&Machine) -> bool,
 ) -> Result<BTreeMap<ShardNumber, BTreeMap<usize, String>>, Error> {
     for number in chosen {
@@ -243,19 +243,19 @@ pub fn split(
     for (at, host) in hosts.iter().enumerate() {
         let (machine, own) = find(file, host)?;
         let shards = match kind {
-            Hosts::Joining { like: Some(model) } => match find(file, model)? {
+            HostKind::Joining { like: Some(model) } => match find(file, model)? {
                 (model, shards) if shards.is_empty() => return Err(unknown(file, model)),
                 (_, shards) => shards,
             },
-            Hosts::Joining { like: None } if !chosen.is_empty() || file.shards.len() == 1 => numbers(file),
-            Hosts::Joining { like: None } if own.is_empty() => return Err(ShardError::ShardsNeeded(machine).into()),
-            Hosts::Leaving { may_be_unknown: true } => numbers(file),
-            Hosts::Leaving { .. } if has_left(&machine) => own,
-            Hosts::Members | Hosts::Leaving { .. } if own.is_empty() => return Err(unknown(file, machine)),
-            Hosts::Members if !chosen.iter().all(|number| own.contains(number)) => {
+            HostKind::Joining { like: None } if !chosen.is_empty() || file.shards.len() == 1 => numbers(file),
+            HostKind::Joining { like: None } if own.is_empty() => return Err(ShardError::ShardsNeeded(machine).into()),
+            HostKind::Leaving { may_be_unknown: true } => numbers(file),
+            HostKind::Leaving { .. } if has_left(&machine) => own,
+            HostKind::Members | HostKind::Leaving { .. } if own.is_empty() => return Err(unknown(file, machine)),
+            HostKind::Members if !chosen.iter().all(|number| own.contains(number)) => {
                 return Err(ShardError::NotInShards(machine).into());
             }
-            Hosts::Members | Hosts::Leaving { .. } | Hosts::Joining { like: None } => own,
+            HostKind::Members | HostKind::Leaving { .. } | HostKind::Joining { like: None } => own,
         };
 
         for number in among_chosen(shards) {

@@ -3,7 +3,7 @@
 use crate::group::decisions::choice;
 use crate::group::decisions::decision::{self, Decision, Next, Order, Replies, Request};
 use crate::group::decisions::error::Error;
-use crate::group::decisions::pending::{Pending, Watch};
+use crate::group::decisions::pending::{Pending, ProgressWatch};
 use crate::inquiry::{self, ANSWER_TIME, Inquiry, PATIENCE, PAUSE, Paces, seconds};
 use crate::wording::progress;
 use base::shard::ShardNumber;
@@ -39,7 +39,7 @@ const HINT_AFTER: Duration = Duration::from_secs(10);
 
 /// How a subcommand finds the group, and how long it waits.
 #[derive(clap::Args, Debug)]
-pub struct Reach {
+pub struct ReachOptions {
     /// Any member of the group, in place of REKINDLE_GROUP. The admin directory is then not updated.
     #[arg(long, value_name = "HOST:PORT")]
     pub member: Option<String>,
@@ -70,7 +70,7 @@ impl Timeout {
     }
 }
 
-impl Reach {
+impl ReachOptions {
     /// The time of `--timeout`, or else the command's `default`.
     pub fn patience(&self, default: Duration) -> Duration {
         self.timeout.map_or(default, Duration::from_secs)
@@ -99,7 +99,7 @@ pub fn admin_folder(takes_member: bool) -> Result<AdminFolder, Error> {
 
 impl Remote {
     /// Finds a group that has been founded. If no listed machine has it, the folder may be an old copy, so the command's `hosts` are asked.
-    pub fn open(reach: &Reach, patience: Duration, hosts: &[String]) -> Result<Self, Error> {
+    pub fn open(reach: &ReachOptions, patience: Duration, hosts: &[String]) -> Result<Self, Error> {
         let patience = reach.patience(patience);
         let mut remote = match reach.member.as_deref() {
             Some("") => return Err(Error::EmptyMember),
@@ -311,7 +311,7 @@ impl Remote {
     }
 
     fn repeat<T>(&mut self, manner: Manner, advice: &str, mut decide: impl Decide<T>) -> Result<T, Error> {
-        let mut watch = Watch::new(Instant::now());
+        let mut watch = ProgressWatch::new(Instant::now());
         let mut replies = Replies::default();
         let mut sent = Sent::new();
 
@@ -376,7 +376,7 @@ impl Remote {
         }
     }
 
-    fn report(&self, manner: Manner, watch: &mut Watch, pending: Pending) {
+    fn report(&self, manner: Manner, watch: &mut ProgressWatch, pending: Pending) {
         let is_shown = manner != Manner::Check || pending.is_measured();
         if is_shown && watch.take_report(Instant::now(), &pending) {
             self.inquiry.bar.suspend(|| progress(format_args!("Waiting: {}.", pending.text())));

@@ -18,19 +18,19 @@ const REPORTS_WAIT: Duration = Duration::from_secs(4);
 
 /// The way in which a command may change the number of voters.
 #[derive(Clone, Copy, Debug)]
-pub enum Change {
+pub enum Resize {
     Grow,
     Shrink,
 }
 
 /// Sets `quorum-voters` to the number that suits the machines, and waits until the primary has no further change to make.
-pub fn settle(remote: &mut Remote, change: Change) -> Result<Picture<'static>, Error> {
+pub fn settle(remote: &mut Remote, change: Resize) -> Result<Picture<'static>, Error> {
     remote.wait("Repeat the command to finish it.", |group, replies| resize(group, replies, change))?;
     await_reports(remote)
 }
 
 /// Takes the next step towards a complete list of the right length.
-pub fn resize(group: &Picture, replies: &Replies, change: Change) -> Decision<()> {
+pub fn resize(group: &Picture, replies: &Replies, change: Resize) -> Decision<()> {
     decision::primary(group)?;
     let machines = willing(group, replies, group.machines_in(group.active_site()))?;
     let size = choose_size(group, replies, &machines, change)?;
@@ -46,13 +46,13 @@ pub fn resize(group: &Picture, replies: &Replies, change: Change) -> Decision<()
 }
 
 /// Sets `quorum-voters` to the number that suits these machines. Returns that number once the primary has it.
-pub fn choose_size(group: &Picture, replies: &Replies, machines: &[Address], change: Change) -> Decision<usize> {
+pub fn choose_size(group: &Picture, replies: &Replies, machines: &[Address], change: Resize) -> Decision<usize> {
     let primary = decision::primary(group)?.node;
     let present: usize = (replies.option(primary, "quorum-voters")?.parse())
         .map_err(|_| Error::Unreadable(primary.address.clone(), "its quorum-voters"))?;
     let suitable = match change {
-        Change::Grow => present.max(voters_for(machines.len())),
-        Change::Shrink => present.min(voters_for(machines.len())),
+        Resize::Grow => present.max(voters_for(machines.len())),
+        Resize::Shrink => present.min(voters_for(machines.len())),
     };
 
     // A machine that is down and does not vote could not fill a new place in the list, so it is no reason to grow.

@@ -5,11 +5,11 @@ use crate::group::decisions::choice;
 use crate::group::decisions::decision::Decision;
 use crate::group::decisions::words::{arguments, name};
 use crate::group::founding::{found, interrupted};
-use crate::group::machines::add::{self, Addition};
+use crate::group::machines::add::{self, MachineAddition};
 use crate::group::machines::remove;
 use crate::group::primary::recover::{self, Diagnosis};
 use crate::group::primary::{failover, restart, switch};
-use crate::group::servers::voters::{self, Change};
+use crate::group::servers::voters::{self, Resize};
 use crate::init::kit::Place;
 use crate::init::renew;
 use crate::init::zones::Zones;
@@ -157,9 +157,9 @@ fn a_stuck_founding_is_forced_only_while_no_application_can_have_written() {
     table(&rows, |shop| done(shop.decide(&[], |group, replies| interrupted::resume(group, replies, true))));
 }
 
-pub fn addition(hosts: &str, zones: &[String]) -> Addition {
+pub fn addition(hosts: &str, zones: &[String]) -> MachineAddition {
     let machines: Vec<_> = hosts.split(' ').map(|host| host.parse().unwrap()).collect();
-    Addition { zones: Zones::of(&machines, zones).unwrap(), machines, has_admin_folder: true }
+    MachineAddition { zones: Zones::of(&machines, zones).unwrap(), machines, has_admin_folder: true }
 }
 
 #[test]
@@ -295,10 +295,10 @@ fn the_number_of_voters_follows_the_machines_that_can_vote() {
         ("all quorum-voters:5; db4 spare; db5 spare", "wait the primary has not confirmed"),
         ("db3 spare quorum_id:new aof_rewrite_in_progress:1", "wait db3 is writing the data"),
     ];
-    table(&rows, resize(Change::Grow));
+    table(&rows, resize(Resize::Grow));
     table(
         &[("all quorum-voters:5", "send db1: config set quorum-voters 3"), ("db4 spare; db5 spare", "done")],
-        resize(Change::Shrink),
+        resize(Resize::Shrink),
     );
 }
 

@@ -5,7 +5,7 @@ use super::shop::{Shop, table};
 use crate::group::convert;
 use crate::group::decisions::words::name;
 use crate::group::resharding::addition_steps;
-use crate::group::servers::parts::{self, Hosts};
+use crate::group::servers::parts::{self, HostKind};
 use base::machine::Machine;
 use base::shard::ShardNumber;
 use client::admin_folder::{GroupFile, Problem};
@@ -18,26 +18,26 @@ const COPIED: &str = "group_option0:name=group-shard,value=0,lasts=0,next=1";
 #[test]
 fn a_command_concerns_the_shards_of_its_machines() {
     let file = GroupFile::parse(FILE.as_bytes()).unwrap();
-    let joining = Hosts::Joining { like: None };
-    let leaving = Hosts::Leaving { may_be_unknown: false };
+    let joining = HostKind::Joining { like: None };
+    let leaving = HostKind::Leaving { may_be_unknown: false };
     for (kind, hosts, chosen, expected) in [
-        (Hosts::Members, "", "", "1; 2; 4"),
-        (Hosts::Members, "", "4 2", "2; 4"),
-        (Hosts::Members, "A f", "", "1 a:6379; 2 f:7010; 4 a:6409"),
-        (Hosts::Members, "a:6409", "", "4 a:6409"),
-        (Hosts::Members, "a", "1", "1 a:6379"),
-        (Hosts::Members, "a", "1 2", "Shards(NotInShards"),
-        (Hosts::Members, "a", "3", "Shards(NoSuchShard"),
-        (Hosts::Members, "f:6379", "", "Unknown"),
+        (HostKind::Members, "", "", "1; 2; 4"),
+        (HostKind::Members, "", "4 2", "2; 4"),
+        (HostKind::Members, "A f", "", "1 a:6379; 2 f:7010; 4 a:6409"),
+        (HostKind::Members, "a:6409", "", "4 a:6409"),
+        (HostKind::Members, "a", "1", "1 a:6379"),
+        (HostKind::Members, "a", "1 2", "Shards(NotInShards"),
+        (HostKind::Members, "a", "3", "Shards(NoSuchShard"),
+        (HostKind::Members, "f:6379", "", "Unknown"),
         (joining, "b", "", "1 b:6379; 4 b:6409"),
         (joining, "new", "", "Shards(ShardsNeeded"),
         (joining, "new a", "2", "2 new:6389 a:6389"),
         (joining, "new:55530", "2", "Init(BadShard"),
-        (Hosts::Joining { like: Some("c") }, "new", "", "1 new:6379; 4 new:6409"),
-        (Hosts::Joining { like: Some("typo") }, "new", "", "Unknown"),
+        (HostKind::Joining { like: Some("c") }, "new", "", "1 new:6379; 4 new:6409"),
+        (HostKind::Joining { like: Some("typo") }, "new", "", "Unknown"),
         (leaving, "gone d", "", "2 d:6389"),
         (leaving, "typo d", "", "Unknown"),
-        (Hosts::Leaving { may_be_unknown: true }, "spare", "2", "2 spare:6389"),
+        (HostKind::Leaving { may_be_unknown: true }, "spare", "2", "2 spare:6389"),
     ] {
         let hosts: Vec<String> = hosts.split_whitespace().map(String::from).collect();
         let chosen: Vec<ShardNumber> = chosen.split_whitespace().map(|word| word.parse().unwrap()).collect();
