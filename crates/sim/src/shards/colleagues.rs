@@ -1,4 +1,4 @@
-//! Two operators who run the steps of `add-shard` and `remove-shard`, each from an admin folder of their own.
+//! Two operators who drive the real state machine of `add-shard` and `remove-shard`, each with an admin folder.
 //!
 //! A look asks some servers later than the others, the decision comes after it, and its orders leave one by one. A
 //! command can stall or die between any two of these.
@@ -11,13 +11,14 @@ use crate::Time;
 use crate::cluster::operator::Site;
 use base::shard::ShardNumber;
 use client::admin_folder::GroupFile;
+use client::group::{Named, Tracker};
 use client::health::{Health, SetUp};
 use client::listing::Address;
 use client::shard_line::ShardLine;
 use client::topology::Topology;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
-use tools::group::scripted::{Run, Task, Turn};
+use tools::group::{Action, Beginning, Next, Replies, Resharding, Subject, Task};
 
 /// The pause between two looks, milliseconds.
 const PAUSE_MS: u64 = 100;
@@ -41,7 +42,8 @@ struct Command {
     is_cure: bool,
     mishap: Option<Mishap>,
     /// `None` until the first look is over.
-    run: Option<Run>,
+    resharding: Option<Box<Resharding>>,
+    trackers: BTreeMap<Subject, Tracker>,
     step: Step,
     idle_ms: u64,
     /// It has reset a server, so that a later shard can take the machines.
@@ -249,17 +251,18 @@ impl Colleagues {
             }
             Step::FinishLook(mut early) => {
                 let file = self.pair[who].file.as_ref().expect("a command has a folder");
-                let further = command.run.as_ref().map(|run| run.line().addresses()).unwrap_or_default();
+                let further = match &command.resharding {
+                    Some(resharding) => resharding.next_look().quorum.addresses(),
+                    None => Vec::new(),
+                };
                 let answer =
                     |address: &Address| early.remove(address).unwrap_or_else(|| self.numbers.examine(world, address));
 
                 command.step = Step::Decide(Box::new(looks::topology(file, &further, answer)));
                 Some(0)
             }
-            Step::Decide(topology) => {
-                let turn = self.decide(world, who, command, *topology);
-                self.take_turn(world, who, command, turn)
-            }
+            Step::Decide(topology) if command.resharding.is_none() => self.choose_shard(world, who, command, &topology),
+            Step::Decide(topology) => self.decide(world, who, command, *topology),
             Step::Send(mut orders) => {
                 let (address, words) = orders.pop_front().expect("an order has a command");
                 world.stage.wire.tell(|| format!("operator {who} sends {address}: {}", words.join(" ")));
@@ -276,68 +279,149 @@ impl Colleagues {
         }
     }
 
-    fn decide(&mut self, world: &World, who: usize, command: &mut Command, topology: Topology) -> Turn {
+    /// Begins the state machine with the command's first look.
+    fn choose_shard(
+        &mut self,
+        world: &mut World,
+        who: usize,
+        command: &mut Command,
+        topology: &Topology,
+    ) -> Option<u64> {
         let file = self.pair[who].file.as_mut().expect("a command has a folder");
-        let Some(run) = &mut command.run else {
-            return match Run::begin(&command.task, file, &topology) {
-                Ok(run) => {
-                    self.oversight.begin(&command.task);
-                    command.run = Some(run);
-                    Turn::Continue
-                }
-                Err(turn) => turn,
-            };
+
+        // These servers have no user for each other, so any password passes.
+        let refusal = match Resharding::begin(&command.task, file, topology, || Ok(String::new())) {
+            Ok(Beginning::Running(resharding)) => {
+                self.oversight.begin(&command.task);
+                command.resharding = Some(resharding);
+                return Some(0);
+            }
+            Ok(Beginning::Outdated(change, refusal)) => {
+                change.apply(file, topology);
+                refusal.to_string()
+            }
+            Err(error) => error.to_string(),
+        };
+        self.note_refusal(world, who, command, refusal);
+        None
+    }
+
+    /// Gives the state machine a look, and the replies that it asks for.
+    fn decide(&mut self, world: &mut World, who: usize, command: &mut Command, topology: Topology) -> Option<u64> {
+        let resharding = command.resharding.as_mut().expect("the first look is over");
+        let next = resharding.next_look();
+        let tracker = command.trackers.entry(next.subject).or_insert_with(|| Tracker::new(Named::Listed(next.quorum)));
+        let look = match tracker.picture(topology) {
+            Ok(look) => look,
+            Err(several) => {
+                self.note_refusal(world, who, command, format!("{several:?}"));
+                return None;
+            }
         };
 
         let now = self.origin + Duration::from_millis(world.time());
-        run.advance(now, file, topology, |address, words| self.numbers.ask(world, address, words))
+        let decision = Replies::default().supply(
+            |request| self.numbers.ask(world, &request.to, &request.commands[0]),
+            |replies| resharding.step(now, &look, replies),
+        );
+        world.stage.wire.tell(|| format!("operator {who}: {decision:?}"));
+
+        command.idle_ms += PAUSE_MS;
+        match decision {
+            Ok(action) => self.carry_out(world, who, command, action, look.topology()),
+            Err(Next::Wait(_)) => Some(PAUSE_MS),
+            Err(Next::Send(order)) if order.requests.is_empty() => Some(PAUSE_MS),
+            Err(Next::Send(order)) => {
+                let mut orders = VecDeque::new();
+                for request in order.requests {
+                    orders.extend(request.commands.into_iter().map(|words| (request.to.clone(), words)));
+                }
+                command.step = Step::Send(orders);
+                Some(0)
+            }
+            Err(Next::Refuse(error)) => {
+                self.note_refusal(world, who, command, error.to_string());
+                None
+            }
+            Err(Next::Ask(_)) => unreachable!("the questions have been answered"),
+        }
     }
 
-    fn take_turn(&mut self, world: &mut World, who: usize, command: &mut Command, turn: Turn) -> Option<u64> {
-        world.stage.wire.tell(|| format!("operator {who}: {turn:?}"));
-        command.idle_ms += PAUSE_MS;
-
-        match turn {
-            Turn::Continue => command.idle_ms = 0,
-            Turn::Wait(_) => return Some(PAUSE_MS),
-            Turn::Send(orders) if orders.is_empty() => return Some(PAUSE_MS),
-            Turn::Send(orders) => command.step = Step::Send(orders.into()),
-            Turn::StartServers => self.start_servers(world, command)?,
-            Turn::Done if command.is_cure => return None,
-            Turn::Done => {
-                let counts = &mut world.stage.check.counts;
-                match command.task {
-                    Task::Add(_) => counts.added_shards += 1,
-                    Task::Remove(_) => counts.removed_shards += 1,
-                    Task::UndoAdd(_) | Task::UndoRemove(_) => counts.undone_reshardings += 1,
-                }
+    fn carry_out(
+        &mut self,
+        world: &mut World,
+        who: usize,
+        command: &mut Command,
+        action: Action,
+        topology: &Topology,
+    ) -> Option<u64> {
+        let file = self.pair[who].file.as_mut().expect("a command has a folder");
+        match action {
+            Action::TrackAnew => _ = command.trackers.remove(&Subject::OwnShard),
+            Action::StartServers => self.start_servers(world, command)?,
+            Action::ListServers(change) => change.apply(file, topology),
+            Action::Finish(change) => {
+                change.apply(file, topology);
+                command.count_success(world);
                 return None;
             }
-            Turn::Refused(words) => {
-                world.stage.check.counts.refused_reshardings += u64::from(!command.is_cure);
-                self.pair[who].last_refusal = Some(words);
+            Action::ReportAbsence(_) => {
+                command.count_success(world);
                 return None;
             }
+            Action::Continue | Action::Confirm | Action::ReportFounding | Action::ReportEmptying => {}
+            Action::ShowJob(_) | Action::ReportMove(_) | Action::HideJobs => {}
         }
+
+        command.idle_ms = 0;
         Some(0)
+    }
+
+    fn note_refusal(&mut self, world: &mut World, who: usize, command: &Command, words: String) {
+        world.stage.wire.tell(|| format!("operator {who} is refused: {words}"));
+        world.stage.check.counts.refused_reshardings += u64::from(!command.is_cure);
+        self.pair[who].last_refusal = Some(words);
     }
 
     /// Real machines could run a second shard. Here the operator gives up if the set's servers are in use.
     fn start_servers(&mut self, world: &World, command: &Command) -> Option<()> {
-        let number = command.run.as_ref()?.line().number();
+        let line = command.resharding.as_ref()?.line()?;
         let is_unused = |s: usize| world.running(s).is_some_and(|core| core.nodes().count() == 1);
         if (command.set * SET..(command.set + 1) * SET).all(is_unused) {
-            self.numbers.0[command.set] = Some(number);
+            self.numbers.0[command.set] = Some(line.number());
         }
 
-        let server = self.numbers.server_at(&command.run.as_ref()?.line().addresses()[0]);
+        let server = self.numbers.server_at(&line.addresses()[0]);
         server.map(drop)
     }
 }
 
 impl Command {
     fn new(task: Task, set: usize, mishap: Option<Mishap>) -> Self {
-        Self { task, set, is_cure: false, mishap, run: None, step: Step::Look, idle_ms: 0, has_reset: false }
+        Self {
+            task,
+            set,
+            is_cure: false,
+            mishap,
+            resharding: None,
+            trackers: BTreeMap::new(),
+            step: Step::Look,
+            idle_ms: 0,
+            has_reset: false,
+        }
+    }
+
+    fn count_success(&self, world: &mut World) {
+        if self.is_cure {
+            return;
+        }
+
+        let counts = &mut world.stage.check.counts;
+        match self.task {
+            Task::Add(_) => counts.added_shards += 1,
+            Task::Remove(_) => counts.removed_shards += 1,
+            Task::UndoAdd(_) | Task::UndoRemove(_) => counts.undone_reshardings += 1,
+        }
     }
 
     fn mishap_before_step(&mut self) -> Option<Effect> {

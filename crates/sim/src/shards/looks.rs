@@ -178,6 +178,8 @@ impl Numbers {
             // A shard gets the shared users from the others, before it gets slots.
             ["acl", "users"] if core.nodes().count() > SET => Value::Array(vec![bulk("app")]),
             ["acl", "users" | "list"] | ["function", "list", ..] => Value::Array(Vec::new()),
+            // These servers have no `replica-priority`, so no shard prefers a machine.
+            ["config", "get", "replica-priority"] => Value::Array(Vec::new()),
             _ => unreachable!("no decision asks {words:?}"),
         })
     }

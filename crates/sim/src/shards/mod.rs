@@ -16,7 +16,7 @@
 //! | `world.rs`, `clients.rs`, `resharding.rs` | who is told what happens; the clients; moves of slots with keys |
 //! | `conversion.rs` | a group that becomes the first shard, and a member that misses that |
 //! | `outsiders.rs` | removed nodes that keep running or return |
-//! | `errands.rs`, `colleagues.rs` | two operators who run the steps of `add-shard` and `remove-shard`: their plan, and their commands |
+//! | `errands.rs`, `colleagues.rs` | two operators who run `add-shard` and `remove-shard`: their plan, and their commands |
 //! | `looks.rs`, `oversight.rs` | what those steps see of the servers; what they must never do |
 //! | `phases.rs`, `check.rs` | what is awaited after the faults; what must never happen |
 //!

@@ -7,7 +7,7 @@ use crate::cluster::operator::Site;
 use cluster::Reply;
 use member::quorum::State;
 use std::collections::BTreeSet;
-use tools::group::scripted::Task;
+use tools::group::Task;
 
 /// How often the servers are looked at, milliseconds.
 const PERIOD_MS: u64 = 20;

@@ -33,7 +33,10 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub use resharding::scripted;
+// The simulator drives `add-shard` and `remove-shard` with these.
+pub use decisions::decision::{Next, Replies};
+pub use resharding::api::{Action, Subject, Task};
+pub use resharding::state_machine::{Beginning, Resharding};
 
 use crate::inquiry::{self, PATIENCE};
 use base::shard::ShardNumber;

@@ -186,6 +186,7 @@ impl Replies {
         }
     }
 
+    /// Counts a command that its server has accepted.
     pub fn note_accepted(&mut self, request: &Request) {
         *self.accepted.entry(request.clone()).or_default() += 1;
     }

@@ -15,6 +15,8 @@ use client::group::Picture;
 use client::listing::Address;
 
 const OPTION: &str = "replica-priority";
+/// The advice if [`hand_back`] makes no progress.
+pub const HANDOVER_ADVICE: &str = "rekindle group shows which machine is the primary now.";
 
 /// The running server that a shard prefers, apart from those that are `leaving`.
 pub fn preferred(group: &Picture, replies: &Replies, leaving: &[Address]) -> Decision<Option<Address>> {
@@ -77,21 +79,23 @@ pub fn return_role(remote: &mut Remote) -> Result<(), Error> {
         return Ok(());
     }
 
-    let advice = "rekindle group shows which machine is the primary now.";
     let before = remote.await_primary()?;
     if before.primary().is_some_and(|primary| !primary.server.is_clustered) {
         return Ok(());
     }
-    remote.wait(advice, |group, replies| {
-        let primary = decision::primary(group)?.node;
-        if let Some(target) = preferred(group, replies, &[])?
-            && group.is_ready(&target)
-            && group.votes(&target)
-            && group.quorum(&target).is_some_and(|quorum| quorum.ailment.is_none())
-            && failover::return_delay_ms(group, replies, &primary.address)?.is_some()
-        {
-            return failover::hand_over(group, replies, |address| *address == target);
-        }
-        failover::all_follow(&before, group)
-    })
+    remote.wait(HANDOVER_ADVICE, |group, replies| hand_back(&before, group, replies))
+}
+
+/// Takes the next step of [`return_role`], which has begun with the look `before`.
+pub fn hand_back(before: &Picture, group: &Picture, replies: &Replies) -> Decision<()> {
+    let primary = decision::primary(group)?.node;
+    if let Some(target) = preferred(group, replies, &[])?
+        && group.is_ready(&target)
+        && group.votes(&target)
+        && group.quorum(&target).is_some_and(|quorum| quorum.ailment.is_none())
+        && failover::return_delay_ms(group, replies, &primary.address)?.is_some()
+    {
+        return failover::hand_over(group, replies, |address| *address == target);
+    }
+    failover::all_follow(before, group)
 }

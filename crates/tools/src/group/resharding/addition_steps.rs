@@ -3,9 +3,10 @@
 //! The shard stores that it is joining before it meets the cluster, so each command that sees the shard sees that too.
 //! Until then only the admin folder knows of it, by a line without an ID.
 
-use super::driver::{Reached, Resharding, Timing};
+use super::api::Timing;
 use super::intent::{self, Intention};
 use super::mover::Mover;
+use super::reached::Reached;
 use crate::group::cluster::bus;
 use crate::group::cluster::primaries::Primaries;
 use crate::group::decisions::decision::{self, Decision, Replies};
@@ -50,7 +51,6 @@ enum Phase {
     Meeting,
     Filling,
     Finishing,
-    Ended,
 }
 
 /// The shard that is being added on these machines, or else a new one with the lowest free number. `file` has the
@@ -184,17 +184,15 @@ impl Addition {
 
     fn end(&mut self, shard: &Picture) -> Reached {
         self.line.id = shard.id().map(String::from);
-        self.phase = Phase::Ended;
         Reached::End
     }
-}
 
-impl Resharding for Addition {
-    fn line(&self) -> &ShardLine {
+    pub fn line(&self) -> &ShardLine {
         &self.line
     }
 
-    fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached> {
+    /// Takes the next step. `shard` is a look at the shard of [`Self::line`].
+    pub fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached> {
         if self.is_finished(shard)? {
             return Ok(self.mover.end_job().unwrap_or_else(|| self.end(shard)));
         }
@@ -239,7 +237,7 @@ impl Resharding for Addition {
                     None => (Phase::Finishing, Reached::Next),
                 }
             }
-            Phase::Finishing | Phase::Ended => {
+            Phase::Finishing => {
                 if decision::primary(shard)?.server.shard_intent == Some(ShardIntent::Joining) {
                     return intent::change(shard, ShardIntent::Joining, ShardIntent::Staying);
                 }
@@ -250,7 +248,8 @@ impl Resharding for Addition {
         Ok(reached)
     }
 
-    fn timing(&self) -> (Timing, String) {
+    /// How long the next step may take, and what the operator can do if it fails.
+    pub fn timing(&self) -> (Timing, String) {
         let command = self.line.command(ShardIntent::Joining);
         let number = self.line.number();
 
@@ -264,20 +263,10 @@ impl Resharding for Addition {
                     number.file()
                 ),
             ),
-            Phase::Founding(..) | Phase::Meeting | Phase::Finishing | Phase::Ended => {
+            Phase::Founding(..) | Phase::Meeting | Phase::Finishing => {
                 (Timing::Servers, format!("Fix that and repeat the command, or call it off: {command} --undo"))
             }
             Phase::Filling => self.mover.timing(&command, true),
         }
-    }
-
-    fn record(&self, file: &mut GroupFile) {
-        // The running shard may have got other machines meanwhile.
-        let is_known = |own: &&ShardLine| own.id.is_some() && own.id == self.line.id;
-        let mut line = file.shard(self.line.number()).filter(is_known).unwrap_or(&self.line).clone();
-        if !matches!(self.phase, Phase::Ended) {
-            line.id = None;
-        }
-        file.set_shard(line);
     }
 }

@@ -1,145 +1,139 @@
-//! `add-shard` and `remove-shard` as a series of steps, and the loop that takes them on a running cluster.
-//!
-//! A step has no I/O, and decides by a fresh look at the cluster. So the simulator can run the same steps, and two
-//! commands with one goal can share the work.
+//! Runs the state machine of `add-shard` and `remove-shard` on real servers and a real admin folder.
 
-use crate::group::decisions::decision::{Decision, Replies};
+use super::api::{Action, NextLook, Subject, Task, Timing};
+use super::dialogue::{self, JobBar};
+use super::file_change::FileChange;
+use super::state_machine::{Beginning, Resharding};
+use crate::group::decisions::decision::Replies;
 use crate::group::decisions::error::Error;
-use crate::group::moves::balance::Transfer;
-use crate::group::moves::moving::NextJob;
+use crate::group::founding::found;
 use crate::group::servers::parts::{Deployment, without_begun_shards};
 use crate::group::servers::remote::{Remote, Timeout};
 use crate::init::updates;
-use crate::wording::progress;
+use crate::init::zones::Zones;
+use crate::set_up;
+use crate::wording::{progress, say};
+use base::rights::Role;
 use client::admin_folder::GroupFile;
-use client::group::{Picture, with_running_shards};
+use client::group::Picture;
+use client::listed_quorum::ListedQuorum;
 use client::shard_line::ShardLine;
-use client::tool::progress_bar;
-use indicatif::ProgressBar;
+use client::topology::Topology;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
-/// A command that adds or removes a shard.
-pub trait Resharding {
-    /// The shard that the command is about.
-    fn line(&self) -> &ShardLine;
-
-    /// Takes the next step. `shard` is a look at the shard of [`Resharding::line`].
-    fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached>;
-
-    /// How long that step may take, and what the operator can do if it fails.
-    fn timing(&self) -> (Timing, String);
-
-    /// Changes an admin folder's file to what the steps have reached.
-    fn record(&self, file: &mut GroupFile);
+/// The options that only a new shard needs.
+#[derive(Default)]
+pub struct Choices {
+    pub zones: Zones,
+    /// The operator has given `--yes`.
+    pub is_confirmed: bool,
 }
 
-/// What a step has reached.
-#[derive(Debug)]
-pub enum Reached {
-    /// The next step, and nothing that the operator needs to know.
-    Next,
-    /// The servers of an earlier shard are reset. Later looks must not take its ID for that of this shard.
-    Cleared,
-    /// The operator has to start the servers.
-    NeedsServers,
-    /// They run, and the admin folder has to list them.
-    ServersRun,
-    /// They are a commit quorum.
-    Founded,
-    /// They have met the cluster.
-    Met,
-    /// This job is next.
-    Planned(Box<NextJob>),
-    /// Its slots have moved.
-    Moved(Box<Transfer>),
-    /// The other shards have all slots.
-    Emptied,
-    /// The command has done its job, and the admin folder has to record that.
-    End,
-}
-
-/// Whom a step waits for.
-#[derive(Clone, Copy, Debug)]
-pub enum Timing {
-    /// Nobody: it is a condition.
-    Check,
-    /// The same, but an election may meet it.
-    PatientCheck,
-    /// The servers.
-    Servers,
-    /// The operator.
-    Operator,
-}
-
-/// Takes all steps, and records the result in the admin folder. `attend` does the I/O of the other results. Returns
-/// the shards that run now, and what the operator has to pass on.
+/// Runs a command to its end. `topology` is the look from which `shards` has its file.
 pub fn run(
-    task: &mut impl Resharding,
+    task: &Task,
+    choices: &Choices,
     shards: &Deployment,
+    topology: &Topology,
     timeout: &Timeout,
-    mut attend: impl FnMut(&Reached, &mut Remote, &dyn Resharding) -> Result<(), Error>,
-) -> Result<(GroupFile, Vec<String>), Error> {
-    let mut remote = shards.shard(task.line());
-    let mut bar = None;
+) -> Result<(), Error> {
+    let mut command = begin(task, shards, topology)?;
+    let mut remotes = BTreeMap::new();
+    let mut bar = JobBar::default();
 
     loop {
-        let reached = take_step(task, &mut remote, timeout)?;
-        match &reached {
-            Reached::Next => {}
-            Reached::Cleared => remote = shards.shard(task.line()),
-            Reached::Planned(step) => {
-                let NextJob { job, slots_left } = &**step;
-                let bar =
-                    bar.get_or_insert_with(|| progress_bar("{msg} {wide_bar} {pos} of {len} slots, {eta} left", 0));
-                remote.print_above(bar);
-                bar.set_length(bar.position() + slots_left);
-                bar.set_message(format!("From shard {} to shard {}", job.from, job.to));
+        let next = command.next_look();
+        let remote = remotes.entry(next.subject).or_insert_with(|| shards.remote(&next.quorum));
+        let (action, look) = take_step(&mut command, &next, remote, timeout)?;
+
+        match action {
+            Action::Continue => {}
+            Action::Confirm => {
+                let line = line_of(&command);
+                dialogue::confirm_addition(topology, command.file(), line.number(), choices.is_confirmed)?;
+
+                let quorum = ListedQuorum::of_shard(&shards.file.name, line);
+                command.note_expired(found::expired(&shards.admin, &quorum));
             }
-            Reached::Moved(job) => report_move(bar.as_ref().expect("a job is planned before it moves"), job),
-            Reached::NeedsServers | Reached::ServersRun | Reached::Founded | Reached::Met | Reached::Emptied => {
-                bar.iter().for_each(ProgressBar::finish_and_clear);
-                attend(&reached, &mut remote, task)?;
+            Action::TrackAnew => _ = remotes.remove(&Subject::OwnShard),
+            Action::StartServers => dialogue::prepare(shards, &look, command.file(), &choices.zones)?,
+            Action::ListServers(change) => {
+                let (_, notes) = record(shards, &change, look.topology())?;
+                notes.into_iter().for_each(say);
+                found::warn_of_closed_ports(&line_of(&command).servers(), &shards.file);
             }
-            Reached::End => break,
+            Action::ReportFounding => progress(format_args!("The voters of {} are ready.", remote.title())),
+            Action::ShowJob(job) => remote.print_above(bar.show(&job)),
+            Action::ReportMove(job) => bar.report_move(&job),
+            Action::ReportEmptying => {
+                bar.hide();
+                progress(format_args!(
+                    "Taking the servers of shard {} out of the cluster.",
+                    line_of(&command).number()
+                ));
+            }
+            Action::HideJobs => bar.hide(),
+            Action::Finish(change) => {
+                let (recorded, notes) = record(shards, &change, look.topology())?;
+                let running = without_begun_shards(recorded, look.topology());
+                dialogue::report_end(task, line_of(&command), &shards.file, &running, notes);
+                return Ok(());
+            }
+            Action::ReportAbsence(number) => {
+                dialogue::report_absence(&shards.file, number);
+                return Ok(());
+            }
         }
     }
-    bar.iter().for_each(ProgressBar::finish_and_clear);
-
-    let last = remote.look()?;
-    let mut recorded = shards.file.clone();
-    let notes = updates::record_shards(&shards.admin, |file| {
-        *file = with_running_shards(file, last.topology());
-        task.record(file);
-        recorded.clone_from(file);
-    })?;
-    Ok((without_begun_shards(recorded, last.topology()), notes))
 }
 
-fn take_step(task: &mut impl Resharding, remote: &mut Remote, timeout: &Timeout) -> Result<Reached, Error> {
-    let (timing, advice) = task.timing();
-    let step = |shard: &Picture<'static>, replies: &Replies| task.step(Instant::now(), shard, replies);
+fn begin(task: &Task, shards: &Deployment, topology: &Topology) -> Result<Resharding, Error> {
+    let server_password_hash = || Ok(set_up::hash(&shards.admin.login(Role::Server)?.password));
+
+    match Resharding::begin(task, shards.admin.file(), topology, server_password_hash)? {
+        Beginning::Running(command) => Ok(*command),
+        Beginning::Outdated(change, refusal) => {
+            let (_, notes) = record(shards, &change, topology)?;
+            notes.into_iter().for_each(say);
+            Err(refusal.into())
+        }
+    }
+}
+
+fn line_of(command: &Resharding) -> &ShardLine {
+    command.line().expect("only a command that has found its shard returns this action")
+}
+
+/// Repeats a step until it has a result. Also returns the look that has led to the result.
+fn take_step(
+    command: &mut Resharding,
+    next: &NextLook,
+    remote: &mut Remote,
+    timeout: &Timeout,
+) -> Result<(Action, Picture<'static>), Error> {
+    let step =
+        |look: &Picture<'static>, replies: &Replies| Ok((command.step(Instant::now(), look, replies)?, look.clone()));
 
     remote.set_patience(timeout.for_servers());
-    match timing {
-        Timing::Check => remote.require(&advice, step),
-        Timing::PatientCheck => remote.expect(&advice, step),
-        Timing::Servers => remote.wait(&advice, step),
+    match next.timing {
+        Timing::Check => remote.require(&next.advice, step),
+        Timing::PatientCheck => remote.expect(&next.advice, step),
+        Timing::Primary => remote.expect_primary(step),
+        Timing::Servers => remote.wait(&next.advice, step),
         Timing::Operator => {
             remote.set_patience(timeout.for_operator());
-            remote.wait(&advice, step)
+            remote.wait(&next.advice, step)
         }
     }
 }
 
-fn report_move(bar: &ProgressBar, job: &Transfer) {
-    bar.inc(job.slots.len() as u64);
-    if bar.is_hidden() {
-        let all = bar.length().unwrap_or(0);
-        progress(format_args!(
-            "Moved {} of {all} slots, the last from shard {} to shard {}.",
-            bar.position(),
-            job.from,
-            job.to
-        ));
-    }
+/// Changes the admin folder. Returns its new file, and what the operator has to pass on.
+fn record(shards: &Deployment, change: &FileChange, topology: &Topology) -> Result<(GroupFile, Vec<String>), Error> {
+    let mut recorded = shards.file.clone();
+    let notes = updates::record_shards(&shards.admin, |file| {
+        change.apply(file, topology);
+        recorded.clone_from(file);
+    })?;
+    Ok((recorded, notes))
 }

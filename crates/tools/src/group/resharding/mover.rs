@@ -1,6 +1,7 @@
 //! The order of the decisions in a move of slots, and how far a command has come with them. No I/O.
 
-use super::driver::{Reached, Timing};
+use super::api::Timing;
+use super::reached::Reached;
 use crate::group::decisions::decision::{Decision, Next, Replies};
 use crate::group::moves::balance::{Goal, Transfer};
 use crate::group::moves::moving::Move;

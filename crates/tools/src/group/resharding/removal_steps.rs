@@ -4,9 +4,10 @@
 //! does the cluster forget it, so a command may stall between any two steps.
 
 use super::addition_steps;
-use super::driver::{Reached, Resharding, Timing};
+use super::api::Timing;
 use super::intent::{self, Intention};
 use super::mover::Mover;
+use super::reached::Reached;
 use crate::group::cluster::bus;
 use crate::group::cluster::primaries::Primaries;
 use crate::group::decisions::decision::{self, Decision, Replies, wait};
@@ -247,14 +248,13 @@ impl Removal {
         bus::reset_members(shard)?;
         Ok(Reached::End)
     }
-}
 
-impl Resharding for Removal {
-    fn line(&self) -> &ShardLine {
+    pub fn line(&self) -> &ShardLine {
         &self.line
     }
 
-    fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached> {
+    /// Takes the next step. `shard` is a look at the shard of [`Self::line`].
+    pub fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached> {
         if shard.id().is_some() && shard.id() != self.line.id.as_deref() {
             // The servers of this line were never founded, so the admin folder alone has anything of them.
             let is_elsewhere = !shard.members().any(|member| shard.listed().contains(&member.node.address));
@@ -291,21 +291,14 @@ impl Resharding for Removal {
         }
     }
 
-    fn timing(&self) -> (Timing, String) {
+    /// How long the next step may take, and what the operator can do if it fails.
+    pub fn timing(&self) -> (Timing, String) {
         match self.phase {
             Phase::Emptying => {
                 let may_undo = self.intention.is_stored() || self.mover.is_checked();
                 self.mover.timing(&self.line.command(ShardIntent::Leaving), may_undo)
             }
             Phase::Closing | Phase::Forgetting => (Timing::Servers, "When that is fixed, repeat the command.".into()),
-        }
-    }
-
-    fn record(&self, file: &mut GroupFile) {
-        // A later shard may have got the number while this command stalled.
-        let is_own = |own: &ShardLine| if own.id.is_none() { own.overlaps(&self.line) } else { own.id == self.line.id };
-        if file.shard(self.line.number()).is_some_and(is_own) {
-            file.remove_shard(self.line.number());
         }
     }
 }

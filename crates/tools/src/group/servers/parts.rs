@@ -179,14 +179,6 @@ pub fn without_begun_shards(mut file: GroupFile, topology: &Topology) -> GroupFi
     file
 }
 
-/// Gives a number this line, or none.
-pub fn replace_line(file: &mut GroupFile, number: ShardNumber, line: Option<ShardLine>) {
-    match line {
-        Some(line) => file.set_shard(line),
-        None => file.remove_shard(number),
-    }
-}
-
 /// The numbers of a group's shards.
 pub fn numbers(file: &GroupFile) -> Vec<ShardNumber> {
     file.shards.iter().map(ShardLine::number).collect()

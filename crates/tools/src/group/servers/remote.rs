@@ -279,10 +279,15 @@ impl Remote {
 
     /// Waits until the group has a primary, and returns the look that has shown it.
     pub fn await_primary(&mut self) -> Result<Picture<'static>, Error> {
+        self.expect_primary(|group, _| decision::primary(group).map(|_| group.clone()))
+    }
+
+    /// Like [`Remote::expect`], for a decision that waits for a primary. The last look decides the advice.
+    pub fn expect_primary<T>(&mut self, mut decide: impl Decide<T>) -> Result<T, Error> {
         let mut advice = "";
-        let outcome = self.expect("", |group, _| {
+        let outcome = self.expect("", |group, replies| {
             advice = choice::advice_without_primary(group);
-            decision::primary(group).map(|_| group.clone())
+            decide(group, replies)
         });
         match outcome {
             Err(Error::Unmet { pending, stalled, .. }) => Err(Error::Unmet { pending, stalled, advice: advice.into() }),
