@@ -1,7 +1,7 @@
 //! `rekindle group convert`: makes a group shard 1 of a cluster by a rolling restart, or with `--undo` a group again.
 //!
-//! The servers keep their data and their votes. Once the files are copied, a crash converts a server too, so each step
-//! first looks after whichever servers run in cluster mode by then.
+//! The servers keep their data and their votes. Once the files are copied, a restart after a crash converts a server
+//! too. So each step first sets up any server that has begun to run in cluster mode.
 
 use crate::group::cluster::primaries;
 use crate::group::cluster::{bus, unshardable};
@@ -31,7 +31,7 @@ use client::health::Release;
 use client::listed_quorum::ListedQuorum;
 use client::listing::Address;
 
-/// The record of a group lists at most so many removed machines.
+/// The most removed machines that a group's record lists.
 const REMOVED_MAX: usize = 256;
 const UNCHANGED: &str = "Nothing was changed.";
 const REPEAT: &str =
@@ -150,7 +150,7 @@ fn undo(
     updates::record_mode(admin, &file.machines, None, None)?;
     restart_all(remote, admin, None, true, &options.timeout)?;
 
-    // The load balancer's file for shards suits both modes, and the other one does not.
+    // Change the load balancer's file last, since only its version for shards suits both modes.
     let notes = updates::record_shards(admin, |file| {
         file.shards.clear();
         file.removed.clear();
@@ -300,7 +300,7 @@ fn keep_out(group: &Picture, removed: &[Machine]) -> Decision<()> {
     Err(Order::new(request, format!("the primary does not keep {} out yet", name(&due))).into())
 }
 
-/// Looks after a primary in cluster mode that has no slots, and so serves nobody.
+/// Restores service if the primary runs in cluster mode without slots.
 fn keep_serving(group: &Picture, replies: &Replies, is_only_shard: bool) -> Decision<()> {
     let Some(primary) = group.primary() else { return Ok(()) };
     let Some(view) = primary.node.cluster() else { return Ok(()) };
@@ -311,7 +311,8 @@ fn keep_serving(group: &Picture, replies: &Replies, is_only_shard: bool) -> Deci
         return Err(primaries::claim(primary.node, &(0..SLOTS as Slot).collect()).into());
     }
 
-    // A node that has met no other takes no slot. Without a second one, an unconverted server must lead for now.
+    // A node takes no slot until it has met another. While only one is in cluster mode, an unconverted server must
+    // lead.
     if bus::running(group, &group.machines()).len() > 1 {
         return introduce(group, replies);
     }

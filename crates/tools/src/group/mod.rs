@@ -1,7 +1,8 @@
 //! `rekindle group`: shows a commit quorum, and has a command for each task of its operator.
 //!
-//! A command keeps no state. It looks at the group, takes the next step that the group needs, and looks again. So it follows a failover,
-//! and a command that was killed continues when it is repeated. Each step is decided without I/O, from a `client::group::Picture`.
+//! A command keeps no state. It looks at the group, takes the next step that the group needs, and looks again. So it
+//! follows a failover, and a command that was killed continues when it is repeated. Each step is decided without I/O,
+//! from a `client::group::Picture`.
 //!
 //! Each part imports only those above it, which `tests/tidy.rs` checks. A folder's `mod.rs` lists its files. In the
 //! file of a subcommand, `run` has the I/O, and the functions that return a `Decision` have none.

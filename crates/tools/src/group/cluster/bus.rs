@@ -13,7 +13,7 @@ use client::topology::Node;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// What a node says of itself on the bus.
+/// A node's own line in its `CLUSTER NODES`.
 pub fn own_line(node: &Node) -> Decision<&Line> {
     match (node.cluster(), node.server()) {
         (Some(view), _) => Ok(&view.myself),
@@ -42,7 +42,7 @@ pub fn known_to<'a>(group: &'a Picture, replies: &Replies, teller: &Node) -> Dec
     Ok(group.topology().nodes.iter().filter(|node| is_among(&lines, node) && !node.is_starting()).collect())
 }
 
-/// The nodes of those among these servers that run as this shard, and have read their files.
+/// The nodes of these servers, if they run in this shard and have read their files.
 pub fn running<'a>(group: &'a Picture, servers: &[Address]) -> Vec<&'a Node> {
     let is_in_shard = |node: &&Node| node.server().is_some_and(|server| server.shard == group.shard());
     let nodes = servers.iter().filter(|address| group.is_running(address)).filter_map(|address| group.node(address));
@@ -58,7 +58,7 @@ pub fn check_converted(group: &Picture, servers: &[Address]) -> Result<(), Shard
     }
 }
 
-/// Has each of the `new` nodes know all of these nodes, and be known to them. Gossip alone would take many seconds.
+/// Introduces the `new` nodes to each other and to the `others`, in both directions. Gossip would take many seconds.
 pub fn introduce(group: &Picture, replies: &Replies, new: &[&Node], others: &[&Node]) -> Decision<()> {
     let mut all = new.to_vec();
     for other in others {
@@ -106,7 +106,7 @@ fn meeting(group: &Picture, node: &Node, stranger: &Node) -> Decision<Request> {
     Ok(Request::new(node, "cluster|meet", &[&ip.to_string(), &port.to_string(), &bus_port.to_string()]))
 }
 
-/// In a shard, makes the running ones among these servers replicas of `primary`. A server of a plain group finds its
+/// In a shard, makes each of these servers that is running a replica of `primary`. A server of a plain group finds its
 /// primary by itself.
 pub fn join(group: &Picture, replies: &Replies, servers: &[Address], primary: &Node) -> Decision<()> {
     let mut new = running(group, servers);
@@ -116,13 +116,13 @@ pub fn join(group: &Picture, replies: &Replies, servers: &[Address], primary: &N
     }
     introduce(group, replies, &new, &known_to(group, replies, primary)?)?;
 
-    // A member of the commit quorum follows by itself, and the command would make it leave.
+    // A member of the commit quorum follows by itself, and `CLUSTER REPLICATE` would make it leave the quorum.
     let Line { id, address, .. } = own_line(primary)?;
     let follows = |node: &Node| node.cluster().is_some_and(|view| view.myself.primary.as_ref() == Some(id));
     new.retain(|node| !group.contains(node) && !follows(node));
     let Some(first) = new.first() else { return Ok(()) };
 
-    // A meeting gives only an IP address, and a voter keeps the address at which it has first followed.
+    // `CLUSTER MEET` gives only an IP address, and a voter keeps the primary's first address. So wait for the name.
     for node in &new {
         if !view(replies, node)?.iter().any(|line| line.id == *id && line.address == *address) {
             return wait(format!("{} has not learned the name of {} yet", name(&node.address), name(&primary.address)));
@@ -134,7 +134,7 @@ pub fn join(group: &Picture, replies: &Replies, servers: &[Address], primary: &N
     Err(Order::all(requests, Pending::new(pending)).into())
 }
 
-/// Whether a line is of one of these servers.
+/// Whether a line describes one of these servers.
 pub fn is_at(group: &Picture, line: &Line, servers: &[Address]) -> bool {
     servers.iter().any(|server| {
         let has_name = line.hostname.as_ref() == Some(&server.host) && line.address.port == server.port;
@@ -142,15 +142,15 @@ pub fn is_at(group: &Picture, line: &Line, servers: &[Address]) -> bool {
     })
 }
 
-/// Whether a line is what a lost disk has left behind: a node with another ID has taken its address.
+/// Whether a node with another ID has taken this line's address, as happens after the loss of a disk.
 pub fn is_displaced(group: &Picture, line: &Line) -> bool {
     let has_id = |node: &Node| node.cluster().is_some_and(|view| view.myself.id == line.id);
     let is_taken = line.has_flag("noaddr") || group.node(&line.address).and_then(Node::cluster).is_some();
     is_taken && !group.topology().nodes.iter().any(has_id)
 }
 
-/// Has the cluster forget nodes. A command can stall between a look and its question for the lists, and a later node
-/// may then have an address. So a node is forgotten only by a look that is newer than a list with its ID.
+/// Has the cluster forget nodes. A command can stall between its look and its `CLUSTER NODES`, and a new node may take
+/// a removed node's address meanwhile. So the command forgets an ID only if it saw that ID listed before the look.
 #[derive(Debug, Default)]
 pub struct Forgetting {
     /// The nodes that seemed gone in earlier looks.
@@ -213,7 +213,7 @@ impl Forgetting {
     }
 }
 
-/// Empties the running ones among these servers, which the cluster has forgotten, so that they can be added again.
+/// Resets each of these servers that is running, so that it can be added again. The cluster must have forgotten them.
 pub fn reset(group: &Picture, servers: &[Address]) -> Decision<()> {
     let mut nodes = running(group, servers);
     nodes.retain(|node| group.contains(node) || node.cluster().is_some_and(|view| !view.is_alone));
@@ -226,12 +226,13 @@ pub fn reset(group: &Picture, servers: &[Address]) -> Decision<()> {
     Err(Order::all(requests, Pending::new(pending)).into())
 }
 
-/// The same for the members of a removed shard. A server without its ID may be about to found another shard.
+/// Resets only the members of a removed shard. A server without the shard's ID may be about to found another shard.
 pub fn reset_members(shard: &Picture) -> Decision<()> {
     reset(shard, &Vec::from_iter(shard.members().map(|member| member.node.address.clone())))
 }
 
-/// A stalled command may send this when a later node has the address. Only a release that knows intents checks the ID.
+/// Names the node's ID, since a stalled command may reach a later node at the same address. Only a release that knows
+/// intents accepts the ID.
 fn reset_request(node: &Node) -> Decision<Request> {
     let mut words = vec!["HARD"];
     if node.server().is_some_and(|server| server.shard_intent.is_some()) {

@@ -23,14 +23,14 @@ pub struct Primary<'a> {
     pub shard: Picture<'a>,
     pub node: &'a Node,
     pub server: &'a Server,
-    /// What the primary says of itself on the bus.
+    /// The primary's own line in its `CLUSTER NODES`.
     pub line: &'a Line,
 }
 
 /// The primaries of some shards.
 pub struct Primaries<'a>(Vec<Primary<'a>>);
 
-/// The wait for a shard that is none of the `running` commit quorums.
+/// The wait for a shard that is not among the `running` commit quorums.
 fn unseen(topology: &Topology, running: &[Picture], number: ShardNumber) -> Pending {
     match Pending::silence(topology, silence::outside(topology, running)) {
         Some(pending) => pending.because(&format!("it is unknown whether shard {number} is running")),
@@ -44,7 +44,7 @@ impl<'a> Primaries<'a> {
         Self::among(topology, &Picture::all_in(topology), numbers)
     }
 
-    /// The shards that the cluster has now, apart from this one. One without slots is left out while it has no primary.
+    /// The primaries of the cluster's other shards. A shard that has neither slots nor a primary is left out.
     pub fn beside(shard: &'a Picture) -> Decision<Self> {
         let topology = shard.topology();
         let mut others = Picture::all_in(topology);
@@ -59,7 +59,7 @@ impl<'a> Primaries<'a> {
         Self::among(topology, &others, &Vec::from_iter(numbers))
     }
 
-    /// The shards that the cluster has now, with this one first.
+    /// The primaries of all the cluster's shards, with this shard's first.
     pub fn around(shard: &'a Picture) -> Decision<Self> {
         let mut all = Self::beside(shard)?;
         let number = shard.shard().expect("the command is about a shard");
@@ -118,7 +118,7 @@ impl<'a> Primaries<'a> {
         Ok(())
     }
 
-    /// Waits until each slot has one of these owners, and each of them knows that and serves.
+    /// Waits until each slot belongs to exactly one of these primaries, and all of them agree on the owners and serve.
     pub fn serve_all_slots(&self) -> Decision<()> {
         if !covers_slots_once(self.0.iter().map(|primary| &primary.line.slots)) {
             return wait("some slots have no owner, or two. If that lasts, rekindle group shows why");
@@ -126,7 +126,7 @@ impl<'a> Primaries<'a> {
 
         let owners =
             |primary: &Primary| primary.node.cluster().filter(|view| !view.is_down).map(|view| view.owners_hash);
-        // Shard 1 has always been there, so a shard that differs from it is the one to name.
+        // Shard 1 is the oldest, so the message blames the shard that differs from it.
         let expected = self.0.iter().min_by_key(|primary| primary.number).and_then(owners);
         match self.0.iter().find(|primary| owners(primary).is_none() || owners(primary) != expected) {
             Some(primary) => wait(format!("{} does not know the owners of all slots yet", name(&primary.node.address))),
@@ -134,7 +134,7 @@ impl<'a> Primaries<'a> {
         }
     }
 
-    /// Has the running servers of one shard and those of the others meet.
+    /// Introduces the running servers of one shard to the servers of all other shards.
     pub fn introduce(&self, replies: &Replies, number: ShardNumber) -> Decision<()> {
         let new = &self.get(number).shard;
         let mut others = Vec::new();

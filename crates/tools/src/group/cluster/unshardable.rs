@@ -1,10 +1,10 @@
-//! What the servers have counted of the requests that shards break, in words. No I/O.
+//! The sentences about the servers' counts of requests that shards would break. No I/O.
 
 use client::health::counted;
 use client::server::Unshardable;
 use client::topology::Topology;
 
-/// The sum over the running servers, since any of them may have been a primary. `None` if none of them counts.
+/// The sum over all running servers, since any may have been a primary. `None` if no server keeps these counts.
 fn sum(topology: &Topology) -> Option<Unshardable> {
     topology.servers().filter_map(|seen| seen.server.unshardable).reduce(Unshardable::plus)
 }

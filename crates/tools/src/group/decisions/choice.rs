@@ -14,7 +14,7 @@ use client::server::Server;
 use client::topology::Node;
 use std::collections::BTreeSet;
 
-/// Waits until a server answers that has the group.
+/// Waits for an answer from a server that belongs to the group.
 pub fn has_group(group: &Picture, named: &Named) -> Decision<()> {
     let nodes = &group.topology().nodes;
     let failure = |node: &Node| Some(cause(&node.address, node.report.as_ref().err()?));
@@ -70,7 +70,7 @@ fn runs_in_pods(group: &Picture) -> bool {
     group.shard().is_none() && Release::of(group.topology()).is_some()
 }
 
-/// Waits for the silent servers that may have the data of a group of which no answering server has any.
+/// Waits for the silent servers that may have the group's data. Call it if no answering server has that data.
 pub fn hear_holders(group: &Picture, named: &Named) -> Decision<()> {
     let topology = group.topology();
     let silent = match named {
@@ -108,7 +108,8 @@ pub fn machine(group: &Picture, host: &str, candidates: &[Address]) -> Result<Ad
     }
 }
 
-/// Refuses a server that does not run from the folder of the machine at this address. Without an admin folder it may run from none.
+/// Refuses a server that does not run from its own machine's folder. In a group without an admin folder, a server needs
+/// no folder.
 pub fn check_folder(address: &Address, server: &Server, has_admin_folder: bool) -> Result<(), Error> {
     match &server.machine {
         None if has_admin_folder && server.quorum.is_none() => Err(Error::NoFolder(address.clone())),
@@ -117,8 +118,9 @@ pub fn check_folder(address: &Address, server: &Server, has_admin_folder: bool) 
     }
 }
 
-/// After a handover, a spare can stay behind as a replica of the former primary, where it cannot become a voter. This points it at
-/// the primary, if it is one of the machines that belong `directly` below it. In a group with sites each member finds its source by itself.
+/// After a handover, a spare can remain a replica of the former primary, and then cannot become a voter. This points
+/// such a spare at the new primary, if `directly` lists the spare. In a group with sites, each member finds its source
+/// by itself.
 pub fn unchain(group: &Picture, directly: &BTreeSet<Address>) -> Decision<()> {
     let is_left_behind = |address: &Address| {
         let takes_replicaof = group.server(address).is_some_and(|server| !server.is_clustered);

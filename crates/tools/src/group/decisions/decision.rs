@@ -1,6 +1,6 @@
-//! The form in which each command decides, without I/O: from a picture of the group to its result, or to what must happen next.
+//! Each command decides without I/O: it takes a picture of the group, and returns its result or what must happen next.
 //!
-//! `remote.rs` carries the answer out, looks at the group again, and asks for the next decision.
+//! `servers/remote.rs` carries the decision out, looks at the group again, and asks for the next decision.
 
 use super::error::Error;
 use super::pending::Pending;
@@ -40,7 +40,7 @@ pub struct Request {
     pub commands: Vec<Vec<String>>,
 }
 
-/// Commands that change the group. Each is sent at once, and again only after a moment.
+/// Commands that change the group. Each is sent at once, and repeated at most once a second.
 #[derive(Debug)]
 pub struct Order {
     pub requests: Vec<Request>,
@@ -48,11 +48,11 @@ pub struct Order {
     pub pending: Pending,
     /// The line that tells the operator that a command was accepted.
     pub notice: Option<String>,
-    /// Whether a failed command is what the task waits for. Otherwise the next look says more than the failure does.
+    /// Whether the wait reports a command's failure instead of `pending`. False if the next look explains more.
     pub reports_failure: bool,
 }
 
-/// What the servers have answered beside `INFO`.
+/// The servers' replies to commands other than `INFO`.
 #[derive(Debug, Default)]
 pub struct Replies {
     /// The replies to the questions of the present look.
@@ -99,7 +99,8 @@ impl Request {
         Self::new(to, name, &[before, &[&about.host, &about.port.to_string()], after].concat())
     }
 
-    /// What the failure of this request means. Only a missing permission is final: any other failure may pass, as after a failover.
+    /// Turns a failure into a refusal if the user lacks a permission. Any other failure becomes a wait, since it may be
+    /// temporary, as after a failover.
     pub fn judge(&self, failure: &Failure) -> Next {
         let Failure::Refused(refusal) = failure else {
             let silent = if failure.is_silence() { vec![self.to.clone()] } else { Vec::new() };
@@ -137,7 +138,7 @@ impl Replies {
         }
     }
 
-    /// The same, or `None` from an earlier release that does not know the subcommand in this form.
+    /// Like [`Self::to`], but `None` if the server's release does not know the subcommand in this form.
     pub fn if_known(&self, request: Request) -> Decision<Option<&Value>> {
         match self.answers.get(&request) {
             Some(Err(Failure::Refused(refusal))) if refusal.text.starts_with("ERR unknown subcommand") => Ok(None),
@@ -150,7 +151,7 @@ impl Replies {
         Ok(client::reply::field(self.to(Request::new(node, "config|get", &[option]))?, option))
     }
 
-    /// The value of an option, or `None` if the server does not tell it.
+    /// The value of an option, or `None` if the request for it has failed.
     pub fn option_if_told(&self, node: &Node, option: &str) -> Decision<Option<String>> {
         match self.option(node, option) {
             Ok(value) => Ok(Some(value)),
@@ -191,7 +192,7 @@ impl Replies {
         *self.accepted.entry(request.clone()).or_default() += 1;
     }
 
-    /// Those of these silent servers that have not been silent for the whole of `--timeout` yet.
+    /// The servers in `silent` whose `--timeout` has not run out yet.
     pub fn still_expected(&self, silent: &[Address]) -> Vec<Address> {
         silent.iter().filter(|address| !self.overdue.contains(address)).cloned().collect()
     }

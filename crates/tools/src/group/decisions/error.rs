@@ -32,7 +32,7 @@ pub enum Error {
     /// The first argument is no command, and no host has that name.
     #[error("'{word}' is neither a command nor a known host ({lookup}). Try: rekindle help group")]
     UnknownWord { word: String, lookup: client::Unreached },
-    /// The same, for a word that is much like a command.
+    /// The first argument is no command and no host, but resembles the command `nearest`.
     #[error("'{word}' is not a command. Did you mean '{nearest}'?")]
     NoCommand { word: String, nearest: String },
     /// `REKINDLE_GROUP` is not set. `takes_member` says whether `--member` would do instead.
@@ -83,7 +83,7 @@ pub enum Error {
     Unknown { machine: Machine, known: Vec<Address> },
     #[error("{0} has been removed. To bring it back: rekindle group add {0}")]
     Removed(Machine),
-    /// The server has no commit quorum, so it runs from no folder of `init`.
+    /// The server has no commit quorum, so it does not run from a folder of `init`.
     #[error(
         "the server on {} does not run from its directory, or is too old: it has no commit quorum. \
          Start it with that directory's rekindle.conf",
@@ -125,7 +125,7 @@ pub enum Error {
     // `add`
     #[error("'{}' cannot be a site: a name has {}", as_line(.0), base::site::FORM)]
     BadSite(String),
-    /// The group has several sites, of which this one is active, and the operator has named none.
+    /// The group has several sites, and the operator has named none. The field is the active site.
     #[error("the group has several sites. Name one with --site; {} is active", as_line(.0))]
     SiteNeeded(String),
     #[error("{} is a voter in the site {}", name(.0), as_line(.1))]
@@ -174,7 +174,7 @@ pub enum Error {
     /// This machine has taken over, and is no longer the primary.
     #[error("{} has taken over, but has lost the role again. Its log has the reason", name(.0))]
     RoleLost(Address),
-    /// A restart of this machine would stop the group, and this command adds another.
+    /// A restart of this machine would stop the group. The second field is the command that adds a machine.
     #[error("a restart of {} would stop the group, which has fewer than three voters. First: {}", name(.0), .1)]
     TooFewVoters(Address, String),
     /// The certificate files of this machine cannot be used, for this reason.

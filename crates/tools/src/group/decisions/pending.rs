@@ -7,11 +7,11 @@ use client::topology::Topology;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// A wait is reported after this time.
+/// The delay before a wait, or a new stage of it, is reported.
 const MOMENT: Duration = Duration::from_secs(1);
 /// The shortest time between two lines about the same stage of a wait.
 const REPORT_PERIOD: Duration = Duration::from_secs(5);
-/// The words with which a hint begins. It lasts to the end of its line.
+/// The first words of a hint. The hint extends to the end of its line.
 const HINT: &str = ". If that lasts";
 
 /// What a wait is waiting for.
@@ -28,7 +28,7 @@ pub struct Pending {
 }
 
 impl Pending {
-    /// Something that has no measure of progress.
+    /// A wait that has no measure of progress.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into(), stage: 0, amount: 0, awaited: Vec::new() }
     }
@@ -47,7 +47,7 @@ impl Pending {
         Self::new(describe(address, &group.stage(address))).awaiting(silent)
     }
 
-    /// The machines among these that have not caught up, if there are any.
+    /// The wait for these machines to catch up. `None` if all have.
     pub fn machines(group: &Picture, machines: &[Address]) -> Option<Self> {
         let (mut texts, mut stage, mut amount) = (Vec::new(), 0, 0u64);
         for address in machines {
@@ -61,13 +61,13 @@ impl Pending {
         (!texts.is_empty()).then(|| Self { text: texts.join(".\n  "), stage, amount, awaited })
     }
 
-    /// The wait for what `text` says, with those of these machines as its cause that have not caught up.
+    /// The wait that `text` describes. It names each of these machines that has not caught up as a cause.
     pub fn with_machines(text: &str, group: &Picture, machines: &[Address]) -> Self {
         Self::machines(group, machines).map_or_else(|| Self::new(text), |pending| pending.because(text))
     }
 
-    /// The wait for the primary to count a voter or to change their list. After a full sync that takes until the replica has written its
-    /// append-only file, which reports no progress but its duration.
+    /// The wait for the primary to count a voter, or to change the list of voters. After a full sync, the replica must
+    /// first write its append-only file. The duration of that write is the only measure of its progress.
     pub fn voters(group: &Picture) -> Self {
         let replicas = group.members().filter(|member| !group.is_primary(&member.node.address));
         let writing: Vec<(&Address, u64)> =
@@ -129,7 +129,7 @@ impl Pending {
         Self { text: lines.join(".\n"), ..self }
     }
 
-    /// The same wait, while a count grows that another command may be advancing.
+    /// The same wait, in which a higher `count` is progress. Another command may be raising the count.
     pub fn while_counting(self, count: usize) -> Self {
         Self { stage: self.stage.saturating_add(count as u64), ..self }
     }
@@ -140,9 +140,9 @@ impl Pending {
     }
 }
 
-/// Tells the progress of a wait from its standstill, and decides when the wait is reported.
+/// Measures how long a wait has made no progress, and decides when the wait is reported.
 pub struct ProgressWatch {
-    /// When the first step ended, or the last one that made progress.
+    /// The time of the last progress, or else of the first step.
     moved: Option<Instant>,
     best_stage: u64,
     /// The stage and the amount of the last step.
@@ -158,8 +158,8 @@ impl ProgressWatch {
         Self { moved: None, best_stage: 0, last: (0, 0), heard: BTreeSet::new(), reported: (now, None) }
     }
 
-    /// Takes the outcome of a step, and returns the time since the last progress. A server that keeps falling back and reaching the same
-    /// stage again makes no progress.
+    /// Takes the outcome of a step, and returns the time since the last progress. A server that keeps falling back and
+    /// reaching the same stage again makes no progress.
     pub fn note(&mut self, now: Instant, pending: &Pending) -> Duration {
         if pending.stage > self.best_stage || pending.stage == self.last.0 && pending.amount > self.last.1 {
             self.note_progress(now);
@@ -169,12 +169,13 @@ impl ProgressWatch {
         now - *self.moved.get_or_insert(now)
     }
 
-    /// Takes progress that the outcome of a step does not show.
+    /// Notes progress that the outcome of a step does not show.
     pub fn note_progress(&mut self, now: Instant) {
         self.moved = self.moved.max(Some(now));
     }
 
-    /// Takes the servers that have answered a look. The first answer of each is progress, since it may have taken most of `--timeout`.
+    /// Notes the servers that have answered a look. A server's first answer counts as progress, since that answer may
+    /// have taken most of `--timeout`.
     pub fn note_answers<'a>(&mut self, now: Instant, servers: impl IntoIterator<Item = &'a Address>) {
         let known = self.heard.len();
         self.heard.extend(servers.into_iter().cloned());

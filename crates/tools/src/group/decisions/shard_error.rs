@@ -63,7 +63,7 @@ pub enum ShardError {
     ShardsNeeded(Machine),
 
     // `add-shard` and `remove-shard`
-    /// The operator has named so many machines for a new shard.
+    /// The number of machines that the operator has named for a new shard.
     #[error("a new shard needs three machines, and not {0}")]
     NotThree(usize),
     #[error("a group can have at most {SHARDS_MAX} shards")]
@@ -71,7 +71,7 @@ pub enum ShardError {
     /// Another command has begun to add or remove this shard.
     #[error("{}", unfinished(.0, *.1))]
     Unfinished(ShardLine, ShardIntent),
-    /// Another command has changed this shard's intent since this one has stored it.
+    /// After this command stored the shard's intent, another command changed it.
     #[error("another command has called this off for shard {0}. rekindle group shows what the shard does now")]
     CalledOff(ShardNumber),
     /// `add-shard --undo` has found no such shard.
@@ -110,12 +110,12 @@ pub enum ShardError {
          Only to remove the present shard {0}, repeat the command."
     )]
     Completed(ShardNumber),
-    /// Another shard has shown under the number only after the command's first look.
+    /// Since the command's first look, another shard has appeared under this number.
     #[error("the servers of shard {0} belong to another shard than this admin directory lists. Repeat the command")]
     OtherShardAnswers(ShardNumber),
 
     // `convert`
-    /// So many proxies are connected to the primary.
+    /// The number of proxies that are connected to the primary.
     #[error(
         "the primary serves {}, whose applications would lose all service: a proxy serves no shards. Nothing was changed.\n\
          Move each application to a load balancer or a cluster client, stop its proxy, and repeat the command. \

@@ -26,7 +26,7 @@ pub fn possible_holders(group: &Picture) -> Vec<Address> {
     silent
 }
 
-/// The silent servers of the shards of which no server answers. Those may know machines that the admin folder lacks.
+/// The servers of each shard that is completely silent. Such a shard may have machines that the admin folder lacks.
 pub fn of_unseen_shards(file: &GroupFile, topology: &Topology) -> Vec<Address> {
     let answers = |address: &Address| topology.find(address).is_some_and(|at| topology.server(at).is_some());
 

@@ -19,7 +19,7 @@ pub fn arguments(machines: &[Address]) -> String {
     machines.iter().map(name).collect::<Vec<_>>().join(" ")
 }
 
-/// The arguments by which a command names these servers, and no others on their machines.
+/// The arguments that name exactly these servers, without the other shards' servers on the same machines.
 pub fn arguments_in(group: &Picture, servers: &[Address]) -> String {
     let Some(shard) = group.shard() else { return arguments(servers) };
     let machines: Vec<Address> =
@@ -27,7 +27,7 @@ pub fn arguments_in(group: &Picture, servers: &[Address]) -> String {
     format!("{} --shard {shard}", arguments(&machines))
 }
 
-/// The command that adds so many machines to a site.
+/// The command that adds this number of machines to a site.
 pub fn add_command(group: &Picture, site: &str, machines: usize) -> String {
     if let Some(shard) = group.shard() {
         return format!("rekindle group add --shard {shard}{}", " HOST".repeat(machines));

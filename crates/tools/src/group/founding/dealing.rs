@@ -1,4 +1,4 @@
-//! What shards add to a founding: which of them may begin empty, and which slots each of those gets. No I/O.
+//! The founding of shards: which shards may begin empty, and which slots each empty shard gets. No I/O.
 
 use super::interrupted;
 use crate::group::cluster::bus;
@@ -60,7 +60,7 @@ pub fn choose_empty(
         return Err(ShardError::FoundedAlready(file.name.clone()).into());
     }
 
-    // Only then is it known which slots are lost.
+    // It is known which slots are lost only once no slots are moving.
     Primaries::of(group.topology(), &kept)?.are_still(replies)?;
     Ok(empty)
 }

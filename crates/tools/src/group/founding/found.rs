@@ -1,11 +1,11 @@
 //! `rekindle group found`: makes commit quorums of servers that have no group, deals the slots if they are shards, and
 //! creates the shared users.
 //!
-//! The users come last, so a group without them has had no application's write. Once they exist, a shard without data is
-//! a lost one, even to an admin folder from before the founding.
+//! The users come last, so a group without them has had no application's write. Once the users exist, a shard without
+//! data counts as lost, even if the admin folder is a copy from before the founding.
 //!
-//! The line `founded ID` in the admin folder is written last. Without it a repeated command finishes the job, and with it the command refuses,
-//! so that it never brings a deleted user back.
+//! The line `founded ID` in the admin folder is written last. A repeated command finishes the job while that line is
+//! missing. Afterwards it refuses, so that it never brings a deleted user back.
 
 use super::dealing::{self, Founded};
 use super::interrupted::{self, Leaderless};
@@ -157,7 +157,7 @@ fn found_quorum(remote: &mut Remote, first: &Address, advice: &str) -> Result<St
     Ok(id)
 }
 
-/// Takes the next step of that, also after an interruption.
+/// Takes the next step of [`found_quorum`], also after an interruption.
 pub fn form_quorum(group: &Picture, replies: &Replies, first: &Address, is_stuck: bool) -> Decision<String> {
     interrupted::resume(group, replies, is_stuck)?;
 
@@ -177,10 +177,10 @@ pub fn expired(admin: &AdminFolder, quorum: &ListedQuorum) -> Vec<Address> {
     servers.filter(|(machine, _)| folders::has_expired(admin, machine)).map(|(_, server)| server).collect()
 }
 
-/// Checks that all machines answer as themselves, and that the group is not founded. Returns the machine that is to be the first primary.
-/// `outdated` are the machines whose certificates have expired.
+/// Checks that all machines answer as themselves, and that the group is not founded. Returns the machine that is to be
+/// the first primary. `outdated` are the machines whose certificates have expired.
 pub fn check(group: &Picture, quorum: &ListedQuorum, outdated: &[Address]) -> Decision<Address> {
-    // For a shard, `dealing::choose_empty` decides that.
+    // For a shard, `dealing::choose_empty` decides whether it is founded already.
     if quorum.shard.is_none() && group.id().is_some() && group.id() == quorum.id.as_deref() {
         let holders = group.members().filter(|member| member.quorum.state != QuorumState::Joining);
         let holders = holders.map(|member| member.node.address.clone()).collect();
@@ -243,7 +243,7 @@ fn choose_first(group: &Picture) -> Result<Address, Error> {
     Ok(with_keys.first().copied().or(group.listed().iter().find(is_alone)).unwrap_or(&group.listed()[0]).clone())
 }
 
-/// Applications and Prometheus may be let in where this machine is not, so a closed port is no error.
+/// Only warns, since a firewall may close a port to this machine and open it to applications and Prometheus.
 pub fn warn_of_closed_ports(machines: &[Machine], file: &GroupFile) {
     let probe = |machine: &Machine, port: u16, purpose: &str| {
         let error = Connection::tcp(machine.host(), port, Duration::from_secs(2)).err()?;
@@ -279,7 +279,7 @@ pub fn advance(group: &Picture, first: &Address) -> Decision<String> {
     Ok(id.to_owned())
 }
 
-/// The commands that make the other servers follow the first, and the first found the group.
+/// The commands that point the other servers at `first`, and then have `first` found the group.
 fn gather(group: &Picture, first: &Address) -> Order {
     let is_apart = |node: &&Node| {
         node.server().is_some_and(|server| {
@@ -290,7 +290,8 @@ fn gather(group: &Picture, first: &Address) -> Order {
     let mut requests: Vec<Request> =
         others.filter(is_apart).map(|node| Request::about(node, "replicaof", &[], first, &[])).collect();
     if let Some(founder) = group.node(first) {
-        // A server chooses the number of voters by the length of its `group` line. That line also has the standbys, which cannot vote.
+        // A server chooses the number of voters by the length of its `group` line. That line also has the standbys,
+        // which cannot vote.
         let mates = group.listed().iter().filter(|address| group.site(address) == group.site(first)).count();
         if mates < group.listed().len() {
             let size = options::voters_for(mates).to_string();
@@ -326,8 +327,9 @@ pub fn hashes(admin: &AdminFolder) -> Result<Vec<(rights::Role, String)>, Error>
     SHARED_ROLES.into_iter().map(|role| Ok((role, set_up::hash(&admin.login(role)?.password)))).collect()
 }
 
-/// Creates the users in one transaction, unless one of them exists. An earlier run has then created all, and the operator has deleted the
-/// missing ones. Users with other passwords are from another run of `init`, whose secrets may have leaked.
+/// Creates the users in one transaction. If one user exists, an earlier run has created all and the operator has
+/// deleted the others, so this creates none. Users with other passwords are from another run of `init`, whose secrets
+/// may have leaked.
 pub fn create_users(group: &Picture, replies: &Replies, users: &[(rights::Role, String)]) -> Decision<()> {
     let primary = decision::primary(group)?.node;
     // This reply waits until all changes of users are committed.

@@ -1,7 +1,8 @@
 //! Continues a founding that a crash or a power loss has interrupted.
 //!
-//! Such a founding can leave a list of voters whose IDs no server has kept, or servers that know the group's name and none of its data. No
-//! election ends that. The group has no shared users yet, so no application has written to it, and `FORCE` loses nothing.
+//! Such a founding can leave a list of voters whose IDs no server has kept, or servers that know the group's name and
+//! none of its data. No election can succeed then. The group has no shared users yet, so no application has written to
+//! it, and `FORCE` loses nothing.
 
 use crate::group::decisions::decision::{Decision, Order, Replies, Request};
 use crate::group::decisions::pending::Pending;
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 /// The time that the voters get to elect a primary by themselves.
 const ELECTION_TIME: Duration = Duration::from_secs(4);
 
-/// Since when the group has had an ID, and neither a leader nor a founder.
+/// The time since which the group has had an ID, but neither a leader nor a founder.
 #[derive(Debug, Default)]
 pub struct Leaderless(Option<Instant>);
 
@@ -34,7 +35,8 @@ pub fn founder<'a>(group: &'a Picture) -> Option<Member<'a>> {
     group.leader().map(|(leader, _)| leader).or_else(founding)
 }
 
-/// Whether two restarted servers have the same data: one history up to one offset, which both have left without a write.
+/// Whether two restarted servers have the same data, judged by their previous replication IDs and their numbers of
+/// keys.
 pub fn is_copy_of(group: &Picture, copy: &Address, original: &Address) -> bool {
     let Some((copy, original)) = group.server(copy).zip(group.server(original)) else { return false };
     let history = &copy.replication.previous_id;
@@ -47,7 +49,7 @@ pub fn resume(group: &Picture, replies: &Replies, is_stuck: bool) -> Decision<()
     let has_loaded = |seen: &Seen| seen.server.loaded_bytes.is_none();
     let servers = group.listed().iter().map(|address| topology.server(topology.find(address)?).filter(has_loaded));
     let Some(servers) = servers.collect::<Option<Vec<Seen>>>() else { return Ok(()) };
-    // Keys keep a server from joining by itself. They are a copy of the founder's if the founder has as many.
+    // A server with keys does not join by itself. Its keys count as a copy if the founder has as many.
     let is_barred =
         |seen: &&Seen| seen.server.group_id().is_none() && seen.server.role == Role::Primary && seen.server.keys > 0;
     let barred = servers.iter().find(is_barred).zip(founder(group));
@@ -84,7 +86,7 @@ fn found_again(group: &Picture, servers: &[Seen]) -> Vec<Request> {
     };
     let best = servers.iter().rev().max_by_key(rank).expect("a group has machines");
     if best.server.group_id().is_some() {
-        // Every machine answers here, so `ANYWAY` only spares the server from first hearing of the others.
+        // Every machine has answered this look, so `ANYWAY` only skips the server's own wait for the others.
         return vec![Request::new(best.node, "replicaof", &["NO", "ONE", "FORCE", "ANYWAY"])];
     }
     // The only server with keys has lost the record, so the others forget the group.

@@ -28,7 +28,7 @@ use client::shard_line::ShardLine;
 use client::topology::Node;
 use std::time::{Duration, Instant};
 
-/// Within this time after a machine has caught up, each voter has called it, and a call that fails has ended.
+/// How long the voters need to call a machine that has caught up, including the time for a call to fail.
 const CALLS_TIME: Duration = Duration::from_secs(6);
 
 /// The machines that the operator adds.
@@ -58,14 +58,14 @@ pub struct Options {
     scope: Scope,
 }
 
-/// An addition to one commit quorum that has been checked.
+/// A checked addition of machines to one commit quorum.
 struct Checked {
     addition: MachineAddition,
     before: Picture<'static>,
-    /// The servers that it has already.
+    /// The servers that the commit quorum has already.
     others: Vec<Machine>,
     site: Site,
-    /// It is a shard that needs one of the new servers as its preferred one.
+    /// The commit quorum is a shard, and needs one of the new servers as its preferred server.
     takes_preference: bool,
 }
 
@@ -293,7 +293,8 @@ impl MachineAddition {
         Ok(())
     }
 
-    /// The site of the new machines. Fails if one of them runs in another. This command cannot change the file on that machine.
+    /// The site of the new machines. Fails if one of them runs in another. This command cannot change the file on that
+    /// machine.
     fn choose_site(&self, group: &Picture, named: Option<&str>) -> Result<String, Error> {
         let running = |address: Address| Some((group.server(&address)?.site_or_default(), address));
         let running: Vec<(&str, Address)> = self.addresses().into_iter().filter_map(running).collect();
@@ -336,8 +337,8 @@ impl MachineAddition {
         }
     }
 
-    /// Waits until the new machines and the others can call each other. `waited` is the time since the new ones have caught up. Without
-    /// that wait, a first call that is still under way would pass for one that has succeeded.
+    /// Waits until the new machines and the others can call each other. `waited` is the time since the new ones have
+    /// caught up. Without that wait, an unfinished first call would count as a success.
     pub fn is_callable(&self, group: &Picture, waited: Duration) -> Decision<()> {
         let new: Vec<Address> = self.addresses().iter().map(|address| group.announced(address)).collect();
         voters::can_call_each_other(group, &[&group.machines()[..], &new].concat(), |address| new.contains(address))?;
@@ -350,7 +351,8 @@ impl MachineAddition {
     }
 }
 
-/// The node at this address, if its server has to be told who the primary is. With the option `group` a server asks by itself.
+/// The node at this address, if its server has to be told who the primary is. With the option `group` a server asks by
+/// itself.
 fn needing_replicaof<'a>(group: &'a Picture, address: &Address) -> Option<&'a Node> {
     let Stage::Unlinked(tried) = group.stage(address) else { return None };
     let is_source = |other: Address| group.is_primary(&other) || group.is_standby(address) && group.is_standby(&other);
@@ -376,7 +378,8 @@ pub fn accepts_server_password(group: &Picture, replies: &Replies, hash: &str) -
     }
 }
 
-/// The options in which all machines but the `new` ones agree, and the one at `address` differs, each with the two values.
+/// The options in which the server at `address` differs from all earlier machines, each with both values. An option
+/// counts only if the machines outside `new` agree on it.
 pub fn differing_options(
     group: &Picture,
     replies: &Replies,
@@ -443,7 +446,8 @@ pub fn compress_between_sites(group: &Picture, replies: &Replies) -> Decision<()
     Ok(())
 }
 
-/// Has the servers of a group without an admin folder record their roles and the number of voters. Returns notes for the operator.
+/// Has the servers of a group without an admin folder record their roles and the number of voters. Returns notes for
+/// the operator.
 pub fn rewrite_files(remote: &mut Remote) -> Result<Vec<String>, Error> {
     let (group, requests) = remote.require("", |group, replies| Ok((group.clone(), rewrites(group, replies)?)))?;
     let failed: Vec<Address> = requests

@@ -19,7 +19,7 @@ use client::group::Picture;
 use client::listing::Address;
 
 const REPEAT: &str = "Repeat the command to finish it.";
-/// The servers of a shard need the right to pass users on.
+/// The servers' password can create users, because the shards copy users to each other.
 pub const PASSWORD_NOTE: &str = "A machine that leaves still has the servers' password, which can create users in a group \
     with shards. Erase its disk, and change that password: see docs/users.md.";
 
@@ -159,8 +159,8 @@ fn forget(forgetting: &mut Forgetting, group: &Picture, replies: &Replies, serve
     })
 }
 
-/// The machines that are still to be removed, in an order that keeps a running majority after each step. The machines that are down come
-/// first. Without such an order, the removal waits.
+/// The machines that are still to be removed, in an order that keeps a running majority after each step. The machines
+/// that are down come first. Without such an order, the removal waits.
 pub fn plan(group: &Picture, leaving: &[Address]) -> Decision<Vec<Address>> {
     decision::primary(group)?;
     let (removed, voters) = (group.removed(), group.voters());
@@ -199,7 +199,7 @@ pub fn plan(group: &Picture, leaving: &[Address]) -> Decision<Vec<Address>> {
             (spares, listed, ready) = (spares - 1, listed + 1, ready + 1);
         }
     }
-    // Removing a dead machine costs nothing, but a running one is what lets three machines survive a failure.
+    // Removing a dead machine costs no safety. Removing a running one may leave too few to survive a failure.
     let running = order.iter().find(|address| group.is_ready(address) && !group.is_standby(address));
     if running.is_some() {
         voters::can_call_each_other(group, &staying, |_| true)?;

@@ -1,7 +1,7 @@
 //! `rekindle group tend`: runs beside a server, and takes the steps of `found`, `add` and `remove` that need no person.
 //!
-//! Each round reads the admin folder again and begins from nothing, so the command can be killed at any moment.
-//! Every machine runs it, and their folders may differ for a while. No step undoes that of another machine:
+//! Each round reads the admin folder again and begins from nothing, so the command can be killed at any moment. Every
+//! machine runs it, and their folders may differ for a while. No step undoes another machine's step:
 //!
 //! | step | is taken by | if |
 //! |---|---|---|
@@ -166,7 +166,7 @@ impl Tender<'_> {
             return wait(format!("{} is founding the group", name(&group.listed()[0])));
         }
 
-        // The server has its number from the list at its start.
+        // The server has chosen its number of voters by the machines that were listed when it started.
         let wanted = group.quorum(&founder).map_or(0, |quorum| quorum.voters_wanted) as usize;
         if wanted > group.listed().len() {
             voters::set_size(running(group, &founder)?.node, wanted, voters_for(group.listed().len()))?;
@@ -174,7 +174,8 @@ impl Tender<'_> {
         found::advance(group, &founder).map(drop)
     }
 
-    /// Whether this is a plain server that is to become the group. The replica of a migration is none yet.
+    /// Whether this is a plain server that is to become the group. A server that still replicates for a migration is
+    /// not.
     fn is_single_server(&self, Seen { server, .. }: Seen) -> bool {
         server.machine.is_none() && server.role == Role::Primary && server.group_name.as_ref() == Some(&self.file.name)
     }
@@ -213,7 +214,8 @@ impl Tender<'_> {
     }
 
     fn maintain(&self, group: &Picture, replies: &Replies) -> Decision<()> {
-        // Copied data names the original's voters, and has their group's ID. Only a link shows whose primary this is.
+        // A copied data directory has the original group's ID and voters, so only a replication link proves that this
+        // is our primary.
         let primary = decision::primary(group)?;
         running(group, &primary.node.address)?;
         if !matches!(group.stage(self.own), Stage::Ready | Stage::Behind(_)) {
@@ -250,7 +252,8 @@ fn follow_machines(group: &Picture, replies: &Replies) -> Decision<()> {
     let machines = voters::willing(group, replies, machines)?;
     let size = voters::choose_size(group, replies, &machines, Resize::Grow)?;
 
-    // A list that shrinks while further machines run could keep two of those, and lose its majority when they go.
+    // While unlisted machines run, a shorter list of voters could keep two of them, and lose its majority when they
+    // stop.
     if extra.is_empty() {
         voters::choose_size(group, replies, &machines, Resize::Shrink)?;
     }

@@ -5,19 +5,19 @@ use base::slots::{Slot, SlotSet};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// A job that fails begins again, and both shards hold its keys while it runs. So it has at most so much data.
+/// The most data in one job. A failed job begins again, and both shards hold a job's keys while it runs.
 const JOB_BYTES_MAX: u64 = 128 << 20;
-/// The writers of a job's slots pause at its end, so it has at most so many.
+/// The most slots in one job. Writers to these slots pause at the job's end.
 const JOB_SLOTS_MAX: usize = 1024;
-/// A slot is large if it has more than one part in so many of the data that moves.
+/// A slot is large if it exceeds the size of all moving data divided by this number.
 const LARGE_SLOT_PARTS: u64 = 100;
 
 /// What a command wants of one shard.
 #[derive(Clone, Copy, Debug)]
 pub enum Goal {
-    /// It gets an equal share, from the shards that have the most slots.
+    /// The shard gets an equal share, from the shards that have the most slots.
     Fill(ShardNumber),
-    /// Its slots go to the shards that have the fewest.
+    /// The shard's slots go to the shards that have the fewest.
     Empty(ShardNumber),
 }
 
@@ -73,8 +73,8 @@ pub fn transfers(owners: &BTreeMap<ShardNumber, SlotSet>, goal: Goal) -> Vec<Tra
     all
 }
 
-/// Gives other targets to the slots of one source that do not fit theirs. `rooms` has the free bytes of each shard that
-/// may get slots. A slot that fits nowhere keeps its target.
+/// Sends a slot to another shard if its planned target lacks room. All transfers must have one source. `rooms` has the
+/// free bytes of each shard that may get slots. A slot that fits nowhere keeps its target.
 pub fn within_rooms(
     planned: &[Transfer],
     mut rooms: BTreeMap<ShardNumber, u64>,

@@ -25,7 +25,7 @@ pub struct Move {
     pub has_archive: bool,
 }
 
-/// The next job, and how many slots are left with it.
+/// The next job, and how many slots are left to move, including the job's.
 #[derive(Clone, Debug)]
 pub struct NextJob {
     pub job: Transfer,
@@ -41,7 +41,8 @@ impl Move {
         Ok(primaries)
     }
 
-    /// The shards that may give or take slots. One without any may be on its way out under an earlier release.
+    /// The shards that may give or take slots. A shard without slots is left out, since an earlier release may be
+    /// removing it.
     fn partners<'a, 'b>(&self, primaries: &'b Primaries<'a>) -> impl Iterator<Item = &'b Primary<'a>> {
         let own = self.goal.shard();
         primaries.all().iter().filter(move |other| {
@@ -69,7 +70,7 @@ impl Move {
         }
     }
 
-    /// Measures all slots that are to move, and waits for the targets that their sizes call for.
+    /// Measures all slots that are to move, and waits until the targets that fit those sizes are ready.
     pub fn weigh(&self, group: &Picture, replies: &Replies) -> Decision<Weights> {
         let primaries = Primaries::around(group)?;
         let mut weights = Weights::default();
@@ -77,7 +78,7 @@ impl Move {
             weights.measure(primaries.get(transfer.from), replies, &transfer.slots)?;
         }
 
-        // A shard that takes the slots of a full one may have had no share before.
+        // The plan may send a full shard's slots to a shard that `can_begin` has not checked.
         for transfer in self.plan(&primaries, &weights) {
             self.may_receive(&primaries, replies, &transfer)?;
         }
@@ -104,7 +105,8 @@ impl Move {
         self.is_archived(primaries)
     }
 
-    /// A failover must not pass for a lack of room, so this leaves any other obstacle to the steps.
+    /// Checks only the room. Later steps wait for any other obstacle, so that a failover does not look like a lack of
+    /// room.
     pub fn fits(&self, group: &Picture, weights: &Weights) -> Decision<()> {
         match Primaries::around(group) {
             Ok(primaries) if primaries.serve_all_slots().is_ok() => {
@@ -114,7 +116,7 @@ impl Move {
         }
     }
 
-    /// All shards count, because an archiver of an earlier release leaves one shard for another.
+    /// Checks the archiver of every shard, because an archiver of an earlier release drops one shard to follow another.
     fn is_archived(&self, primaries: &Primaries) -> Decision<()> {
         let wants_one = |primary: &Primary| primary.server.expects_archive || primary.server.has_archiver;
         if !self.has_archive && !primaries.all().iter().any(wants_one) {
@@ -152,7 +154,7 @@ impl Move {
     /// Orders the job, until the source no longer has its slots.
     pub fn carry_out(&self, group: &Picture, replies: &Replies, job: &Transfer) -> Decision<()> {
         let primaries = self.at_rest(group, replies)?;
-        // Another command may have taken the other end away since the job was planned.
+        // Since the job was planned, another command may have begun to remove the job's other shard.
         if !self.partners(&primaries).any(|partner| [job.from, job.to].contains(&partner.number)) {
             return Ok(());
         }

@@ -82,7 +82,7 @@ fn lack_of(topology: &Topology, member: Member, arriving: &Flow, leaving: &Flow)
 
     let on_machine = neighbours(topology, alone[0]);
 
-    // The limit of a container or a unit is the server's own.
+    // A container's or a unit's limit applies to this server alone, and the machine's memory to all its servers.
     for (servers, ceiling) in [(&alone[..], memory.ceiling_bytes), (&on_machine[..], memory.machine_bytes)] {
         let growth = arriving.through(servers).saturating_sub(leaving.through(servers));
         let needed = total(servers.iter().map(|seen| seen.server.memory.used_bytes)).saturating_add(growth);

@@ -1,4 +1,4 @@
-//! The memory that the keys of each slot take, as the slot's primary has told it. No I/O.
+//! The memory that the keys of each slot take, as the slot's primary reports it. No I/O.
 
 use crate::group::cluster::primaries::Primary;
 use crate::group::decisions::decision::{Decision, Replies, Request};
@@ -69,7 +69,7 @@ impl Weights {
         Some(())
     }
 
-    /// The sizes if all keys of the shard are equal.
+    /// Estimates the sizes, assuming that all keys of the shard are equally large.
     fn estimate(primary: &Primary, replies: &Replies, [first, last]: &[String; 2]) -> Decision<Self> {
         let request = Request::new(primary.node, "cluster|slot-stats", &["SLOTSRANGE", first, last]);
         let key_bytes = primary.server.memory.dataset_bytes / primary.server.keys.max(1);

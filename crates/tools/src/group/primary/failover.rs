@@ -106,7 +106,8 @@ fn eligible_primary(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> 
     group.machines().into_iter().find(|address| group.is_primary(address) && is_eligible(address))
 }
 
-/// The eligible machine that should take over: a fit one, a voter rather than a spare, and the one with the best `replica-priority`.
+/// The eligible machine that should take over: a fit one, a voter rather than a spare, and the one with the best
+/// `replica-priority`.
 fn successor(group: &Picture, is_eligible: impl Fn(&Address) -> bool) -> Decision<Address> {
     let mut candidates = group.machines();
     candidates.retain(|address| is_eligible(address) && !group.is_primary(address) && !group.is_standby(address));
@@ -133,7 +134,7 @@ fn ailment_of(group: &Picture, address: &Address) -> Option<Ailment> {
     group.quorum(address)?.ailment
 }
 
-/// The same as [`successor`], but refuses a machine that would give way to a fit voter at once.
+/// Like [`successor`], but refuses an unfit machine that would hand over to a fit voter at once.
 pub fn lasting_successor(
     group: &Picture,
     replies: &Replies,
@@ -156,7 +157,8 @@ pub fn number(group: &Picture, replies: &Replies, address: &Address, option: &st
     Ok(replies.option_if_told(node, option)?.and_then(|value| value.parse().ok()).unwrap_or(0))
 }
 
-/// Takes the next step towards a primary that is eligible. Call it while the primary is not. It never has a result.
+/// Takes the next step towards an eligible primary. Call it only while the primary is not eligible: it never returns
+/// `Ok`.
 pub fn hand_over<T>(group: &Picture, replies: &Replies, is_eligible: impl Fn(&Address) -> bool) -> Decision<T> {
     let primary = decision::primary(group)?;
     let from = group.announced(&primary.node.address);
@@ -173,7 +175,8 @@ pub fn hand_over<T>(group: &Picture, replies: &Replies, is_eligible: impl Fn(&Ad
     Err(Order::new(request, under_way).with_notice(notice).into())
 }
 
-/// Cluster mode refuses `FAILOVER`, so there the target asks for the role. During a conversion the two may differ in mode.
+/// Cluster mode refuses `FAILOVER`, so there the target asks for the role. During a conversion the two may differ in
+/// mode.
 fn handover_request(group: &Picture, primary: Member, target: &Address) -> Request {
     let node = group.node(target).expect("a successor has answered");
     if !primary.server.is_clustered {
@@ -185,10 +188,11 @@ fn handover_request(group: &Picture, primary: Member, target: &Address) -> Reque
     }
 }
 
-/// Waits for the machines that had caught up `before` a handover, are still running, and do not follow the new primary yet.
+/// Waits for the machines that had caught up `before` a handover, are still running, and do not follow the new primary
+/// yet.
 pub fn all_follow(before: &Picture, group: &Picture) -> Decision<()> {
     let mut followers = group.machines();
-    // A standby needs a few seconds longer, and the group's safety does not rest on it.
+    // A standby needs a few seconds longer, and the group is safe without it.
     followers.retain(|address| !group.is_standby(address) && before.is_ready(address) && group.is_running(address));
     decision::caught_up(group, &followers)?;
     voters::counted(group)

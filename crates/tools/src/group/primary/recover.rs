@@ -1,4 +1,5 @@
-//! `rekindle group recover`: leads through `REPLICAOF NO ONE FORCE` after the loss of a majority, or of the active site.
+//! `rekindle group recover`: guides the operator through `REPLICAOF NO ONE FORCE` after the loss of a majority, or of
+//! the active site.
 
 use crate::group::decisions::choice;
 use crate::group::decisions::decision::{self, Decision, Order, Replies, Request, wait};
@@ -29,7 +30,7 @@ pub struct Plan {
     has_data: bool,
     /// Too few servers are running for the list of voters, so the survivor begins as the only voter.
     is_alone: bool,
-    /// Without data of the group, the keys that the survivor has all the same. It keeps them.
+    /// The number of the survivor's own keys, if no server has the group's data. The survivor keeps these keys.
     own_keys: u64,
     /// The standby sites of which no machine answers. Another operator may have promoted one.
     unseen_sites: Vec<String>,
@@ -74,7 +75,7 @@ pub fn run(parts: Vec<Part>, is_confirmed: bool) -> Result<(), Error> {
             .within(|remote| remote.expect(UNCHANGED, |group, replies| still_holds(group, replies, survivor, plan)))?;
     }
 
-    // Each shard should serve as soon as it can, so none waits until another has copied its data.
+    // Force all shards before waiting for any, so that each serves as soon as it can.
     for (at, (remote, Recovery { survivor, plan, .. })) in due.iter_mut().enumerate() {
         let advice = if at == 0 { UNCHANGED } else { "Repeat the command to finish it." };
         remote.within(|remote| remote.expect(advice, |group, replies| force(group, replies, survivor, plan)))?;
@@ -131,7 +132,8 @@ fn finish(remote: &mut Remote, Recovery { survivor, plan, complete_until }: &Rec
     }
     // The chart writes a pod's list of machines.
     let admin = if Release::of(group.topology()).is_some() { None } else { remote.admin.as_ref() };
-    // An old copy of the admin folder may list none of the survivors. The recovery is done, whether the folder can be written or not.
+    // An old copy of the admin folder may list none of the survivors. The recovery is done, whether the folder can be
+    // written or not.
     match admin.map(|admin| updates::record_machines(admin, &group, &[])) {
         Some(Ok(notes)) => notes.iter().for_each(say),
         Some(Err(error)) => warn(format_args!("the admin directory keeps its old list of machines: {error}")),
@@ -146,8 +148,8 @@ fn has_data(group: &Picture, address: &Address) -> bool {
     group.is_running(address) && group.quorum(address).is_some_and(|quorum| quorum.has_data)
 }
 
-/// The machine that the operator has named. The default is the primary if there is one, and otherwise the machine with the best priority
-/// in the only standby site that has data.
+/// The machine that the operator has named. The default is the primary if there is one, and otherwise the machine with
+/// the best priority in the only standby site that has data.
 pub fn choose_survivor(group: &Picture, host: Option<&str>) -> Result<Address, Error> {
     if let Some(host) = host {
         return choice::machine(group, host, &group.machines());
@@ -256,7 +258,8 @@ fn unseen_sites(group: &Picture) -> Vec<String> {
     sites.into_iter().filter(is_unseen).map(String::from).collect()
 }
 
-/// What the survivor and each member that it knows of has. It waits until the survivor reaches all running members that have data.
+/// The data of the survivor, and of each member that it knows. Waits until the survivor reaches all running members
+/// that have data.
 fn sightings(group: &Picture, replies: &Replies, survivor: &Address, node: &Node) -> Decision<Vec<Sighting>> {
     let others = match node.quorum().and_then(|quorum| quorum.sightings.clone()) {
         Some(sightings) => sightings,
@@ -299,7 +302,7 @@ fn still_holds(group: &Picture, replies: &Replies, survivor: &Address, plan: &Pl
     Err(Error::ChangedMeanwhile.into())
 }
 
-/// Sends `FORCE`, if the group is still as the operator has seen it. The operator may have taken a while to agree.
+/// Sends `FORCE`, unless the group has changed while the operator was deciding.
 pub fn force(group: &Picture, replies: &Replies, survivor: &Address, plan: &Plan) -> Decision<()> {
     if replies.times_accepted("replicaof") > 0 {
         return Ok(());

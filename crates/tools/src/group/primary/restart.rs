@@ -164,7 +164,8 @@ pub fn keeps_majority(group: &Picture, address: &Address) -> Decision<()> {
     Err(Pending::with_machines(&text, group, &others).into())
 }
 
-/// Returns the server's version once it has caught up, and the list of voters has no entry for its predecessor.
+/// Returns the server's version once it has caught up, and the list of voters no longer has its ID from before the
+/// restart.
 pub fn is_back(group: &Picture, address: &Address) -> Decision<String> {
     decision::caught_up(group, std::slice::from_ref(address))?;
     if group.voters().iter().any(|voter| voter.address == *address && !voter.is_running()) {

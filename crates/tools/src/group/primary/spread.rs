@@ -1,7 +1,8 @@
 //! Keeps the primaries of the shards on different machines.
 //!
-//! Each shard *prefers* the server with its best `replica-priority`, and `quorum-return-after` gives that server the role
-//! back after a failure. The commands only keep one such server in each shard, and hand over to it without that delay.
+//! Each shard *prefers* the server with its best `replica-priority`, and `quorum-return-after` gives that server the
+//! role back after a failure. The commands only keep one such server in each shard, and hand over to it without that
+//! delay.
 
 use super::failover;
 use crate::group::decisions::decision::{self, Decision, Order, Replies, Request};
@@ -37,7 +38,7 @@ pub fn primaries_on(group: &Picture, machine: &Machine) -> usize {
     Picture::all_in(group.topology()).iter().filter(|other| other.shard() != group.shard()).filter(leads_there).count()
 }
 
-/// The server that a shard should prefer from now on, if it would otherwise have none.
+/// The shard's next preferred server. `None` if a preferred server remains.
 pub fn heir(group: &Picture, replies: &Replies, leaving: &[Address]) -> Decision<Option<Address>> {
     if preferred(group, replies, leaving)?.is_some() {
         return Ok(None);
@@ -55,7 +56,7 @@ pub fn heir(group: &Picture, replies: &Replies, leaving: &[Address]) -> Decision
     Ok(ranked.into_iter().min().map(|(.., address)| address))
 }
 
-/// Gives a shard another preferred server, if its own is among those that are `leaving`.
+/// Gives a shard a new preferred server, if the present one is `leaving`.
 pub fn pass_preference_on(remote: &mut Remote, leaving: &[Address]) -> Result<(), Error> {
     let Some((shard, admin)) = remote.shard().zip(remote.admin.clone()) else { return Ok(()) };
     let chosen = remote.require("", |group, replies| {

@@ -1,4 +1,5 @@
-//! `rekindle group switch`: moves the group to another site. The primary takes the steps, and this command only orders and watches them.
+//! `rekindle group switch`: moves the group to another site. The primary takes the steps, and this command only orders
+//! and watches them.
 
 use crate::group::decisions::decision::{self, Decision, Order, Replies, Request};
 use crate::group::decisions::error::Error;
@@ -65,7 +66,7 @@ pub fn advance(group: &Picture, site: &str) -> Decision<Address> {
         }
         return Err(Error::CalledOff(why).into());
     }
-    // A primary that fails at once takes the order with it.
+    // The order is lost if the primary fails right after accepting it, so it may have to be sent again.
     order(group, site)?;
     let primary = decision::primary(group)?;
     let has_all_voters = group.voters().iter().all(|voter| group.site(&voter.address) == site);

@@ -1,7 +1,7 @@
 //! The steps that add a shard, or that give a leaving one its share back. No I/O.
 //!
-//! The shard stores that it is joining before it meets the cluster, so each command that sees the shard sees that too.
-//! Until then only the admin folder knows of it, by a line without an ID.
+//! The shard stores its intent to join before it meets the cluster, so each command that sees the shard sees the
+//! intent. Until then, only a line without an ID in the admin folder records the shard.
 
 use super::api::Timing;
 use super::intent::{self, Intention};
@@ -91,7 +91,7 @@ pub fn is_complete(running: &[Picture], line: &ShardLine) -> bool {
     running.iter().any(|shard| shard.shard() == Some(line.number()) && shard.has_joined_cluster())
 }
 
-/// Whether the running servers are what a removal has left behind.
+/// Whether the running servers belong to a shard that was removed, and have not been reset.
 fn is_left_behind(shard: &Picture) -> bool {
     let has_left = shard.members().any(|member| member.server.shard_intent == Some(ShardIntent::Left));
     let is_stranded = shard.intent() == Some(ShardIntent::Leaving) && shard.leader().is_none() && !shard.can_elect();
@@ -121,7 +121,7 @@ impl Addition {
         // An old copy of the admin folder may list a shard that is gone.
         parts::line_of(&parts::without_begun_shards(file.clone(), topology), line.number())?;
 
-        // A joining shard is one whose removal is being called off only if it has once been complete.
+        // A joining shard may be new, or returning from a removal. It is returning only if it was once complete.
         let was_complete = listed.shard(line.number()).is_some_and(|own| own.id.is_some() && own.id == line.id);
         let is_joining =
             |shard: &Picture| shard.id() == line.id.as_deref() && shard.intent() == Some(ShardIntent::Joining);
@@ -168,7 +168,7 @@ impl Addition {
         Ok(shard.primary().is_some() && shard.intent() == Some(ShardIntent::Staying) && shard.slot_count() > 0)
     }
 
-    /// A shard to which slots have begun to move is never founded again, since it would begin empty.
+    /// Whether slots have begun to move to the shard. Such a shard is never founded again, since it would begin empty.
     fn has_slots(shard: &Picture, replies: &Replies) -> Decision<bool> {
         let others = Primaries::beside(shard)?;
         let mut has_slots = !others.unowned().is_empty();

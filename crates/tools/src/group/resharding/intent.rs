@@ -11,7 +11,7 @@ use client::group::Picture;
 use client::mutants::{Mutant, breaks};
 use std::time::{Duration, Instant};
 
-/// How long the removal whose turn it is waits for another one to withdraw.
+/// Of two removals that begin at once, the one that goes first waits this long for the other to withdraw.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(2);
 
 /// What one command wants a shard's intent to be.
@@ -28,7 +28,7 @@ enum State {
     Unstored,
     /// The command has ordered a staying shard to leave.
     Ordered,
-    /// The shard has stored that, and the command has seen another shard's intent since this moment.
+    /// The shard has stored that it is leaving, but the command has seen another shard's intent since this time.
     Contested(Instant),
     Stored,
 }
@@ -49,7 +49,7 @@ impl Intention {
 
     /// Refuses if another command wants the opposite of this shard, or has called this one off.
     pub fn check(&self, shard: &Picture) -> Result<(), ShardError> {
-        // A replica's word may be old, and would be no reason to give up.
+        // A replica may report an old intent, so only the primary can show that a stored intent was called off.
         let is_told = shard.primary().is_some() || !self.is_stored();
         let Some((line, present)) = shard.line().zip(shard.intent()).filter(|_| is_told) else { return Ok(()) };
         if self.is_met_by(present) {
@@ -117,14 +117,14 @@ fn turn_of<'a>(shard: &'a Picture) -> (bool, bool, Option<ShardNumber>, Option<&
     (intent == ShardIntent::Left, intent.is_departing(), shard.shard(), shard.id())
 }
 
-/// The other shard under way whose turn is first.
+/// Among the other shards that are joining or leaving, the one that goes first.
 pub fn first_rival<'a>(shard: &'a Picture) -> Option<Picture<'a>> {
     let mut others = Picture::all_in(shard.topology());
     others.retain(|other| other.id() != shard.id() && is_under_way(other));
     others.into_iter().min_by(|one, other| turn_of(one).cmp(&turn_of(other)))
 }
 
-/// Refuses because of what a shard is doing.
+/// Refuses because this shard is being added or removed.
 pub fn refuse_for(busy: &Picture) -> Result<(), ShardError> {
     match busy.line().zip(busy.intent()) {
         Some((line, intent)) => Err(ShardError::Unfinished(line, intent)),

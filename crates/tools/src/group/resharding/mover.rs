@@ -38,7 +38,7 @@ impl Mover {
 
     /// Takes the next step. Returns `None` if no slot is left to move.
     pub fn step(&mut self, shard: &Picture, replies: &Replies) -> Decision<Option<Reached>> {
-        // A second command with this goal may find the first one in a job at each look.
+        // Count the moved slots as progress, since each look may find another command with this goal in a job.
         let moved = match self.plan.goal {
             Goal::Fill(_) => shard.slot_count(),
             Goal::Empty(_) => SLOTS.saturating_sub(shard.slot_count()),
@@ -76,7 +76,7 @@ impl Mover {
         Ok(Some(Reached::Next))
     }
 
-    /// The slots of the present job have left their source, if there is such a job.
+    /// Ends the present job, whose slots have left their source. Returns `None` if there is no job.
     pub fn end_job(&mut self) -> Option<Reached> {
         let Phase::Moving(job) = &self.phase else { return None };
         let reached = Reached::Moved(job.clone());

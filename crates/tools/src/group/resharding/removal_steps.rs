@@ -1,4 +1,4 @@
-//! The steps that remove a shard, or that give a joining one up. No I/O.
+//! The steps that remove a shard, or that call its addition off. No I/O.
 //!
 //! A leaving shard accepts no slot. Once it has none, it stores that it has left, which nothing can reverse. Only then
 //! does the cluster forget it, so a command may stall between any two steps.
@@ -50,11 +50,11 @@ enum Phase {
 /// The shard that the operator means by a number.
 #[derive(Debug)]
 pub enum Meant {
-    /// This one, with its ID if a server has told that.
+    /// This shard, with its ID if a server has reported one.
     Shard(ShardLine),
     /// Neither the admin folder nor the cluster has the number.
     Nothing,
-    /// The admin folder is too old to know what the operator would remove. It needs this line for the number, or none.
+    /// The admin folder is too old to show which shard the operator means. The folder needs this line, or none.
     Outdated(Option<ShardLine>, ShardError),
 }
 
@@ -198,7 +198,8 @@ impl Removal {
         Ok(())
     }
 
-    /// A shard without a majority can store nothing. It is removed once the cluster misses its servers too.
+    /// A shard without a majority cannot store its intent. It counts as lost once the cluster cannot reach its servers
+    /// either.
     fn is_lost(&self, shard: &Picture, replies: &Replies, others: &Primaries) -> Decision<()> {
         let has_left = shard.members().any(|member| member.server.shard_intent == Some(ShardIntent::Left));
         if has_left && !shard.is_in_cluster() {
@@ -256,7 +257,7 @@ impl Removal {
     /// Takes the next step. `shard` is a look at the shard of [`Self::line`].
     pub fn step(&mut self, now: Instant, shard: &Picture, replies: &Replies) -> Decision<Reached> {
         if shard.id().is_some() && shard.id() != self.line.id.as_deref() {
-            // The servers of this line were never founded, so the admin folder alone has anything of them.
+            // This line's shard was never founded, so only the admin folder has to change.
             let is_elsewhere = !shard.members().any(|member| shard.listed().contains(&member.node.address));
             if self.line.id.is_none() && is_elsewhere {
                 return Ok(Reached::End);

@@ -283,7 +283,7 @@ impl Steps {
     }
 }
 
-/// Checks by a look at the first shard that the group runs as a cluster.
+/// Checks that shard 1 runs in cluster mode, and has slots.
 fn check_conversion(first: &Picture) -> Decision<()> {
     bus::check_converted(first, &first.machines())?;
     if bus::own_line(decision::primary(first)?.node)?.slots.is_empty() {
@@ -292,7 +292,8 @@ fn check_conversion(first: &Picture) -> Decision<()> {
     Ok(())
 }
 
-/// The second shard ends the way back. A machine that is down may have missed the conversion, or have its old file again.
+/// A second shard rules out `convert --undo`, so each machine must be running and converted. A machine that is down may
+/// have missed the conversion, or have its old file again.
 fn check_way_back(first: &Picture) -> Decision<()> {
     decision::caught_up(first, &first.machines())?;
     convert::have_files(first, Some(ShardNumber::FIRST))

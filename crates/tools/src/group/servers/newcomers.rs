@@ -26,7 +26,7 @@ struct NewMachine {
     shards: Vec<ShardNumber>,
 }
 
-/// Whether a server needs files. One that was removed from a shard may still run, although its file has been deleted.
+/// Whether a server needs files. A running server does if it was removed from a shard, and its file was deleted.
 pub fn needs_files(group: &Picture, server: &Address) -> bool {
     !group.is_running(server) || files_error(group, server).is_some()
 }
@@ -61,7 +61,7 @@ impl Newcomers {
         self.0.push(NewMachine { machine: machine.clone(), place, shards: Vec::from_iter(group.shard()) });
     }
 
-    /// Has a shard prefer the one among these machines that the fewest shards prefer so far.
+    /// Makes one of these machines the shard's preferred machine: the one that the fewest shards prefer so far.
     pub fn prefer_one_of(&mut self, machines: &[Machine], shard: ShardNumber) {
         let candidates = self.0.iter_mut().filter(|own| machines.contains(&own.machine));
         if let Some(chosen) = candidates.min_by_key(|own| own.place.preferred_by.len()) {

@@ -29,7 +29,7 @@ pub struct Scope {
     reach: ReachOptions,
 }
 
-/// What a command's hosts are to the group.
+/// Whether a command's hosts are in the group, joining it, or leaving it.
 #[derive(Clone, Copy, Debug)]
 pub enum HostKind<'a> {
     Members,
@@ -70,13 +70,13 @@ impl Deployment {
         Ok(Self { admin, file, whole })
     }
 
-    /// The same for a command that needs shards.
+    /// Like [`Self::open`], for a command that needs shards.
     pub fn with_shards(admin: AdminFolder, access: &Access, patience: Duration) -> Result<Self, Error> {
         let admin = update_old_copy(admin, access, patience)?;
         if admin.file().has_shards() { Self::open(admin, access, patience) } else { Err(ShardError::NoShards.into()) }
     }
 
-    /// The same for a command that adds or removes a shard, with the look from which the file has its shards.
+    /// Like [`Self::open`], for a command that adds or removes a shard. Also returns the look that `file` is based on.
     pub fn for_resharding(admin: AdminFolder, timeout: &Timeout) -> Result<(Self, Topology), Error> {
         let mut shards = Self::with_shards(admin, &Access::default(), timeout.for_servers())?;
         folders::check_writable(&shards.admin)?;
@@ -86,12 +86,12 @@ impl Deployment {
         Ok((shards, topology))
     }
 
-    /// The way to a commit quorum, which need not be in the file yet.
+    /// The [`Remote`] of a commit quorum, which need not be in the file yet.
     pub fn remote(&self, quorum: &ListedQuorum) -> Remote {
         self.whole.of_quorum(quorum)
     }
 
-    /// The way to a shard, which need not be in the file yet.
+    /// The [`Remote`] of a shard, which need not be in the file yet.
     pub fn shard(&self, line: &ShardLine) -> Remote {
         self.remote(&ListedQuorum::of_shard(&self.file.name, line))
     }
@@ -164,8 +164,8 @@ pub fn present_file(listed: &GroupFile, topology: &Topology) -> Result<GroupFile
     Ok(file)
 }
 
-/// Leaves out each shard that only the admin folder has begun to add. A colleague may have removed it since, so it is
-/// neither lost nor waiting for `found`.
+/// Leaves out each unfinished shard that the cluster does not know. A colleague may have removed such a shard, so
+/// commands must not treat it as lost, or as waiting for `found`.
 pub fn without_begun_shards(mut file: GroupFile, topology: &Topology) -> GroupFile {
     if file.founded.is_none() {
         return file;

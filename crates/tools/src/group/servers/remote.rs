@@ -1,4 +1,5 @@
-//! The running group as the subcommands reach it: the loop that looks at the group, asks for a decision, and carries it out.
+//! The running group as the subcommands reach it: the loop that looks at the group, asks for a decision, and carries it
+//! out.
 
 use crate::group::decisions::choice;
 use crate::group::decisions::decision::{self, Decision, Next, Order, Replies, Request};
@@ -25,8 +26,8 @@ use std::time::{Duration, Instant};
 pub const PATIENCE_OF_ADD: Duration = Duration::from_secs(900);
 /// A look asks all servers of all shards, so the pause grows with the shards, up to this factor.
 const PAUSE_FACTOR_MAX: usize = 10;
-/// How long a refusal waits for its reason to pass. A server that was just started needs a moment. A refusal that
-/// rests on a silent server waits until `--timeout` instead.
+/// How long a check is repeated before the command refuses, since a server that was just started needs a moment. A
+/// check that depends on a silent server is repeated until `--timeout` instead.
 const GRACE: Duration = Duration::from_secs(5);
 /// How long an election, or a supervisor's restart of a server, may take.
 const LONG_GRACE: Duration = Duration::from_secs(15);
@@ -83,9 +84,11 @@ pub struct Remote {
     pub admin: Option<AdminFolder>,
     inquiry: Inquiry,
     tracker: Tracker,
-    /// The addresses at which each look begins. Members stay in it, so the group is still found after the first address has stopped.
+    /// The addresses at which each look begins. Every member is added, so looks still find the group after the first
+    /// server has stopped.
     seeds: BTreeSet<Address>,
-    /// The machines that belong directly under the primary: those of the admin folder, and those that this command has seen there.
+    /// The machines that should replicate directly from the primary: the admin folder's, and each voter or spare that
+    /// this command has seen.
     direct: BTreeSet<Address>,
 }
 
@@ -98,7 +101,8 @@ pub fn admin_folder(takes_member: bool) -> Result<AdminFolder, Error> {
 }
 
 impl Remote {
-    /// Finds a group that has been founded. If no listed machine has it, the folder may be an old copy, so the command's `hosts` are asked.
+    /// Finds a group that has been founded. If no listed machine has it, the folder may be an old copy, so the
+    /// command's `hosts` are asked.
     pub fn open(reach: &ReachOptions, patience: Duration, hosts: &[String]) -> Result<Self, Error> {
         let patience = reach.patience(patience);
         let mut remote = match reach.member.as_deref() {
@@ -142,7 +146,8 @@ impl Remote {
         Ok(Self { seeds: admin.machines().iter().cloned().collect(), admin: Some(admin), tracker, ..remote })
     }
 
-    /// The group of one server. For a machine of `REKINDLE_GROUP`, the admin folder supplies what the options leave out.
+    /// The group of one server. For a machine of `REKINDLE_GROUP`, the admin folder supplies what the options leave
+    /// out.
     fn at(server: &str, access: &Access, patience: Duration) -> Result<Self, Error> {
         let tell = || inquiry::say_waiting(patience, "the machines of the admin directory");
         let target = inquiry::telling_if_slow(tell, || access.target_within(Some(server), patience));
@@ -176,12 +181,12 @@ impl Remote {
         self.tracker.named().shard()
     }
 
-    /// Gives later waits so much time without progress.
+    /// Sets how long later waits may go without progress.
     pub fn set_patience(&mut self, patience: Duration) {
         self.inquiry.patience = patience;
     }
 
-    /// Uses and adds to what other looks have shown of the servers' speed.
+    /// Shares the measured response times of the servers with other looks.
     pub fn share_paces(&mut self, paces: &Paces) {
         self.inquiry.paces = paces.clone();
     }
@@ -191,7 +196,7 @@ impl Remote {
         self.inquiry.bar = bar.clone();
     }
 
-    /// Does some work, and has its error name the shard.
+    /// Runs `work`, and adds the shard's number to its error.
     pub fn within<T>(&mut self, work: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         work(self).map_err(|error| match self.shard() {
             Some(shard) => Error::InShard(shard, Box::new(error)),
@@ -199,7 +204,7 @@ impl Remote {
         })
     }
 
-    /// In a shard, has these servers count as removed once the cluster has forgotten them.
+    /// In a shard, later looks count these servers as removed once the cluster has forgotten them.
     pub fn expect_removal(&mut self, servers: &[Address]) {
         self.tracker.expect_removal(servers);
     }
@@ -231,7 +236,7 @@ impl Remote {
         Ok(group)
     }
 
-    /// Sends a request once, on a new connection. Of a transaction, the first error counts.
+    /// Sends a request once, on a new connection. For a transaction, returns the first error.
     pub fn send(&self, group: &Picture, request: &Request) -> Result<Value, Failure> {
         let node = group.node(&request.to).expect("a request is for a node of its picture");
         let mut replies = self.inquiry.send(node, &Pipeline::of(&request.commands))?;
@@ -243,14 +248,14 @@ impl Remote {
         Ok(Refusal::check(request.name, last)?)
     }
 
-    /// Asks a question on the connection of the look. That may repeat it, which an order could not bear.
+    /// Asks a question on the look's connection. The question may be sent twice, so orders use [`Self::send`].
     fn ask(&self, group: &Picture, request: &Request) -> Result<Value, Failure> {
         let node = group.node(&request.to).expect("a request is for a node of its picture");
         let mut replies = self.inquiry.ask(node, &Pipeline::of(&request.commands))?;
         Ok(Refusal::check(request.name, replies.pop().expect("a request has a command"))?)
     }
 
-    /// Looks at the group once, and carries one decision out. What is left is a result, a wait or a refusal.
+    /// Looks at the group once, and carries one decision out. Returns a result, a wait or a refusal.
     pub fn step<T>(&mut self, mut decide: impl Decide<T>) -> Decision<T> {
         let group = self.look()?;
         let mut replies = Replies::default();
@@ -261,7 +266,8 @@ impl Remote {
         }
     }
 
-    /// Carries decisions out until one has a result, or there is no progress for `--timeout`. `advice` ends the message then.
+    /// Carries decisions out until one has a result. After `--timeout` without progress, fails with a message that ends
+    /// in `advice`.
     pub fn wait<T>(&mut self, advice: &str, decide: impl Decide<T>) -> Result<T, Error> {
         self.repeat(Manner::Work, advice, decide)
     }
@@ -295,8 +301,8 @@ impl Remote {
         }
     }
 
-    /// Waits until the verdict is as good as it was in the look `before`, since links and the archiver take a moment to follow a change.
-    /// What stays wrong has a finding in `rekindle group`, so this gives up in silence.
+    /// Waits until the verdict is as good as in the look `before`, since links and the archiver take a moment to follow
+    /// a change. Gives up without a message, because `rekindle group` reports any lasting problem.
     pub fn await_health(&mut self, before: &Picture) -> Result<(), Error> {
         let set_up = SetUp { folder: self.admin.as_ref().map(|admin| admin.file().clone()), ..SetUp::default() };
         let wanted = Health::against(before.topology(), &set_up).level;
@@ -346,7 +352,7 @@ impl Remote {
                 return Err(Error::Unmet { pending, stalled, advice: advice.to_owned() });
             }
 
-            // The reports of work name the silent servers anyway.
+            // With `Manner::Work`, the report below names the silent servers already.
             if manner != Manner::Work {
                 self.inquiry.announce(&expected);
             }
@@ -355,7 +361,7 @@ impl Remote {
         })
     }
 
-    /// Makes the decision for one look, and carries it out. What is left is a result, a wait or a refusal.
+    /// Makes the decision for one look, and carries it out. Returns a result, a wait or a refusal.
     fn advance<T>(
         &self,
         manner: Manner,
@@ -423,7 +429,7 @@ enum Manner {
 }
 
 impl Manner {
-    /// How long the wait may be without progress, while an answer from the `expected` servers could end it.
+    /// How long the wait may go without progress. `expected` are the silent servers whose answer could end it.
     fn patience(self, timeout: Duration, expected: &[Address]) -> Duration {
         match self {
             Self::Check if expected.is_empty() => timeout.min(GRACE),

@@ -13,7 +13,7 @@ use client::topology::Node;
 use options::voters_for;
 use std::time::{Duration, Instant};
 
-/// The voters report within a second or two of a change whom they reach.
+/// How long to wait for the voters to report whom they reach. They report within two seconds of a change.
 const REPORTS_WAIT: Duration = Duration::from_secs(4);
 
 /// The way in which a command may change the number of voters.
@@ -23,7 +23,8 @@ pub enum Resize {
     Shrink,
 }
 
-/// Sets `quorum-voters` to the number that suits the machines, and waits until the primary has no further change to make.
+/// Sets `quorum-voters` to the number that suits the machines, and waits until the primary has no further change to
+/// make.
 pub fn settle(remote: &mut Remote, change: Resize) -> Result<Picture<'static>, Error> {
     remote.wait("Repeat the command to finish it.", |group, replies| resize(group, replies, change))?;
     await_reports(remote)
@@ -74,7 +75,7 @@ pub fn set_size(primary: &Node, present: usize, size: usize) -> Decision<()> {
     Err(order.with_notice(format!("Changing from {present} to {size} voters.")).into())
 }
 
-/// The machines among these that may vote. One that is down counts, since it cannot be asked.
+/// The candidates that may vote. A machine that is down is included, since it cannot be asked.
 pub fn willing(group: &Picture, replies: &Replies, candidates: Vec<Address>) -> Decision<Vec<Address>> {
     let mut machines = Vec::new();
     for address in candidates {
@@ -86,7 +87,8 @@ pub fn willing(group: &Picture, replies: &Replies, candidates: Vec<Address>) -> 
     Ok(machines)
 }
 
-/// Waits until the running machines among these can call each other. A second server under one of their names is not their fault.
+/// Waits until the running machines among these can call each other. Ignores a call that has reached a second server
+/// under the same name.
 pub fn can_call_each_other(group: &Picture, machines: &[Address], concerns: impl Fn(&Address) -> bool) -> Decision<()> {
     let is_among = |end: &Address| machines.iter().any(|address| group.announced(address) == *end);
     let counts = |path: &&BrokenPath| {
@@ -110,7 +112,8 @@ pub fn confirmed(group: &Picture) -> Decision<()> {
     counted(group)
 }
 
-/// Waits until the primary counts all voters that have caught up. It counts one only after that voter has stored the data.
+/// Waits until the primary counts all voters that have caught up. The primary counts a voter only after that voter has
+/// stored the data.
 pub fn counted(group: &Picture) -> Decision<()> {
     // A primary with a full disk is ready, and does not count itself.
     let can_store = |voter: &Voter| group.server(&voter.address).is_some_and(|server| !server.disk.append_fails);
@@ -121,8 +124,8 @@ pub fn counted(group: &Picture) -> Decision<()> {
     }
 }
 
-/// Waits until the primary knows that the other voters could elect a successor, and returns that look. A group that cannot has a
-/// finding in `rekindle group`, so this gives up in silence.
+/// Waits until the primary knows that the other voters could elect a successor, and returns that look. Gives up without
+/// a message, because `rekindle group` reports a group that cannot elect.
 pub fn await_reports(remote: &mut Remote) -> Result<Picture<'static>, Error> {
     let began = Instant::now();
     remote.wait("", |group, _| {
