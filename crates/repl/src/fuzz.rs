@@ -4,7 +4,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::group_name::GroupName;
 
-use crate::{Handshake, Identity, ReplicationId, Step};
+use crate::replica::handshake::{Handshake, Identity, Step};
+use crate::stream::history::ReplicationId;
 
 /// The most steps that a handshake may take, whatever the primary says.
 const STEPS_MAX: usize = 8;

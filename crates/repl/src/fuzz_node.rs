@@ -1,7 +1,11 @@
 //! Turns arbitrary bytes into events for a node: sync requests, arbitrary answers from a primary, changes of role, and trimming and
 //! spilling of the log. In any order of events the node's invariants hold, and each replica is sent exactly the stream of its history.
 
-use crate::{Event, FailoverRequest, Feed, Node, ReplicaId, Settings, TransferError};
+use crate::api::settings::Settings;
+use crate::api::{Event, ReplicaId, TransferError};
+use crate::handover::failover::FailoverRequest;
+use crate::node::Node;
+use crate::primary::Feed;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -191,7 +195,7 @@ impl World {
 
     fn check(&mut self) {
         while let Some(action) = self.node.poll_action() {
-            if let crate::Action::CloseReplica(id) | crate::Action::CutOff(id) = action {
+            if let crate::api::Action::CloseReplica(id) | crate::api::Action::CutOff(id) = action {
                 self.node.forget_client(id);
                 self.numbers[id.slot as usize] += CLIENTS;
             }

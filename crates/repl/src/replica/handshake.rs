@@ -19,9 +19,9 @@
 //!
 //! The handshake owns no socket. It takes lines, and returns the bytes to send and the outcome.
 
-use crate::history::{History, OFFSET_MAX, ReplicationId};
 use crate::mutants::{Mutant, breaks};
-use crate::replacement::Offer;
+use crate::replica::replacement::Offer;
+use crate::stream::history::{History, OFFSET_MAX, ReplicationId};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};

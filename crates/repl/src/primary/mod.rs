@@ -1,16 +1,25 @@
 //! The side of a primary, or of a replica with replicas of its own: answering `PSYNC`, full syncs, feeding from the log, and timeouts.
 
+pub mod archivers;
+pub mod backpressure;
+pub mod formats;
+pub mod lag;
+pub mod pace;
+pub mod progress;
+pub mod rate;
+pub mod replicas;
+
+use crate::api::settings::LagLimit;
 use crate::api::{Action, ReplicaId, Signal, TransferError};
-use crate::archivers::{Archive, Committed};
-use crate::failover::Stage;
-use crate::history::{Decision, History, Refusal};
-use crate::lag::Verdict;
-use crate::log::Needs;
+use crate::handover::failover::Stage;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
-use crate::progress::Progress;
-use crate::replicas::{Contact, Replicas};
-use crate::settings::LagLimit;
+use crate::primary::archivers::{Archive, Committed};
+use crate::primary::lag::Verdict;
+use crate::primary::progress::Progress;
+use crate::primary::replicas::{Contact, Replicas};
+use crate::stream::history::{Decision, History, Refusal};
+use crate::stream::log::Needs;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -295,7 +304,7 @@ impl Node {
         let (mut waiting, mut due, mut has_archiver) = (0, false, false);
         let is_backing_off = self.replicas.file_retry.is_some_and(|(_, at_ms)| now_ms < at_ms);
         for (id, replica) in &self.replicas.table {
-            if let crate::ReplicaState::Waiting { since_ms, .. } = replica.state()
+            if let crate::primary::progress::ReplicaState::Waiting { since_ms, .. } = replica.state()
                 && (!is_backing_off || self.is_diskless(*id))
                 && !self.is_full_sync_paused(now_ms, *id)
             {
@@ -635,32 +644,4 @@ fn announcement(history: &History, offset: u64, has_earlier_ids: bool) -> String
         }
     }
     line + "\r\n"
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Event, Settings};
-
-    #[test]
-    fn full_syncs_back_off_while_their_file_cannot_be_written() {
-        let mut node = Node::new([1; 20], Settings { diskless_sync: false, ..Settings::default() });
-        node.begin_to_serve(0);
-        let (replica, mut attempts) = (ReplicaId { number: 1, slot: 0 }, Vec::new());
-        for second in 0..100 {
-            let now_ms = second * 1000;
-            if node.replicas().is_empty() {
-                node.psync(now_ms, replica, "10.0.0.1", b"?", -1).unwrap();
-            }
-            node.handle(now_ms, Event::Tick);
-            if core::iter::from_fn(|| node.poll_action()).any(|action| action == Action::Transfer) {
-                attempts.push(second);
-                node.begin_transfer(now_ms, replica).unwrap();
-                let result = Err(TransferError::NoFile("No space left on device".into()));
-                node.handle(now_ms, Event::TransferEnded { replica, result });
-                node.forget_client(replica);
-            }
-        }
-        assert_eq!(attempts, [0, 2, 6, 14, 30, 62, 94]);
-    }
 }

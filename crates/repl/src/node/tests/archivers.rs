@@ -1,6 +1,12 @@
-use super::*;
+//! What archivers are sent, and how far the archive is behind.
+
+use crate::api::settings::{LagLimit, Settings};
+use crate::api::{Action, Event, ReplicaId, Signal};
+use crate::handover::failover::{FailoverError, FailoverRequest, StopAdvice, StopPlan};
+use crate::node::Node;
 use crate::node::tests::{actions, attach, primary};
-use crate::{Event, FailoverError, FailoverRequest, LagLimit, PsyncError, Settings, Signal, StopAdvice, StopPlan};
+use crate::primary::PsyncError;
+use crate::primary::archivers::Committed;
 use alloc::vec;
 use alloc::vec::Vec;
 

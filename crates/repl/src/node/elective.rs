@@ -4,11 +4,11 @@
 //! never stops recording, never delays the stream to its replicas, and keeps its position for as long as a full sync allows.
 
 use crate::api::{Action, ReplicaId, Signal};
-use crate::failover::{Failover, Stage};
-use crate::handshake::HandshakeError;
-use crate::history::ReplicationId;
-use crate::link::{LinkState, REFUSED_MS_MAX};
+use crate::handover::failover::{Failover, Stage};
 use crate::node::Node;
+use crate::replica::handshake::HandshakeError;
+use crate::replica::link::{LinkState, REFUSED_MS_MAX};
+use crate::stream::history::ReplicationId;
 use alloc::string::String;
 
 /// What a replica does with the server that has answered its introduction.

@@ -1,14 +1,23 @@
 //! The replica's side: following a primary, the handshake, full syncs, partial resyncs, and promotion.
 
+pub mod arrival;
+pub mod breakage;
+pub mod handshake;
+pub mod heartbeat;
+pub mod link;
+pub mod replacement;
+
 use crate::api::Action;
-use crate::failover::{Failover, Stage};
-use crate::handshake::{Handshake, HandshakeError, Identity, Step};
-use crate::history::{History, ReplicationId};
-use crate::link::{EARLY_BYTES_MAX, LINE_BYTES_MAX, Link, LinkState, OldData, REFUSED_MS_MAX, RETRY_MS, RETRY_MS_MAX};
+use crate::api::settings::DataPolicy;
+use crate::handover::failover::{Failover, Stage};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
-use crate::replacement::{AtRisk, Offer};
-use crate::settings::DataPolicy;
+use crate::replica::handshake::{Handshake, HandshakeError, Identity, Step};
+use crate::replica::link::{
+    EARLY_BYTES_MAX, LINE_BYTES_MAX, Link, LinkState, OldData, REFUSED_MS_MAX, RETRY_MS, RETRY_MS_MAX,
+};
+use crate::replica::replacement::{AtRisk, Offer};
+use crate::stream::history::{History, ReplicationId};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;

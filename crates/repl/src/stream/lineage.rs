@@ -25,9 +25,9 @@
 //!
 //! [position]: Lineage::position
 
-use crate::history::{Decision, History, ReplicationId};
-use crate::log::{Log, Needs};
 use crate::mutants::{Mutant, breaks};
+use crate::stream::history::{Decision, History, ReplicationId};
+use crate::stream::log::{Log, Needs};
 use alloc::vec::Vec;
 
 /// What a replica holds.

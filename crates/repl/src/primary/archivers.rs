@@ -7,8 +7,8 @@
 
 use crate::api::{Action, ReplicaId};
 use crate::node::Node;
-use crate::progress::{ACK_PERIOD_MS, Progress};
-use crate::timeline::Timeline;
+use crate::primary::progress::{ACK_PERIOD_MS, Progress};
+use crate::stream::timeline::Timeline;
 use alloc::format;
 
 /// The part of the stream that no later primary can lack.
@@ -178,7 +178,3 @@ impl Node {
         }
     }
 }
-
-#[cfg(test)]
-#[path = "archiver_tests.rs"]
-mod tests;

@@ -8,7 +8,9 @@
 //! An *attempt* is one try to follow the primary: one connection, and the thread that receives a full sync over it. An attempt's number is
 //! never reused, so late events of an abandoned attempt are ignored, and the driver need not guard against such races.
 
-use crate::handshake::Identity;
+pub mod settings;
+
+use crate::replica::handshake::Identity;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -38,7 +40,7 @@ pub enum Event {
     /// Time has passed. Send this about ten times a second.
     Tick,
     /// The cluster has decided something.
-    Cluster(crate::ClusterOrder),
+    Cluster(crate::node::clustered::ClusterOrder),
     /// [`Action::AskToTakeOver`] has failed, for this reason.
     SuccessorRefused(String),
     /// The connection to the primary is made.

@@ -11,10 +11,10 @@
 //! | otherwise | it is cut off |
 
 use crate::api::{Action, ReplicaId};
-use crate::archivers::Committed;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
-use crate::rate::Rate;
+use crate::primary::archivers::Committed;
+use crate::primary::rate::Rate;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -22,13 +22,13 @@ use alloc::vec::Vec;
 
 /// A replica that shows no progress for this long counts as not reading, milliseconds. The time is generous because a replica acknowledges
 /// only once a second, and on a slow link the kernel takes the stream in bursts.
-const IDLE_MS: i64 = 5000;
+pub(crate) const IDLE_MS: i64 = 5000;
 /// A tick counts for at most this long, milliseconds. The rest of a longer gap is this server's own stall.
 const TICK_MS_MAX: i64 = 200;
 /// The driver keeps up to this much more than the backlog in memory, bytes.
 const MEMORY_SLACK_BYTES: u64 = 1 << 20;
 /// The disk is too slow if the log in memory is over the limit and does not shrink for this long, milliseconds.
-const OVERFLOW_MS: i64 = 500;
+pub(crate) const OVERFLOW_MS: i64 = 500;
 /// The pause before a replica's third full sync in a row, milliseconds. It doubles with each further one.
 const PAUSE_MS: i64 = 2000;
 const PAUSE_MS_MAX: i64 = 60_000;
@@ -236,60 +236,5 @@ impl Node {
         };
         let overruns = self.address_of(id).and_then(|address| self.replicas.lag.overruns.get(&address));
         !is_needed && overruns.is_some_and(|overruns| now_ms < overruns.until_ms)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::{Event, LagLimit, PsyncAnswer, Settings};
-    use alloc::vec;
-
-    const REPLICA: ReplicaId = ReplicaId { number: 1, slot: 0 };
-    const MB: usize = 1 << 20;
-
-    /// A primary with a limit of 2 MB and 50 MB on the disk, whose replica has resumed.
-    fn primary() -> Node {
-        let lag_limit = LagLimit { hard_bytes: 2 * MB as i64, ..LagLimit::default() };
-        let mut node = Node::new(
-            [1; 20],
-            Settings { lag_limit, disk_limit: crate::DiskLimit::fixed(50 * MB as u64), ..Settings::default() },
-        );
-        node.restore(crate::ReplicationId::from_random([2; 20]), 0);
-        node.begin_to_serve(0);
-        let id = node.history().id;
-        assert!(matches!(node.psync(0, REPLICA, "::1", id.as_str().as_bytes(), 1), Ok(PsyncAnswer::Continue(_))));
-        node
-    }
-
-    /// Writes 100 kB each tick. Returns when the replica is cut off, in ticks.
-    fn ticks_until_cut_off(can_spill: bool, disk_keeps_up: bool, reads: bool) -> i64 {
-        let mut node = primary();
-        node.set_can_spill(can_spill);
-        for tick in 1.. {
-            node.record(&vec![0; 100_000]);
-            if disk_keeps_up {
-                node.stored(node.offset());
-            }
-            if reads {
-                node.fed(REPLICA, 1);
-            }
-            node.handle(100 * tick, Event::Tick);
-            node.begin_feeding(100 * tick, 0);
-            if node.actions.contains(&Action::CutOff(REPLICA)) {
-                return tick;
-            }
-        }
-        unreachable!("the size on disk is a limit too")
-    }
-
-    #[test]
-    fn only_a_replica_that_reads_from_a_log_on_the_disk_may_pass_the_output_limit() {
-        let ticks_for = |bytes: usize| bytes.div_ceil(100_000) as i64;
-        assert_eq!(ticks_until_cut_off(true, true, true), ticks_for(50 * MB));
-        assert_eq!(ticks_until_cut_off(true, true, false), IDLE_MS / 100, "it reads nothing");
-        assert_eq!(ticks_until_cut_off(false, false, true), ticks_for(2 * MB), "the disk is full");
-        // The backlog, the slack and the limit fill up, and then the disk gets its time.
-        assert_eq!(ticks_until_cut_off(true, false, true), ticks_for(4 * MB) + OVERFLOW_MS / 100 - 1, "the disk hangs");
     }
 }

@@ -9,9 +9,9 @@
 //! backoff as Redis.
 
 use crate::api::ReplicaId;
-use crate::history::Decision;
 use crate::node::Node;
 use crate::primary::PsyncError;
+use crate::stream::history::Decision;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

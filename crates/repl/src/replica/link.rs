@@ -11,13 +11,13 @@
 //! Limits: a line of the handshake has at most 4 KiB. A primary that does not read the replica's requests may send at most 64 KiB
 //! meanwhile.
 
-use crate::arrival::Arrival;
-use crate::breakage::Breakage;
-use crate::handshake::Handshake;
-use crate::heartbeat::Heartbeats;
+use crate::api::settings::DataPolicy;
 use crate::mutants::{Mutant, breaks};
-use crate::replacement::Offer;
-use crate::settings::DataPolicy;
+use crate::replica::arrival::Arrival;
+use crate::replica::breakage::Breakage;
+use crate::replica::handshake::Handshake;
+use crate::replica::heartbeat::Heartbeats;
+use crate::replica::replacement::Offer;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;

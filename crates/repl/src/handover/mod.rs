@@ -1,13 +1,17 @@
 //! Handing over the primary's role, and stopping. [`crate::failover`] has the overview.
 
+pub mod failover;
+
 use crate::api::{Action, ReplicaId};
-use crate::failover::{Failover, FailoverError, FailoverRequest, Stage, Stop, StopAdvice, StopPlan, StopStep};
-use crate::link::Link;
+use crate::handover::failover::{
+    Failover, FailoverError, FailoverRequest, Stage, Stop, StopAdvice, StopPlan, StopStep,
+};
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
 use crate::primary::PsyncError;
-use crate::progress::Progress;
-use crate::replicas::Contact;
+use crate::primary::progress::Progress;
+use crate::primary::replicas::Contact;
+use crate::replica::link::Link;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,10 +1,20 @@
 //! Every transition of a node, without a server: two nodes that talk to each other, and what each of them asks to be done.
 
+mod archivers;
+mod breakage;
+mod clustered;
+mod durability;
+mod full_syncs;
+mod lag;
+mod successors;
+
 use super::*;
-use crate::{
-    DataPolicy, FailoverError, FailoverRequest, Feed, Identity, LagLimit, OldData, PsyncAnswer, PsyncError, ReplicaId,
-    Signal, StopAdvice, StopPlan, TransferError,
-};
+use crate::api::settings::{DataPolicy, LagLimit};
+use crate::api::{ReplicaId, Signal, TransferError};
+use crate::handover::failover::{FailoverError, FailoverRequest, StopAdvice, StopPlan};
+use crate::primary::{Feed, PsyncAnswer, PsyncError};
+use crate::replica::handshake::Identity;
+use crate::replica::link::OldData;
 use alloc::boxed::Box;
 use alloc::string::ToString;
 use alloc::vec;
@@ -325,7 +335,7 @@ fn a_replica_that_has_started_with_data_keeps_it_when_its_primary_is_back_with_l
     for is_watched in [true, false] {
         let mut node = Node::new([1; 20], Settings::default());
         node.follow(0, "10.0.0.9".into(), 6379);
-        node.restore(crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap(), 500);
+        node.restore(crate::stream::history::ReplicationId::parse(HISTORY.as_bytes()).unwrap(), 500);
         node.watch(is_watched);
         node.begin_to_serve(0);
         answer_psync(&mut node, 0, "+FULLRESYNC 9999999999999999999999999999999999999999 0");
@@ -664,7 +674,7 @@ fn a_replica_takes_over_from_its_own_primary_only() {
 fn a_replica_that_was_started_again_takes_no_role_over_before_it_follows() {
     let mut node = Node::new([3; 20], Settings::default());
     node.follow(0, "10.0.0.9".into(), 6379);
-    node.restore(crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap(), 500);
+    node.restore(crate::stream::history::ReplicationId::parse(HISTORY.as_bytes()).unwrap(), 500);
     node.begin_to_serve(0);
     assert_eq!(node.take_role_over(0, HISTORY.as_bytes()), Err(PsyncError::NoPrimaryLink));
     answer_psync(&mut node, 0, &format!("+CONTINUE {HISTORY}"));
@@ -738,7 +748,7 @@ fn a_stop_is_not_told_of_a_successor_where_there_is_none() {
 
 #[test]
 fn a_file_with_a_position_is_gone_on_with_in_both_roles() {
-    let id = crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap();
+    let id = crate::stream::history::ReplicationId::parse(HISTORY.as_bytes()).unwrap();
     let mut node = Node::new([3; 20], Settings::default());
     node.restore(id, 500);
     node.begin_to_serve(0);
@@ -755,10 +765,13 @@ fn a_file_with_a_position_is_gone_on_with_in_both_roles() {
 
 #[test]
 fn offsets_from_outside_never_overflow() {
-    let id = crate::ReplicationId::parse(HISTORY.as_bytes()).unwrap();
-    for (offset, is_known) in
-        [(crate::OFFSET_MAX, true), (crate::OFFSET_MAX + 1, false), (i64::MAX as u64, false), (u64::MAX, false)]
-    {
+    let id = crate::stream::history::ReplicationId::parse(HISTORY.as_bytes()).unwrap();
+    for (offset, is_known) in [
+        (crate::stream::history::OFFSET_MAX, true),
+        (crate::stream::history::OFFSET_MAX + 1, false),
+        (i64::MAX as u64, false),
+        (u64::MAX, false),
+    ] {
         let mut node = Node::new([7; 20], Settings::default());
         node.restore(id, offset);
         assert_eq!(node.history().second_id == id, is_known, "{offset}");
@@ -769,8 +782,8 @@ fn offsets_from_outside_never_overflow() {
         node.acknowledge(1, A, i64::MAX);
         assert!(node.replicas().get(A).unwrap().has_all(node.offset()));
     }
-    let mut node = synced(3, Settings::default(), HISTORY, crate::OFFSET_MAX);
+    let mut node = synced(3, Settings::default(), HISTORY, crate::stream::history::OFFSET_MAX);
     node.receive(b"goes on", false);
     node.promote(5);
-    assert_eq!(node.history().second_offset, crate::OFFSET_MAX as i64 + 8);
+    assert_eq!(node.history().second_offset, crate::stream::history::OFFSET_MAX as i64 + 8);
 }

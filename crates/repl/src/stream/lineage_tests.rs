@@ -1,7 +1,7 @@
 //! Every transition of a node, and nodes that follow each other at random.
 
 use super::*;
-use crate::Refusal;
+use crate::stream::history::Refusal;
 use alloc::string::ToString;
 use alloc::vec;
 use proptest::prelude::*;

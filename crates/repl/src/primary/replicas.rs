@@ -1,14 +1,14 @@
 //! All replicas as their primary sees them, and what clients have announced with `REPLCONF` before they became replicas.
 
 use crate::api::ReplicaId;
-use crate::archivers::Archive;
-use crate::backpressure::Backpressure;
-use crate::formats::{FieldFormat, Unconfirmed};
-use crate::handshake::Capabilities;
-use crate::lag::Lag;
-use crate::pace::Pace;
-use crate::progress::{ACK_PERIOD_MS, Progress};
-use crate::timeline::Timeline;
+use crate::primary::archivers::Archive;
+use crate::primary::backpressure::Backpressure;
+use crate::primary::formats::{FieldFormat, Unconfirmed};
+use crate::primary::lag::Lag;
+use crate::primary::pace::Pace;
+use crate::primary::progress::{ACK_PERIOD_MS, Progress};
+use crate::replica::handshake::Capabilities;
+use crate::stream::timeline::Timeline;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 
@@ -38,7 +38,7 @@ pub struct Contact {
     /// The client has said that it has no subscriber, monitor or replica, so nobody there waits for a message.
     pub lacks_listeners: bool,
     /// The client's ID on the cluster bus, if it has named one.
-    pub node_id: Option<crate::NodeId>,
+    pub node_id: Option<crate::replica::handshake::NodeId>,
     /// The client's site, if it has named one.
     pub site: Option<String>,
     /// The client is a member of this server's commit quorum in a standby site.

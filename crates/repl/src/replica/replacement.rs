@@ -4,11 +4,11 @@
 //! primary accepts the loss. In every other case the replica's data may be the last copy, so it is saved to a file first. Under sentinels
 //! the replica also waits a while, because a failover to this replica is better than a file.
 
-use crate::history::{History, ReplicationId};
-use crate::lineage::Lineage;
-use crate::link::RETRY_MS;
 use crate::mutants::{Mutant, breaks};
 use crate::node::Node;
+use crate::replica::link::RETRY_MS;
+use crate::stream::history::{History, ReplicationId};
+use crate::stream::lineage::Lineage;
 use alloc::format;
 
 /// How long a replica that sentinels watch keeps its data when its primary comes back with less, milliseconds.

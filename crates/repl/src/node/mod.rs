@@ -18,20 +18,23 @@
 //!
 //! `primary.rs` has the primary's side, `replica.rs` the replica's side, and `handover.rs` failovers and stops.
 
+pub mod clustered;
+pub mod elective;
+
+use crate::api::settings::Settings;
 use crate::api::{Action, Event, Level};
-use crate::archivers::Committed;
-use crate::clustered::Clustered;
-use crate::durability::AofReader;
-use crate::failover::{Failover, Stage, Stop};
-use crate::history::{History, OFFSET_MAX, ReplicationId};
-use crate::ids::Ids;
-use crate::lineage::Lineage;
-use crate::link::Link;
-use crate::log::Log;
+use crate::handover::failover::{Failover, Stage, Stop};
 use crate::mutants::{Mutant, breaks};
-use crate::replacement::Guard;
-use crate::replicas::Replicas;
-use crate::settings::Settings;
+use crate::node::clustered::Clustered;
+use crate::primary::archivers::Committed;
+use crate::primary::replicas::Replicas;
+use crate::replica::link::Link;
+use crate::replica::replacement::Guard;
+use crate::stream::durability::AofReader;
+use crate::stream::history::{History, OFFSET_MAX, ReplicationId};
+use crate::stream::ids::Ids;
+use crate::stream::lineage::Lineage;
+use crate::stream::log::Log;
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
@@ -349,5 +352,4 @@ impl Node {
 }
 
 #[cfg(test)]
-#[path = "node_tests.rs"]
-pub(crate) mod tests;
+mod tests;

@@ -8,11 +8,11 @@
 //! After a full sync that ends with an EOF mark, the stream begins only with the replica's first acknowledgement. Until the replica has
 //! seen the mark, it would read the stream as part of the snapshot.
 
-use crate::lag::{Intake, Room, Verdict};
-use crate::log::Needs;
+use crate::api::settings::LagLimit;
 use crate::mutants::{Mutant, breaks};
-use crate::settings::LagLimit;
-use crate::timeline::Timeline;
+use crate::primary::lag::{Intake, Room, Verdict};
+use crate::stream::log::Needs;
+use crate::stream::timeline::Timeline;
 
 /// How often replicas acknowledge without being asked, milliseconds.
 pub(crate) const ACK_PERIOD_MS: i64 = 1000;

@@ -1,7 +1,11 @@
 //! A group finds a successor although the first choice is out of reach, or the old primary has become a replica.
 
+use crate::api::settings::Settings;
+use crate::api::{Action, Event, ReplicaId};
+use crate::handover::failover::{StopAdvice, StopPlan};
+use crate::node::Node;
+use crate::node::clustered::ClusterOrder;
 use crate::node::tests::{HISTORY, actions, answer_psync, attach, primary, synced};
-use crate::{Action, ClusterOrder, Event, Node, ReplicaId, Settings, StopAdvice, StopPlan};
 
 const PLAN: StopPlan = StopPlan { deadline_ms: 10_000, hand_over: true, wait: true, abandons_change: false };
 
