@@ -1,6 +1,6 @@
 //! The files of one server as a source: an RDB file, or an append-only file up to a point in time.
 
-use super::Options;
+use super::arguments::Options;
 use crate::time::{Time, shown};
 use crate::tool::{ToolError, file_error, find_manifest, location_of, now_ms, open, progress_of};
 use aof::{AofError, Damage, End, Manifest, StreamIndex};

@@ -3,12 +3,13 @@
 //! The file has no replication position, so no replica resumes on data that went back in time, and no record of a commit quorum. Shared
 //! users and options go back in time too, so they are kept only if the operator says so.
 
+use super::arguments::{Options, warn_of_no_keys};
 use super::error::RestoreError;
 use super::part::{Extras, Part, report_expired};
 use super::source::Source;
-use super::{Options, counted, warn_of_no_keys};
 use crate::tool::{ToolError, file_error, now_ms, remove_voter_files, write_whole};
 use client::access::is_like_address;
+use client::tool::counted;
 use datafiles::disk::RealDisk;
 use datafiles::replay::Base;
 use engine::engine::replay::Replayer;

@@ -5,7 +5,23 @@
 //!                                                           (part.rs)               └► live/       ordinary writes
 //! ```
 //! The source is only read, and all of it is read before anything is written.
+//!
+//! Each part imports only those above it, which `tests/tidy.rs` checks.
+//!
+//! | part | owns |
+//! |---|---|
+//! | `slots.rs` | the slots that `--slots` chooses |
+//! | `arguments.rs` | the command's arguments |
+//! | `cluster_backup.rs` | the folder of a cluster's backup, and its `nodes.json` |
+//! | `error/` | why a restore fails, and why a running target does not take the data |
+//! | `part.rs` | the data of one shard in memory: choosing keys, moving expiries, joining shards |
+//! | `files.rs` | an RDB file or an append-only file as a source |
+//! | `source.rs` | each kind of source, read one shard after the other |
+//! | `folder.rs` | a restore into a folder |
+//! | `live/` | a restore into running servers |
+//! | `fuzz.rs` | the fuzz target |
 
+mod arguments;
 mod cluster_backup;
 mod error;
 mod files;
@@ -17,97 +33,11 @@ mod part;
 pub(crate) mod slots;
 mod source;
 
-use crate::archive::recover::{Choice, StoreOptions};
-use crate::time::Time;
-use crate::tool::ServerOptions;
-use client::access::{Access, SentinelAccess};
-use client::tool::counted;
-use slots::Slots;
+pub use arguments::Options;
+
+use arguments::complete;
 use std::path::Path;
 use std::process::ExitCode;
-
-/// Brings back the data of an archive, a backup or an append-only file, into a directory or into running servers.
-#[derive(clap::Parser, Debug)]
-#[command(name = "rekindle restore", version)]
-pub struct Options {
-    /// An archive (a directory or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the directory of a
-    /// cluster's backup. The default is the archive of REKINDLE_GROUP.
-    #[arg(id = "source", value_name = "SOURCE", required = !client::has_group())]
-    given_source: Option<String>,
-    #[arg(skip)]
-    source: String,
-    /// The moment to return to: '2026-03-01 12:00:03' in local time or with ' UTC', 2026-03-01T12:00:03.250Z, '10 minutes ago', or Unix
-    /// seconds. An archive stops at exactly that time, and an append-only file at the end of that second. The default is the latest moment.
-    #[arg(long, value_name = "TIME", value_parser = Time::parse)]
-    to: Option<Time>,
-    /// The directory to write dump.rdb into, or the redis:// or rediss:// URI of a server, a sentinel or a node of a cluster.
-    #[arg(long, value_name = "DIR|URI", default_value = "restored")]
-    into: String,
-    /// Restore into the running group of REKINDLE_GROUP.
-    #[arg(long, conflicts_with = "into")]
-    into_group: bool,
-    /// Delete what the running target has first: all keys and functions, or only the keys of --keys and --slots.
-    #[arg(long)]
-    replace: bool,
-    /// Bring back only the keys that match this glob-style pattern, and no functions.
-    #[arg(long, value_name = "PATTERN")]
-    keys: Option<String>,
-    /// Bring back only the keys of these hash slots, such as 0-5460,6000. No other slot is touched, and only a shard
-    /// without functions gets the source's.
-    #[arg(long, value_name = "RANGES", value_parser = Slots::parse)]
-    slots: Option<Slots>,
-    /// Give keys and hash fields the time to live that they had at the restored moment, counted from now.
-    #[arg(long)]
-    resume_ttl: bool,
-    /// Print the plan and change nothing.
-    #[arg(long)]
-    dry_run: bool,
-    /// Bring back the users and options that the group shared at that time, with their old passwords. The users of an
-    /// admin directory keep their present ones.
-    #[arg(long)]
-    with_shared: bool,
-    /// Leave those users and options out. For a running target this is the default.
-    #[arg(long, conflicts_with = "with_shared")]
-    without_shared: bool,
-    /// Restore a cluster's backup or archive although it lacks some slots.
-    #[arg(long, conflicts_with = "slots")]
-    allow_missing_slots: bool,
-    #[command(flatten)]
-    server: ServerOptions,
-    #[command(flatten, next_help_heading = "For an archive")]
-    choice: Choice,
-    #[command(flatten)]
-    store: StoreOptions,
-    #[command(flatten, next_help_heading = "For a running target")]
-    access: Access,
-    #[command(flatten)]
-    sentinels: SentinelAccess,
-    /// Give up when the target takes no writes for this many seconds.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86400))]
-    timeout: u64,
-}
-
-impl Options {
-    /// The pattern of the keys that the restore covers within its slots. `None` if it covers all keys and functions.
-    fn pattern(&self) -> Option<&str> {
-        match (&self.keys, &self.slots) {
-            (Some(pattern), _) => Some(pattern),
-            (None, Some(_)) => Some("*"),
-            (None, None) => None,
-        }
-    }
-}
-
-fn complete(options: &mut Options) -> Result<(), String> {
-    if options.into_group && !client::has_group() {
-        return Err(
-            "--into-group needs REKINDLE_GROUP: set it to the directory NAME/admin that rekindle init has written"
-                .into(),
-        );
-    }
-    options.source = client::KnownGroup::archive_or(options.given_source.as_deref())?;
-    Ok(())
-}
 
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
@@ -124,8 +54,4 @@ pub fn main(args: &[String]) -> ExitCode {
         }
         .map(|()| 0)
     })
-}
-
-fn warn_of_no_keys(options: &Options) {
-    eprintln!("Warning: the source has no keys{}", if options.pattern().is_some() { " that match" } else { "" });
 }

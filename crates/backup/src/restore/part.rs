@@ -1,10 +1,9 @@
 //! The data of one shard in memory, and what a restore does to it: choosing keys, moving expiries, and joining shards.
 
-use super::counted;
 use super::error::RestoreError;
-use super::live::marker;
 use base::glob::glob_matches;
 use base::slots::{SLOTS, SlotSet, slot_of};
+use client::tool::counted;
 use engine::rdb::Loaded;
 use engine::scripts::LoadedLibraries;
 use keyspace::hash::FIELD_EXPIRY_MAX;
@@ -13,6 +12,8 @@ use shared::{Kind, Table};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
+/// The prefix of the keys that mark an unfinished restore (`live/marker.rs`).
+pub const MARKER_PREFIX: &str = "rekindle-restore:unfinished:";
 /// How many keys are looked at between two changes of a database.
 const PAGE_KEYS: usize = 1024;
 
@@ -104,7 +105,7 @@ impl Part {
     /// Removes the marks of unfinished restores, and returns whether there was one. In a target, it would tie later restores to its moment.
     pub fn remove_markers(&mut self) -> bool {
         let db = self.keyspace.db_mut(0);
-        let (keys, is_marker) = (db.len(), |key: &[u8]| key.starts_with(marker::PREFIX.as_bytes()));
+        let (keys, is_marker) = (db.len(), |key: &[u8]| key.starts_with(MARKER_PREFIX.as_bytes()));
         edit(db, |entry| is_marker(entry.key()).then(|| entry.key().to_vec()), |db, key| _ = db.remove(&key));
         db.len() < keys
     }

@@ -1,16 +1,17 @@
 //! What the data comes from. Each kind of source hands it over in the same way: one shard after the other.
 
+use super::arguments::Options;
 use super::cluster_backup::{self, Shard};
 use super::error::RestoreError;
+use super::files;
 use super::part::Part;
-use super::{Options, counted, files};
 use crate::archive::ownership::partial_slots;
 use crate::archive::recover::{self, ArchiveError, Pin, Plan};
 use crate::time::{BadTime, Time, shown};
 use crate::tool::{file_error, progress_bar};
 use base::slots::{SLOTS, Slot, SlotSet};
 use client::health::slot_ranges;
-use client::tool::size;
+use client::tool::{counted, size};
 use engine::engine::replay::Replayer;
 use std::io::Read;
 use std::ops::ControlFlow;

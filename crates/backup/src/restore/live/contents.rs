@@ -1,9 +1,9 @@
 //! What the target has already: finding it, and deleting it.
 
 use super::batch::Write;
-use super::error::LiveError;
 use super::marker::{Marker, Unfinished};
 use super::target::Target;
+use crate::restore::error::live::LiveError;
 use base::text::quoted;
 use client::group::Primary;
 use client::listing::Address;

@@ -1,8 +1,8 @@
 //! The target's limits on the length of a request: `proto-max-bulk-len` and `client-query-buffer-limit`.
 
 use super::batch::STREAM_BYTES_MAX;
-use super::error::LiveError;
 use super::target::Target;
+use crate::restore::error::live::LiveError;
 use client::Failure;
 use client::listing::Address;
 use client::tool::size;

@@ -1,10 +1,10 @@
 //! Writes the keys of the source to the target, in batches.
 
 use super::batch::Write;
-use super::error::LiveError;
 use super::marker::Renewal;
 use super::needs::Needs;
 use super::target::Target;
+use crate::restore::error::live::LiveError;
 use crate::restore::part::{Part, end_of};
 use crate::tool::now_ms;
 use base::slots::{SlotSet, slot_of};

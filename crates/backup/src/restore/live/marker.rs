@@ -4,10 +4,11 @@
 //! It tells when its restore last wrote, because an old marker no longer shows that the operator wants its moment.
 
 use super::batch::Write;
-use super::error::LiveError;
 use super::target::Target;
 use crate::archive::recover::Pin;
-use crate::restore::Options;
+use crate::restore::arguments::Options;
+use crate::restore::error::live::{ABANDONED_AFTER_MINUTES, LiveError};
+use crate::restore::part::MARKER_PREFIX;
 use crate::restore::slots::Slots;
 use crate::restore::source::Version;
 use crate::tool::now_ms;
@@ -18,11 +19,6 @@ use client::listing::Address;
 use sha2::{Digest, Sha256};
 use std::time::{Duration, Instant};
 
-/// What the names of all markers begin with.
-pub const PREFIX: &str = "rekindle-restore:unfinished:";
-
-/// A restore that has written nothing for so many minutes is abandoned.
-pub const ABANDONED_AFTER_MINUTES: u64 = 15;
 /// How often a running restore notes that it is still writing.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(30);
 
@@ -116,7 +112,7 @@ impl Marker {
         let tag = options.slots.as_ref().map(Slots::tag).unwrap_or_default();
         let digest = Sha256::digest(format!("{request:?}{slots}"));
         let hex: String = digest[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-        Self { key: format!("{PREFIX}{hex}{tag}").into_bytes() }
+        Self { key: format!("{MARKER_PREFIX}{hex}{tag}").into_bytes() }
     }
 
     /// What an interrupted run of the same command was restoring.

@@ -6,10 +6,28 @@
 //!                                                                  └───────────────────┘
 //! ```
 //! Nothing is deleted before the whole source has proved readable. Several shards need not fit into memory together, so they are read twice.
+//!
+//! Each part imports only those above it. This file has the order of the steps.
+//!
+//! | part | owns |
+//! |---|---|
+//! | `versions.rs` | which formats a server reads |
+//! | `batch.rs` | keys as the commands that write them |
+//! | `position.rs` | whether a failover has lost writes |
+//! | `evictions.rs` | the keys that the target evicts meanwhile |
+//! | `link.rs` | a session with one primary |
+//! | `target.rs` | the primaries, and writing through redirections and failovers |
+//! | `marker.rs` | the key that marks an unfinished restore |
+//! | `contents.rs` | finding and deleting what the target has |
+//! | `lengths.rs` | the target's limits on a request |
+//! | `rights.rs` | whether the user may run each command on each key |
+//! | `room.rs` | whether the data fits into `maxmemory` |
+//! | `needs.rs` | what the data needs of a target |
+//! | `sharing.rs` | shared users and options |
+//! | `loader.rs` | writing the keys in batches |
 
 mod batch;
 pub(super) mod contents;
-pub(super) mod error;
 mod evictions;
 mod lengths;
 mod link;
@@ -21,17 +39,18 @@ mod rights;
 mod room;
 mod sharing;
 mod target;
+mod versions;
 
-pub use error::LiveError;
-
+use super::arguments::{Options, warn_of_no_keys};
 use super::error::RestoreError;
+use super::error::live::LiveError;
 use super::part::{Part, report_expired};
 use super::source::{Source, Version};
-use super::{Options, counted, warn_of_no_keys};
 use crate::archive::recover::Pin;
 use base::rights::Role;
 use base::slots::SLOTS;
 use client::group::Primary;
+use client::tool::counted;
 use contents::Deletion;
 use loader::Loader;
 use marker::{Found, Marker, Renewal, Unfinished};

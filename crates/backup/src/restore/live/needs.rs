@@ -1,18 +1,18 @@
 //! What the data needs of a target. It is checked before anything there is deleted.
 
 use super::batch::{Write, is_small};
-use super::error::LiveError;
 use super::lengths::Lengths;
 use super::rights::Commands;
 use super::room::Weights;
 use super::target::Target;
+use super::versions::is_at_least;
 use crate::restore::error::RestoreError;
+use crate::restore::error::live::LiveError;
 use crate::restore::part::{Extras, Part, end_of};
 use crate::tool::now_ms;
 use base::kind::Feature;
 use base::slots::{SlotSet, slot_of};
 use client::Failure;
-use client::topology::{Product, Report};
 use keyspace::{EntryRef, StrRef};
 use options::values::RdbDialect;
 use resp::Value;
@@ -34,26 +34,6 @@ pub struct Needs {
     databases: BTreeSet<usize>,
     has_expiring_fields: bool,
     has_newer_streams: bool,
-}
-
-/// Whether the server is Rekindle, or at least this release of Redis or of Valkey.
-fn is_at_least(report: &Report, redis: [u32; 2], valkey: Option<[u32; 2]>) -> bool {
-    let (product, version) = report.product();
-    let numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-    match product {
-        Product::Rekindle => true,
-        Product::Redis => numbers.ge(redis),
-        Product::Valkey => valkey.is_some_and(|valkey| numbers.ge(valkey)),
-    }
-}
-
-/// Servers disagree on the bytes of some entries in streams. Rekindle reads both forms.
-pub fn dialect_of(report: &Report) -> RdbDialect {
-    match (is_at_least(report, [8, 8], Some([9, 1])), report.product().0) {
-        (true, Product::Valkey) => RdbDialect::Valkey,
-        (true, Product::Redis | Product::Rekindle) => RdbDialect::NewerRedis,
-        (false, _) => RdbDialect::Redis,
-    }
 }
 
 impl Needs {

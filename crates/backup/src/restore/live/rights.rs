@@ -2,10 +2,9 @@
 
 use super::batch::Write;
 use super::contents::{self, Deletion};
-use super::error::LiveError;
-use super::marker;
 use super::target::Target;
-use crate::restore::part::Part;
+use crate::restore::error::live::LiveError;
+use crate::restore::part::{MARKER_PREFIX, Part};
 use crate::restore::slots::Slots;
 use client::Refusal;
 use client::listing::Address;
@@ -73,7 +72,7 @@ pub fn choose_deletion<'a>(target: &mut Target, pattern: Option<&'a str>) -> Res
 pub fn check_commands(target: &mut Target, commands: &Commands, deletion: Option<Deletion>) -> Result<(), LiveError> {
     // A probe may create this key, so a later restore must recognize it as no data.
     let tag = target.slots().map(Slots::tag).unwrap_or_default();
-    let scratch = format!("{}probe{tag}", marker::PREFIX).into_bytes();
+    let scratch = format!("{MARKER_PREFIX}probe{tag}").into_bytes();
     // No server takes an empty payload.
     require(target, "restore", &[&scratch, b"0", b""])?;
     let scans = matches!(deletion, Some(Deletion::Matching(_)));

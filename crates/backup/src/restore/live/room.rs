@@ -1,8 +1,8 @@
 //! Whether the data fits into the target's `maxmemory`. This is an estimate, so it only guards the deletion of what the target has.
 
 use super::contents;
-use super::error::LiveError;
 use super::target::Target;
+use crate::restore::error::live::LiveError;
 use base::slots::{Slot, slot_of};
 use client::group::Primary;
 use client::listing::Address;

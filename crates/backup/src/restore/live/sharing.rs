@@ -3,9 +3,9 @@
 //! Users that the source lacks stay, since the operator and the replicas may log in as one of them. For the same reason, the users
 //! whose passwords an admin folder has keep their present passwords.
 
-use super::error::LiveError;
 use super::rights;
 use super::target::Target;
+use crate::restore::error::live::LiveError;
 use crate::restore::part::Extras;
 use base::rights::Role;
 use client::listing::Address;

@@ -1,11 +1,11 @@
 //! The running target: its primaries, the links to them, and writing through redirections and failovers.
 
 use super::batch::Write;
-use super::error::LiveError;
 use super::evictions::Evictions;
 use super::link::{Identity, Link};
-use super::needs::dialect_of;
 use super::position::Position;
+use super::versions::dialect_of;
+use crate::restore::error::live::LiveError;
 use crate::restore::slots::Slots;
 use base::slots::Slot;
 use client::group::{Layout, Primary};

@@ -1,10 +1,12 @@
 //! Why a restore fails.
 
+pub mod live;
+
 use super::cluster_backup::BackupError;
-use super::live::LiveError;
 use crate::archive::recover::ArchiveError;
 use crate::tool::ToolError;
 use aof::AofError;
+use live::LiveError;
 use std::path::PathBuf;
 
 #[derive(Debug, thiserror::Error)]

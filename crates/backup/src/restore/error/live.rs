@@ -1,12 +1,14 @@
 //! Why a running target does not take the data.
 
-use super::marker::ABANDONED_AFTER_MINUTES;
 use crate::archive::recover::Pin;
 use base::text::quoted;
 use client::listing::Address;
 use client::tool::size;
 use client::topology::DiscoveryError;
 use client::{Failure, Refusal};
+
+/// A restore that has written nothing for so many minutes is abandoned.
+pub const ABANDONED_AFTER_MINUTES: u64 = 15;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LiveError {
