@@ -4,7 +4,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::group_name::GroupName;
 
-use crate::replica::handshake::{Handshake, Identity, Step};
+use crate::api::identity::Identity;
+use crate::replica::handshake::{Handshake, Step};
 use crate::stream::history::ReplicationId;
 
 /// The most steps that a handshake may take, whatever the primary says.

@@ -5,7 +5,7 @@ use crate::api::settings::Settings;
 use crate::api::{Event, ReplicaId, TransferError};
 use crate::handover::failover::FailoverRequest;
 use crate::node::Node;
-use crate::primary::Feed;
+use crate::primary::feeding::Feed;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -7,7 +7,20 @@
 //!
 //!   Event, time ─► Node ─► Action        no socket, file, thread or clock
 //! ```
-//! Begin with [`Node`]; `api/` has all that goes in and out.
+//! Begin with `api/`, and then `node/`. Each part imports only those above it, which `tests/tidy.rs` checks.
+//!
+//! | part | owns |
+//! |---|---|
+//! | `mutants.rs` | the planted faults |
+//! | `api/` | events, actions, settings, and what a replica says about itself |
+//! | `stream/` | the log, replication IDs, histories, the lineage, the timeline, the append-only file as a reader |
+//! | `context/` | `Context`, which later parts share: the settings, the stream, the mode, the queue of actions |
+//! | `primary/` | each reader's progress, lag and pace; archivers; answering `PSYNC`; sending full syncs |
+//! | `replica/` | the link to the primary, its attempts and handshake; receiving full syncs, and replacing data |
+//! | `handover/` | `FAILOVER`, taking over, and stopping |
+//! | `node/` | [`Node`]: which part gets an event or a call, and the order in which the parts act |
+//! | `fuzz.rs` | the fuzz target of the handshake |
+//! | `fuzz_node.rs` | the fuzz target of a whole node |
 //!
 //! A position is the number of bytes written before it. Redis's offsets are the same numbers: a primary's offset is the position after its
 //! last byte. A replica that has applied everything up to offset `n` asks for `n + 1`, the first byte that it lacks.
@@ -20,6 +33,7 @@
 extern crate alloc;
 
 mod api;
+mod context;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 #[cfg(any(test, feature = "fuzz"))]
@@ -31,20 +45,25 @@ mod primary;
 mod replica;
 mod stream;
 
+pub use api::identity::{Capabilities, Identity, NodeId};
 pub use api::settings::{DataPolicy, DiskLimit, LagLimit, Settings};
-pub use api::{Action, Event, Level, ReplicaId, Signal, TransferError};
-pub use handover::failover::{FailoverError, FailoverRequest, Stage, StopAdvice, StopPlan};
+pub use api::{Action, ClusterOrder, Event, Level, ReplicaId, Signal, TransferError};
+pub use handover::failover::{FailoverError, FailoverRequest, Stage};
+pub use handover::stop::{StopAdvice, StopPlan};
 pub use node::Node;
-pub use node::clustered::ClusterOrder;
-pub use node::elective::SourceVerdict;
-pub use primary::archivers::{ArchiveLag, BaseAge, Committed};
-pub use primary::formats::FieldFormat;
+pub use primary::archivers::{ArchiveLag, BaseAge};
+pub use primary::contact::{Contact, FieldFormat, PRIORITY, Parts};
+pub use primary::feeding::Feed;
+pub use primary::full_syncs::Transfer;
 pub use primary::progress::{Progress, ReplicaState};
-pub use primary::replicas::{Contact, PRIORITY, Parts, Replicas};
-pub use primary::{Feed, PsyncAnswer, PsyncError, Transfer};
-pub use replica::Reception;
+pub use primary::psync::PsyncAnswer;
+pub use primary::refusal::PsyncError;
+pub use primary::release::Committed;
+pub use primary::replicas::Replicas;
 pub use replica::breakage::Breakage;
-pub use replica::handshake::{Capabilities, Handshake, HandshakeError, Identity, NodeId, Step};
+pub use replica::connecting::SourceVerdict;
+pub use replica::full_sync::Reception;
+pub use replica::handshake::{Handshake, HandshakeError, Step};
 pub use replica::link::{Link, LinkState, OldData};
 pub use replica::replacement::{AtRisk, Offer};
 pub use stream::durability::AofReader;

@@ -8,9 +8,10 @@
 //! An *attempt* is one try to follow the primary: one connection, and the thread that receives a full sync over it. An attempt's number is
 //! never reused, so late events of an abandoned attempt are ignored, and the driver need not guard against such races.
 
+pub mod identity;
 pub mod settings;
 
-use crate::replica::handshake::Identity;
+use crate::api::identity::Identity;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -40,7 +41,7 @@ pub enum Event {
     /// Time has passed. Send this about ten times a second.
     Tick,
     /// The cluster has decided something.
-    Cluster(crate::node::clustered::ClusterOrder),
+    Cluster(ClusterOrder),
     /// [`Action::AskToTakeOver`] has failed, for this reason.
     SuccessorRefused(String),
     /// The connection to the primary is made.
@@ -109,6 +110,26 @@ pub enum Event {
         /// Bytes sent, or why it failed.
         result: Result<u64, TransferError>,
     },
+}
+
+/// What the cluster decides.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ClusterOrder {
+    /// The server is a node of a cluster. This comes before all other orders.
+    Enable,
+    /// Follow this primary.
+    Follow {
+        /// Its address.
+        primary: (String, u16),
+        /// The primary's node ID.
+        id: String,
+        /// The data belongs to the primary's shard. If not, the data has no position until a full sync has replaced it.
+        keeps_history: bool,
+    },
+    /// Be a primary, even without data.
+    Promote,
+    /// Pause writes and heartbeats, or resume them.
+    Pause(bool),
 }
 
 /// Why a full sync to a replica failed.

@@ -76,6 +76,20 @@ pub struct Settings {
     pub keeps_replaced: bool,
 }
 
+impl Settings {
+    /// How far replicas may be behind.
+    pub(crate) fn effective_lag_limit(&self) -> LagLimit {
+        let mut limit = self.lag_limit;
+        // A limit below the backlog's size would cut off replicas that have just been granted a partial resync.
+        for bytes in [&mut limit.hard_bytes, &mut limit.soft_bytes] {
+            if *bytes > 0 {
+                *bytes = (*bytes).max(self.backlog_bytes as i64);
+            }
+        }
+        limit
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {

@@ -9,12 +9,14 @@
 //! backoff as Redis.
 
 use crate::api::ReplicaId;
-use crate::node::Node;
-use crate::primary::PsyncError;
-use crate::stream::history::Decision;
+use crate::context::Context;
+use crate::primary::contact::FieldFormat;
+use crate::primary::refusal::PsyncError;
+use crate::primary::replicas::Replicas;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use base::kind::Feature;
 
 const FREE_ATTEMPTS: u32 = 3;
@@ -22,34 +24,6 @@ const WAIT_MIN_MS: i64 = 60_000;
 const WAIT_MAX_MS: i64 = 3_600_000;
 /// How many addresses are remembered.
 const RECORDS_MAX: usize = 1024;
-
-/// The format in which a replica reads the expiries of hash fields.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FieldFormat {
-    /// The replica has announced no version, like Redis, and gets RDB 12.
-    #[default]
-    Unknown,
-    /// RDB 80.
-    Valkey,
-    /// The replica is too old for either format.
-    Neither,
-}
-
-impl FieldFormat {
-    /// The version that this server announces to a primary. Valkey sends expiring fields only to version 9 or later; Redis ignores the
-    /// version.
-    pub const ANNOUNCED: &str = base::VALKEY_VERSION;
-
-    /// The format for the argument of `REPLCONF version`.
-    pub fn of_version(version: &[u8]) -> Self {
-        let mut numbers = version.split(|byte| *byte == b'.').map_while(base::num::parse_i64);
-        match numbers.next() {
-            None => Self::Unknown,
-            Some(9..) => Self::Valkey,
-            Some(_) => Self::Neither,
-        }
-    }
-}
 
 #[derive(Debug, Default)]
 struct Record {
@@ -92,38 +66,32 @@ impl Unconfirmed {
         }
         Verdict::Serve
     }
-}
 
-impl Node {
-    /// Call before [`Node::psync`] while the data has a feature that old servers lack.
-    ///
-    /// # Errors
-    /// If the client needs a full sync, and cannot load it or has repeatedly failed to load it.
-    pub fn check_format(
+    /// Refuses a client that needs a full sync with `feature`, and cannot load it or has repeatedly failed to load it.
+    /// `is_deferred` means that the request may be put off, so it is not an attempt.
+    pub fn check(
         &mut self,
+        cx: &mut Context,
+        replicas: &Replicas,
         now_ms: i64,
         client: ReplicaId,
         feature: Feature,
-        id: &[u8],
-        offset: i64,
-        may_defer: bool,
+        is_deferred: bool,
     ) -> Result<(), PsyncError> {
         // Tools that only fetch the data have no port, and acknowledge nothing.
-        let Some(contact) = self.replicas.contacts.get(&client).filter(|c| c.is_listening() && !c.data_only) else {
+        let Some(contact) = replicas.contact(client).filter(|c| c.is_listening() && !c.data_only) else {
             return Ok(());
         };
-        // A request that the caller or `psync` may defer is not an attempt.
-        let deferred = may_defer || self.can_serve_replicas().is_err();
         let format = match (feature, contact.field_format) {
             (Feature::NewerStreams, FieldFormat::Valkey) => FieldFormat::Unknown,
             (Feature::NewerStreams | Feature::FieldExpiry, format) => format,
         };
-        let name = self.replicas.name(client);
-        if matches!(self.decide(id, offset), Decision::Continue { .. }) || (deferred && format == FieldFormat::Unknown)
-        {
+        if is_deferred && format == FieldFormat::Unknown {
             return Ok(());
         }
-        let Verdict::Refuse { warn } = self.replicas.unconfirmed.request(now_ms, &name, format) else { return Ok(()) };
+
+        let name = replicas.name(client);
+        let Verdict::Refuse { warn } = self.request(now_ms, &name, format) else { return Ok(()) };
         if warn {
             let what = match format {
                 FieldFormat::Neither => "is too old for a full sync",
@@ -139,38 +107,39 @@ impl Node {
                     "streams that have seen XADD IDMP, XCFGSET or XNACK, which need Redis 8.8 or Rekindle. Upgrade the replica"
                 }
             };
-            self.warn(format!("Replica {name} {what}: the data has {cause}"));
+            cx.warn(format!("Replica {name} {what}: the data has {cause}"));
         }
         Err(PsyncError::UnreadableFormat(feature))
     }
 
-    /// Call when the stream first has a command for `feature`. Logs one warning for each replica that may not know the feature.
-    pub fn warn_of_old_replicas(&mut self, feature: Feature) {
-        let mut ids: alloc::vec::Vec<_> = self.replicas.iter().map(|(id, _)| id).collect();
-        ids.retain(|id| {
-            self.replicas.contacts.get_mut(id).is_some_and(|contact| {
-                let knows_it = feature == Feature::FieldExpiry && contact.field_format == FieldFormat::Valkey;
-                !knows_it && !core::mem::replace(&mut contact.is_warned_of[feature as usize], true)
-            })
-        });
-        let (what, too_old) = match feature {
-            Feature::FieldExpiry => ("Hash fields now have expiries", "older than Redis 7.4 or Valkey 9"),
-            Feature::NewerStreams => ("Streams now use XADD IDMP, XCFGSET or XNACK", "Valkey, or older than Redis 8.8"),
-        };
-        for id in ids {
-            let name = self.replicas.name(id);
-            self.warn(format!(
-                "{what}. If replica {name} is {too_old}, it drops these writes and the transactions around them: upgrade it and let it resync"
-            ));
+    /// A replica has acknowledged, so it has loaded what it was sent.
+    #[inline]
+    pub fn confirm(&mut self, replicas: &Replicas, replica: ReplicaId) {
+        if !self.0.is_empty() {
+            self.0.remove(&replicas.name(replica));
         }
     }
+}
 
-    /// A replica has acknowledged, so it has loaded what it was sent.
-    pub(crate) fn confirm_format(&mut self, replica: ReplicaId) {
-        if !self.replicas.unconfirmed.0.is_empty() {
-            let name = self.replicas.name(replica);
-            self.replicas.unconfirmed.0.remove(&name);
-        }
+/// Logs one warning for each replica that may not know `feature`.
+pub fn warn_of_old_replicas(cx: &mut Context, replicas: &mut Replicas, feature: Feature) {
+    let mut ids: Vec<_> = replicas.iter().map(|(id, _)| id).collect();
+    ids.retain(|id| {
+        replicas.contact_mut(*id).is_some_and(|contact| {
+            let knows_it = feature == Feature::FieldExpiry && contact.field_format == FieldFormat::Valkey;
+            !knows_it && !core::mem::replace(&mut contact.is_warned_of[feature as usize], true)
+        })
+    });
+
+    let (what, too_old) = match feature {
+        Feature::FieldExpiry => ("Hash fields now have expiries", "older than Redis 7.4 or Valkey 9"),
+        Feature::NewerStreams => ("Streams now use XADD IDMP, XCFGSET or XNACK", "Valkey, or older than Redis 8.8"),
+    };
+    for id in ids {
+        let name = replicas.name(id);
+        cx.warn(format!(
+                "{what}. If replica {name} is {too_old}, it drops these writes and the transactions around them: upgrade it and let it resync"
+            ));
     }
 }
 
@@ -178,7 +147,6 @@ impl Node {
 mod tests {
     use super::FieldFormat::*;
     use super::*;
-    use alloc::vec::Vec;
 
     #[test]
     fn the_version_decides_the_format() {

@@ -10,7 +10,7 @@
 
 use crate::api::settings::LagLimit;
 use crate::mutants::{Mutant, breaks};
-use crate::primary::lag::{Intake, Room, Verdict};
+use crate::primary::intake::Intake;
 use crate::stream::log::Needs;
 use crate::stream::timeline::Timeline;
 
@@ -65,6 +65,23 @@ enum Reader {
     Archiver {
         stored: Option<u64>,
     },
+}
+
+/// What becomes of a replica that lags.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Stays,
+    LosesLog,
+    IsCutOff,
+}
+
+/// How far the disk extends the output limit.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Room {
+    /// The lag that a reading replica may have; 0 if the log is not on the disk.
+    pub disk_bytes: u64,
+    /// The part of the log that should be on the disk, and is still in memory.
+    pub unspilled_bytes: u64,
 }
 
 /// What a primary knows about one replica: its state, what it was sent, and what it has acknowledged.

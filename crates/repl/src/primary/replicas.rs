@@ -1,122 +1,25 @@
 //! All replicas as their primary sees them, and what clients have announced with `REPLCONF` before they became replicas.
 
-use crate::api::ReplicaId;
-use crate::primary::archivers::Archive;
+use crate::api::{Action, ReplicaId};
+use crate::context::Context;
+use crate::mutants::{Mutant, breaks};
 use crate::primary::backpressure::Backpressure;
-use crate::primary::formats::{FieldFormat, Unconfirmed};
-use crate::primary::lag::Lag;
-use crate::primary::pace::Pace;
-use crate::primary::progress::{ACK_PERIOD_MS, Progress};
-use crate::replica::handshake::Capabilities;
-use crate::stream::timeline::Timeline;
+use crate::primary::contact::Contact;
+use crate::primary::progress::{ACK_PERIOD_MS, Progress, Room};
 use alloc::collections::BTreeMap;
+use alloc::format;
 use alloc::string::String;
-
-/// Which parts of the data a replica wants.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Parts {
-    /// Everything.
-    #[default]
-    All,
-    /// The libraries of functions, and no keys.
-    Functions,
-    /// Neither functions nor keys.
-    Nothing,
-}
-
-/// What a client has announced about itself with `REPLCONF`.
-#[derive(Clone, Debug, Default)]
-pub struct Contact {
-    /// The address that the client connects from.
-    pub seen_ip: String,
-    /// The address that the client announces. If it is empty, `seen_ip` is used.
-    pub announced_ip: String,
-    /// The port that the client listens on.
-    pub port: u16,
-    /// The client's zone, or the empty text.
-    pub zone: String,
-    /// The client has said that it has no subscriber, monitor or replica, so nobody there waits for a message.
-    pub lacks_listeners: bool,
-    /// The client's ID on the cluster bus, if it has named one.
-    pub node_id: Option<crate::replica::handshake::NodeId>,
-    /// The client's site, if it has named one.
-    pub site: Option<String>,
-    /// The client is a member of this server's commit quorum in a standby site.
-    pub is_standby: bool,
-    /// What the client can handle.
-    pub capabilities: Capabilities,
-    /// The client is a replica whose link is compressed.
-    pub is_compressed: bool,
-    /// The format in which the client reads the expiries of hash fields.
-    pub field_format: FieldFormat,
-    /// The form of listpacks that the client reads, if it has announced its version.
-    pub backlen: Option<base::listpack::Backlen>,
-    /// The client is Valkey 9 or later, which needs `CLUSTER SYNCSLOTS` in the stream to know of an import.
-    pub knows_syncslots: bool,
-    /// For each feature, whether a warning was logged that this replica may not know the feature's commands.
-    pub is_warned_of: [bool; base::kind::Feature::COUNT],
-    /// The client wants only the snapshot, and no stream (`redis-cli --rdb`).
-    pub data_only: bool,
-    /// Which parts of the data the client wants (`redis-cli --functions-rdb`).
-    pub parts: Parts,
-    /// The client's `replica-priority`, if it has announced one.
-    pub priority: Option<u32>,
-    /// The client has acknowledged as a member of this server's commit quorum, so it can stand for election.
-    pub is_member: bool,
-    /// The client is the candidate that has this server's promise. It may fetch the data even though this server has no primary.
-    pub may_fetch: bool,
-}
-
-/// The priority of a replica that announces none: the default of `replica-priority`.
-pub const PRIORITY: u32 = 100;
-
-impl Contact {
-    /// The address under which the replica is known.
-    pub fn ip(&self) -> &str {
-        if self.announced_ip.is_empty() { &self.seen_ip } else { &self.announced_ip }
-    }
-
-    /// The client's site.
-    pub fn site(&self) -> &str {
-        self.site.as_deref().unwrap_or(base::site::DEFAULT)
-    }
-
-    /// Whether the client is a server that others can reach at its address.
-    pub fn is_listening(&self) -> bool {
-        self.port != 0 && !self.capabilities.archiver
-    }
-
-    /// The replica's priority. Of the replicas that could take over, the one with the lowest value does. 0 means never.
-    pub fn priority(&self) -> u32 {
-        self.priority.unwrap_or(PRIORITY)
-    }
-}
-
-impl core::fmt::Display for Contact {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        write!(f, "{}:{}", self.ip(), self.port)
-    }
-}
+use alloc::vec::Vec;
+use core::ops::Bound::{Excluded, Unbounded};
 
 /// A primary's replicas, and what clients have announced before they became replicas.
 ///
 /// The *readers* of the stream are the replicas and the archivers. A method leaves archivers out unless it names them or readers.
 #[derive(Debug, Default)]
 pub struct Replicas {
-    pub(crate) table: BTreeMap<ReplicaId, Progress>,
-    pub(crate) contacts: BTreeMap<ReplicaId, Contact>,
-    /// Since when the stream has been recorded without any reader.
-    pub(crate) none_since_ms: Option<i64>,
-    /// How often in a row the file for a full sync could not be written, and when it is tried again.
-    pub(crate) file_retry: Option<(u32, i64)>,
-    pub(crate) unconfirmed: Unconfirmed,
-    pub(crate) pace: Pace,
-    pub(crate) backpressure: Backpressure,
-    pub(crate) lag: Lag,
-    pub(crate) timeline: Timeline,
-    pub(crate) archive: Option<Archive>,
-    /// When an archiver last said that it archives the group. The time is kept across changes of role.
-    pub(crate) archived_ms: Option<i64>,
+    table: BTreeMap<ReplicaId, Progress>,
+    contacts: BTreeMap<ReplicaId, Contact>,
+    backpressure: Backpressure,
 }
 
 impl Replicas {
@@ -210,7 +113,100 @@ impl Replicas {
 
     /// A replica's name in log messages.
     pub fn name(&self, id: ReplicaId) -> String {
-        self.contacts.get(&id).map_or_else(|| String::from("(unknown)"), |contact| alloc::format!("{contact}"))
+        self.contacts.get(&id).map_or_else(|| String::from("(unknown)"), |contact| format!("{contact}"))
+    }
+
+    /// The readers after `last`, the oldest first.
+    #[inline]
+    pub(crate) fn readers_after(&self, last: Option<ReplicaId>) -> impl Iterator<Item = (ReplicaId, &Progress)> {
+        self.table.range((last.map_or(Unbounded, Excluded), Unbounded)).map(|(id, progress)| (*id, progress))
+    }
+
+    #[inline]
+    pub(crate) fn readers_mut(&mut self) -> impl Iterator<Item = (ReplicaId, &mut Progress)> {
+        self.table.iter_mut().map(|(id, progress)| (*id, progress))
+    }
+
+    #[inline]
+    pub(crate) fn reader_mut(&mut self, id: ReplicaId) -> Option<&mut Progress> {
+        self.table.get_mut(&id)
+    }
+
+    pub(crate) fn contact_mut(&mut self, id: ReplicaId) -> Option<&mut Contact> {
+        self.contacts.get_mut(&id)
+    }
+
+    /// The contact of a client, which is created with `seen_ip` if the client has announced nothing yet.
+    pub(crate) fn ensure_contact(&mut self, client: ReplicaId, seen_ip: &str) -> &mut Contact {
+        self.contacts.entry(client).or_insert_with(|| Contact { seen_ip: seen_ip.into(), ..Contact::default() })
+    }
+
+    pub(crate) fn insert(&mut self, client: ReplicaId, reader: Progress) {
+        self.table.insert(client, reader);
+    }
+
+    pub(crate) fn forget(&mut self, client: ReplicaId) {
+        self.contacts.remove(&client);
+        self.table.remove(&client);
+    }
+
+    pub(crate) fn set_standby(&mut self, client: ReplicaId, is_standby: bool) {
+        if let Some(contact) = self.contacts.get_mut(&client) {
+            contact.is_standby = is_standby;
+            contact.is_member &= !is_standby;
+        }
+        if let Some(replica) = self.table.get_mut(&client) {
+            replica.set_standby(is_standby);
+        }
+    }
+
+    /// Whether writes must wait now for the replica that is nearest to its limit.
+    #[inline]
+    pub(crate) fn apply_backpressure(&mut self, cx: &Context, room: &Room, now_ms: i64) -> bool {
+        // A replica cannot slow the writers down: they write to its primary.
+        if self.is_empty() || cx.stream.is_replica() {
+            return false;
+        }
+
+        let end = cx.stream.offset();
+        let limit = cx.settings.effective_lag_limit();
+        let pressure = self.iter().map(|(_, replica)| replica.pressure(&limit, room, end, now_ms)).max().unwrap_or(0);
+        self.backpressure.throttle(now_ms, pressure, cx.settings.backpressure_percent)
+    }
+
+    pub(crate) fn backpressure_ends_ms(&self) -> i64 {
+        self.backpressure.until_ms()
+    }
+
+    /// Disconnects all readers.
+    pub(crate) fn close_all(&self, cx: &mut Context) {
+        cx.actions.extend(self.table.keys().map(|id| Action::CloseReplica(*id)));
+    }
+
+    /// Disconnects the online replicas that have sent nothing for `repl-timeout`.
+    pub(crate) fn close_silent(&self, cx: &mut Context, now_ms: i64) {
+        if breaks(Mutant::SilentReplicaStays) {
+            return;
+        }
+
+        let is_silent =
+            |replica: &Progress| replica.is_online() && now_ms - replica.heard_ms() > cx.settings.timeout_ms;
+        let silent: Vec<ReplicaId> =
+            self.readers().filter(|(_, replica)| is_silent(replica)).map(|(id, _)| id).collect();
+        for id in silent {
+            let name = self.name(id);
+            cx.warn(format!("Disconnecting timedout replica (streaming sync): {name}"));
+            cx.actions.push_back(Action::CloseReplica(id));
+        }
+    }
+
+    /// Sends a keepalive to each replica that waits for its full sync. Such a replica gets no stream, and would otherwise time out.
+    pub(crate) fn keep_waiting_alive(&self, cx: &mut Context) {
+        if breaks(Mutant::NoSignsOfLife) {
+            return;
+        }
+        let waiting = self.table.iter().filter(|(_, replica)| replica.is_waiting());
+        cx.actions.extend(waiting.map(|(id, _)| Action::KeepAlive(*id)));
     }
 }
 

@@ -4,7 +4,7 @@
 //! full sync makes a Redis primary fork. So the pause doubles with each break, and is reset only when the stream has stayed intact for a
 //! long time.
 
-use crate::replica::link::RETRY_MS;
+use crate::replica::delays::RETRY_MS;
 use alloc::string::String;
 
 /// The longest pause, milliseconds.

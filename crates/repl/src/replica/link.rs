@@ -15,27 +15,13 @@ use crate::api::settings::DataPolicy;
 use crate::mutants::{Mutant, breaks};
 use crate::replica::arrival::Arrival;
 use crate::replica::breakage::Breakage;
+use crate::replica::delays::{REFUSED_MS_MAX, RESTART_MS, RETRY_MS, RETRY_MS_MAX, SOON_MS};
 use crate::replica::handshake::Handshake;
 use crate::replica::heartbeat::Heartbeats;
 use crate::replica::replacement::Offer;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
-
-/// The maximum length of a line in the handshake.
-pub(crate) const LINE_BYTES_MAX: usize = 4096;
-/// The most bytes that the primary may send while it has not read the replica's request.
-pub(crate) const EARLY_BYTES_MAX: usize = 64 << 10;
-/// How long after a failure the next attempt begins.
-pub(crate) const RETRY_MS: i64 = 1000;
-/// The shorter retry delay that applies while the primary may be restarting.
-const SOON_MS: i64 = 100;
-/// For how long after the loss of the link the primary may be restarting.
-const RESTART_MS: i64 = 2000;
-/// The longest retry delay when attempts fail for a reason that persists.
-pub(crate) const RETRY_MS_MAX: i64 = 60_000;
-/// The longest retry delay when the primary has refused the handshake, which costs the primary nothing.
-pub(crate) const REFUSED_MS_MAX: i64 = 5000;
 
 /// The state of the link.
 #[derive(Debug)]
@@ -122,23 +108,23 @@ impl OldData {
 /// A replica's link to its primary, through all attempts to connect.
 #[derive(Debug)]
 pub struct Link {
-    pub(crate) primary: (String, u16),
+    primary: (String, u16),
     /// Whether `primary` names a real server. It does not on a former primary of a commit quorum that follows nobody yet.
-    pub(crate) is_named: bool,
-    pub(crate) state: LinkState,
+    is_named: bool,
+    state: LinkState,
     /// When the primary was last heard from.
-    pub(crate) heard_ms: i64,
-    pub(crate) arrival: Arrival,
+    heard_ms: i64,
+    arrival: Arrival,
     /// The empty lines that the primary has sent while it prepared a full sync.
-    pub(crate) keepalives: u64,
+    keepalives: u64,
     /// Since when the link has been down, even if the primary has changed since. `None` if it was never up.
-    pub(crate) down_since_ms: Option<i64>,
+    down_since_ms: Option<i64>,
     /// The server has started as this primary's replica, with data that most likely came from it.
-    pub(crate) from_start: bool,
+    from_start: bool,
     /// When the link to this primary last came up. `None` if it never did.
-    pub(crate) up_since_ms: Option<i64>,
+    up_since_ms: Option<i64>,
     /// The heartbeats since the link last came up.
-    pub(crate) heartbeats: Heartbeats,
+    heartbeats: Heartbeats,
     /// Since when the primary has been offering another history that ends before this server's data.
     shorter_since_ms: Option<i64>,
     /// When the primary last answered that it cannot serve replicas.
@@ -148,7 +134,7 @@ pub struct Link {
     /// Consecutive attempts that failed for a reason that is likely to persist. Reset by a link that stays up for long.
     refusals: u32,
     /// How often the primary's stream broke, and why.
-    pub(crate) breakage: Breakage,
+    breakage: Breakage,
     /// Full syncs that have broken off since the link was up.
     broken_receptions: u8,
     /// A lost link has already been retried at once. The next retry waits, unless the link was up for a while.
@@ -259,6 +245,60 @@ impl Link {
             LinkState::Announced { .. } | LinkState::Receiving { .. } => "sync",
             LinkState::Up => "connected",
         }
+    }
+
+    /// The primary's address, unless the server follows nobody.
+    pub(crate) fn named_primary(&self) -> Option<&(String, u16)> {
+        self.is_named.then_some(&self.primary)
+    }
+
+    pub(crate) fn set_unnamed(&mut self) {
+        self.is_named = false;
+    }
+
+    /// Notes that the data which the server has loaded at its start most likely came from this primary.
+    pub(crate) fn note_restored(&mut self) {
+        self.from_start = true;
+    }
+
+    /// Counts the link as having been up until now.
+    pub(crate) fn count_down_from(&mut self, now_ms: i64) {
+        self.down_since_ms = Some(now_ms);
+    }
+
+    pub(crate) fn state_mut(&mut self) -> &mut LinkState {
+        &mut self.state
+    }
+
+    pub(crate) fn enter(&mut self, state: LinkState) {
+        self.state = state;
+    }
+
+    #[inline]
+    pub(crate) fn hear(&mut self, now_ms: i64) {
+        self.heard_ms = now_ms;
+    }
+
+    pub(crate) fn note_keepalive(&mut self) {
+        self.keepalives += 1;
+    }
+
+    pub(crate) fn note_heartbeat(&mut self, now_ms: i64, age_ms: i64) {
+        self.heartbeats.hear(now_ms, age_ms);
+    }
+
+    pub(crate) fn arrival(&self) -> &Arrival {
+        &self.arrival
+    }
+
+    #[inline]
+    pub(crate) fn arrival_mut(&mut self) -> &mut Arrival {
+        &mut self.arrival
+    }
+
+    /// Notes a break of the stream, and returns the pause before the full sync, milliseconds.
+    pub(crate) fn note_break(&mut self, now_ms: i64, reason: &str) -> i64 {
+        self.breakage.note(now_ms, reason)
     }
 
     /// Ends the current attempt to follow the primary, in whatever state it is.

@@ -4,15 +4,10 @@
 //! primary accepts the loss. In every other case the replica's data may be the last copy, so it is saved to a file first. Under sentinels
 //! the replica also waits a while, because a failover to this replica is better than a file.
 
+use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
-use crate::node::Node;
-use crate::replica::link::RETRY_MS;
 use crate::stream::history::{History, ReplicationId};
 use crate::stream::lineage::Lineage;
-use alloc::format;
-
-/// How long a replica that sentinels watch keeps its data when its primary comes back with less, milliseconds.
-const KEEP_MS: i64 = base::restart_timers::Timer::ReplicaKeepsData.ms();
 
 /// The data that a primary announces for a full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +77,19 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
+    pub fn give_consent(&mut self) {
+        self.has_consent = true;
+    }
+
+    pub fn vouch(&mut self, attempt: u64, committed: Option<u64>) {
+        self.committed = committed;
+        self.vouched_attempt = Some(attempt);
+    }
+
+    pub fn demand_copy(&mut self, attempt: u64) {
+        self.copying_attempt = Some(attempt);
+    }
+
     /// Ends the operator's consent. It covers one sync with one primary, and not whatever that address holds later.
     pub fn end_consent(&mut self) {
         if breaks(Mutant::SyncConsentLasts) {
@@ -92,6 +100,26 @@ impl Guard {
 
     pub fn note_drop(&mut self, offer: Offer) {
         self.dropped_for = Some(offer);
+    }
+
+    /// What must be kept before this offer replaces the data.
+    pub fn data_to_keep(&self, cx: &mut Context, attempt: u64, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
+        let at_risk = self.at_risk(attempt, cx.stream.lineage(), is_empty, offer)?;
+
+        let is_vouched = self.vouched_attempt == Some(attempt);
+        if is_vouched && self.has_committed(cx.stream.lineage(), offer) == Some(false) {
+            cx.warn(
+                "ERROR: the commit quorum has lost acknowledged writes. This server knew them to be committed, and its new primary lacks \
+                 them. Most likely a voter was started from an old copy of its folder"
+                    .into(),
+            );
+        }
+
+        if !cx.settings.keeps_replaced && self.copying_attempt != Some(attempt) {
+            cx.notice("The primary may lack some of the data that its full sync replaces. No copy is kept: see repl-keep-replaced".into());
+            return None;
+        }
+        Some(at_risk)
     }
 
     /// Whether the offer has all that is known to be committed. `None` if its replication IDs do not reach back far enough to tell.
@@ -119,61 +147,6 @@ impl Guard {
         }
         let is_contained = own.position().is_some() && offer.contains(own.history(), own.offset());
         (!is_empty && !is_contained).then_some(AtRisk::Memory)
-    }
-}
-
-impl Node {
-    /// An operator has just named the primary, so the primary's data may replace this server's data.
-    pub fn consent_to_replacement(&mut self) {
-        self.guard.has_consent = true;
-    }
-
-    /// Declares that the primary of the current attempt has every write that the commit quorum has acknowledged. No client was told that
-    /// any later write succeeded. Restoring old files on a voter can break that guarantee, so the primary's offer must also reach the
-    /// offset that is known to be `committed`.
-    pub fn vouch_for_source(&mut self, committed: Option<u64>) {
-        self.guard.committed = committed;
-        self.guard.vouched_attempt = Some(self.attempt);
-    }
-
-    /// Has the full sync of the current attempt keep a copy of data at risk, although the settings ask for none.
-    pub fn demand_copy(&mut self) {
-        self.guard.copying_attempt = Some(self.attempt);
-    }
-
-    /// What must be kept before this offer replaces the data.
-    pub(crate) fn data_to_keep(&mut self, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
-        let at_risk = self.guard.at_risk(self.attempt, &self.lineage, is_empty, offer)?;
-        let is_vouched = self.guard.vouched_attempt == Some(self.attempt);
-        if is_vouched && self.guard.has_committed(&self.lineage, offer) == Some(false) {
-            self.warn(
-                "ERROR: the commit quorum has lost acknowledged writes. This server knew them to be committed, and its new primary lacks \
-                 them. Most likely a voter was started from an old copy of its folder"
-                    .into(),
-            );
-        }
-        if !self.settings.keeps_replaced && self.guard.copying_attempt != Some(self.attempt) {
-            self.notice("The primary may lack some of the data that its full sync replaces. No copy is kept: see repl-keep-replaced".into());
-            return None;
-        }
-        Some(at_risk)
-    }
-
-    /// Whether to refuse the full sync for now. The primary that the data came from is back with another, shorter history, so it has most
-    /// likely lost its own data. Sentinels get time to promote a server that still has the data. Returns the delay before the next attempt,
-    /// in milliseconds. The delay grows, because each attempt makes the primary begin a full sync.
-    pub(crate) fn waits_for_sentinels(&mut self, now_ms: i64, offset: u64) -> Option<i64> {
-        let (_, own) = self.lineage.position()?;
-        let link = self.link.as_mut().filter(|_| self.is_watched && !self.is_elective)?;
-        let since_ms = link.offers_history(now_ms, offset < own)?;
-        if since_ms == now_ms {
-            self.warn(format!(
-                "The primary is back with another history that ends at offset {offset}, and the data here goes to {own}: it is kept for {} s, so that a sentinel can name a server that has it",
-                KEEP_MS / 1000
-            ));
-        }
-        let kept_ms = now_ms - since_ms;
-        (kept_ms < KEEP_MS).then(|| kept_ms.max(RETRY_MS).min(KEEP_MS - kept_ms))
     }
 }
 

@@ -2,11 +2,12 @@
 
 use crate::api::settings::{LagLimit, Settings};
 use crate::api::{Action, Event, ReplicaId, Signal};
-use crate::handover::failover::{FailoverError, FailoverRequest, StopAdvice, StopPlan};
+use crate::handover::failover::{FailoverError, FailoverRequest};
+use crate::handover::stop::{StopAdvice, StopPlan};
 use crate::node::Node;
 use crate::node::tests::{actions, attach, primary};
-use crate::primary::PsyncError;
-use crate::primary::archivers::Committed;
+use crate::primary::refusal::PsyncError;
+use crate::primary::release::Committed;
 use alloc::vec;
 use alloc::vec::Vec;
 

@@ -1,12 +1,11 @@
 //! A node whose role the cluster assigns.
 
 use crate::api::settings::Settings;
-use crate::api::{Action, Event, ReplicaId, Signal};
-use crate::handover::failover::{StopAdvice, StopPlan};
+use crate::api::{Action, ClusterOrder, Event, ReplicaId, Signal};
+use crate::handover::stop::{StopAdvice, StopPlan};
 use crate::node::Node;
-use crate::node::clustered::ClusterOrder;
 use crate::node::tests::{HISTORY, actions, answer_psync, attach, primary, synced};
-use crate::primary::PsyncError;
+use crate::primary::refusal::PsyncError;
 use alloc::string::String;
 
 const PLAN: StopPlan = StopPlan { deadline_ms: 10_000, hand_over: true, wait: true, abandons_change: false };

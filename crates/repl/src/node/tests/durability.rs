@@ -3,7 +3,8 @@
 use crate::api::settings::Settings;
 use crate::api::{Event, ReplicaId};
 use crate::node::Node;
-use crate::primary::{Feed, PsyncAnswer};
+use crate::primary::feeding::Feed;
+use crate::primary::psync::PsyncAnswer;
 use crate::stream::durability::AofReader;
 use crate::stream::history::{Decision, ReplicationId};
 use alloc::{vec, vec::Vec};
@@ -57,7 +58,7 @@ fn a_replica_that_is_served_from_files_is_not_cut_off_for_their_size() {
     assert!(matches!(node.decide(OLD, 10), Decision::FullResync(_)));
     assert!(matches!(node.psync(0, REPLICA, "::1", OLD, 11), Ok(PsyncAnswer::Continue(_))));
     node.begin_feeding(0, 0);
-    assert!(!node.actions.contains(&crate::api::Action::CutOff(REPLICA)));
+    assert!(!node.cx.actions.contains(&crate::api::Action::CutOff(REPLICA)));
     assert_eq!(node.feed(REPLICA, true, 50, &mut Vec::new()), Feed::Stored { position: 10, len: 50 });
 }
 

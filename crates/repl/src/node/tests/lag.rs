@@ -3,8 +3,9 @@
 use crate::api::settings::{LagLimit, Settings};
 use crate::api::{Action, Event, ReplicaId};
 use crate::node::Node;
-use crate::primary::PsyncAnswer;
-use crate::primary::lag::{IDLE_MS, OVERFLOW_MS};
+use crate::primary::intake::IDLE_MS;
+use crate::primary::lag::OVERFLOW_MS;
+use crate::primary::psync::PsyncAnswer;
 use alloc::vec;
 
 const REPLICA: ReplicaId = ReplicaId { number: 1, slot: 0 };
@@ -42,7 +43,7 @@ fn ticks_until_cut_off(can_spill: bool, disk_keeps_up: bool, reads: bool) -> i64
         }
         node.handle(100 * tick, Event::Tick);
         node.begin_feeding(100 * tick, 0);
-        if node.actions.contains(&Action::CutOff(REPLICA)) {
+        if node.cx.actions.contains(&Action::CutOff(REPLICA)) {
             return tick;
         }
     }

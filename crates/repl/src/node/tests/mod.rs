@@ -9,11 +9,14 @@ mod lag;
 mod successors;
 
 use super::*;
+use crate::api::identity::Identity;
 use crate::api::settings::{DataPolicy, LagLimit};
 use crate::api::{ReplicaId, Signal, TransferError};
-use crate::handover::failover::{FailoverError, FailoverRequest, StopAdvice, StopPlan};
-use crate::primary::{Feed, PsyncAnswer, PsyncError};
-use crate::replica::handshake::Identity;
+use crate::handover::failover::{FailoverError, FailoverRequest};
+use crate::handover::stop::{StopAdvice, StopPlan};
+use crate::primary::feeding::Feed;
+use crate::primary::psync::PsyncAnswer;
+use crate::primary::refusal::PsyncError;
 use crate::replica::link::OldData;
 use alloc::boxed::Box;
 use alloc::string::ToString;

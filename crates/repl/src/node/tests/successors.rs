@@ -1,10 +1,9 @@
 //! A group finds a successor although the first choice is out of reach, or the old primary has become a replica.
 
 use crate::api::settings::Settings;
-use crate::api::{Action, Event, ReplicaId};
-use crate::handover::failover::{StopAdvice, StopPlan};
+use crate::api::{Action, ClusterOrder, Event, ReplicaId};
+use crate::handover::stop::{StopAdvice, StopPlan};
 use crate::node::Node;
-use crate::node::clustered::ClusterOrder;
 use crate::node::tests::{HISTORY, actions, answer_psync, attach, primary, synced};
 
 const PLAN: StopPlan = StopPlan { deadline_ms: 10_000, hand_over: true, wait: true, abandons_change: false };
