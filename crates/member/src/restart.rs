@@ -23,7 +23,7 @@ use crate::discovery::{Discovery, Verdict};
 use crate::status::Loading;
 use base::restart_timers::Timer;
 use repl::mutants::{Mutant, breaks};
-use repl::{Decision, Refusal, ReplicaId, Signal};
+use repl::{PsyncDecision, PsyncRefusal, ReplicaId, Signal};
 
 #[derive(Debug)]
 enum State {
@@ -352,16 +352,16 @@ _ if cx.node.is_replica() => None,
         id: &[u8],
         offset: i64,
     ) -> Result<(), SyncError> {
-        let Decision::FullResync(refusal) = cx.node.decide(id, offset) else { return Ok(()) };
-        let is_unknown = refusal == Refusal::UnknownId;
-        if (is_unknown || refusal == Refusal::BeyondSecondId) && self.defers_for_bus(now_ms, cx, offset) {
+        let PsyncDecision::FullResync(refusal) = cx.node.decide(id, offset) else { return Ok(()) };
+        let is_unknown = refusal == PsyncRefusal::UnknownId;
+        if (is_unknown || refusal == PsyncRefusal::BeyondSecondId) && self.defers_for_bus(now_ms, cx, offset) {
             return Err(SyncError::StartedWithLess);
         }
         // A replica that asks for the first byte has no data either. Offsets keep counting under a new replication ID, so they show which
         // server has more data even if the data file is older than the replica's replication ID.
         let (error, has) = if is_unknown && offset > 0 && self.has_just_started_empty(now_ms, cx) {
             (SyncError::StartedEmpty, "has data and this server has started without any".to_owned())
-        } else if (is_unknown || refusal == Refusal::BeyondSecondId)
+        } else if (is_unknown || refusal == PsyncRefusal::BeyondSecondId)
             && self.is_fenced()
             && offset > cx.node.history().second_offset
             && cx.node.can_serve_replicas().is_ok()

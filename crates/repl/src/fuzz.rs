@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use base::group_name::GroupName;
 
 use crate::api::identity::Identity;
-use crate::replica::handshake::{Handshake, Step};
+use crate::replica::handshake::{Handshake, HandshakeStep};
 use crate::stream::history::ReplicationId;
 
 /// The most steps that a handshake may take, whatever the primary says.
@@ -39,13 +39,13 @@ pub fn fuzz_handshake(data: &[u8]) {
     let mut steps = 0;
     for line in lines.split(|&byte| byte == b'\n') {
         match handshake.handle_line(line.trim_ascii_end()) {
-            Ok(Step::Wait) => {}
-            Ok(Step::Send(bytes)) => {
+            Ok(HandshakeStep::Wait) => {}
+            Ok(HandshakeStep::Send(bytes)) => {
                 assert_requests(&bytes);
                 steps += 1;
                 assert!(steps <= STEPS_MAX);
             }
-            Ok(Step::FullResync(_) | Step::Sync | Step::Continue { .. }) | Err(_) => return,
+            Ok(HandshakeStep::FullResync(_) | HandshakeStep::Sync | HandshakeStep::Continue { .. }) | Err(_) => return,
         }
     }
 }

@@ -10,7 +10,7 @@ pub const LIST_BYTES_MAX: u64 = 16 << 20;
 
 /// One primary's file.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Shard {
+pub struct ShardFile {
     /// Its name in the folder.
     pub file: String,
     /// The slots whose keys count: its own, and those that it was importing. It may have stale keys of others.
@@ -44,7 +44,7 @@ pub fn list_of(source: &Path) -> Option<PathBuf> {
 
 /// The shards that have slots. Those that were importing come last, so that their copy of a key that was moving wins.
 /// Each of the `required` slots must have an owner.
-pub fn parse(json: &[u8], required: &SlotSet) -> Result<Vec<Shard>, BackupError> {
+pub fn parse(json: &[u8], required: &SlotSet) -> Result<Vec<ShardFile>, BackupError> {
     let nodes: Vec<Value> = serde_json::from_slice(json).map_err(|error| BackupError::Syntax(error.to_string()))?;
     let (mut shards, mut owned) = (Vec::new(), SlotSet::EMPTY);
     for (at, node) in nodes.iter().enumerate().filter(|(_, node)| node["replicate"].is_null()) {
@@ -54,7 +54,7 @@ pub fn parse(json: &[u8], required: &SlotSet) -> Result<Vec<Shard>, BackupError>
         owned.extend(slots.iter());
         slots.extend(importing.iter());
         if !slots.is_empty() {
-            shards.push((!importing.is_empty(), Shard { file, slots }));
+            shards.push((!importing.is_empty(), ShardFile { file, slots }));
         }
     }
     let lacking: SlotSet = required.iter().filter(|slot| !owned.contains(*slot)).collect();
@@ -113,8 +113,8 @@ mod tests {
             node("d", r#""replicate": null, "slots": []"#),
         ];
         let expected = [
-            Shard { file: "redis-node-::1-7000-b.rdb".into(), slots: [9].into_iter().chain(11..=16383).collect() },
-            Shard { file: "redis-node-::1-7000-.._a.rdb".into(), slots: (0..=10).collect() },
+            ShardFile { file: "redis-node-::1-7000-b.rdb".into(), slots: [9].into_iter().chain(11..=16383).collect() },
+            ShardFile { file: "redis-node-::1-7000-.._a.rdb".into(), slots: (0..=10).collect() },
         ];
         assert_eq!(parse(format!("[{}]", nodes.join(",")).as_bytes(), &(0..16384).collect()).unwrap(), expected);
     }

@@ -5,7 +5,7 @@
 
 use super::arguments::{Options, warn_of_no_keys};
 use super::error::RestoreError;
-use super::part::{Extras, Part, report_expired};
+use super::part::{Extras, LoadedPart, report_expired};
 use super::source::Source;
 use crate::tool::{ToolError, file_error, now_ms, remove_voter_files, write_whole};
 use client::access::is_like_address;
@@ -96,8 +96,8 @@ fn shell_word(text: &str) -> String {
 }
 
 /// All shards as one, and how many of their keys have expired since.
-fn read(source: &Source, options: &Options) -> Result<(Part, u64), RestoreError> {
-    let (mut all, mut expired) = (None::<Part>, 0);
+fn read(source: &Source, options: &Options) -> Result<(LoadedPart, u64), RestoreError> {
+    let (mut all, mut expired) = (None::<LoadedPart>, 0);
     source.read(options, &mut |mut part| {
         if options.resume_ttl {
             part.resume_expiries(now_ms());
@@ -114,7 +114,7 @@ fn read(source: &Source, options: &Options) -> Result<(Part, u64), RestoreError>
 }
 
 /// An engine with the data, which knows how to save it.
-fn serve(data: Part, options: &Options) -> Result<Replayer, RestoreError> {
+fn serve(data: LoadedPart, options: &Options) -> Result<Replayer, RestoreError> {
     let new = || Replayer::new(&options.server.config(), now_ms());
     let (functions, mut server) = (data.extras.compile()?, new());
     server.start_from(Loaded { keyspace: data.keyspace, functions, shared: data.extras.shared, ..new().finish() });

@@ -3,7 +3,7 @@
 
 use super::cluster_backup;
 use super::live::marker;
-use super::live::position::Position;
+use super::live::position::StreamEnd;
 use super::slots::Slots;
 use crate::time;
 use client::{Info, Refusal};
@@ -38,7 +38,7 @@ pub fn fuzz_restore(data: &[u8]) {
         assert!(snapshot.take(received.as_bytes(), &mut Vec::new()).is_empty() || snapshot.is_complete());
     }
     let info = Info::parse(&text);
-    let position = Position::of("run", &info);
+    let position = StreamEnd::of("run", &info);
     let (done, all) = position.replicated(&info);
     assert!(position.within("run", &info).is_some() && done <= all);
 }

@@ -1,7 +1,7 @@
 //! `rekindle restore`: brings the data of a backup, an append-only file or an archive into a folder or into running servers.
 //!
 //! ```text
-//!   files.rs, cluster_backup.rs, an archive ─► source.rs ── one Part for each shard ─► folder.rs   one dump.rdb
+//!   files.rs, cluster_backup.rs, an archive ─► source.rs ── one part for each shard ─► folder.rs   one dump.rdb
 //!                                                           (part.rs)               └► live/       ordinary writes
 //! ```
 //! The source is only read, and all of it is read before anything is written.

@@ -17,7 +17,7 @@ pub const MARKER_PREFIX: &str = "rekindle-restore:unfinished:";
 /// How many keys are looked at between two changes of a database.
 const PAGE_KEYS: usize = 1024;
 
-pub struct Part {
+pub struct LoadedPart {
     pub keyspace: Keyspace,
     pub extras: Extras,
     /// The slots that its keys are from.
@@ -82,7 +82,7 @@ fn postponed(entry: EntryRef<'_>, shift_ms: i64) -> Option<Entry> {
     Some(copy)
 }
 
-impl Part {
+impl LoadedPart {
     /// Takes the keys of these slots that match the pattern. With a pattern it takes no functions.
     pub fn select(data: Loaded, slots: &SlotSet, pattern: Option<&str>, moment_ms: i64) -> Self {
         let Loaded { mut keyspace, functions, shared, .. } = data;
@@ -124,7 +124,7 @@ impl Part {
         end_of(entry).is_some_and(|at_ms| self.moment_ms < at_ms && at_ms <= now_ms)
     }
 
-    /// How many keys [`Part::has_expired_since`] holds for.
+    /// How many keys [`LoadedPart::has_expired_since`] holds for.
     pub fn expired_since(&self, now_ms: i64) -> u64 {
         let mut count = 0;
         if self.has_expiries() {
@@ -235,10 +235,10 @@ mod tests {
 
     const MOMENT_MS: i64 = 10_000;
 
-    fn part(entries: impl IntoIterator<Item = Entry>, slots: &SlotSet, pattern: Option<&str>) -> Part {
+    fn part(entries: impl IntoIterator<Item = Entry>, slots: &SlotSet, pattern: Option<&str>) -> LoadedPart {
         let mut data = Replayer::new(&options::Config::default(), 0).finish();
         entries.into_iter().for_each(|entry| _ = data.keyspace.db_mut(3).insert(entry));
-        Part::select(data, slots, pattern, MOMENT_MS)
+        LoadedPart::select(data, slots, pattern, MOMENT_MS)
     }
 
     fn all_slots() -> SlotSet {

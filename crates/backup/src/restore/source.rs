@@ -1,10 +1,10 @@
 //! What the data comes from. Each kind of source hands it over in the same way: one shard after the other.
 
 use super::arguments::Options;
-use super::cluster_backup::{self, Shard};
+use super::cluster_backup::{self, ShardFile};
 use super::error::RestoreError;
 use super::files;
-use super::part::Part;
+use super::part::LoadedPart;
 use crate::archive::ownership::partial_slots;
 use crate::archive::recover::{self, ArchiveError, Pin, Plan};
 use crate::time::{BadTime, Time, shown};
@@ -22,7 +22,7 @@ pub enum Source {
     /// A manifest, or a single RDB or AOF file.
     Files(PathBuf),
     /// The folder of a cluster's backup, and its files.
-    ClusterBackup(PathBuf, Vec<Shard>),
+    ClusterBackup(PathBuf, Vec<ShardFile>),
     Archive(Box<Plan>),
 }
 
@@ -131,7 +131,7 @@ impl Source {
         match self {
             Self::Files(path) => println!("Would read {} ({})", path.display(), size(files::bytes(path)?)),
             Self::ClusterBackup(folder, shards) => {
-                for Shard { file, slots } in shards {
+                for ShardFile { file, slots } in shards {
                     let path = folder.join(file);
                     let (bytes, slots) = (size(files::bytes(&path)?), counted(slots.len() as u64, "slot"));
                     println!("Would read {} ({bytes}, {slots})", path.display());
@@ -155,14 +155,14 @@ impl Source {
     pub fn read(
         &self,
         options: &Options,
-        take: &mut dyn FnMut(Part) -> Result<(), RestoreError>,
+        take: &mut dyn FnMut(LoadedPart) -> Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
         let mut give = |replayer: Replayer, slots: Option<&SlotSet>, moment_ms| {
             let mut slots = slots.cloned().unwrap_or_else(|| (0..SLOTS as Slot).collect());
             if let Some(chosen) = &options.slots {
                 slots = chosen.among(&slots);
             }
-            let mut part = Part::select(replayer.finish(), &slots, options.keys.as_deref(), moment_ms);
+            let mut part = LoadedPart::select(replayer.finish(), &slots, options.keys.as_deref(), moment_ms);
             if part.remove_markers() {
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));

@@ -59,11 +59,11 @@ pub enum StopAdvice {
 
 /// The stop that waits for replicas, if there is one.
 #[derive(Debug, Default)]
-pub struct Stop {
+pub struct StopWait {
     current: Option<(StopPlan, StopStep)>,
 }
 
-impl Stop {
+impl StopWait {
     pub fn has_begun(&self) -> bool {
         self.current.is_some()
     }

@@ -26,7 +26,7 @@ use crate::api::settings::Settings;
 use crate::api::{Action, ClusterOrder, Event, ReplicaId};
 use crate::context::Context;
 use crate::handover::failover::{Failover, FailoverError, FailoverRequest, Stage};
-use crate::handover::stop::{Stop, StopAdvice, StopPlan};
+use crate::handover::stop::{StopAdvice, StopPlan, StopWait};
 use crate::handover::{Sides, takeover};
 use crate::mutants::{Mutant, breaks};
 use crate::primary::PrimarySide;
@@ -48,7 +48,7 @@ pub struct Node {
     as_primary: PrimarySide,
     as_replica: ReplicaSide,
     failover: Failover,
-    stop: Stop,
+    stop: StopWait,
     /// When the once-a-second work last ran. `seconds` counts those runs.
     second_ms: i64,
     seconds: i64,
@@ -63,7 +63,7 @@ impl Node {
             as_primary: PrimarySide::default(),
             as_replica: ReplicaSide::default(),
             failover: Failover::default(),
-            stop: Stop::default(),
+            stop: StopWait::default(),
             second_ms: 0,
             seconds: 0,
         }
@@ -482,7 +482,7 @@ impl Node {
 impl Node {
     /// The two parts of a handover, and the parts that they act on.
     #[inline]
-    fn handover(&mut self) -> (&mut Failover, &mut Stop, Sides<'_>) {
+    fn handover(&mut self) -> (&mut Failover, &mut StopWait, Sides<'_>) {
         let sides = Sides { cx: &mut self.cx, as_primary: &mut self.as_primary, as_replica: &mut self.as_replica };
         (&mut self.failover, &mut self.stop, sides)
     }

@@ -13,7 +13,7 @@ use crate::primary::refusal::PsyncError;
 use crate::primary::release::Committed;
 use crate::primary::replicas::Replicas;
 use crate::stream::durability::AofReader;
-use crate::stream::history::{Decision, History};
+use crate::stream::history::{History, PsyncDecision};
 use crate::stream::lineage::Lineage;
 use crate::stream::log::Log;
 use alloc::vec::Vec;
@@ -216,7 +216,7 @@ impl Node {
     }
 
     /// Answers `PSYNC id offset` from the log and the files.
-    pub fn decide(&self, id: &[u8], offset: i64) -> Decision {
+    pub fn decide(&self, id: &[u8], offset: i64) -> PsyncDecision {
         self.cx.stream.decide(id, offset)
     }
 
@@ -233,7 +233,7 @@ impl Node {
         offset: i64,
         may_defer: bool,
     ) -> Result<(), PsyncError> {
-        if matches!(self.decide(id, offset), Decision::Continue { .. }) {
+        if matches!(self.decide(id, offset), PsyncDecision::Continue { .. }) {
             return Ok(());
         }
 

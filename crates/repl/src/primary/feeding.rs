@@ -3,7 +3,7 @@
 use crate::api::{Action, ReplicaId, Signal};
 use crate::context::Context;
 use crate::primary::PrimarySide;
-use crate::primary::progress::{Progress, Verdict};
+use crate::primary::progress::{LagVerdict, Progress};
 use crate::stream::log::Needs;
 use alloc::vec::Vec;
 
@@ -49,7 +49,7 @@ impl PrimarySide {
         let mut laggards = Vec::new();
         for (id, replica) in self.replicas.readers_mut() {
             let verdict = replica.judge_lag(&limit, self.lag.room(), end, now_ms);
-            if verdict != Verdict::Stays {
+            if verdict != LagVerdict::Stays {
                 laggards.push((id, verdict));
             } else if replica.release_snapshot(archivable) {
                 cx.actions.push_back(Action::ReleaseTransfer(id));

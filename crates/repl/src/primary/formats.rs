@@ -26,24 +26,24 @@ const WAIT_MAX_MS: i64 = 3_600_000;
 const RECORDS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
-struct Record {
+struct SyncAttempts {
     attempts: u32,
     retry_at_ms: i64,
     warned: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum FormatVerdict {
     Serve,
     Refuse { warn: bool },
 }
 
 /// Replicas, by address, that have asked for data in a newer format and acknowledged nothing since.
 #[derive(Debug, Default)]
-pub(crate) struct Unconfirmed(BTreeMap<String, Record>);
+pub(crate) struct Unconfirmed(BTreeMap<String, SyncAttempts>);
 
 impl Unconfirmed {
-    fn record(&mut self, address: &str) -> &mut Record {
+    fn record(&mut self, address: &str) -> &mut SyncAttempts {
         if self.0.len() >= RECORDS_MAX && !self.0.contains_key(address) {
             self.0.pop_first();
         }
@@ -51,20 +51,20 @@ impl Unconfirmed {
     }
 
     /// Decides on a request for a full sync, and counts it if it is served.
-    fn request(&mut self, now_ms: i64, address: &str, format: FieldFormat) -> Verdict {
+    fn request(&mut self, now_ms: i64, address: &str, format: FieldFormat) -> FormatVerdict {
         if format == FieldFormat::Valkey {
-            return Verdict::Serve;
+            return FormatVerdict::Serve;
         }
         let record = self.record(address);
         if format == FieldFormat::Neither || now_ms < record.retry_at_ms {
-            return Verdict::Refuse { warn: !core::mem::replace(&mut record.warned, true) };
+            return FormatVerdict::Refuse { warn: !core::mem::replace(&mut record.warned, true) };
         }
         record.attempts += 1;
         record.warned = false;
         if let Some(excess) = record.attempts.checked_sub(FREE_ATTEMPTS) {
             record.retry_at_ms = now_ms + (WAIT_MIN_MS << excess.min(16)).min(WAIT_MAX_MS);
         }
-        Verdict::Serve
+        FormatVerdict::Serve
     }
 
     /// Refuses a client that needs a full sync with `feature`, and cannot load it or has repeatedly failed to load it.
@@ -91,7 +91,7 @@ impl Unconfirmed {
         }
 
         let name = replicas.name(client);
-        let Verdict::Refuse { warn } = self.request(now_ms, &name, format) else { return Ok(()) };
+        let FormatVerdict::Refuse { warn } = self.request(now_ms, &name, format) else { return Ok(()) };
         if warn {
             let what = match format {
                 FieldFormat::Neither => "is too old for a full sync",
@@ -161,16 +161,19 @@ mod tests {
     fn a_replica_that_never_loads_is_served_less_and_less_often() {
         let mut all = Unconfirmed::default();
         let served: Vec<i64> =
-            (0..12_000).filter(|s| all.request(s * 1000, "a:1", Unknown) == Verdict::Serve).collect();
+            (0..12_000).filter(|s| all.request(s * 1000, "a:1", Unknown) == FormatVerdict::Serve).collect();
         let waits: Vec<i64> = served.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert_eq!(waits, [1, 1, 60, 120, 240, 480, 960, 1920, 3600, 3600]);
-        assert_eq!(all.request(12_000_000, "b:1", Unknown), Verdict::Serve);
+        assert_eq!(all.request(12_000_000, "b:1", Unknown), FormatVerdict::Serve);
     }
 
     #[test]
     fn an_old_replica_is_logged_once_and_served_after_its_upgrade() {
         let mut all = Unconfirmed::default();
         let verdicts = [Neither, Neither, Valkey].map(|format| all.request(0, "a:1", format));
-        assert_eq!(verdicts, [Verdict::Refuse { warn: true }, Verdict::Refuse { warn: false }, Verdict::Serve]);
+        assert_eq!(
+            verdicts,
+            [FormatVerdict::Refuse { warn: true }, FormatVerdict::Refuse { warn: false }, FormatVerdict::Serve]
+        );
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! | a replica over its output limit | result |
 //! |---|---|
-//! | has read nothing for [`IDLE_MS`](super::intake::IDLE_MS) | it is cut off |
+//! | has read nothing for [`IDLE_MS`](super::read_activity::IDLE_MS) | it is cut off |
 //! | is within the size on disk, and the log is on the disk | it stays |
 //! | otherwise, during its full sync | its log is dropped. It still gets the snapshot, and then starts over |
 //! | otherwise | it is cut off |
@@ -13,7 +13,7 @@
 use crate::api::{Action, ReplicaId};
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
-use crate::primary::progress::{Room, Verdict};
+use crate::primary::progress::{DiskAllowance, LagVerdict};
 use crate::primary::rate::Rate;
 use crate::primary::release::Committed;
 use crate::primary::replicas::Replicas;
@@ -52,7 +52,7 @@ pub(crate) struct Lag {
     can_spill: bool,
     /// The size of the base of the append-only file, or 0.
     base_bytes: u64,
-    room: Room,
+    room: DiskAllowance,
     /// For how long the log in memory has been over the limit without shrinking, milliseconds.
     overflow_ms: i64,
     tick_ms: i64,
@@ -76,7 +76,7 @@ impl Lag {
     }
 
     #[inline]
-    pub fn room(&self) -> &Room {
+    pub fn room(&self) -> &DiskAllowance {
         &self.room
     }
 
@@ -120,15 +120,22 @@ impl Lag {
 
         let is_on_disk = self.can_spill && self.overflow_ms < OVERFLOW_MS;
         let disk_bytes = if is_on_disk { cx.settings.disk_limit.bytes_for(self.base_bytes) } else { 0 };
-        self.room = Room { disk_bytes, unspilled_bytes };
+        self.room = DiskAllowance { disk_bytes, unspilled_bytes };
     }
 
     /// Carries out the verdict on a replica that is too far behind.
     #[cold]
-    pub fn enforce(&mut self, cx: &mut Context, replicas: &mut Replicas, now_ms: i64, id: ReplicaId, verdict: Verdict) {
+    pub fn enforce(
+        &mut self,
+        cx: &mut Context,
+        replicas: &mut Replicas,
+        now_ms: i64,
+        id: ReplicaId,
+        verdict: LagVerdict,
+    ) {
         match verdict {
-            Verdict::Stays => {}
-            Verdict::LosesLog => {
+            LagVerdict::Stays => {}
+            LagVerdict::LosesLog => {
                 let name = replicas.name(id);
                 let rates = self.describe_rates(replicas, id);
                 cx.warn(format!(
@@ -137,7 +144,7 @@ impl Lag {
                 ));
                 replicas.reader_mut(id).expect("the verdict is about a replica").lose_log();
             }
-            Verdict::IsCutOff => {
+            LagVerdict::IsCutOff => {
                 self.note_overrun(cx, replicas, now_ms, id);
                 cx.actions.push_back(Action::CutOff(id));
             }

@@ -10,7 +10,7 @@
 
 use crate::api::settings::LagLimit;
 use crate::mutants::{Mutant, breaks};
-use crate::primary::intake::Intake;
+use crate::primary::read_activity::ReadActivity;
 use crate::stream::log::Needs;
 use crate::stream::timeline::Timeline;
 
@@ -57,7 +57,7 @@ enum CatchUp {
 
 /// Who reads the stream. Archivers and standbys get only committed bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reader {
+enum ReaderKind {
     Replica,
     /// A member of a commit quorum in a standby site.
     Standby,
@@ -69,7 +69,7 @@ enum Reader {
 
 /// What becomes of a replica that lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum LagVerdict {
     Stays,
     LosesLog,
     IsCutOff,
@@ -77,7 +77,7 @@ pub(crate) enum Verdict {
 
 /// How far the disk extends the output limit.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct DiskAllowance {
     /// The lag that a reading replica may have; 0 if the log is not on the disk.
     pub disk_bytes: u64,
     /// The part of the log that should be on the disk, and is still in memory.
@@ -109,9 +109,9 @@ pub struct Progress {
     over_soft_limit_since_ms: Option<i64>,
     /// The cursor at the last check of the limit, and when the cursor last moved.
     moved: (u64, i64),
-    intake: Intake,
+    activity: ReadActivity,
     catch_up: CatchUp,
-    reader: Reader,
+    reader: ReaderKind,
     /// The offset of the reader's snapshot, or 0.
     snapshot: u64,
     /// The snapshot is not sent yet, because it has writes that are not committed.
@@ -133,9 +133,9 @@ impl Progress {
             lag_ms: 0,
             over_soft_limit_since_ms: None,
             moved: (position, now_ms),
-            intake: Intake::default(),
+            activity: ReadActivity::default(),
             catch_up: if state == ReplicaState::Streaming { CatchUp::Done } else { CatchUp::Pending },
-            reader: Reader::Replica,
+            reader: ReaderKind::Replica,
             snapshot: 0,
             is_held: false,
         }
@@ -157,48 +157,48 @@ impl Progress {
 
     /// Marks this reader as an archiver, for as long as it stays connected.
     pub(crate) fn into_archiver(self) -> Self {
-        Self { reader: Reader::Archiver { stored: None }, ..self }
+        Self { reader: ReaderKind::Archiver { stored: None }, ..self }
     }
 
     /// Whether this reader is an archiver, and so not a replica.
     #[inline]
     pub fn is_archiver(&self) -> bool {
-        matches!(self.reader, Reader::Archiver { .. })
+        matches!(self.reader, ReaderKind::Archiver { .. })
     }
 
     /// Makes this replica a standby, or a plain replica again. An archiver stays one.
     pub(crate) fn set_standby(&mut self, is_standby: bool) {
         if !self.is_archiver() {
-            self.reader = if is_standby { Reader::Standby } else { Reader::Replica };
+            self.reader = if is_standby { ReaderKind::Standby } else { ReaderKind::Replica };
         }
     }
 
     /// Whether this replica is a member in a standby site. Nothing waits for such a replica, and it cannot take over.
     #[inline]
     pub fn is_standby(&self) -> bool {
-        self.reader == Reader::Standby
+        self.reader == ReaderKind::Standby
     }
 
     /// Whether this reader gets only committed data.
     #[inline]
     pub fn awaits_commit(&self) -> bool {
         match self.reader {
-            Reader::Replica => false,
-            Reader::Standby => !breaks(Mutant::QuorumStandbyGetsUncommitted),
-            Reader::Archiver { .. } => true,
+            ReaderKind::Replica => false,
+            ReaderKind::Standby => !breaks(Mutant::QuorumStandbyGetsUncommitted),
+            ReaderKind::Archiver { .. } => true,
         }
     }
 
     /// The offset up to which an archiver's store has everything, once it has said so.
     pub fn stored(&self) -> Option<u64> {
-        if let Reader::Archiver { stored } = self.reader { stored } else { None }
+        if let ReaderKind::Archiver { stored } = self.reader { stored } else { None }
     }
 
     /// Accepts an archiver's report of what is stored, unless the offset can only belong to another history. Returns whether it was
     /// accepted.
     pub(crate) fn acknowledge_stored(&mut self, offset: u64) -> bool {
         let is_possible = self.is_online() && (self.snapshot..=self.cursor).contains(&offset);
-        let (Reader::Archiver { stored }, true) = (&mut self.reader, is_possible) else { return false };
+        let (ReaderKind::Archiver { stored }, true) = (&mut self.reader, is_possible) else { return false };
         *stored = (*stored).max(Some(offset));
         true
     }
@@ -318,7 +318,7 @@ impl Progress {
 
     /// The replica's socket has taken more of the snapshot.
     pub(crate) fn transfer_flows(&mut self, bytes: u64) {
-        self.intake.add_sent(bytes);
+        self.activity.add_sent(bytes);
     }
 
     /// The whole snapshot has been sent. Returns how long that took, milliseconds.
@@ -330,7 +330,7 @@ impl Progress {
         let has_loaded =
             self.acknowledged >= Some(self.cursor) && self.acknowledged_ms >= since_ms && !self.is_archiver();
         self.state = Self::state_after_transfer(by_mark && !has_loaded);
-        self.intake.note_progress();
+        self.activity.note_progress();
         self.acknowledged_ms = now_ms;
         self.heard_ms = now_ms;
         now_ms - since_ms
@@ -347,7 +347,7 @@ impl Progress {
 
     /// Notes a sign of life without an offset, as a replica sends while it loads.
     pub(crate) fn hear(&mut self, now_ms: i64) {
-        self.intake.note_progress();
+        self.activity.note_progress();
         self.heard_ms = now_ms;
     }
 
@@ -361,7 +361,7 @@ impl Progress {
         let offset = u64::try_from(offset).unwrap_or(0).min(end);
         if Some(offset) > self.acknowledged || offset == end {
             self.acknowledged = Some(offset);
-            self.intake.note_progress();
+            self.activity.note_progress();
         }
         self.acknowledged_ms = now_ms;
         self.heard_ms = now_ms;
@@ -383,7 +383,7 @@ impl Progress {
     #[inline]
     pub(crate) fn take(&mut self, bytes: usize) {
         self.cursor += bytes as u64;
-        self.intake.add_sent(bytes as u64);
+        self.activity.add_sent(bytes as u64);
     }
 
     /// Called when the replica's bytes go to the kernel. Returns whether the kernel may hold the last bytes back.
@@ -405,16 +405,16 @@ impl Progress {
 
     /// How fast the snapshot or the stream was sent to the replica in the last few seconds, bytes per second.
     pub fn sent_bytes_per_s(&self) -> u64 {
-        self.intake.bytes_per_s()
+        self.activity.bytes_per_s()
     }
 
     pub(crate) fn tick(&mut self, now_ms: i64, elapsed_ms: i64) {
         // The replica has nothing to read while it waits, or while the file of its snapshot is being written.
         if self.is_waiting() || matches!(self.state, ReplicaState::Transferring { by_mark: false, sending: false, .. })
         {
-            self.intake.note_progress();
+            self.activity.note_progress();
         }
-        self.intake.tick(now_ms, elapsed_ms);
+        self.activity.tick(now_ms, elapsed_ms);
     }
 
     /// Whether the replica needed a full sync, and has not caught up since.
@@ -446,19 +446,23 @@ impl Progress {
 
     /// Decides what happens to the replica for its lag behind `end`. `lag.rs` has the rules.
     #[inline]
-    pub(crate) fn judge_lag(&mut self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> Verdict {
+    pub(crate) fn judge_lag(&mut self, limit: &LagLimit, room: &DiskAllowance, end: u64, now_ms: i64) -> LagVerdict {
         if !self.check_over_limit(limit, end, now_ms) || self.has_lost_log() {
-            return Verdict::Stays;
+            return LagVerdict::Stays;
         }
-        if !self.intake.is_reading() || breaks(Mutant::CutsOffReadingReplica) {
-            return Verdict::IsCutOff;
+        if !self.activity.is_reading() || breaks(Mutant::CutsOffReadingReplica) {
+            return LagVerdict::IsCutOff;
         }
         if self.lag_bytes(end) < room.disk_bytes {
-            return Verdict::Stays;
+            return LagVerdict::Stays;
         }
         // The replica's first acknowledgement shows that it has loaded the snapshot.
         let needs_snapshot = self.is_transferring() || self.acknowledged.is_none();
-        if needs_snapshot && !breaks(Mutant::CutsOffFlowingSnapshot) { Verdict::LosesLog } else { Verdict::IsCutOff }
+        if needs_snapshot && !breaks(Mutant::CutsOffFlowingSnapshot) {
+            LagVerdict::LosesLog
+        } else {
+            LagVerdict::IsCutOff
+        }
     }
 
     /// Whether the replica is further behind `end` than the output limit allows.
@@ -481,7 +485,7 @@ impl Progress {
 
     /// The percentage of the second half of its limit that the replica has used up. It is 0 for a replica that has read nothing for a
     /// while, because that replica will not catch up however long the writers wait. It is also 0 for a standby.
-    pub(crate) fn pressure(&self, limit: &LagLimit, room: &Room, end: u64, now_ms: i64) -> i64 {
+    pub(crate) fn pressure(&self, limit: &LagLimit, room: &DiskAllowance, end: u64, now_ms: i64) -> i64 {
         if self.is_waiting() || self.is_standby() || self.has_lost_log() || now_ms - self.moved.1 > STALL_MS {
             return 0;
         }
@@ -587,7 +591,7 @@ mod tests {
         let mut replica = Progress::streaming(0, 0, false);
         let mut pressure = |end, now_ms| {
             assert!(!replica.check_over_limit(&limit, end, now_ms));
-            replica.pressure(&limit, &Room::default(), end, now_ms)
+            replica.pressure(&limit, &DiskAllowance::default(), end, now_ms)
         };
         assert_eq!(
             [(200, 0), (500, 0), (750, 10), (999, 20)].map(|(end, now_ms)| pressure(end, now_ms)),
@@ -597,12 +601,16 @@ mod tests {
         replica.take(600);
         assert!(!replica.check_over_limit(&limit, 999, 1500));
         assert_eq!(
-            replica.pressure(&limit, &Room::default(), 999, 1500),
+            replica.pressure(&limit, &DiskAllowance::default(), 999, 1500),
             50,
             "it has been over the soft limit for three quarters of the time"
         );
-        assert_eq!(replica.pressure(&LagLimit::default(), &Room::default(), 999, 1500), 0, "there is no limit");
-        let room = Room { disk_bytes: 1000, unspilled_bytes: 0 };
+        assert_eq!(
+            replica.pressure(&LagLimit::default(), &DiskAllowance::default(), 999, 1500),
+            0,
+            "there is no limit"
+        );
+        let room = DiskAllowance { disk_bytes: 1000, unspilled_bytes: 0 };
         assert_eq!(replica.pressure(&limit, &room, 999, 1500), 0, "it has used less than half of the room on the disk");
     }
 

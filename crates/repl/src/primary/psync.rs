@@ -7,7 +7,7 @@ use crate::primary::contact::Contact;
 use crate::primary::progress::Progress;
 use crate::primary::refusal::PsyncError;
 use crate::primary::release::Committed;
-use crate::stream::history::{Decision, Refusal};
+use crate::stream::history::{PsyncDecision, PsyncRefusal};
 use alloc::format;
 use alloc::string::String;
 use base::kind::Feature;
@@ -50,7 +50,7 @@ impl PrimarySide {
         cx.notice(format!("Replica {name} asks for synchronization"));
 
         match cx.stream.decide(id, offset) {
-            Decision::Continue { position } => {
+            PsyncDecision::Continue { position } => {
                 let history = cx.stream.lineage().history().id;
                 let psync2 = self.asking_contact(client).capabilities.psync2;
                 cx.notice(format!(
@@ -64,10 +64,10 @@ impl PrimarySide {
                 self.add_reader(now_ms, client, replica);
                 Ok(PsyncAnswer::Continue(if psync2 { format!("CONTINUE {history}") } else { "CONTINUE".into() }))
             }
-            Decision::FullResync(why) => {
+            PsyncDecision::FullResync(why) => {
                 log_refusal(cx, why, &name, id, offset);
                 self.attach_for_full_sync(cx, now_ms, client, false);
-                Ok(PsyncAnswer::FullSync { refused: why != Refusal::NotAsked })
+                Ok(PsyncAnswer::FullSync { refused: why != PsyncRefusal::NotAsked })
             }
         }
     }
@@ -114,21 +114,21 @@ impl PrimarySide {
     }
 }
 
-fn log_refusal(cx: &mut Context, why: Refusal, name: &str, id: &[u8], offset: i64) {
+fn log_refusal(cx: &mut Context, why: PsyncRefusal, name: &str, id: &[u8], offset: i64) {
     let history = *cx.stream.lineage().history();
     match why {
-        Refusal::NotAsked => {}
-        Refusal::UnknownId => cx.notice(format!(
+        PsyncRefusal::NotAsked => {}
+        PsyncRefusal::UnknownId => cx.notice(format!(
             "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{}', my replication IDs are '{}' and '{}')",
             String::from_utf8_lossy(id),
             history.id,
             history.second_id
         )),
-        Refusal::BeyondSecondId => cx.notice(format!(
+        PsyncRefusal::BeyondSecondId => cx.notice(format!(
             "Partial resynchronization not accepted: Requested offset for second ID was {offset}, but I can reply up to {}",
             history.second_offset
         )),
-        Refusal::NoBacklog | Refusal::OutsideBacklog => cx.notice(format!(
+        PsyncRefusal::NoBacklog | PsyncRefusal::OutsideBacklog => cx.notice(format!(
             "Unable to partial resync with replica {name} for lack of backlog (Replica request was: {offset})."
         )),
     }

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
 use crate::primary::backpressure::Backpressure;
 use crate::primary::contact::Contact;
-use crate::primary::progress::{ACK_PERIOD_MS, Progress, Room};
+use crate::primary::progress::{ACK_PERIOD_MS, DiskAllowance, Progress};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -162,7 +162,7 @@ impl Replicas {
 
     /// Whether writes must wait now for the replica that is nearest to its limit.
     #[inline]
-    pub(crate) fn apply_backpressure(&mut self, cx: &Context, room: &Room, now_ms: i64) -> bool {
+    pub(crate) fn apply_backpressure(&mut self, cx: &Context, room: &DiskAllowance, now_ms: i64) -> bool {
         // A replica cannot slow the writers down: they write to its primary.
         if self.is_empty() || cx.stream.is_replica() {
             return false;

@@ -5,14 +5,14 @@
 
 /// The bytes that have arrived on one link.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Arrival {
+pub(crate) struct ArrivedBytes {
     /// The stream has arrived at least up to this offset.
     end: u64,
     /// The replica's offset and `end` at the last tick.
     at_last_tick: (u64, u64),
 }
 
-impl Arrival {
+impl ArrivedBytes {
     pub(crate) fn end(&self) -> u64 {
         self.end
     }
@@ -37,7 +37,7 @@ mod tests {
 
     #[test]
     fn only_bytes_that_move_no_offset_are_reported() {
-        let mut arrival = Arrival::default();
+        let mut arrival = ArrivedBytes::default();
         arrival.add(100, 30);
         assert_eq!(arrival.take_report(120), None, "a command has run");
         arrival.add(120, 50);

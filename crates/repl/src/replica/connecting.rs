@@ -7,7 +7,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::primary::replicas::Replicas;
 use crate::replica::ReplicaSide;
 use crate::replica::delays::{REFUSED_MS_MAX, RETRY_MS};
-use crate::replica::handshake::{Handshake, HandshakeError, Step};
+use crate::replica::handshake::{Handshake, HandshakeError, HandshakeStep};
 use crate::replica::link::{Link, LinkState};
 use crate::replica::replacement::Offer;
 use crate::stream::history::{History, ReplicationId};
@@ -113,23 +113,25 @@ impl ReplicaSide {
         {
             let warning = exchange.warning_about(line.trim_ascii_end());
             match exchange.handle_line(line.trim_ascii_end()) {
-                Ok(Step::Wait) => {}
-                Ok(Step::Send(bytes)) => {
+                Ok(HandshakeStep::Wait) => {}
+                Ok(HandshakeStep::Send(bytes)) => {
                     *sending = true;
                     if exchange.asks_for_role() {
                         outcome = HandshakeOutcome::AskedForRole { attempt };
                     }
                     cx.actions.push_back(Action::Send { attempt, bytes });
                 }
-                Ok(Step::FullResync(offer)) => {
+                Ok(HandshakeStep::FullResync(offer)) => {
                     let input = core::mem::take(input);
                     return self.judge_offer(cx, now_ms, offer, input);
                 }
-                Ok(Step::Sync) => {
+                Ok(HandshakeStep::Sync) => {
                     let input = [line, core::mem::take(input)].concat();
                     return self.fall_back_to_sync(cx, input);
                 }
-                Ok(Step::Continue { id }) => return HandshakeOutcome::Continue { id, rest: core::mem::take(input) },
+                Ok(HandshakeStep::Continue { id }) => {
+                    return HandshakeOutcome::Continue { id, rest: core::mem::take(input) };
+                }
                 Err(error) => return HandshakeOutcome::Failed(error),
             }
 

@@ -35,7 +35,7 @@ const TLS_ALERT: &str = "\x15\x03";
 
 /// The result of handling one line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum HandshakeStep {
     /// Send these bytes, then wait for the next line.
     Send(Vec<u8>),
     /// Wait for the next line.
@@ -191,27 +191,27 @@ impl Handshake {
     }
 
     /// Takes a line that the primary has sent, without its line break. Empty lines are heartbeats.
-    pub fn handle_line(&mut self, line: &[u8]) -> Result<Step, HandshakeError> {
+    pub fn handle_line(&mut self, line: &[u8]) -> Result<HandshakeStep, HandshakeError> {
         if line.is_empty() {
-            return Ok(Step::Wait);
+            return Ok(HandshakeStep::Wait);
         }
         let text = || base::private::reply_of_peer(line);
         match self.awaiting {
-            Await::Pong if is_redis_reply(line) => Ok(Step::Send(self.log_in())),
+            Await::Pong if is_redis_reply(line) => Ok(HandshakeStep::Send(self.log_in())),
             Await::Pong => Err(HandshakeError::Ping(text())),
             Await::Auth if is_temporary(line) => Err(HandshakeError::NotYet(text())),
             Await::Auth if line.starts_with(b"-") => Err(HandshakeError::Auth(text())),
-            Await::Auth => Ok(Step::Send(self.after_login())),
+            Await::Auth => Ok(HandshakeStep::Send(self.after_login())),
             Await::Group if line.strip_prefix(b"-").is_none_or(group_name::is_unknown_request) => {
-                Ok(Step::Send(self.after_group()))
+                Ok(HandshakeStep::Send(self.after_group()))
             }
             Await::Group if is_temporary(line) || line.starts_with(b"-BUSY") => Err(HandshakeError::NotYet(text())),
             Await::Group if line.starts_with(b"-NOAUTH") => Err(HandshakeError::Auth(text())),
             Await::Group => Err(HandshakeError::Group(text())),
-            Await::NodeId if line == b"$40" => Ok(Step::Wait),
+            Await::NodeId if line == b"$40" => Ok(HandshakeStep::Wait),
             // Redis's replicas do not send `CLUSTER MYID`, so an ACL user that was made for them may lack the permission.
             Await::NodeId if line == self.identity.primary_id.as_bytes() || is_denied(line) || is_unknown(line) => {
-                Ok(Step::Send(self.replconf()))
+                Ok(HandshakeStep::Send(self.replconf()))
             }
             Await::NodeId if is_temporary(line) || line.starts_with(b"-BUSY") => Err(HandshakeError::NotYet(text())),
             Await::NodeId => {
@@ -219,13 +219,15 @@ impl Handshake {
             }
             Await::ReplConf { left } if left > 1 => {
                 self.awaiting = Await::ReplConf { left: left - 1 };
-                Ok(Step::Wait)
+                Ok(HandshakeStep::Wait)
             }
-            Await::ReplConf { .. } if self.identity.introduction.is_empty() => Ok(Step::Send(self.psync(true))),
+            Await::ReplConf { .. } if self.identity.introduction.is_empty() => {
+                Ok(HandshakeStep::Send(self.psync(true)))
+            }
             Await::ReplConf { .. } => {
                 self.awaiting = Await::Verdict;
                 self.source = line.to_vec();
-                Ok(Step::Wait)
+                Ok(HandshakeStep::Wait)
             }
             Await::Verdict => unreachable!("no line is read before the verdict"),
             // SYNC cannot ask for a role, so a failover has no fallback.
@@ -233,9 +235,9 @@ impl Handshake {
                 self.awaiting = Await::Sync;
                 let mut out = Vec::new();
                 command(&mut out, &[b"SYNC"]);
-                Ok(Step::Send(out))
+                Ok(HandshakeStep::Send(out))
             }
-            Await::Sync if line.starts_with(b"$") => Ok(Step::Sync),
+            Await::Sync if line.starts_with(b"$") => Ok(HandshakeStep::Sync),
             Await::Sync if is_temporary(line) => Err(HandshakeError::NotYet(text())),
             Await::Sync if is_unknown(line) => Err(HandshakeError::NoData(text())),
             Await::Sync => Err(HandshakeError::Sync(text())),
@@ -281,10 +283,10 @@ impl Handshake {
     }
 
     /// Whether `step` is a valid answer to the `PSYNC` that was sent.
-    fn may_follow(&self, step: &Step) -> bool {
+    fn may_follow(&self, step: &HandshakeStep) -> bool {
         match step {
-            Step::Continue { .. } => self.have.is_some(),
-            Step::FullResync(_) | Step::Sync | Step::Send(_) | Step::Wait => true,
+            HandshakeStep::Continue { .. } => self.have.is_some(),
+            HandshakeStep::FullResync(_) | HandshakeStep::Sync | HandshakeStep::Send(_) | HandshakeStep::Wait => true,
         }
     }
 
@@ -409,7 +411,7 @@ fn named_offset(line: &[u8]) -> Option<i64> {
     base::num::parse_i64(words.nth(2)?)
 }
 
-fn psync_answer(line: &[u8]) -> Option<Step> {
+fn psync_answer(line: &[u8]) -> Option<HandshakeStep> {
     let mut words = line.split(|b| *b == b' ').filter(|w| !w.is_empty());
     let first = words.next()?;
     if first == b"+FULLRESYNC" {
@@ -424,14 +426,14 @@ fn psync_answer(line: &[u8]) -> Option<Step> {
             Some((id, fork.checked_sub(1)?))
         });
         let history = History::after(id, offset, earlier);
-        return Some(Step::FullResync(Box::new(Offer { history, offset })));
+        return Some(HandshakeStep::FullResync(Box::new(Offer { history, offset })));
     }
     if first == b"+CONTINUE" {
         let id = match words.next() {
             Some(id) => Some(ReplicationId::parse(id)?),
             None => None,
         };
-        return Some(Step::Continue { id });
+        return Some(HandshakeStep::Continue { id });
     }
     None
 }
@@ -453,9 +455,9 @@ mod tests {
         found
     }
 
-    fn sent(step: Result<Step, HandshakeError>) -> Vec<String> {
+    fn sent(step: Result<HandshakeStep, HandshakeError>) -> Vec<String> {
         match step {
-            Ok(Step::Send(bytes)) => words(&bytes),
+            Ok(HandshakeStep::Send(bytes)) => words(&bytes),
             other => panic!("expected bytes to send, got {other:?}"),
         }
     }
@@ -469,7 +471,7 @@ mod tests {
         let [id, second] = ["a", "b"].map(|digit| digit.repeat(40));
         for (end, expected) in [("1", 1), ("101", 101), ("102", -1), ("0", -1), ("x", -1), ("", -1)] {
             let step = psync_answer(format!("+FULLRESYNC {id} 100 {second} {end}").as_bytes());
-            let Some(Step::FullResync(offer)) = step else { panic!("{end}: {step:?}") };
+            let Some(HandshakeStep::FullResync(offer)) = step else { panic!("{end}: {step:?}") };
             assert_eq!(offer.history.second_offset, expected, "{end}");
         }
     }
@@ -479,7 +481,7 @@ mod tests {
         let [id, second, third] = ["a", "b", "c"].map(|digit| digit.repeat(40));
         for (fork, expected) in [("51", &[50, 50][..]), ("1", &[50, 0]), ("52", &[50]), ("0", &[50]), ("", &[50])] {
             let step = psync_answer(format!("+FULLRESYNC {id} 100 {second} 51 {third} {fork}").as_bytes());
-            let Some(Step::FullResync(offer)) = step else { panic!("{fork}: {step:?}") };
+            let Some(HandshakeStep::FullResync(offer)) = step else { panic!("{fork}: {step:?}") };
             assert_eq!(offer.history.earlier().map(|(_, end)| end).collect::<Vec<_>>(), expected, "{fork}");
         }
     }
@@ -496,15 +498,15 @@ mod tests {
                 "REPLCONF version 7.2.4 capa history capa cursors"
             ]
         );
-        assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
-        assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
+        assert_eq!(h.handle_line(b"+OK"), Ok(HandshakeStep::Wait));
+        assert_eq!(h.handle_line(b"+OK"), Ok(HandshakeStep::Wait));
         assert_eq!(sent(h.handle_line(b"-ERR Unrecognized REPLCONF option: version")), ["PSYNC ? -1"]);
-        assert_eq!(h.handle_line(b""), Ok(Step::Wait));
+        assert_eq!(h.handle_line(b""), Ok(HandshakeStep::Wait));
         let id = ReplicationId::from_random([7; 20]);
         let line = alloc::format!("+FULLRESYNC {id} 1234");
         assert_eq!(
             h.handle_line(line.as_bytes()),
-            Ok(Step::FullResync(Box::new(Offer { history: History::new(id), offset: 1234 })))
+            Ok(HandshakeStep::FullResync(Box::new(Offer { history: History::new(id), offset: 1234 })))
         );
     }
 
@@ -536,10 +538,10 @@ mod tests {
         assert_eq!(sent(h.handle_line(b"-NOAUTH Authentication required.")), ["AUTH repl pw"]);
         assert_eq!(sent(h.handle_line(b"+OK")).len(), 4);
         for _ in 0..3 {
-            assert_eq!(h.handle_line(b"+OK"), Ok(Step::Wait));
+            assert_eq!(h.handle_line(b"+OK"), Ok(HandshakeStep::Wait));
         }
         assert_eq!(sent(h.handle_line(b"+OK")), [alloc::format!("PSYNC {id} 51")]);
-        assert_eq!(h.handle_line(b"+CONTINUE"), Ok(Step::Continue { id: None }));
+        assert_eq!(h.handle_line(b"+CONTINUE"), Ok(HandshakeStep::Continue { id: None }));
     }
 
     #[test]
@@ -555,7 +557,7 @@ mod tests {
             let (mut h, _) = Handshake::begin(Identity { primary_id: own.clone(), ..identity("") }, None, false);
             assert_eq!(sent(h.handle_line(b"+PONG")), ["CLUSTER MYID"]);
             if reply.len() == 40 {
-                assert_eq!(h.handle_line(b"$40"), Ok(Step::Wait));
+                assert_eq!(h.handle_line(b"$40"), Ok(HandshakeStep::Wait));
             }
             let step = h.handle_line(reply.as_bytes());
             if is_stranger {
@@ -635,10 +637,10 @@ mod tests {
         for refusal in ["-ERR unknown command 'PSYNC'", "-NOPERM this user has no permissions to run 'psync'"] {
             let (mut h, step) = refused(false, refusal);
             assert_eq!(sent(step), ["SYNC"]);
-            assert_eq!(h.handle_line(b""), Ok(Step::Wait));
+            assert_eq!(h.handle_line(b""), Ok(HandshakeStep::Wait));
             assert!(matches!(h.clone().handle_line(b"-LOADING x"), Err(HandshakeError::NotYet(_))));
             assert_eq!(h.clone().handle_line(b"-NOPERM sync"), Err(HandshakeError::Sync("-NOPERM sync".into())));
-            assert_eq!(h.handle_line(b"$175"), Ok(Step::Sync));
+            assert_eq!(h.handle_line(b"$175"), Ok(HandshakeStep::Sync));
             assert!(refused(true, refusal).1.is_err());
         }
     }

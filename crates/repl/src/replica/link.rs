@@ -13,7 +13,7 @@
 
 use crate::api::settings::DataPolicy;
 use crate::mutants::{Mutant, breaks};
-use crate::replica::arrival::Arrival;
+use crate::replica::arrival::ArrivedBytes;
 use crate::replica::breakage::Breakage;
 use crate::replica::delays::{REFUSED_MS_MAX, RESTART_MS, RETRY_MS, RETRY_MS_MAX, SOON_MS};
 use crate::replica::handshake::Handshake;
@@ -114,7 +114,7 @@ pub struct Link {
     state: LinkState,
     /// When the primary was last heard from.
     heard_ms: i64,
-    arrival: Arrival,
+    arrival: ArrivedBytes,
     /// The empty lines that the primary has sent while it prepared a full sync.
     keepalives: u64,
     /// Since when the link has been down, even if the primary has changed since. `None` if it was never up.
@@ -149,7 +149,7 @@ impl Link {
             from_start: false,
             state: LinkState::Idle,
             heard_ms: 0,
-            arrival: Arrival::default(),
+            arrival: ArrivedBytes::default(),
             keepalives: 0,
             down_since_ms,
             up_since_ms: None,
@@ -287,12 +287,12 @@ impl Link {
         self.heartbeats.hear(now_ms, age_ms);
     }
 
-    pub(crate) fn arrival(&self) -> &Arrival {
+    pub(crate) fn arrival(&self) -> &ArrivedBytes {
         &self.arrival
     }
 
     #[inline]
-    pub(crate) fn arrival_mut(&mut self) -> &mut Arrival {
+    pub(crate) fn arrival_mut(&mut self) -> &mut ArrivedBytes {
         &mut self.arrival
     }
 
@@ -317,7 +317,7 @@ impl Link {
     pub(crate) fn come_up(&mut self, now_ms: i64) {
         self.state = LinkState::Up;
         self.heard_ms = now_ms;
-        self.arrival = Arrival::default();
+        self.arrival = ArrivedBytes::default();
         self.up_since_ms = Some(now_ms);
         self.shorter_since_ms = None;
         self.broken_receptions = 0;

@@ -10,7 +10,7 @@
 //! While the append-only file is registered as a reader, a primary records its changes even without replicas.
 
 use crate::stream::Stream;
-use crate::stream::history::Decision;
+use crate::stream::history::PsyncDecision;
 use crate::stream::log::Needs;
 
 /// What the append-only file needs from the log and adds to it. All fields are replication offsets.
@@ -60,7 +60,7 @@ impl Stream {
     }
 
     /// Answers `PSYNC id offset` from the log and the files.
-    pub fn decide(&self, id: &[u8], offset: i64) -> Decision {
+    pub fn decide(&self, id: &[u8], offset: i64) -> PsyncDecision {
         match self.aof_reader().retained.filter(|first| *first < self.log().first() && self.lineage.has_backlog()) {
             Some(first) => self.lineage.history().decide(id, offset, Some((first, self.offset()))),
             None => self.lineage.decide(id, offset),

@@ -76,19 +76,19 @@ pub struct History {
 
 /// How a `PSYNC` is answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Decision {
+pub enum PsyncDecision {
     /// A partial resync from this position of the log.
     Continue {
         /// The position of the first byte to send.
         position: u64,
     },
     /// A full sync is needed, for this reason.
-    FullResync(Refusal),
+    FullResync(PsyncRefusal),
 }
 
 /// Why a replica gets no partial resync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum PsyncRefusal {
     /// The replica did not ask for a partial resync.
     NotAsked,
     /// The replica's replication ID is neither of this server's IDs.
@@ -162,25 +162,25 @@ impl History {
     }
 
     /// Answers `PSYNC id offset`. `kept` is the first position and the end of the backlog, if there is one.
-    pub fn decide(&self, id: &[u8], offset: i64, kept: Option<(u64, u64)>) -> Decision {
-        use Decision::FullResync;
+    pub fn decide(&self, id: &[u8], offset: i64, kept: Option<(u64, u64)>) -> PsyncDecision {
+        use PsyncDecision::FullResync;
         if id == b"?" {
-            return FullResync(Refusal::NotAsked);
+            return FullResync(PsyncRefusal::NotAsked);
         }
         let is = |ours: &ReplicationId| ours.0.eq_ignore_ascii_case(id);
         if !is(&self.id) {
             if self.second_offset < 0 || !is(&self.second_id) {
-                return FullResync(Refusal::UnknownId);
+                return FullResync(PsyncRefusal::UnknownId);
             }
             if self.is_beyond_fork(offset) {
-                return FullResync(Refusal::BeyondSecondId);
+                return FullResync(PsyncRefusal::BeyondSecondId);
             }
         }
-        let Some((first, end)) = kept else { return FullResync(Refusal::NoBacklog) };
+        let Some((first, end)) = kept else { return FullResync(PsyncRefusal::NoBacklog) };
         let position = u64::try_from(offset).ok().and_then(|offset| offset.checked_sub(1));
         match position.filter(|position| (first..=end).contains(position)) {
-            Some(position) => Decision::Continue { position },
-            None => FullResync(Refusal::OutsideBacklog),
+            Some(position) => PsyncDecision::Continue { position },
+            None => FullResync(PsyncRefusal::OutsideBacklog),
         }
     }
 }
@@ -197,22 +197,25 @@ mod tests {
         let mut history = History::new(A);
         let kept = Some((100, 200));
         let decide = |h: &History, id: &[u8], offset| h.decide(id, offset, kept);
-        assert_eq!(decide(&history, b"?", -1), Decision::FullResync(Refusal::NotAsked));
-        assert_eq!(decide(&history, &B.0, 150), Decision::FullResync(Refusal::UnknownId));
-        assert_eq!(decide(&history, &A.0, 101), Decision::Continue { position: 100 });
-        assert_eq!(decide(&history, &A.0, 201), Decision::Continue { position: 200 });
-        assert_eq!(decide(&history, &A.0, 100), Decision::FullResync(Refusal::OutsideBacklog));
-        assert_eq!(decide(&history, &A.0, 202), Decision::FullResync(Refusal::OutsideBacklog));
-        assert_eq!(history.decide(&A.0, 101, None), Decision::FullResync(Refusal::NoBacklog));
+        assert_eq!(decide(&history, b"?", -1), PsyncDecision::FullResync(PsyncRefusal::NotAsked));
+        assert_eq!(decide(&history, &B.0, 150), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
+        assert_eq!(decide(&history, &A.0, 101), PsyncDecision::Continue { position: 100 });
+        assert_eq!(decide(&history, &A.0, 201), PsyncDecision::Continue { position: 200 });
+        assert_eq!(decide(&history, &A.0, 100), PsyncDecision::FullResync(PsyncRefusal::OutsideBacklog));
+        assert_eq!(decide(&history, &A.0, 202), PsyncDecision::FullResync(PsyncRefusal::OutsideBacklog));
+        assert_eq!(history.decide(&A.0, 101, None), PsyncDecision::FullResync(PsyncRefusal::NoBacklog));
         for offset in [i64::MIN, -1, 0, i64::MAX] {
-            assert_eq!(history.decide(&A.0, offset, Some((0, 200))), Decision::FullResync(Refusal::OutsideBacklog));
+            assert_eq!(
+                history.decide(&A.0, offset, Some((0, 200))),
+                PsyncDecision::FullResync(PsyncRefusal::OutsideBacklog)
+            );
         }
 
         history.shift(B, 150);
-        assert_eq!(decide(&history, &A.0, 151), Decision::Continue { position: 150 });
-        assert_eq!(decide(&history, &A.0, 152), Decision::FullResync(Refusal::BeyondSecondId));
-        assert_eq!(decide(&history, &B.0, 190), Decision::Continue { position: 189 });
-        assert_eq!(decide(&History::new(B), &A.0, 120), Decision::FullResync(Refusal::UnknownId));
+        assert_eq!(decide(&history, &A.0, 151), PsyncDecision::Continue { position: 150 });
+        assert_eq!(decide(&history, &A.0, 152), PsyncDecision::FullResync(PsyncRefusal::BeyondSecondId));
+        assert_eq!(decide(&history, &B.0, 190), PsyncDecision::Continue { position: 189 });
+        assert_eq!(decide(&History::new(B), &A.0, 120), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
     }
 
     #[test]
@@ -226,7 +229,7 @@ mod tests {
         let expected = [(id(7), 700), (id(6), 600), (id(5), 500), (id(4), 400), (id(3), 300)];
         assert!(history.earlier().eq(expected));
         assert_eq!(History::after(id(8), 700, history.earlier()), history);
-        assert_eq!(history.decide(&id(6).0, 601, Some((0, 700))), Decision::FullResync(Refusal::UnknownId));
+        assert_eq!(history.decide(&id(6).0, 601, Some((0, 700))), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
     }
 
     #[test]

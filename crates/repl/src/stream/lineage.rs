@@ -26,7 +26,7 @@
 //! [position]: Lineage::position
 
 use crate::mutants::{Mutant, breaks};
-use crate::stream::history::{Decision, History, ReplicationId};
+use crate::stream::history::{History, PsyncDecision, ReplicationId};
 use crate::stream::log::{Log, Needs};
 use alloc::vec::Vec;
 
@@ -43,7 +43,7 @@ enum Data {
 
 /// What becomes of changes to the data, and what the data is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
+enum DataRole {
     /// A primary whose changes are not recorded, since nobody follows it: the data has no position.
     Unrecorded,
     /// A primary whose changes are recorded in the log.
@@ -55,7 +55,7 @@ enum Role {
 /// A server's role, its replication IDs and its replication log, which change only together.
 #[derive(Debug)]
 pub struct Lineage {
-    role: Role,
+    role: DataRole,
     history: History,
     log: Log,
     /// The bytes that a replica has received of an unfinished transaction. They are neither in the data nor in the log yet.
@@ -65,7 +65,7 @@ pub struct Lineage {
 impl Lineage {
     /// A primary that has had no replica yet. `id` is its replication ID until it begins to record.
     pub fn new(id: ReplicationId) -> Self {
-        Self { role: Role::Unrecorded, history: History::new(id), log: Log::default(), transaction: Vec::new() }
+        Self { role: DataRole::Unrecorded, history: History::new(id), log: Log::default(), transaction: Vec::new() }
     }
 
     /// The replication IDs.
@@ -86,26 +86,26 @@ impl Lineage {
 
     /// Whether the server is a replica.
     pub fn is_replica(&self) -> bool {
-        matches!(self.role, Role::Replica(_))
+        matches!(self.role, DataRole::Replica(_))
     }
 
     /// Whether changes by clients are to be recorded: [`Lineage::record`] takes them.
     pub fn is_recording(&self) -> bool {
-        self.role == Role::Primary
+        self.role == DataRole::Primary
     }
 
     /// Whether there is a backlog: others may be granted a partial resync.
     pub fn has_backlog(&self) -> bool {
         match self.role {
-            Role::Unrecorded => false,
-            Role::Primary => true,
-            Role::Replica(data) => data == Data::Known,
+            DataRole::Unrecorded => false,
+            DataRole::Primary => true,
+            DataRole::Replica(data) => data == Data::Known,
         }
     }
 
     /// Whether there is no data to save or to serve, because it was dropped for a full sync that has not finished.
     pub fn is_missing(&self) -> bool {
-        self.role == Role::Replica(Data::Missing)
+        self.role == DataRole::Replica(Data::Missing)
     }
 
     /// The replication ID and the offset of the data, or `None` if the data is not known to match them.
@@ -127,7 +127,7 @@ impl Lineage {
     }
 
     /// Answers `PSYNC id offset`.
-    pub fn decide(&self, id: &[u8], offset: i64) -> Decision {
+    pub fn decide(&self, id: &[u8], offset: i64) -> PsyncDecision {
         self.history.decide(id, offset, self.has_backlog().then(|| (self.log.first(), self.log.end())))
     }
 
@@ -139,7 +139,7 @@ impl Lineage {
     /// Restores the position of a loaded data file, as if the server were a replica at that offset. The caller sets the real role next,
     /// with [`Lineage::follow`] or [`Lineage::promote`].
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
-        assert!(self.role != Role::Primary, "a primary whose changes are recorded takes no data from a file");
+        assert!(self.role != DataRole::Primary, "a primary whose changes are recorded takes no data from a file");
         self.become_replica_at(id, offset);
         self.check();
     }
@@ -147,10 +147,10 @@ impl Lineage {
     /// Has a primary begin to record, before its first replica is served. The earlier changes are in no log, so the data gets a new
     /// replication ID. Returns whether this call began the recording.
     pub fn begin_recording(&mut self, id: ReplicationId) -> bool {
-        if self.role != Role::Unrecorded {
+        if self.role != DataRole::Unrecorded {
             return false;
         }
-        self.role = Role::Primary;
+        self.role = DataRole::Primary;
         if !breaks(Mutant::UnrecordedKeepsName) {
             self.history = History::new(id);
         }
@@ -161,8 +161,8 @@ impl Lineage {
 
     /// Has a primary without replicas stop recording. No replica can resume from here, so the data gets a new replication ID.
     pub fn stop_recording(&mut self, id: ReplicationId) {
-        assert!(self.role == Role::Primary, "only a primary records");
-        self.role = Role::Unrecorded;
+        assert!(self.role == DataRole::Primary, "only a primary records");
+        self.role = DataRole::Unrecorded;
         if !breaks(Mutant::UnrecordedKeepsName) {
             self.history = History::new(id);
         }
@@ -172,34 +172,34 @@ impl Lineage {
 
     /// Appends a primary's changes to the log, encoded as its replicas get them.
     pub fn record(&mut self, bytes: &[u8]) {
-        assert!(self.role == Role::Primary, "only a primary whose changes are recorded has a stream of its own");
+        assert!(self.role == DataRole::Primary, "only a primary whose changes are recorded has a stream of its own");
         self.log.push(bytes);
     }
 
     /// Makes the server a replica, or switches it to another primary. Recorded data stays known, because it may be a prefix of the
     /// primary's data.
     pub fn follow(&mut self) {
-        self.role = Role::Replica(self.data_as_replica());
+        self.role = DataRole::Replica(self.data_as_replica());
         self.transaction.clear();
         self.check();
     }
 
     /// The state of the data once the server follows a primary. Unrecorded changes have no offset.
     fn data_as_replica(&self) -> Data {
-        if breaks(Mutant::UnrecordedIsKnown) && self.role == Role::Unrecorded {
+        if breaks(Mutant::UnrecordedIsKnown) && self.role == DataRole::Unrecorded {
             return Data::Known;
         }
         match self.role {
-            Role::Unrecorded => Data::Unknown,
-            Role::Primary => Data::Known,
-            Role::Replica(data) => data,
+            DataRole::Unrecorded => Data::Unknown,
+            DataRole::Primary => Data::Known,
+            DataRole::Replica(data) => data,
         }
     }
 
     /// Takes the bytes of a command from the primary, which has run or is queued in a transaction.
     #[inline]
     pub fn receive(&mut self, bytes: &[u8], in_transaction: bool) {
-        assert!(self.role == Role::Replica(Data::Known), "a stream continues known data");
+        assert!(self.role == DataRole::Replica(Data::Known), "a stream continues known data");
         if breaks(Mutant::HalfTransaction) {
             return self.log.push(bytes);
         }
@@ -225,7 +225,7 @@ impl Lineage {
     pub fn lose_data(&mut self) {
         assert!(self.is_replica(), "a primary's data is what it says it is");
         if !self.is_missing() {
-            self.role = Role::Replica(Data::Unknown);
+            self.role = DataRole::Replica(Data::Unknown);
         }
         self.transaction.clear();
         self.check();
@@ -234,7 +234,7 @@ impl Lineage {
     /// Marks a replica's data as missing: it is dropped for a full sync that has not finished.
     pub fn drop_data(&mut self) {
         assert!(self.is_replica(), "only a replica takes another server's data");
-        self.role = Role::Replica(Data::Missing);
+        self.role = DataRole::Replica(Data::Missing);
         self.transaction.clear();
         self.check();
     }
@@ -242,7 +242,7 @@ impl Lineage {
     /// Gives up waiting for the full sync that was to replace the dropped data. The server continues with what it has.
     pub fn accept_missing(&mut self) {
         assert!(self.is_missing(), "only dropped data is missing");
-        self.role = Role::Replica(Data::Unknown);
+        self.role = DataRole::Replica(Data::Unknown);
     }
 
     /// A full sync has finished: the data is at `offset` of the history `id`.
@@ -254,7 +254,7 @@ impl Lineage {
 
     /// The primary has granted a partial resync, possibly under a new replication ID. Returns whether the ID has changed.
     pub fn continue_as(&mut self, id: Option<ReplicationId>) -> bool {
-        assert!(self.role == Role::Replica(Data::Known), "a partial resync continues known data");
+        assert!(self.role == DataRole::Replica(Data::Known), "a partial resync continues known data");
         let renamed = id.filter(|new| *new != self.history.id);
         if let Some(new) = renamed {
             self.history.shift(new, self.log.end());
@@ -266,7 +266,7 @@ impl Lineage {
     /// Promotes the replica to a primary with the new replication ID `id`. If the data was known, the old ID is returned, and replicas that
     /// are not ahead of this server may resume under that old ID.
     pub fn promote(&mut self, id: ReplicationId) -> Option<ReplicationId> {
-        let Role::Replica(data) = self.role else { panic!("only a replica can be promoted") };
+        let DataRole::Replica(data) = self.role else { panic!("only a replica can be promoted") };
         assert!(data != Data::Missing, "a primary has data");
         let known = data == Data::Known;
         let old = known.then_some(self.history.id);
@@ -276,7 +276,7 @@ impl Lineage {
         } else {
             self.history = History::new(id);
         }
-        self.role = Role::Primary;
+        self.role = DataRole::Primary;
         self.transaction.clear();
         self.check();
         old
@@ -321,7 +321,7 @@ impl Lineage {
     }
 
     fn become_replica_at(&mut self, id: ReplicationId, offset: u64) {
-        self.role = Role::Replica(Data::Known);
+        self.role = DataRole::Replica(Data::Known);
         self.history = History::new(id);
         self.log.restart(offset);
         self.transaction.clear();

@@ -1,7 +1,7 @@
 //! Every transition of a node, and nodes that follow each other at random.
 
 use super::*;
-use crate::stream::history::Refusal;
+use crate::stream::history::PsyncRefusal;
 use alloc::string::ToString;
 use alloc::vec;
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ fn id(n: u8) -> ReplicationId {
 }
 
 /// `PSYNC` of a node that has all of `id` up to `offset`.
-fn asks(node: &Lineage, id: ReplicationId, offset: u64) -> Decision {
+fn asks(node: &Lineage, id: ReplicationId, offset: u64) -> PsyncDecision {
     node.decide(id.as_str().as_bytes(), offset as i64 + 1)
 }
 
@@ -26,19 +26,19 @@ fn recording(n: u8, bytes: usize) -> Lineage {
 fn unrecorded_data_has_no_position_and_is_continued_by_nobody() {
     let mut node = Lineage::new(id(1));
     assert_eq!((node.position(), node.is_recording(), node.has_backlog()), (None, false, false));
-    assert_eq!(asks(&node, id(1), 0), Decision::FullResync(Refusal::NoBacklog));
+    assert_eq!(asks(&node, id(1), 0), PsyncDecision::FullResync(PsyncRefusal::NoBacklog));
     // The earlier changes were in no log, so recording begins another history.
     assert!(node.begin_recording(id(2)));
     assert!(!node.begin_recording(id(3)), "it records already");
     assert_eq!(node.position(), Some((id(2), 0)));
-    assert_eq!(asks(&node, id(1), 0), Decision::FullResync(Refusal::UnknownId));
+    assert_eq!(asks(&node, id(1), 0), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
     node.record(b"abc");
-    assert_eq!(asks(&node, id(2), 1), Decision::Continue { position: 1 });
+    assert_eq!(asks(&node, id(2), 1), PsyncDecision::Continue { position: 1 });
     node.stop_recording(id(4));
     assert_eq!((node.position(), node.offset(), node.log().len()), (None, 3, 0));
-    assert_eq!(asks(&node, id(2), 3), Decision::FullResync(Refusal::UnknownId));
+    assert_eq!(asks(&node, id(2), 3), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
     node.begin_recording(id(5));
-    assert_eq!(asks(&node, id(4), 3), Decision::FullResync(Refusal::UnknownId));
+    assert_eq!(asks(&node, id(4), 3), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
 }
 
 #[test]
@@ -62,10 +62,10 @@ fn a_full_sync_replaces_the_history_and_what_was_received_of_a_transaction() {
     assert_eq!((node.position(), node.transaction_len()), (None, 0));
     node.adopt(id(2), 500);
     assert_eq!(node.position(), Some((id(2), 500)));
-    assert_eq!(asks(&node, id(1), 5), Decision::FullResync(Refusal::UnknownId));
+    assert_eq!(asks(&node, id(1), 5), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
     node.receive(b"abc", false);
-    assert_eq!(asks(&node, id(2), 500), Decision::Continue { position: 500 });
-    assert_eq!(asks(&node, id(2), 499), Decision::FullResync(Refusal::OutsideBacklog));
+    assert_eq!(asks(&node, id(2), 500), PsyncDecision::Continue { position: 500 });
+    assert_eq!(asks(&node, id(2), 499), PsyncDecision::FullResync(PsyncRefusal::OutsideBacklog));
 }
 
 #[test]
@@ -92,8 +92,8 @@ fn a_partial_resync_renames_the_history_and_those_of_the_old_name_may_go_on() {
     assert!(node.continue_as(Some(id(2))));
     assert_eq!(node.position(), Some((id(2), 10)));
     node.receive(b"abc", false);
-    assert_eq!(asks(&node, id(1), 10), Decision::Continue { position: 10 });
-    assert_eq!(asks(&node, id(1), 11), Decision::FullResync(Refusal::BeyondSecondId));
+    assert_eq!(asks(&node, id(1), 10), PsyncDecision::Continue { position: 10 });
+    assert_eq!(asks(&node, id(1), 11), PsyncDecision::FullResync(PsyncRefusal::BeyondSecondId));
 }
 
 #[test]
@@ -103,9 +103,9 @@ fn a_promoted_replica_is_continued_by_those_who_have_no_more_than_it() {
     assert_eq!(node.promote(id(2)), Some(id(1)));
     assert!(node.is_recording());
     node.record(b"abc");
-    assert_eq!(asks(&node, id(1), 10), Decision::Continue { position: 10 });
-    assert_eq!(asks(&node, id(1), 11), Decision::FullResync(Refusal::BeyondSecondId));
-    assert_eq!(asks(&node, id(2), 12), Decision::Continue { position: 12 });
+    assert_eq!(asks(&node, id(1), 10), PsyncDecision::Continue { position: 10 });
+    assert_eq!(asks(&node, id(1), 11), PsyncDecision::FullResync(PsyncRefusal::BeyondSecondId));
+    assert_eq!(asks(&node, id(2), 12), PsyncDecision::Continue { position: 12 });
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_replica_that_is_promoted_without_its_data_is_continued_by_nobody() {
     node.follow();
     node.lose_data();
     assert_eq!(node.promote(id(2)), None);
-    assert_eq!(asks(&node, id(1), 10), Decision::FullResync(Refusal::UnknownId));
+    assert_eq!(asks(&node, id(1), 10), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
     assert_eq!(node.position(), Some((id(2), 10)));
 }
 
@@ -149,10 +149,10 @@ fn a_data_file_with_a_position_is_gone_on_with_in_both_roles() {
     let mut node = Lineage::new(id(9));
     node.restore(id(1), 10);
     assert_eq!(node.promote(id(2)), Some(id(1)));
-    assert_eq!(asks(&node, id(1), 10), Decision::Continue { position: 10 });
-    assert_eq!(asks(&node, id(1), 9), Decision::FullResync(Refusal::OutsideBacklog));
+    assert_eq!(asks(&node, id(1), 10), PsyncDecision::Continue { position: 10 });
+    assert_eq!(asks(&node, id(1), 9), PsyncDecision::FullResync(PsyncRefusal::OutsideBacklog));
     node.rename(id(3));
-    assert_eq!(asks(&node, id(1), 10), Decision::FullResync(Refusal::UnknownId));
+    assert_eq!(asks(&node, id(1), 10), PsyncDecision::FullResync(PsyncRefusal::UnknownId));
 }
 
 #[test]
@@ -322,7 +322,7 @@ impl World {
         let have = self.servers[n].node.position().map(|(id, offset)| (id, offset + 1));
         let asked = have.map_or(("?".to_string(), -1), |(id, next)| (id.to_string(), next as i64));
         match self.servers[whom].node.decide(asked.0.as_bytes(), asked.1) {
-            Decision::Continue { position } => {
+            PsyncDecision::Continue { position } => {
                 let primary = self.servers[whom].node.history().id;
                 let ahead = self.servers[whom].node.offset() - position;
                 let server = &mut self.servers[n];
@@ -337,7 +337,7 @@ impl World {
                 );
                 self.cut_off_followers(n);
             }
-            Decision::FullResync(_) => {
+            PsyncDecision::FullResync(_) => {
                 let new = self.new_id();
                 self.servers[whom].node.begin_recording(new);
                 self.cut_off_followers(n);

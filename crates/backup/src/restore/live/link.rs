@@ -12,19 +12,19 @@ const WINDOW_BYTES: usize = 1 << 20;
 
 /// What a server knows a connection by.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct ConnectionId {
     pub run_id: String,
     /// The reply to `CLIENT ID`, unless the user may not ask.
     pub client_id: Result<i64, Refusal>,
 }
 
 #[derive(Debug)]
-pub struct Link {
+pub struct TargetLink {
     pub session: Session,
-    pub identity: Identity,
+    pub identity: ConnectionId,
 }
 
-impl Link {
+impl TargetLink {
     /// `patience` is how long the server may take for a reply.
     pub fn open(endpoint: &Endpoint, patience: Duration) -> Result<Self, Failure> {
         let mut session = endpoint.open()?;
@@ -32,7 +32,7 @@ impl Link {
         let run_id = session.info(&["server"])?.get("run_id").into();
         let number = |reply: Value| reply.as_int().ok_or_else(|| Refusal::new("client|id", b"the reply is no number"));
         let client_id = session.try_run("client|id", &[])?.and_then(number);
-        Ok(Self { session, identity: Identity { run_id, client_id } })
+        Ok(Self { session, identity: ConnectionId { run_id, client_id } })
     }
 
     pub fn run_id(&self) -> &str {

@@ -1,11 +1,11 @@
 //! Writes the keys of the source to the target, in batches.
 
 use super::batch::Write;
-use super::marker::Renewal;
-use super::needs::Needs;
+use super::marker::MarkerRenewal;
+use super::needs::DataNeeds;
 use super::target::Target;
 use crate::restore::error::live::LiveError;
-use crate::restore::part::{Part, end_of};
+use crate::restore::part::{LoadedPart, end_of};
 use crate::tool::now_ms;
 use base::slots::{SlotSet, slot_of};
 use indicatif::ProgressBar;
@@ -22,7 +22,7 @@ pub struct Loader<'a> {
     resumes_ttl: bool,
     stream_bytes_max: usize,
     /// It is there if the target has the marker.
-    renewal: Option<Renewal<'a>>,
+    renewal: Option<MarkerRenewal<'a>>,
     /// The slots of the shards so far.
     slots: SlotSet,
     written: u64,
@@ -30,7 +30,12 @@ pub struct Loader<'a> {
 }
 
 impl<'a> Loader<'a> {
-    pub fn new(target: &'a mut Target, needs: &Needs, resumes_ttl: bool, renewal: Option<Renewal<'a>>) -> Self {
+    pub fn new(
+        target: &'a mut Target,
+        needs: &DataNeeds,
+        resumes_ttl: bool,
+        renewal: Option<MarkerRenewal<'a>>,
+    ) -> Self {
         let bar = client::tool::progress_bar("{wide_bar} {human_pos}/{human_len} keys {eta}", needs.keys);
         let stream_bytes_max = needs.stream_bytes_max;
         Self { target, bar, resumes_ttl, stream_bytes_max, renewal, slots: SlotSet::EMPTY, written: 0, expired: 0 }
@@ -41,7 +46,7 @@ impl<'a> Loader<'a> {
         (self.written, self.expired)
     }
 
-    pub fn load(&mut self, part: &mut Part) -> Result<(), LiveError> {
+    pub fn load(&mut self, part: &mut LoadedPart) -> Result<(), LiveError> {
         if self.resumes_ttl {
             part.resume_expiries(now_ms());
         }
@@ -60,7 +65,7 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
-    fn write_page(&mut self, part: &Part, db: usize, page: &[Entry]) -> Result<(), LiveError> {
+    fn write_page(&mut self, part: &LoadedPart, db: usize, page: &[Entry]) -> Result<(), LiveError> {
         let (mut batch, mut bytes, now_ms) = (Vec::new(), 0, now_ms());
         for entry in page.iter().map(Entry::view) {
             let slot = slot_of(entry.key());

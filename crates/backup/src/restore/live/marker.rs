@@ -37,13 +37,13 @@ pub struct Unfinished {
 
 /// A marker that was found in the target.
 #[derive(Clone, Copy, Debug)]
-pub struct Found {
+pub struct FoundMarker {
     pub restore: Unfinished,
     /// When the restore last wrote, Unix milliseconds. Releases up to 0.7 do not tell.
     active_ms: Option<i64>,
 }
 
-impl Found {
+impl FoundMarker {
     /// Whether clients may have used the target since. Time that has gone backwards counts too, since it hides the real age.
     pub fn is_abandoned(&self) -> bool {
         self.active_ms.is_none_or(|at_ms| at_ms.abs_diff(now_ms()) > ABANDONED_AFTER_MINUTES * 60_000)
@@ -51,13 +51,13 @@ impl Found {
 }
 
 /// Keeps the time in a placed marker current.
-pub struct Renewal<'a> {
+pub struct MarkerRenewal<'a> {
     marker: &'a Marker,
     restore: Unfinished,
     renewed_at: Instant,
 }
 
-impl<'a> Renewal<'a> {
+impl<'a> MarkerRenewal<'a> {
     pub fn new(marker: &'a Marker, restore: Unfinished) -> Self {
         Self { marker, restore, renewed_at: Instant::now() }
     }
@@ -83,7 +83,7 @@ fn encode(Unfinished { version, replaces }: Unfinished) -> String {
     format!("{restore} at {}", now_ms())
 }
 
-pub fn decode(value: &[u8]) -> Option<Found> {
+pub fn decode(value: &[u8]) -> Option<FoundMarker> {
     let text = std::str::from_utf8(value).ok()?;
     let (text, active_ms) = match text.rsplit_once(" at ") {
         Some((text, unix_ms)) => (text, Some(unix_ms.parse().ok()?)),
@@ -101,7 +101,7 @@ pub fn decode(value: &[u8]) -> Option<Found> {
         }
         _ => return None,
     };
-    Some(Found { restore: Unfinished { version, replaces: rest.is_some() }, active_ms })
+    Some(FoundMarker { restore: Unfinished { version, replaces: rest.is_some() }, active_ms })
 }
 
 impl Marker {
@@ -116,7 +116,7 @@ impl Marker {
     }
 
     /// What an interrupted run of the same command was restoring.
-    pub fn read(&self, target: &mut Target) -> Result<Option<Found>, LiveError> {
+    pub fn read(&self, target: &mut Target) -> Result<Option<FoundMarker>, LiveError> {
         let reply = target.retry_unmoved(|target| {
             let owner = self.owner(target);
             target.ask(&owner, |link| {

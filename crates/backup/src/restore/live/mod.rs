@@ -44,7 +44,7 @@ mod versions;
 use super::arguments::{Options, warn_of_no_keys};
 use super::error::RestoreError;
 use super::error::live::LiveError;
-use super::part::{Part, report_expired};
+use super::part::{LoadedPart, report_expired};
 use super::source::{Source, Version};
 use crate::archive::recover::Pin;
 use base::rights::Role;
@@ -53,9 +53,9 @@ use client::group::Primary;
 use client::tool::counted;
 use contents::Deletion;
 use loader::Loader;
-use marker::{Found, Marker, Renewal, Unfinished};
-use needs::Needs;
-use sharing::Shared;
+use marker::{FoundMarker, Marker, MarkerRenewal, Unfinished};
+use needs::DataNeeds;
+use sharing::SharedChanges;
 use std::time::Duration;
 use target::Target;
 
@@ -129,7 +129,12 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
 }
 
 /// An old marker must not decide which data replaces what clients have written since.
-fn refuse_abandoned(found: Found, marker: &Marker, source: &Source, options: &Options) -> Result<(), RestoreError> {
+fn refuse_abandoned(
+    found: FoundMarker,
+    marker: &Marker,
+    source: &Source,
+    options: &Options,
+) -> Result<(), RestoreError> {
     let pin = match found.restore.version {
         Version::Moment(pin) => Some(pin),
         Version::Bytes(_) => None,
@@ -197,8 +202,12 @@ fn intent(mode: Mode, target: &Target, options: &Options) -> String {
 }
 
 /// Reads the whole source, and checks that the user may write its keys. Returns what it needs, and its data if that is one shard.
-fn survey(source: &Source, target: &mut Target, options: &Options) -> Result<(Needs, Option<Part>), RestoreError> {
-    let (mut needs, mut only_part, mut parts) = (Needs::new(target.retry(lengths::stream_bytes_max)?), None, 0);
+fn survey(
+    source: &Source,
+    target: &mut Target,
+    options: &Options,
+) -> Result<(DataNeeds, Option<LoadedPart>), RestoreError> {
+    let (mut needs, mut only_part, mut parts) = (DataNeeds::new(target.retry(lengths::stream_bytes_max)?), None, 0);
     target.retry(|target| rights::require(target, "restore", &[b"", b"0", b""]))?;
     let limit_on_keys = target.retry(rights::limit_on_keys)?;
     let has_all_keys = limit_on_keys.is_none();
@@ -226,7 +235,7 @@ fn survey(source: &Source, target: &mut Target, options: &Options) -> Result<(Ne
 /// Refuses `--slots` that the source probably does not cover, since `--replace` would only delete there.
 fn require_keys_for_slots(
     source: &Source,
-    needs: &Needs,
+    needs: &DataNeeds,
     target: &Target,
     options: &Options,
 ) -> Result<(), RestoreError> {
@@ -248,7 +257,7 @@ fn require_keys_for_slots(
 /// Checks the formats, rights and limits that the restore needs. Returns how it deletes, if it does.
 fn check<'a>(
     target: &mut Target,
-    needs: &Needs,
+    needs: &DataNeeds,
     mode: Mode,
     options: &'a Options,
 ) -> Result<Option<Deletion<'a>>, LiveError> {
@@ -280,15 +289,15 @@ fn check<'a>(
     Ok(deletion)
 }
 
-fn plan_shared(needs: &Needs, target: &mut Target, options: &Options) -> Result<Shared, LiveError> {
-    let Some(what) = needs.extras.shared_in_words() else { return Ok(Shared::default()) };
+fn plan_shared(needs: &DataNeeds, target: &mut Target, options: &Options) -> Result<SharedChanges, LiveError> {
+    let Some(what) = needs.extras.shared_in_words() else { return Ok(SharedChanges::default()) };
     if !options.with_shared {
         println!("Leaving out {what}: the target keeps its own. --with-shared would bring them back");
-        return Ok(Shared::default());
+        return Ok(SharedChanges::default());
     }
     let group = client::KnownGroup::from_env(Role::Admin).unwrap_or_default();
     let has_admin_folder = options.into_group || client::access::is_in_group(Some(&options.into), group.as_ref());
-    let shared = target.retry(|target| Shared::plan(&needs.extras, target, has_admin_folder))?;
+    let shared = target.retry(|target| SharedChanges::plan(&needs.extras, target, has_admin_folder))?;
     println!("Bringing back {what}");
     Ok(shared)
 }
@@ -326,9 +335,9 @@ struct Run<'a> {
     deletion: Option<Deletion<'a>>,
     source: Source,
     version: Version,
-    only_part: Option<Part>,
-    needs: Needs,
-    shared: Shared,
+    only_part: Option<LoadedPart>,
+    needs: DataNeeds,
+    shared: SharedChanges,
     marker: Marker,
     target: Target,
 }
@@ -377,7 +386,7 @@ impl Run<'_> {
             );
         }
         self.write_functions()?;
-        let renewal = if has_marker { Some(Renewal::new(&self.marker, self.unfinished())) } else { None };
+        let renewal = if has_marker { Some(MarkerRenewal::new(&self.marker, self.unfinished())) } else { None };
         let (options, target) = (self.options, &mut self.target);
         let mut loader = Loader::new(target, &self.needs, options.resume_ttl, renewal);
         match &mut self.only_part {

@@ -8,7 +8,7 @@ use super::target::Target;
 use super::versions::is_at_least;
 use crate::restore::error::RestoreError;
 use crate::restore::error::live::LiveError;
-use crate::restore::part::{Extras, Part, end_of};
+use crate::restore::part::{Extras, LoadedPart, end_of};
 use crate::tool::now_ms;
 use base::kind::Feature;
 use base::slots::{SlotSet, slot_of};
@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 
 /// All that is remembered of the shards after a first reading.
 #[derive(Debug, Default)]
-pub struct Needs {
+pub struct DataNeeds {
     pub keys: u64,
     /// The slots that have any of those keys.
     pub slots: SlotSet,
@@ -36,14 +36,14 @@ pub struct Needs {
     has_newer_streams: bool,
 }
 
-impl Needs {
+impl DataNeeds {
     /// A stream above `stream_bytes_max` is going to be written in commands.
     pub fn new(stream_bytes_max: usize) -> Self {
         Self { stream_bytes_max, ..Self::default() }
     }
 
     /// With `resumes_ttl`, keys that have expired since their moment are written too.
-    pub fn add(&mut self, part: &Part, resumes_ttl: bool) -> Result<(), RestoreError> {
+    pub fn add(&mut self, part: &LoadedPart, resumes_ttl: bool) -> Result<(), RestoreError> {
         self.keys += part.keys();
         let now_ms = now_ms();
         for (number, db) in part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {

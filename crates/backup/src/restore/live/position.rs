@@ -7,7 +7,7 @@ use client::Info;
 
 /// The end of a primary's replication stream at some moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Position {
+pub struct StreamEnd {
     run_id: String,
     history: String,
     /// `None` if the server keeps no stream, so that writes do not move its offset.
@@ -18,7 +18,7 @@ fn offset(replication: &Info) -> Option<u64> {
     replication.get("master_repl_offset").parse().ok().filter(|_| replication.get("repl_backlog_active") == "1")
 }
 
-impl Position {
+impl StreamEnd {
     /// From the `INFO replication` of the process `run_id`.
     pub fn of(run_id: &str, replication: &Info) -> Self {
         Self { run_id: run_id.into(), history: replication.history().id.into(), offset: offset(replication) }
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn a_successor_must_have_forked_after_the_last_write() {
-        let written = Position::of("old", &info("a", Some(100), None));
+        let written = StreamEnd::of("old", &info("a", Some(100), None));
         for (run_id, later, has_it) in [
             ("old", info("a", Some(100), None), true),
             ("new", info("b", Some(500), Some(("a", 101))), true),
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn without_a_stream_only_the_same_process_has_the_writes() {
-        let written = Position::of("old", &info("a", None, None));
+        let written = StreamEnd::of("old", &info("a", None, None));
         for (run_id, later, has_it) in [
             ("old", info("a", None, None), true),
             ("old", info("b", Some(14), None), true),
@@ -92,6 +92,6 @@ mod tests {
     fn replicas_that_are_still_loading_are_not_waited_for() {
         let replicas =
             "slave0:state=online,offset=100\nslave1:state=online,offset=99\nslave2:state=wait_bgsave,offset=0";
-        assert_eq!(Position::of("run", &info("a", Some(100), None)).replicated(&Info::parse(replicas)), (1, 2));
+        assert_eq!(StreamEnd::of("run", &info("a", Some(100), None)).replicated(&Info::parse(replicas)), (1, 2));
     }
 }

@@ -4,7 +4,7 @@ use super::batch::Write;
 use super::contents::{self, Deletion};
 use super::target::Target;
 use crate::restore::error::live::LiveError;
-use crate::restore::part::{MARKER_PREFIX, Part};
+use crate::restore::part::{LoadedPart, MARKER_PREFIX};
 use crate::restore::slots::Slots;
 use client::Refusal;
 use client::listing::Address;
@@ -103,7 +103,7 @@ pub fn limit_on_keys(target: &mut Target) -> Result<Option<LiveError>, LiveError
 }
 
 /// Checks that a user with such a limit may write each key of a part.
-pub fn check_source_keys(target: &mut Target, part: &Part) -> Result<(), LiveError> {
+pub fn check_source_keys(target: &mut Target, part: &LoadedPart) -> Result<(), LiveError> {
     for (number, db) in part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {
         let mut cursor = 0;
         loop {

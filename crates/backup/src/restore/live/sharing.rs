@@ -15,7 +15,7 @@ use shared::Kind;
 type Words = Vec<Vec<u8>>;
 
 #[derive(Debug, Default)]
-pub struct Shared {
+pub struct SharedChanges {
     /// The arguments of one `CONFIG SET`.
     options: Words,
     /// The arguments of each `ACL SETUSER`.
@@ -44,7 +44,7 @@ fn keep_passwords(target: &mut Target, address: &Address, words: &mut Words) -> 
     Ok(())
 }
 
-impl Shared {
+impl SharedChanges {
     /// # Errors
     /// If a change on one primary would not reach the other servers, which would then differ after a failover.
     pub fn plan(extras: &Extras, target: &mut Target, has_admin_folder: bool) -> Result<Self, LiveError> {

@@ -2,8 +2,8 @@
 
 use super::batch::Write;
 use super::evictions::Evictions;
-use super::link::{Identity, Link};
-use super::position::Position;
+use super::link::{ConnectionId, TargetLink};
+use super::position::StreamEnd;
 use super::versions::dialect_of;
 use crate::restore::error::live::LiveError;
 use crate::restore::slots::Slots;
@@ -44,11 +44,11 @@ pub struct Target {
     dialects: Vec<RdbDialect>,
     /// Something suggests that the layout has changed.
     is_stale: bool,
-    links: BTreeMap<Address, Link>,
+    links: BTreeMap<Address, TargetLink>,
     /// Closed links whose requests a server may still have in its buffers.
-    abandoned: Vec<Identity>,
+    abandoned: Vec<ConnectionId>,
     /// Where the stream of each primary ended after the last write that it has acknowledged.
-    written: BTreeMap<Address, Position>,
+    written: BTreeMap<Address, StreamEnd>,
     evictions: Evictions,
     /// How long the target may take no writes.
     patience: Duration,
@@ -231,7 +231,7 @@ impl Target {
         (self.layout, self.dialects) = layout_of(&topology, self.slots())?;
         (self.topology, self.is_stale) = (topology, false);
         self.note_evictions();
-        let is_current = |address: &Address, link: &Link| {
+        let is_current = |address: &Address, link: &TargetLink| {
             self.layout.find(address).is_some_and(|at| self.layout.primaries()[at].run_id() == link.run_id())
         };
         self.links.retain(|address, link| is_current(address, link));
@@ -247,7 +247,7 @@ impl Target {
     }
 
     /// Takes the link to a primary out, or opens one. [`Target::put_back`] must follow.
-    fn take_link(&mut self, address: &Address) -> std::result::Result<Link, Failure> {
+    fn take_link(&mut self, address: &Address) -> std::result::Result<TargetLink, Failure> {
         if let Some(link) = self.links.remove(address) {
             return Ok(link);
         }
@@ -262,10 +262,11 @@ impl Target {
     }
 
     /// A link to another process than the layout has would delete or scan the wrong server.
-    fn open_link(&self, address: &Address) -> std::result::Result<Link, Failure> {
+    fn open_link(&self, address: &Address) -> std::result::Result<TargetLink, Failure> {
         for primary in self.layout.primaries().iter().filter(|primary| primary.address == *address) {
             for way in primary.ways() {
-                let link = Link::open(&self.discovery.endpoint(way, Standing::Member), REPLY_WAIT.min(self.patience))?;
+                let link =
+                    TargetLink::open(&self.discovery.endpoint(way, Standing::Member), REPLY_WAIT.min(self.patience))?;
                 if link.run_id() == primary.run_id() {
                     return Ok(link);
                 }
@@ -276,7 +277,7 @@ impl Target {
         ))
     }
 
-    fn put_back(&mut self, address: &Address, link: Link) {
+    fn put_back(&mut self, address: &Address, link: TargetLink) {
         if link.session.is_idle() {
             self.links.insert(address.clone(), link);
         } else {
@@ -294,7 +295,7 @@ impl Target {
     pub fn ask<T>(
         &mut self,
         address: &Address,
-        work: impl FnOnce(&mut Link) -> std::result::Result<T, Failure>,
+        work: impl FnOnce(&mut TargetLink) -> std::result::Result<T, Failure>,
     ) -> Result<T> {
         let mut link = self.take_link(address).map_err(|failure| LiveError::of(address, failure))?;
         let outcome = work(&mut link);
@@ -311,7 +312,7 @@ impl Target {
     pub fn change_with(
         &mut self,
         address: &Address,
-        work: impl FnOnce(&mut Link) -> std::result::Result<(), Failure>,
+        work: impl FnOnce(&mut TargetLink) -> std::result::Result<(), Failure>,
     ) -> Result<()> {
         let (run_id, info) = self.ask(address, |link| {
             work(link)?;
@@ -330,7 +331,7 @@ impl Target {
             // The refresh finds out whether another server has the earlier writes.
             return Err(LiveError::Passing(format!("{address} has another history than before")));
         }
-        self.written.insert(address.clone(), Position::of(run_id, info));
+        self.written.insert(address.clone(), StreamEnd::of(run_id, info));
         Ok(())
     }
 
@@ -383,7 +384,7 @@ impl Target {
     /// Adds what a primary has not taken of its share to `left`.
     fn judge(&mut self, db: usize, turn: Turn, outcome: Outcome, left: &mut Vec<Write>) -> Result<()> {
         let Turn { address, link, share } = turn;
-        let run_id = link.as_ref().map_or("", Link::run_id).to_owned();
+        let run_id = link.as_ref().map_or("", TargetLink::run_id).to_owned();
         link.into_iter().for_each(|link| self.put_back(&address, link));
         let confirmed = outcome
             .map_err(|failure| LiveError::of(&address, failure))
@@ -425,7 +426,11 @@ impl Target {
     }
 }
 
-fn lagging_replicas(link: &mut Link, position: &Position, deadline: Instant) -> std::result::Result<usize, Failure> {
+fn lagging_replicas(
+    link: &mut TargetLink,
+    position: &StreamEnd,
+    deadline: Instant,
+) -> std::result::Result<usize, Failure> {
     waiting::poll(POLL, || {
         let (done, all) = position.replicated(&link.session.info(&["replication"])?);
         if done == all || Instant::now() >= deadline {
@@ -444,7 +449,7 @@ type Outcome = std::result::Result<(Vec<Option<Refusal>>, Info), Failure>;
 /// One primary's share of a batch.
 struct Turn {
     address: Address,
-    link: std::result::Result<Link, Failure>,
+    link: std::result::Result<TargetLink, Failure>,
     share: Vec<Write>,
 }
 

@@ -40,7 +40,7 @@ fn a_promotion_in_the_middle_of_a_full_sync_ends_it_and_begins_a_new_history() {
     assert!(node.lineage().is_missing());
     node.apply_cluster_order(0, ClusterOrder::Promote);
     assert!(!node.is_replica() && !node.lineage().is_missing() && !node.data_is_built(0, attempt));
-    assert!(matches!(node.decide(HISTORY.as_bytes(), 501), crate::stream::history::Decision::FullResync(_)));
+    assert!(matches!(node.decide(HISTORY.as_bytes(), 501), crate::stream::history::PsyncDecision::FullResync(_)));
 }
 
 #[test]

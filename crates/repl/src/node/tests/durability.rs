@@ -6,7 +6,7 @@ use crate::node::Node;
 use crate::primary::feeding::Feed;
 use crate::primary::psync::PsyncAnswer;
 use crate::stream::durability::AofReader;
-use crate::stream::history::{Decision, ReplicationId};
+use crate::stream::history::{PsyncDecision, ReplicationId};
 use alloc::{vec, vec::Vec};
 
 const OLD: &[u8] = &[b'1'; 40];
@@ -55,7 +55,7 @@ fn only_a_member_of_a_settled_quorum_gets_what_is_written_and_not_synced() {
 fn a_replica_that_is_served_from_files_is_not_cut_off_for_their_size() {
     let mut node = restarted(1 << 40, b"");
     node.set_aof_reader(Some(AofReader { retained: Some(10), ..AofReader::default() }));
-    assert!(matches!(node.decide(OLD, 10), Decision::FullResync(_)));
+    assert!(matches!(node.decide(OLD, 10), PsyncDecision::FullResync(_)));
     assert!(matches!(node.psync(0, REPLICA, "::1", OLD, 11), Ok(PsyncAnswer::Continue(_))));
     node.begin_feeding(0, 0);
     assert!(!node.cx.actions.contains(&crate::api::Action::CutOff(REPLICA)));

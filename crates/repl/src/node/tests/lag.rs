@@ -3,9 +3,9 @@
 use crate::api::settings::{LagLimit, Settings};
 use crate::api::{Action, Event, ReplicaId};
 use crate::node::Node;
-use crate::primary::intake::IDLE_MS;
 use crate::primary::lag::OVERFLOW_MS;
 use crate::primary::psync::PsyncAnswer;
+use crate::primary::read_activity::IDLE_MS;
 use alloc::vec;
 
 const REPLICA: ReplicaId = ReplicaId { number: 1, slot: 0 };

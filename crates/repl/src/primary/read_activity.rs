@@ -8,7 +8,7 @@ pub(crate) const IDLE_MS: i64 = 5000;
 
 /// Whether a replica keeps reading, and how fast.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Intake {
+pub(crate) struct ReadActivity {
     /// The bytes of snapshot and stream that were sent to the replica.
     sent_bytes: u64,
     has_progressed: bool,
@@ -16,7 +16,7 @@ pub(crate) struct Intake {
     rate: Rate,
 }
 
-impl Intake {
+impl ReadActivity {
     #[inline]
     pub(crate) fn add_sent(&mut self, bytes: u64) {
         self.sent_bytes += bytes;
