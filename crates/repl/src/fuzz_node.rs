@@ -12,10 +12,10 @@ use alloc::vec::Vec;
 
 /// Clients that may become replicas.
 const CLIENTS: u64 = 3;
-/// How much one send takes at most.
+/// The maximum size of one send.
 const FEED_BYTES: usize = 40_000;
 
-/// The bytes that choose what happens; zeros after their end.
+/// The fuzzer's input, which chooses each step. It yields zeros after its end.
 struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
@@ -41,7 +41,7 @@ struct World {
     stream: Vec<u8>,
     first: u64,
     restarts: u64,
-    /// What is in a transaction of the primary that has not ended.
+    /// The bytes of the primary's unfinished transaction.
     transaction: Vec<u8>,
     /// Clients that were closed come back under another number.
     numbers: [u64; CLIENTS as usize],
@@ -96,7 +96,7 @@ impl World {
             7 => self.feed(choices.one_in(2)),
             8 => _ = node.trim(),
             9 => {
-                // What lies before the last full blocks may be on the disk.
+                // Let the log spill its older blocks to the disk.
                 let held = node.log().first_in_memory();
                 node.stored(held + u64::from(choices.byte()) * (16 << 10));
             }
@@ -170,7 +170,7 @@ impl World {
         String::into_bytes(line)
     }
 
-    /// Sends each replica what there is for it.
+    /// Sends each replica the bytes that it lacks.
     fn feed(&mut self, may_flush: bool) {
         let may_flush = self.node.begin_feeding(self.now_ms, self.now_ms as u64 * 1_000_000) || may_flush;
         self.node.apply_backpressure(self.now_ms);

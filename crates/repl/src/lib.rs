@@ -22,8 +22,9 @@
 //! | `fuzz.rs` | the fuzz target of the handshake |
 //! | `fuzz_node.rs` | the fuzz target of a whole node |
 //!
-//! A position is the number of bytes written before it. Redis's offsets are the same numbers: a primary's offset is the position after its
-//! last byte. A replica that has applied everything up to offset `n` asks for `n + 1`, the first byte that it lacks.
+//! A position is the number of bytes written before it. Redis's offsets are the same numbers: a primary's offset is the
+//! position after its last byte. A replica that has applied everything up to offset `n` asks for `n + 1`, the first
+//! byte that it lacks.
 //!
 //! Source: the Redis documentation, "Redis replication"; the exchange as Redis 7.2 speaks it.
 #![no_std]

@@ -6,7 +6,7 @@ use base::group_name::GroupName;
 /// The ID of a node on the cluster bus, as text.
 pub type NodeId = [u8; 40];
 
-/// Who the replica is, as it tells its primary.
+/// The details that a replica sends in its handshake.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// The port on which clients and sentinels reach the replica.
@@ -23,13 +23,13 @@ pub struct Identity {
     pub introduction: String,
     /// The primary's node ID in a cluster. If it is empty, the ID is not checked.
     pub primary_id: String,
-    /// Its own node ID in a cluster.
+    /// The replica's own node ID in a cluster.
     pub node_id: Option<NodeId>,
-    /// Its `group-name`.
+    /// The replica's `group-name`.
     pub group_name: GroupName,
-    /// Its zone. If it is empty, `REPLCONF zone` is not sent.
+    /// The replica's zone. If it is empty, `REPLCONF zone` is not sent.
     pub zone: String,
-    /// Its site. `REPLCONF site` is not sent for the default site, or if this is empty.
+    /// The replica's site. `REPLCONF site` is not sent for the default site, or if this is empty.
     pub site: String,
     /// The replica offers to read a compressed snapshot and stream.
     pub reads_zstd: bool,
@@ -48,7 +48,7 @@ pub struct Capabilities {
     pub lone_voter: bool,
     /// The source's former replication IDs in its answer to `REPLCONF quorum`.
     pub history: bool,
-    /// As a primary, the small `SCAN` cursors of its predecessor.
+    /// After a promotion, the small `SCAN` cursors that the old primary has handed out.
     pub small_cursors: bool,
     /// The client is not a replica: it stores the stream in an archive.
     pub archiver: bool,

@@ -1,12 +1,13 @@
-//! What goes into a node and what comes out of it: the whole interface between replication and the world.
+//! The events that go into a node, and the actions that come out of it.
 //!
-//! The driver owns sockets, threads, files and the clock. It reports what happened as [`Event`]s, calls the methods of [`crate::Node`] for
-//! clients' commands, and carries out the [`Action`]s in order.
+//! The driver owns sockets, threads, files and the clock. It reports what happened as [`Event`]s, calls the methods of
+//! [`crate::Node`] for clients' commands, and carries out the [`Action`]s in order.
 //!
 //! Times are milliseconds on a steady clock, whose origin the driver chooses.
 //!
-//! An *attempt* is one try to follow the primary: one connection, and the thread that receives a full sync over it. An attempt's number is
-//! never reused, so late events of an abandoned attempt are ignored, and the driver need not guard against such races.
+//! An *attempt* is one try to follow the primary: one connection, and the thread that receives a full sync over it. An
+//! attempt's number is never reused, so late events of an abandoned attempt are ignored, and the driver need not guard
+//! against such races.
 
 pub mod identity;
 pub mod settings;
@@ -29,9 +30,9 @@ pub struct ReplicaId {
 /// How important a log line is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
-    /// What happens in normal operation.
+    /// A step of normal operation.
     Notice,
-    /// What an operator should see.
+    /// A problem that an operator should see.
     Warning,
 }
 
@@ -75,7 +76,7 @@ pub enum Event {
         /// The error that ended it, if any.
         error: Option<String>,
     },
-    /// The stream holds something that no primary sends.
+    /// The stream contains something that a correct primary never sends.
     StreamBroken {
         /// What was found, for the log.
         what: String,
@@ -93,19 +94,19 @@ pub enum Event {
     LinkSettingsChanged,
     /// The RDB file for a full sync is written, and is being sent now.
     TransferSending {
-        /// The replica that gets it.
+        /// The replica of the full sync.
         replica: ReplicaId,
     },
     /// The socket of a replica has taken more of its snapshot.
     TransferFlows {
-        /// The replica that gets it.
+        /// The replica of the full sync.
         replica: ReplicaId,
         /// The bytes since the last such event.
         bytes: u64,
     },
     /// A full sync to a replica has ended.
     TransferEnded {
-        /// The replica that got it.
+        /// The replica of the full sync.
         replica: ReplicaId,
         /// Bytes sent, or why it failed.
         result: Result<u64, TransferError>,
@@ -119,7 +120,7 @@ pub enum ClusterOrder {
     Enable,
     /// Follow this primary.
     Follow {
-        /// Its address.
+        /// The primary's address.
         primary: (String, u16),
         /// The primary's node ID.
         id: String,
@@ -148,14 +149,14 @@ pub enum TransferError {
 pub enum Action {
     /// Write a line to the log.
     Log {
-        /// How important it is.
+        /// The line's importance.
         level: Level,
         /// The line.
         text: String,
     },
     /// Resolve the primary's address and connect to it. Report `LinkOpened` or `LinkFailed`.
     Connect {
-        /// The attempt to name in the events.
+        /// The attempt that those events must name.
         attempt: u64,
     },
     /// Send these bytes to the primary, and report `LinkSent`.
@@ -165,8 +166,8 @@ pub enum Action {
         /// The bytes.
         bytes: Vec<u8>,
     },
-    /// The primary is about to send its snapshot. Report any input that has already arrived, then take the socket over and call
-    /// [`crate::Node::receive_data`].
+    /// The primary is about to send its snapshot. Report any input that has already arrived, then take the socket over
+    /// and call [`crate::Node::receive_data`].
     Receive {
         /// The attempt whose connection carries the snapshot.
         attempt: u64,
@@ -190,12 +191,12 @@ pub enum Action {
     CutOff(ReplicaId),
     /// Begin a full sync for the replicas that wait for one: see [`crate::Node::begin_transfer`].
     Transfer,
-    /// Send the snapshot that [`crate::Transfer::is_held`] kept back.
+    /// Send a snapshot that has waited for its writes to be committed: see [`crate::Transfer::is_held`].
     ReleaseTransfer(ReplicaId),
     /// Put a command into the stream that changes no data.
     Append(Signal),
-    /// The server's role has changed by a failover. Write the current role into the configuration file, so that a restart does not undo the
-    /// change.
+    /// The server's role has changed by a failover. Write the current role into the configuration file, so that a
+    /// restart does not undo the change.
     SaveRole,
     /// Send `CLUSTER FAILOVER` to the replica at this address. Report [`Event::SuccessorRefused`] unless it agrees.
     AskToTakeOver(String, u16),
@@ -209,8 +210,8 @@ const UNIX_MS_MAX: i64 = 9_999_999_999_999;
 /// A command of the stream that changes no data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// `PING` with a timestamp. Replicas of other products treat it as a plain `PING`. Rekindle's replicas compute the age of their data
-    /// from it.
+    /// `PING` with a timestamp. Replicas of other products treat it as a plain `PING`. Rekindle's replicas compute the
+    /// age of their data from it.
     Heartbeat,
     /// `REPLCONF GETACK *`, which asks the replicas to acknowledge at once.
     AskAcknowledgement,

@@ -7,11 +7,11 @@ pub struct LagLimit {
     pub hard_bytes: i64,
     /// A replica is cut off when it lags by this many bytes for longer than `soft_ms`. 0 means no limit.
     pub soft_bytes: i64,
-    /// See `soft_bytes`.
+    /// How long a replica may stay over `soft_bytes`, milliseconds.
     pub soft_ms: i64,
 }
 
-/// What becomes of the old data while a full sync is received; `repl-diskless-load`.
+/// What happens to the old data while a full sync is received; `repl-diskless-load`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataPolicy {
     /// The old data stays until the new data is complete in a file.
@@ -60,24 +60,26 @@ pub struct Settings {
     pub diskless_sync: bool,
     /// How long a replica waits for others to share its full sync, milliseconds; `repl-diskless-sync-delay`.
     pub sync_delay_ms: i64,
-    /// The number of waiting replicas that ends the delay early, or 0 for no such number; `repl-diskless-sync-max-replicas`.
+    /// The number of waiting replicas that ends the delay early, or 0 for no such number;
+    /// `repl-diskless-sync-max-replicas`.
     pub sync_replicas_max: usize,
     /// When a replica that is behind is cut off.
     pub lag_limit: LagLimit,
-    /// How far a replica that keeps reading may lag, despite `lag_limit`, while the log is on the disk; `repl-backlog-disk-size`.
+    /// How far a replica that keeps reading may lag, despite `lag_limit`, while the log is on the disk;
+    /// `repl-backlog-disk-size`.
     pub disk_limit: DiskLimit,
     /// The percentage of the time that writes may wait for a replica that is near its limit; `repl-backpressure`.
     pub backpressure_percent: i64,
     /// Whether TCP merges small segments to replicas; `repl-disable-tcp-nodelay`.
     pub tcp_merges: bool,
-    /// What becomes of the old data while a full sync is received.
+    /// What happens to the old data while a full sync is received.
     pub data_policy: DataPolicy,
     /// Whether a full sync first saves data that the primary may lack; `repl-keep-replaced`.
     pub keeps_replaced: bool,
 }
 
 impl Settings {
-    /// How far replicas may be behind.
+    /// The output limits, each raised to the size of the backlog.
     pub(crate) fn effective_lag_limit(&self) -> LagLimit {
         let mut limit = self.lag_limit;
         // A limit below the backlog's size would cut off replicas that have just been granted a partial resync.

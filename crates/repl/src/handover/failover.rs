@@ -7,17 +7,18 @@
 //!               │ time-out or ABORT         │ refused or ABORT
 //!               └──────► None ◄─────────────┘  as the primary that we were
 //! ```
-//! While writes wait, the stream grows only by requests for acknowledgements, so a replica that has acknowledged the stream's end has
-//! everything. The target becomes a primary when it gets this server's `PSYNC`. The two histories join at that offset, so no server needs a
-//! full sync.
+//! While writes wait, the stream grows only by requests for acknowledgements, so a replica that has acknowledged the
+//! stream's end has everything. The target becomes a primary when it gets this server's `PSYNC`. The two histories join
+//! at that offset, so no server needs a full sync.
 //!
-//! If the operator names no target, `replica-priority` decides, as it does for sentinels: the lowest value first, and 0 never. A replica
-//! that has caught up waits only briefly for a preferred replica that lags. If the chosen replica refuses or cannot be reached within a
-//! second, the next replica is asked. The primary takes its role back only after the last replica has failed.
+//! If the operator names no target, `replica-priority` decides, as it does for sentinels: the lowest value first, and 0
+//! never. A replica that has caught up waits only briefly for a preferred replica that lags. If the chosen replica
+//! refuses or cannot be reached within a second, the next replica is asked. The primary takes its role back only after
+//! the last replica has failed.
 //!
-//! If the connection is lost before the answer arrives, the target may or may not have become the primary. Redis takes its role back then,
-//! which can leave two primaries. Rekindle asks the target again: a target that has taken over answers that it is a primary, and this
-//! server then follows it.
+//! If the connection is lost before the answer arrives, the target may or may not have become the primary. Redis takes
+//! its role back then, which can leave two primaries. Rekindle asks the target again: a target that has taken over
+//! answers that it is a primary, and this server then follows it.
 
 use crate::api::{Action, ReplicaId};
 use crate::context::Context;
@@ -33,10 +34,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 
-/// How long a replica that has caught up waits for a replica with a better priority, milliseconds. Writes wait meanwhile.
+/// How long a replica that has caught up waits for a replica with a better priority, milliseconds. Writes wait
+/// meanwhile.
 const PREFER_MS: i64 = 200;
-/// How long it may take to reach the chosen replica while another replica could take over, milliseconds. Writes wait meanwhile, and a slow
-/// resolver or a lost packet can take much longer.
+/// How long it may take to reach the chosen replica while another replica could take over, milliseconds. Writes wait
+/// meanwhile, and a slow resolver or a lost packet can take much longer.
 const REACH_MS: i64 = 1000;
 
 /// The stage of a failover.
@@ -126,7 +128,7 @@ pub struct Failover {
     is_named: bool,
     /// Until this time, a replica that has caught up waits for a replica with a better priority.
     prefer_until_ms: i64,
-    /// From this time on, a target that could not be asked yet gives way to another replica.
+    /// If the target has not been asked by this time, another replica is chosen.
     reach_until_ms: i64,
     /// The replicas that could not take over, and are not chosen again.
     passed_over: Vec<(String, u16)>,
@@ -144,8 +146,8 @@ impl Failover {
         self.stage
     }
 
-    /// Whether heartbeats are left out, since each would give the target more to catch up with. A failover without a time
-    /// limit still gets heartbeats, or the other replicas would time out.
+    /// Whether heartbeats are left out, since each would give the target more to catch up with. A failover without a
+    /// time limit still gets heartbeats, or the other replicas would time out.
     pub fn holds_heartbeats(&self) -> bool {
         self.stage != Stage::None && self.deadline_ms.is_some()
     }
@@ -179,8 +181,8 @@ impl Failover {
         Ok(())
     }
 
-    /// Hands the role to a replica that has caught up. A failover that is already under way is used instead of a new one. The error says
-    /// why there is no replica to hand over to.
+    /// Hands the role to a replica that has caught up. A failover that is already under way is used instead of a new
+    /// one. The error says why there is no replica to hand over to.
     pub(super) fn begin_for_stop(
         &mut self,
         sides: &mut Sides,
@@ -258,7 +260,8 @@ impl Failover {
         if breaks(Mutant::QuorumHandsOverToLostVoter) {
             return;
         }
-        // A target that an operator has named may only have missed one request, and no other replica may be chosen instead.
+        // A target that an operator has named may only have missed one request, and no other replica may be chosen
+        // instead.
         if self.target.is_some() {
             return;
         }
@@ -317,7 +320,8 @@ impl Failover {
         self.online_candidates(cx, replicas).map(|(_, contact)| contact.priority()).min()
     }
 
-    /// No replica has caught up in time. With `FORCE` the named target takes over anyway; otherwise the failover is aborted.
+    /// No replica has caught up in time. With `FORCE` the named target takes over anyway; otherwise the failover is
+    /// aborted.
     fn force_or_abort(&mut self, sides: &mut Sides, now_ms: i64) -> Option<(String, u16)> {
         if self.force
             && let Some((host, port)) = self.target.clone()
@@ -329,8 +333,8 @@ impl Failover {
         None
     }
 
-    /// The replica that can take over now: the named target, or the replica with the best priority among those that have caught up. Unless
-    /// the failover `is_late`, that priority must also be the best among all online candidates.
+    /// The replica that can take over now: the named target, or the replica with the best priority among those that
+    /// have caught up. Unless the failover `is_late`, that priority must also be the best among all online candidates.
     fn ready_target(&self, cx: &Context, replicas: &Replicas, is_late: bool) -> Option<(String, u16)> {
         if cx.stream.is_changing() {
             return None;
@@ -362,8 +366,8 @@ impl Failover {
         candidates.filter(move |(replica, contact)| replica.is_online() && !failed(contact))
     }
 
-    /// Asks the replica with the best priority to take over. The highest acknowledged offset breaks ties. The error says why no replica can
-    /// be asked.
+    /// Asks the replica with the best priority to take over. The highest acknowledged offset breaks ties. The error
+    /// says why no replica can be asked.
     pub(super) fn ask_cluster_successor(&mut self, sides: &mut Sides) -> Result<(), &'static str> {
         if sides.cx.stream.is_replica() {
             return Err("this server is a replica");
@@ -413,7 +417,8 @@ impl Failover {
         self.stage == Stage::InProgress && !cx.mode.is_elective()
     }
 
-    /// Whether the primary is a failover target that this server has chosen by priority, and has not yet asked to take over.
+    /// Whether the primary is a failover target that this server has chosen by priority, and has not yet asked to take
+    /// over.
     pub fn has_unasked_target(&self, cx: &Context) -> bool {
         self.hands_role_over(cx) && !self.is_named && self.asked_in.is_none()
     }
@@ -423,7 +428,8 @@ impl Failover {
         self.asked_in.get_or_insert(attempt);
     }
 
-    /// Whether an earlier attempt asked the target to take over. If the target is a primary now, it did so and its reply was lost.
+    /// Whether an earlier attempt asked the target to take over. If the target is a primary now, it did so and its
+    /// reply was lost.
     pub fn was_asked_before(&self, attempt: u64) -> bool {
         if breaks(Mutant::DenySuccessor) {
             return false;
@@ -459,7 +465,8 @@ impl Failover {
                 .any(|(replica, contact)| !is_target(contact) && replica.has_all(cx.stream.offset()))
     }
 
-    /// Called when the failover's target has not taken over and cannot. The next replica is asked, or this server takes its role back.
+    /// Called when the failover's target is certain not to take over. The next replica is asked, or this server takes
+    /// its role back.
     pub fn target_failed(&mut self, sides: &mut Sides, now_ms: i64, why: &str) {
         if self.is_named {
             return self.abort(sides, now_ms, why);

@@ -7,8 +7,8 @@ use crate::mutants::{Mutant, breaks};
 use crate::primary::replicas::Replicas;
 use alloc::format;
 
-/// How long a server that has handed over before a stop keeps answering its sentinels, milliseconds. The sentinels learn the new primary
-/// from it, and would otherwise have to detect first that the server is down.
+/// How long a server that has handed over before a stop keeps answering its sentinels, milliseconds. The sentinels
+/// learn the new primary from it, and would otherwise have to detect first that the server is down.
 const TELL_MS: i64 = 300;
 
 /// How a stop deals with replicas.
@@ -36,10 +36,10 @@ enum StopStep {
     },
     /// A replica has confirmed that it has taken over.
     TakenOver,
-    /// The handover has been reported to the caller. The server lingers, so that sentinels and paused writers learn that it is a replica
-    /// before their connections close.
+    /// The handover has been reported to the caller. The server keeps running for a moment, so that sentinels and
+    /// paused writers learn that it is a replica before their connections close.
     HandedOver {
-        /// When the lingering ends.
+        /// When the server exits.
         until_ms: i64,
     },
     /// The stop waits for the replicas to reach the end of the stream.
@@ -71,7 +71,8 @@ impl StopWait {
     #[inline]
     pub fn holds_writes(&self, cx: &Context) -> bool {
         self.current.is_some_and(|(plan, step)| {
-            // The cluster may elect this server again just before it exits, and no replica would get the writes that it took then.
+            // The cluster may elect this server again just before it exits, and no replica would get the writes that it
+            // took then.
             let is_back =
                 matches!(step, StopStep::HandedOver { .. }) && cx.mode.is_clustered() && !cx.stream.is_replica();
             is_back || (step == StopStep::CatchUp && plan.wait)
@@ -147,7 +148,8 @@ impl StopWait {
             // Being a replica now proves no handover: somebody may have aborted the failover and sent `REPLICAOF`.
             Stage::None => self.continue_without_successor(sides, now_ms, plan),
             Stage::InProgress | Stage::WaitForSync if now_ms < plan.deadline_ms => StopAdvice::Wait,
-            // The target may be the primary already. Taking the role back would make two primaries, so the paused writes get no reply.
+            // The target may be the primary already. Taking the role back would make two primaries, so the paused
+            // writes get no reply.
             Stage::InProgress => {
                 sides.cx.warn(
                     "The replica has not confirmed in time that it took over: shutting down all the same.".into(),
@@ -184,7 +186,8 @@ impl StopWait {
         self.catch_up(sides, now_ms, plan)
     }
 
-    /// The replica that was asked to take over has refused, so the next replica is asked. After the last replica the stop no longer waits.
+    /// The replica that was asked to take over has refused, so the next replica is asked. After the last replica the
+    /// stop no longer waits.
     pub fn successor_refused(&mut self, failover: &mut Failover, sides: &mut Sides, now_ms: i64, why: &str) {
         let Some((plan, StopStep::AwaitsDemotion { until_ms })) = self.current else { return };
         sides.cx.warn(format!("The replica did not accept CLUSTER FAILOVER: {why}"));
@@ -209,7 +212,8 @@ fn must_wait_for_replicas(cx: &Context, replicas: &Replicas, now_ms: i64, plan: 
     plan.wait && now_ms < plan.deadline_ms && !replicas_caught_up(cx, replicas, plan)
 }
 
-/// Whether the replicas have all writes. A change that is still under way counts as missing, unless the plan abandons it.
+/// Whether the replicas have all writes. A change that is still under way counts as missing, unless the plan abandons
+/// it.
 fn replicas_caught_up(cx: &Context, replicas: &Replicas, plan: StopPlan) -> bool {
     (!cx.stream.is_changing() || plan.abandons_change) && replicas.lagging(cx.stream.offset()) == 0
 }

@@ -25,7 +25,8 @@ pub fn check(cx: &Context, link: Option<&Link>, id: &[u8]) -> Result<(), PsyncEr
     Ok(())
 }
 
-/// Whether the data belongs to the history `id`. Unknown or dropped data belongs to none, although its replication ID remains.
+/// Whether the data belongs to the history `id`. Unknown or dropped data belongs to none, although its replication ID
+/// remains.
 fn has_data_of(cx: &Context, id: &[u8]) -> bool {
     if breaks(Mutant::TakeAnyRole) {
         return true;

@@ -8,8 +8,9 @@
 //!   writes ───────►│ failover    handing the role over; stopping            │
 //!                  └────────────────────────────────────────────────────────┘
 //! ```
-//! The node owns no socket, file, thread or clock. The driver calls [`Node::handle`] for events, and the other methods for clients'
-//! commands and for the stream's bytes. It then carries out the actions from [`Node::poll_action`] until none are left.
+//! The node owns no socket, file, thread or clock. The driver calls [`Node::handle`] for events, and the other methods
+//! for clients' commands and for the stream's bytes. It then carries out the actions from [`Node::poll_action`] until
+//! none are left.
 //!
 //! After each call these invariants hold:
 //! - A server is a replica exactly if it has a link to a primary.
@@ -69,7 +70,7 @@ impl Node {
         }
     }
 
-    /// The settings have changed.
+    /// Replaces the settings.
     pub fn configure(&mut self, settings: Settings) {
         self.cx.settings = settings;
     }
@@ -85,13 +86,13 @@ impl Node {
         self.cx.actions.pop_front()
     }
 
-    /// Whether there is anything to poll.
+    /// Whether [`Node::poll_action`] has an action.
     #[inline]
     pub fn has_actions(&self) -> bool {
         !self.cx.actions.is_empty()
     }
 
-    /// Something happened outside.
+    /// Handles an event, and queues the actions that follow from it.
     pub fn handle(&mut self, now_ms: i64, event: Event) {
         match event {
             Event::Tick => self.tick(now_ms),
@@ -259,7 +260,7 @@ impl Node {
         self.as_replica.primary()
     }
 
-    /// The server has joined or left a commit quorum.
+    /// Sets whether the server is in a commit quorum.
     pub fn set_elective(&mut self, is_elective: bool) {
         self.cx.mode.set_elective(is_elective);
     }
@@ -291,14 +292,14 @@ impl Node {
         self.cx.mode.is_watched()
     }
 
-    /// Restores the position that the data file names, so that this server or its replicas can resume from there. An offset beyond
-    /// [`OFFSET_MAX`] is ignored.
+    /// Restores the position that the data file names, so that this server or its replicas can resume from there. An
+    /// offset beyond [`OFFSET_MAX`] is ignored.
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
         self.restore_with_backlog(id, offset, &[], None);
     }
 
-    /// Restores a position as [`Node::restore`] does, and puts `backlog`, the last bytes of the stream before it, into the log.
-    /// One of its commands begins at the offset `boundary`.
+    /// Restores a position as [`Node::restore`] does, and puts `backlog`, the last bytes of the stream before it, into
+    /// the log. One of its commands begins at the offset `boundary`.
     pub fn restore_with_backlog(&mut self, id: ReplicationId, offset: u64, backlog: &[u8], boundary: Option<u64>) {
         assert!(!self.cx.serves, "only the data of the start comes from a file");
         if offset > OFFSET_MAX {
@@ -311,7 +312,8 @@ impl Node {
         self.check_role();
     }
 
-    /// Called when the data is loaded, or there is none. From now on the server serves replicas, and connects to its primary if it has one.
+    /// Called when the data is loaded, or there is none. From now on the server serves replicas, and connects to its
+    /// primary if it has one.
     pub fn begin_to_serve(&mut self, now_ms: i64) {
         self.cx.serves = true;
         self.second_ms = now_ms;
@@ -324,7 +326,8 @@ impl Node {
         self.as_replica.primary_from_start_ms().map(|since_ms| now_ms - since_ms)
     }
 
-    /// Begins to follow this primary. All earlier writes must be in the log. If the server does not serve yet, it connects once it does.
+    /// Begins to follow this primary. All earlier writes must be in the log. If the server does not serve yet, it
+    /// connects once it does.
     pub fn follow(&mut self, now_ms: i64, host: String, port: u16) {
         self.as_replica.follow(&mut self.cx, now_ms, (host, port));
     }
@@ -336,16 +339,17 @@ impl Node {
         self.check_role();
     }
 
-    /// Makes the server a replica without a primary. A failover in progress ends, unless there is a `successor`: then the failover lasts
-    /// until the server follows a primary again.
+    /// Makes the server a replica without a primary. A failover in progress ends, unless there is a `successor`: then
+    /// the failover lasts until the server follows a primary again.
     pub fn resign(&mut self, now_ms: i64, successor: Option<(String, u16)>) {
         let (failover, _, mut sides) = self.handover();
         failover.resign(&mut sides, now_ms, successor);
         self.check_role();
     }
 
-    /// Notes a change of the data that will be in no log, for example because the role was given up in the middle of a transaction. A
-    /// replica's data loses its position. A primary begins another history, so that no replica resumes without the change.
+    /// Notes a change of the data that will be in no log, for example because the role was given up in the middle of a
+    /// transaction. A replica's data loses its position. A primary begins another history, so that no replica resumes
+    /// without the change.
     pub fn data_differs(&mut self, now_ms: i64) {
         self.cx.stream.note_unlogged_change();
         if self.is_linked() {
@@ -372,7 +376,7 @@ impl Node {
         self.as_replica.is_reloading()
     }
 
-    /// The reloaded data has this position, and `backlog` is the stream before it.
+    /// Sets the position of the reloaded data. `backlog` is the part of the stream before that position.
     pub fn restore_reloaded(&mut self, id: ReplicationId, offset: u64, backlog: &[u8], boundary: Option<u64>) {
         let lineage = self.cx.stream.lineage_mut();
         assert!(
@@ -404,13 +408,13 @@ impl Node {
         self.as_replica.is_linked()
     }
 
-    /// The number of the present attempt to follow the primary.
+    /// The number of the current attempt to follow the primary.
     pub fn attempt(&self) -> u64 {
         self.as_replica.attempt()
     }
 
-    /// Closes the link to the primary. The next attempt begins after `wait_ms`. With `None` the link stays idle until another call restarts
-    /// it.
+    /// Closes the link to the primary. The next attempt begins after `wait_ms`. With `None` the link stays idle until
+    /// another call restarts it.
     pub fn drop_link(&mut self, now_ms: i64, wait_ms: Option<i64>) {
         match wait_ms.filter(|_| self.primary().is_some()) {
             Some(wait_ms) => self.as_replica.retry(&mut self.cx, now_ms, wait_ms),
@@ -419,7 +423,8 @@ impl Node {
         self.check_role();
     }
 
-    /// The primary's answer to [`Identity::introduction`](crate::Identity::introduction), while the handshake waits for a verdict.
+    /// The primary's answer to [`Identity::introduction`](crate::Identity::introduction), while the handshake waits for
+    /// a verdict.
     pub fn source(&self) -> Option<&[u8]> {
         self.as_replica.source()
     }
@@ -436,20 +441,20 @@ impl Node {
         self.as_replica.consent_to_replacement();
     }
 
-    /// Declares that the primary of the current attempt has every write that the commit quorum has acknowledged. No client was told that
-    /// any later write succeeded. Restoring old files on a voter can break that guarantee, so the primary's offer must also reach the
-    /// offset that is known to be `committed`.
+    /// Declares that the primary of the current attempt has every write that the commit quorum has acknowledged. No
+    /// client was told that any later write succeeded. Restoring old files on a voter can break that guarantee, so the
+    /// primary's offer must also reach the offset that is known to be `committed`.
     pub fn vouch_for_source(&mut self, committed: Option<u64>) {
         self.as_replica.vouch_for_source(committed);
     }
 
-    /// Has the full sync of the current attempt keep a copy of data at risk, although the settings ask for none.
+    /// Makes the current attempt's full sync keep a copy of data at risk, even with `repl-keep-replaced no`.
     pub fn demand_copy(&mut self) {
         self.as_replica.demand_copy();
     }
 
-    /// Begins to receive the primary's snapshot, after the driver has taken the socket over. `is_empty` means that there is no old data.
-    /// Returns `None` if `attempt` was abandoned.
+    /// Begins to receive the primary's snapshot, after the driver has taken the socket over. `is_empty` means that
+    /// there is no old data. Returns `None` if `attempt` was abandoned.
     pub fn receive_data(&mut self, now_ms: i64, attempt: u64, is_empty: bool) -> Option<Reception> {
         let reception =
             self.as_replica.receive_data(&mut self.cx, self.as_primary.replicas(), now_ms, attempt, is_empty);
@@ -457,22 +462,24 @@ impl Node {
         reception
     }
 
-    /// The snapshot of a full sync is complete in a file, so the old data is dropped. Returns whether the sync is still wanted.
+    /// The snapshot of a full sync is complete in a file, so the old data is dropped. Returns whether the sync is still
+    /// wanted.
     pub fn data_is_whole(&mut self, attempt: u64) -> bool {
         let is_wanted = self.as_replica.data_is_whole(&mut self.cx, self.as_primary.replicas(), attempt);
         self.check_role();
         is_wanted
     }
 
-    /// The data of a full sync is loaded, and replaces the old data. Returns whether the sync is still wanted; if so, the stream follows.
+    /// The data of a full sync is loaded, and replaces the old data. Returns whether the sync is still wanted; if so,
+    /// the stream follows.
     pub fn data_is_built(&mut self, now_ms: i64, attempt: u64) -> bool {
         let is_wanted = self.as_replica.data_is_built(&mut self.cx, &mut self.as_primary, now_ms, attempt);
         self.check_role();
         is_wanted
     }
 
-    /// Whether the data was dropped for a full sync that has failed. The server then refuses a promotion, so it must not offer itself
-    /// for one: sentinels would choose it again and again.
+    /// Whether the data was dropped for a full sync that has failed. The server then refuses a promotion, so it must
+    /// not offer itself for one: sentinels would choose it again and again.
     pub fn has_lost_data_to_sync(&self) -> bool {
         self.lineage().is_missing() && self.link().and_then(Link::receiving).is_none()
     }
@@ -525,21 +532,22 @@ impl Node {
         failover.advance(&mut sides, now_ms);
     }
 
-    /// Excludes the replicas at these addresses from the failover, because the caller cannot reach them. The failover is aborted if no
-    /// candidate is left.
+    /// Excludes the replicas at these addresses from the failover, because the caller cannot reach them. The failover
+    /// is aborted if no candidate is left.
     pub fn pass_over(&mut self, now_ms: i64, unreachable: Vec<(String, u16)>) {
         let (failover, _, mut sides) = self.handover();
         failover.pass_over(&mut sides, now_ms, unreachable);
     }
 
-    /// Whether a failover holds writes back although each replica that could take over is gone, or `is_stalled`.
-    /// `FORCE` needs no replica to catch up, and a stop would hold the writes back without the failover too.
+    /// Whether a failover holds writes back in vain, because each replica that could take over is gone or `is_stalled`.
+    /// That never holds with `FORCE`, which needs no replica to catch up, or during a stop, which holds the writes back
+    /// anyway.
     pub fn awaits_lost_successor(&self, is_stalled: impl Fn(ReplicaId) -> bool) -> bool {
         !self.stop.has_begun() && self.failover.awaits_lost_successor(&self.cx, self.replicas(), is_stalled)
     }
 
-    /// The replica that is to take over now, if any. Unless the caller `is_ready`, only the deadline is checked. The failover is aborted if
-    /// there is no successor by the deadline.
+    /// The replica that is to take over now, if any. Without `is_ready`, no replica is chosen for having caught up, and
+    /// only the deadline is checked. The failover is aborted if there is no successor by the deadline.
     pub fn choose_successor(&mut self, now_ms: i64, is_ready: bool) -> Option<(String, u16)> {
         let (failover, _, mut sides) = self.handover();
         failover.choose_successor(&mut sides, now_ms, is_ready)
@@ -560,8 +568,9 @@ impl Node {
 
     /// `PSYNC id offset FAILOVER`: this server's primary asks it to take over.
     ///
-    /// The primary has chosen a replica that had caught up. A replica that has restarted since then may have loaded less from its data
-    /// file, so it refuses until it has followed the primary again. The primary then takes its role back.
+    /// The primary has chosen a replica that had caught up. A replica that has restarted since then may have loaded
+    /// less from its data file, so it refuses until it has followed the primary again. The primary then takes its role
+    /// back.
     ///
     /// # Errors
     /// If this server is not the sender's replica, or may not take over in this way.
@@ -585,7 +594,7 @@ impl Node {
         stop.begin(failover, &mut sides, now_ms, plan)
     }
 
-    /// What a stopping server does next. Call this with each tick.
+    /// Advances the stop, and returns what the server does next. Call this with each tick.
     pub fn advance_stop(&mut self, now_ms: i64) -> StopAdvice {
         let (failover, stop, mut sides) = self.handover();
         stop.advance(failover, &mut sides, now_ms)

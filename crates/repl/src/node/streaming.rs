@@ -43,13 +43,14 @@ impl Node {
         self.cx.stream.offset()
     }
 
-    /// Counts how often the data changed in a way that the log does not show, as in a full sync. A copy of the log is useless beyond such a
-    /// gap.
+    /// Counts how often the data changed in a way that the log does not show, as in a full sync. A copy of the log is
+    /// useless beyond such a gap.
     pub fn gaps(&self) -> u64 {
         self.cx.stream.gaps()
     }
 
-    /// Whether another server may know this history: this server has had a replica or a primary, or has loaded a position.
+    /// Whether another server may know this history: this server has had a replica or a primary, or has loaded a
+    /// position.
     pub fn is_shared(&self) -> bool {
         self.cx.stream.is_shared()
     }
@@ -59,8 +60,8 @@ impl Node {
         self.cx.stream.rename();
     }
 
-    /// Sets whether a long change, such as a script, is under way. The change is in the log only when it ends, so until then no replica
-    /// counts as caught up.
+    /// Sets whether a long change, such as a script, is under way. The change is in the log only when it ends, so until
+    /// then no replica counts as caught up.
     pub fn note_change(&mut self, is_changing: bool) {
         self.cx.stream.set_changing(is_changing);
     }
@@ -76,7 +77,7 @@ impl Node {
         self.as_primary.append_heartbeat(&mut self.cx, self.failover.holds_heartbeats());
     }
 
-    /// Sets whether the heartbeats that are due are left out.
+    /// Sets whether the server sends no heartbeats.
     pub fn withhold_heartbeats(&mut self, withholds: bool) {
         self.as_primary.withhold_heartbeats(withholds);
     }
@@ -86,15 +87,15 @@ impl Node {
         self.as_primary.ask_replicas(&mut self.cx);
     }
 
-    /// Takes the bytes of a command from the primary, which has run or is queued in a transaction. They are forwarded unchanged to this
-    /// server's own replicas. A transaction's bytes are held until it ends, so that a snapshot or a new link can always begin at the log's
-    /// end.
+    /// Takes the bytes of a command from the primary, which has run or is queued in a transaction. They are forwarded
+    /// unchanged to this server's own replicas. A transaction's bytes are held until it ends, so that a snapshot or a
+    /// new link can always begin at the log's end.
     #[inline]
     pub fn receive(&mut self, bytes: &[u8], in_transaction: bool) {
         self.cx.stream.lineage_mut().receive(bytes, in_transaction);
     }
 
-    /// Something has come from the primary.
+    /// Notes that bytes have arrived from the primary, which restarts `repl-timeout`.
     #[inline]
     pub fn heard(&mut self, now_ms: i64) {
         self.as_replica.hear(now_ms);
@@ -119,7 +120,7 @@ impl Node {
 
 /// How much of the stream is kept, and how much is released to readers.
 impl Node {
-    /// Registers, updates or removes the reader.
+    /// Registers, updates or removes the append-only file as a reader of the log.
     pub fn set_aof_reader(&mut self, reader: Option<AofReader>) {
         self.cx.stream.set_aof_reader(reader);
     }
@@ -130,15 +131,16 @@ impl Node {
         self.cx.stream.released()
     }
 
-    /// Says whether this server leads a commit quorum whose last record is committed. Its members then get what is written and not yet
-    /// synced. If a power loss takes those bytes from this server, an election decides about them. Any other replica would keep them.
+    /// Sets whether this server leads a commit quorum whose last record is committed. The members then get bytes that
+    /// are written but not yet synced: if this server loses those bytes in a power failure, an election decides whether
+    /// they survive. Other replicas wait for the sync, because they would keep such bytes in any case.
     #[inline]
     pub fn set_settled(&mut self, is_settled: bool) {
         self.as_primary.release_mut().set_settled(is_settled);
     }
 
-    /// Sets how much of the stream is committed. The value must be current when a client asks for the stream, when a transfer begins, and
-    /// when readers are fed.
+    /// Sets how much of the stream is committed. The value must be current when a client asks for the stream, when a
+    /// transfer begins, and when readers are fed.
     #[inline]
     pub fn set_committed(&mut self, committed: Committed) {
         self.as_primary.release_mut().set_committed(committed);
@@ -149,8 +151,9 @@ impl Node {
         self.cx.stream.first_resumable()
     }
 
-    /// Drops the part of the log that neither the backlog nor a reader needs. Called after each batch, so that a flood of writes leaves
-    /// nothing more in memory. Returns the size of the backlog, or `None` if the log is no longer than that.
+    /// Drops the part of the log that neither the backlog nor a reader needs. Call this after each batch, so that a
+    /// burst of writes does not stay in memory. Returns the size of the backlog, or `None` if the log is no longer than
+    /// that.
     pub fn trim(&mut self) -> Option<u64> {
         self.as_primary.trim(&mut self.cx)
     }
@@ -160,17 +163,19 @@ impl Node {
         self.cx.stream.stored(position);
     }
 
-    /// Bytes of the stream that are kept for replicas on the disk only: spilled from the log, or still to be read from the append-only file.
+    /// Bytes of the stream that are kept for replicas on the disk only: spilled from the log, or still to be read from
+    /// the append-only file.
     pub fn stored_bytes(&self) -> u64 {
         self.as_primary.stored_bytes(&self.cx)
     }
 
-    /// Sets whether the driver can move the older part of the log to the disk. Until that is set, the output limits apply to all replicas.
+    /// Sets whether the driver can move the older part of the log to the disk. Until that is set, the output limits
+    /// apply to all replicas.
     pub fn set_can_spill(&mut self, can_spill: bool) {
         self.as_primary.lag_mut().set_can_spill(can_spill);
     }
 
-    /// Sets the size of the base of the append-only file, with which the limit on the disk may grow.
+    /// Sets the size of the append-only file's base. The default of `repl-backlog-disk-size` grows with that size.
     pub fn set_base_bytes(&mut self, bytes: u64) {
         self.as_primary.lag_mut().set_base_bytes(bytes);
     }
@@ -194,7 +199,8 @@ impl Node {
         self.as_primary.replicas_mut().ensure_contact(client, seen_ip)
     }
 
-    /// Says whether a client is a member in a standby site. A standby gets only committed data, slows no writer and never takes over.
+    /// Sets whether a client is a member in a standby site. A standby gets only committed data, slows no writer and
+    /// never takes over.
     pub fn set_standby(&mut self, client: ReplicaId, is_standby: bool) {
         self.as_primary.replicas_mut().set_standby(client, is_standby);
     }
@@ -204,7 +210,8 @@ impl Node {
         self.as_primary.replicas_mut().forget(client);
     }
 
-    /// Whether this server can serve replicas. A replica whose link is down does not know whether its data still matches its primary's.
+    /// Whether this server can serve replicas. A replica whose link is down does not know whether its data still
+    /// matches its primary's.
     ///
     /// # Errors
     /// If this server is a replica whose link is down.
@@ -220,7 +227,8 @@ impl Node {
         self.cx.stream.decide(id, offset)
     }
 
-    /// Call before [`Node::psync`] while the data has a feature that old servers lack.
+    /// Checks that the client can load a snapshot with `feature`, which old servers lack. Call this before
+    /// [`Node::psync`] while the data has the feature.
     ///
     /// # Errors
     /// If the client needs a full sync, and cannot load it or has repeatedly failed to load it.
@@ -241,7 +249,8 @@ impl Node {
         self.as_primary.check_format(&mut self.cx, now_ms, client, feature, is_deferred)
     }
 
-    /// Call when the stream first has a command for `feature`. Logs one warning for each replica that may not know the feature.
+    /// Call when the stream first has a command for `feature`. Logs one warning for each replica that may not know the
+    /// feature.
     pub fn warn_of_old_replicas(&mut self, feature: Feature) {
         formats::warn_of_old_replicas(&mut self.cx, self.as_primary.replicas_mut(), feature);
     }
@@ -288,13 +297,13 @@ impl Node {
 
 /// Feeding the readers, and their reports.
 impl Node {
-    /// Called after each batch. Cuts off the replicas that are too far behind, and returns whether the stream is to be flushed now.
-    /// `now_ns` is a steady clock.
+    /// Called after each batch. Cuts off the replicas that are too far behind, and returns whether the stream is to be
+    /// flushed now. `now_ns` is a steady clock.
     pub fn begin_feeding(&mut self, now_ms: i64, now_ns: u64) -> bool {
         self.as_primary.begin_feeding(&mut self.cx, now_ms, now_ns)
     }
 
-    /// The next replica after `last` that has something to be sent.
+    /// The next reader after `last` that has bytes to be sent or flushed.
     pub fn next_due(&self, last: Option<ReplicaId>, may_flush: bool) -> Option<ReplicaId> {
         self.as_primary.next_due(&self.cx, last, may_flush)
     }
@@ -311,7 +320,7 @@ impl Node {
         }
     }
 
-    /// Has the next batch flushed at once, because a replica waits for it.
+    /// Flushes the next batch without delay, because a replica waits for it.
     pub fn flush_next_batch(&mut self) {
         self.as_primary.flush_next_batch();
     }
@@ -321,7 +330,7 @@ impl Node {
         self.as_primary.held_ns(now_ns)
     }
 
-    /// After each batch: whether writes wait for a moment, so that a replica which is slow is not cut off.
+    /// Called after each batch. Returns whether writes must wait for a moment, so that a slow replica is not cut off.
     pub fn apply_backpressure(&mut self, now_ms: i64) -> bool {
         self.as_primary.apply_backpressure(&self.cx, now_ms)
     }
@@ -355,8 +364,8 @@ impl Node {
         self.as_primary.acknowledge_stored(&self.cx, now_ms, id, offset);
     }
 
-    /// An archiver reports the age of its newest base (`REPLCONF ACK … BASE-AGE ms BASE-DUE ms`). Of several archivers' bases, the newest
-    /// counts.
+    /// An archiver reports the age of its newest base (`REPLCONF ACK … BASE-AGE ms BASE-DUE ms`). Of several archivers'
+    /// bases, the newest counts.
     pub fn acknowledge_base(&mut self, now_ms: i64, id: ReplicaId, base: BaseAge) {
         self.as_primary.acknowledge_base(now_ms, id, base);
     }
@@ -366,8 +375,8 @@ impl Node {
         self.as_primary.note_archived(now_ms);
     }
 
-    /// How far the archive is behind. Known if this server has had an archiver, or if it heard of an archiver as a replica and is a primary
-    /// now.
+    /// How far the archive is behind. The lag is known if this server has had an archiver. A promoted replica also
+    /// knows it if it heard of an archiver before its promotion.
     pub fn archive_lag(&self, now_ms: i64) -> Option<ArchiveLag> {
         self.as_primary.archivers().lag(&self.cx, now_ms)
     }

@@ -1,9 +1,10 @@
 //! Archivers: readers of the stream that store it elsewhere, and how far that archive is behind.
 //!
 //! An archiver sends `REPLCONF capa archiver` before `PSYNC`. It is fed like a replica, with two differences:
-//! - It never counts as a replica. [`Replicas::iter`](crate::Replicas::iter) and everything built on that method leave it out.
-//! - It gets only committed data, since an archive cannot take bytes back. Its snapshot is taken at once, but is sent only when all writes
-//!   in the snapshot are committed.
+//! - It never counts as a replica. [`Replicas::iter`](crate::Replicas::iter) and everything built on that method leave
+//!   it out.
+//! - It gets only committed data, since an archive cannot take bytes back. Its snapshot is taken at once, but is sent
+//!   only when all writes in the snapshot are committed.
 
 use crate::api::{Action, ReplicaId};
 use crate::context::Context;
@@ -27,25 +28,27 @@ pub struct ArchiveLag {
 /// How old the newest snapshot in the archive is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BaseAge {
-    /// Its age, milliseconds.
+    /// The snapshot's age, milliseconds.
     pub ms: i64,
-    /// For how long the archiver has tried to renew the base, milliseconds. An idle server needs no new base, however old the last one is.
+    /// For how long the archiver has tried to renew the base, milliseconds. An idle server needs no new base, however
+    /// old the last one is.
     pub overdue_ms: i64,
 }
 
-/// What archivers have reported about their store. This state outlives their connections. Of several archivers, the one that is furthest
-/// ahead counts.
+/// What archivers have reported about their store. This state outlives their connections. Of several archivers, the one
+/// that is furthest ahead counts.
 #[derive(Debug)]
 struct Archive {
     stored: Option<u64>,
     reported_ms: i64,
-    /// The archive has everything that was written before this time. Until the first report, this is the time when an archiver first
-    /// connected.
+    /// The archive has everything that was written before this time. Until the first report, this is the time when an
+    /// archiver first connected.
     complete_ms: i64,
     /// The newest base, and when it was reported.
     base: Option<(BaseAge, i64)>,
     /// When each part of the stream was written.
-    /// The replicas' timeline is not shared, because it would become coarse while the archive's store is unreachable.
+    /// The archive has its own timeline: one that it shared with the replicas would become coarse while the store is
+    /// unreachable.
     timeline: Timeline,
 }
 
@@ -103,7 +106,8 @@ impl Archivers {
         }
     }
 
-    /// Forgets the stored offset. Writes no longer move the replication offset, so it says nothing about what the archive lacks.
+    /// Forgets the stored offset. Writes no longer move the replication offset, so the two offsets cannot show what the
+    /// archive lacks.
     pub fn lose_offset(&mut self) {
         if let Some(archive) = &mut self.archive {
             archive.stored = None;
@@ -162,7 +166,8 @@ impl Archivers {
     /// Once a second: disconnects the archivers that this server cannot serve, so that they look for the primary.
     pub fn tick(&mut self, cx: &mut Context, replicas: &Replicas, committed: Committed, now_ms: i64) {
         if cx.stream.is_replica() && replicas.archivers().next().is_none() {
-            // Reporting the archive's lag is now the primary's job. This server reports the lag again if it is promoted.
+            // Reporting the archive's lag is now the primary's job. This server reports the lag again if it is
+            // promoted.
             let complete_ms = self.archive.take().map(|archive| archive.complete_ms);
             self.archived_ms = self.archived_ms.max(complete_ms);
         }

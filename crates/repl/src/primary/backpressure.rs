@@ -1,10 +1,10 @@
 //! Slows writers down for a replica that would soon be cut off.
 //!
-//! A replica that is cut off for being too far behind may need a full sync, falls behind during that sync, and is cut off again. So once a
-//! replica's lag reaches half of `client-output-buffer-limit replica`, writes wait for a part of each period. The closer the replica is to
-//! its limit, the longer they wait. A replica that is merely slower than the writers then catches up. Writes do not wait for a replica that
-//! has read nothing for a second: it is cut off at its limit. While the log is on the disk, the limit is `repl-backlog-disk-size`
-//! (`lag.rs`).
+//! A replica that is cut off for being too far behind may need a full sync, falls behind during that sync, and is cut
+//! off again. So once a replica's lag reaches half of `client-output-buffer-limit replica`, writes wait for a part of
+//! each period. The closer the replica is to its limit, the longer they wait. A replica that is merely slower than the
+//! writers then catches up. Writes do not wait for a replica that has read nothing for a second: it is cut off at its
+//! limit. While the log is on the disk, the limit is `repl-backlog-disk-size` (`lag.rs`).
 //!
 //! ```text
 //!   writes wait for   ┤            ╭────────  repl-backpressure, in percent of the time
@@ -28,8 +28,8 @@ pub struct Backpressure {
 }
 
 impl Backpressure {
-    /// Whether writes must wait now. `pressure` is the percentage of the second half of its limit that a replica has used up. Writes wait
-    /// for at most `most` percent of the time.
+    /// Whether writes must wait now. `pressure` rises from 0, when a replica lags by half of its limit, to 100 at the
+    /// limit. Writes wait for at most `most` percent of the time.
     pub(crate) fn throttle(&mut self, now_ms: i64, pressure: i64, most: i64) -> bool {
         if pressure > 0 && most > 0 && now_ms >= self.next_ms {
             let wait_ms = (PERIOD_MS * pressure * most / 10_000).max(1);

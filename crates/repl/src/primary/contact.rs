@@ -16,8 +16,8 @@ pub enum FieldFormat {
 }
 
 impl FieldFormat {
-    /// The version that this server announces to a primary. Valkey sends expiring fields only to version 9 or later; Redis ignores the
-    /// version.
+    /// The version that this server announces to a primary. Valkey sends expiring fields only to version 9 or later;
+    /// Redis ignores the version.
     pub const ANNOUNCED: &str = base::VALKEY_VERSION;
 
     /// The format for the argument of `REPLCONF version`.
@@ -54,7 +54,7 @@ pub struct Contact {
     pub port: u16,
     /// The client's zone, or the empty text.
     pub zone: String,
-    /// The client has said that it has no subscriber, monitor or replica, so nobody there waits for a message.
+    /// The client has reported that it has no subscriber, monitor or replica, so it needs no Pub/Sub messages.
     pub lacks_listeners: bool,
     /// The client's ID on the cluster bus, if it has named one.
     pub node_id: Option<NodeId>,
@@ -82,7 +82,8 @@ pub struct Contact {
     pub priority: Option<u32>,
     /// The client has acknowledged as a member of this server's commit quorum, so it can stand for election.
     pub is_member: bool,
-    /// The client is the candidate that has this server's promise. It may fetch the data even though this server has no primary.
+    /// The client is the candidate that has this server's promise. It may fetch the data even though this server has no
+    /// primary.
     pub may_fetch: bool,
 }
 

@@ -19,12 +19,13 @@ pub enum Feed {
     Flush,
     /// The bytes that were put into the buffer.
     Bytes {
-        /// More follows at once.
+        /// More bytes are ready, so the driver should ask again.
         more: bool,
         /// The kernel may hold the last bytes back (`MSG_MORE`).
         keep_back: bool,
     },
-    /// The next `len` bytes of the log are on the disk. The driver reads them from there, and reports that with [`crate::Node::fed`].
+    /// The next `len` bytes of the log are on the disk. The driver reads them from there, and reports that with
+    /// [`crate::Node::fed`].
     Stored {
         /// The position of the first byte.
         position: u64,
@@ -152,13 +153,15 @@ impl PrimarySide {
         }
     }
 
-    /// Drops the part of the log that neither the backlog nor a reader needs. Returns the backlog's size if the log exceeds it.
+    /// Drops the part of the log that neither the backlog nor a reader needs. Returns the backlog's size if the log
+    /// exceeds it.
     pub fn trim(&self, cx: &mut Context) -> Option<u64> {
         // Between two batches the log ends with a whole command.
         let end = cx.stream.offset();
         cx.stream.lineage_mut().note_boundary(end);
 
-        // Nobody can resume from a history that only the append-only file has read, and a backlog counts against `maxmemory`.
+        // Nobody can resume from a history that only the append-only file has read, and a backlog counts against
+        // `maxmemory`.
         let is_private = cx.stream.has_aof_reader() && !cx.stream.is_shared();
         let window = if is_private { 0 } else { cx.settings.backlog_bytes }.max(BACKLOG_BYTES_MIN);
         if cx.stream.log().len() <= window {

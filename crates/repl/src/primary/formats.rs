@@ -1,12 +1,13 @@
 //! Which replicas can load data that has hash fields with an expiry, or streams with the state of Redis 8.6 and 8.8.
 //!
-//! Such fields need RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither format would fail to load the snapshot and ask
-//! again at once, forever. Valkey and Rekindle announce their version, so old versions are refused. Redis announces no version, and gets
-//! RDB 12. After three full syncs without an acknowledgement, such a replica must wait a minute for the next sync, then twice as long, up
-//! to an hour. It is never refused for good, because the syncs may have failed for another reason, or the replica may be upgraded.
+//! Such fields need RDB 12 (Redis 7.4) or RDB 80 (Valkey 9). A replica that reads neither format would fail to load the
+//! snapshot and ask again at once, forever. Valkey and Rekindle announce their version, so old versions are refused.
+//! Redis announces no version, and gets RDB 12. After three full syncs without an acknowledgement, such a replica must
+//! wait a minute for the next sync, then twice as long, up to an hour. It is never refused for good, because the syncs
+//! may have failed for another reason, or the replica may be upgraded.
 //!
-//! Such streams need RDB 13 or 14. Rekindle reads these formats and Valkey 9 does not. Both announce version 9, so both get the same
-//! backoff as Redis.
+//! Such streams need RDB 13 or 14. Rekindle reads these formats and Valkey 9 does not. Both announce version 9, so both
+//! get the same backoff as Redis.
 
 use crate::api::ReplicaId;
 use crate::context::Context;
@@ -22,7 +23,7 @@ use base::kind::Feature;
 const FREE_ATTEMPTS: u32 = 3;
 const WAIT_MIN_MS: i64 = 60_000;
 const WAIT_MAX_MS: i64 = 3_600_000;
-/// How many addresses are remembered.
+/// The maximum number of addresses whose attempts are remembered.
 const RECORDS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]

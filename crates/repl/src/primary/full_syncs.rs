@@ -11,18 +11,18 @@ use alloc::string::String;
 
 /// The pause after the file for a full sync could not be written, milliseconds. It doubles with each further failure.
 const FILE_RETRY_MS: i64 = 2000;
-/// How often that pause doubles at most.
+/// The maximum number of doublings of [`FILE_RETRY_MS`].
 const FILE_RETRY_DOUBLINGS: u32 = 4;
 
-/// A full sync that begins for one replica.
+/// How the driver sends one replica its full sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transfer {
     /// The `+FULLRESYNC` line that precedes the data, with the replication ID and the offset. Empty for `SYNC`.
     pub line: String,
-    /// The sync is diskless: the data goes straight to the socket, and ends with an EOF mark. Otherwise a file is written first. Meanwhile
-    /// the driver must send the replica an empty line each second, or the replica times out.
+    /// The sync is diskless: the data goes straight to the socket, and ends with an EOF mark. Otherwise a file is
+    /// written first. Meanwhile the driver must send the replica an empty line each second, or the replica times out.
     pub by_mark: bool,
-    /// The data has writes that are not committed: nothing but empty lines is sent before [`Action::ReleaseTransfer`].
+    /// The snapshot has uncommitted writes, so the driver sends only empty lines until [`Action::ReleaseTransfer`].
     pub is_held: bool,
 }
 

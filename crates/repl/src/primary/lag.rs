@@ -1,7 +1,8 @@
 //! When a replica may lag beyond `client-output-buffer-limit replica`.
 //!
-//! That limit protects memory, but a long log is on the disk. If the limit cut off a replica that is catching up after a full sync, the
-//! next full sync would end in the same way. So a replica that keeps reading may lag by `repl-backlog-disk-size`:
+//! That limit protects memory, but a long log is on the disk. If the limit cut off a replica that is catching up after
+//! a full sync, the next full sync would end in the same way. So a replica that keeps reading may lag by
+//! `repl-backlog-disk-size`:
 //!
 //! | a replica over its output limit | result |
 //! |---|---|
@@ -23,18 +24,20 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-/// A tick counts for at most this long, milliseconds. The rest of a longer gap is this server's own stall.
+/// The maximum time that one tick adds to the timers, milliseconds. A longer gap is this server's own stall, which must
+/// not count against a replica.
 const TICK_MS_MAX: i64 = 200;
-/// The driver keeps up to this much more than the backlog in memory, bytes.
+/// How many bytes of the log the driver keeps in memory beyond the backlog, at most.
 const MEMORY_SLACK_BYTES: u64 = 1 << 20;
 /// The disk is too slow if the log in memory is over the limit and does not shrink for this long, milliseconds.
 pub(crate) const OVERFLOW_MS: i64 = 500;
 /// The pause before a replica's third full sync in a row, milliseconds. It doubles with each further one.
 const PAUSE_MS: i64 = 2000;
 const PAUSE_MS_MAX: i64 = 60_000;
-/// The most replicas whose failed catch-ups are remembered.
+/// The maximum number of replicas whose failed catch-ups are remembered.
 const OVERRUNS_MAX: usize = 64;
-/// A commit quorum whose oldest uncommitted write is this old may need a waiting voter, milliseconds.
+/// When the oldest uncommitted write is this old, the commit quorum may need the voter whose full sync is paused, so
+/// the pause ends. Milliseconds.
 const COMMIT_LATE_MS: i64 = 1000;
 
 /// Counts a replica's consecutive full syncs after which it did not catch up.
@@ -45,7 +48,7 @@ struct Overruns {
     until_ms: i64,
 }
 
-/// What a primary keeps about the lag of all its replicas.
+/// The room that the disk gives to lagging replicas, and the pauses between their full syncs.
 #[derive(Debug, Default)]
 pub(crate) struct Lag {
     /// The driver can move the log to the disk.
@@ -114,7 +117,8 @@ impl Lag {
             .saturating_sub(cx.settings.backlog_bytes.saturating_add(MEMORY_SLACK_BYTES));
         let limit_bytes = if limit.hard_bytes > 0 { limit.hard_bytes } else { limit.soft_bytes } as u64;
 
-        // A single big write exceeds the limit at once, and spilling it takes a moment. So only a lasting excess counts as an overflow.
+        // A single big write exceeds the limit at once, and spilling it takes a moment. So only a lasting excess counts
+        // as an overflow.
         let overflows = unspilled_bytes > limit_bytes && unspilled_bytes >= self.room.unspilled_bytes;
         self.overflow_ms = if overflows { self.overflow_ms + elapsed_ms } else { 0 };
 
@@ -156,8 +160,8 @@ impl Lag {
         format!("{} bytes per second are written, and its link carries {link}", self.written_bytes_per_s())
     }
 
-    /// Called before a replica is disconnected for its lag. If the replica has not caught up since its full sync, the next full sync may
-    /// fail in the same way, so repeated failures delay it.
+    /// Called before a replica is disconnected for its lag. If the replica has not caught up since its full sync, the
+    /// next full sync may fail in the same way, so repeated failures delay it.
     pub fn note_overrun(&mut self, cx: &mut Context, replicas: &Replicas, now_ms: i64, id: ReplicaId) {
         let is_catching_up = replicas.get(id).is_some_and(|replica| replica.is_catching_up());
         let Some(address) = address_of(replicas, id).filter(|_| is_catching_up) else { return };
@@ -196,7 +200,8 @@ impl Lag {
             return false;
         }
 
-        // A quorum that cannot commit takes no more writes, so the replica can catch up. The quorum may also need it as a voter.
+        // A quorum that cannot commit takes no more writes, so the replica can catch up. The quorum may also need it as
+        // a voter.
         let is_needed = match committed {
             Committed::All => false,
             Committed::UpTo(offset) => timeline.age_ms(now_ms, offset) > COMMIT_LATE_MS,

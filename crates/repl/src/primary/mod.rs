@@ -1,4 +1,5 @@
-//! The side of a primary, or of a replica with replicas of its own: answering `PSYNC`, full syncs, feeding from the log, and timeouts.
+//! The side of a primary, or of a replica with replicas of its own: answering `PSYNC`, full syncs, feeding from the
+//! log, and timeouts.
 
 pub mod archivers;
 pub mod backpressure;
@@ -42,7 +43,7 @@ pub struct PrimarySide {
     archivers: Archivers,
     /// Since when the stream has been recorded without any reader.
     unread_since_ms: Option<i64>,
-    /// The primary of a commit quorum may have been replaced, and does not know yet.
+    /// The commit quorum wants no heartbeats, because this primary may have been replaced without knowing it.
     withholds_heartbeats: bool,
 }
 

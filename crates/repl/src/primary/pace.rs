@@ -1,11 +1,13 @@
 //! Decides when the kernel flushes the stream to the replicas.
 //!
-//! Writes go to the kernel with the batch that made them, before that batch is answered, so killing the process cannot take them back. But
-//! a flush costs the primary as much as ten small writes, for the pass through the network stack and for waking the replica.
+//! Writes go to the kernel with the batch that made them, before that batch is answered, so killing the process cannot
+//! take them back. But a flush costs the primary as much as ten small writes, for the pass through the network stack
+//! and for waking the replica.
 //!
-//! At a low write rate each batch is flushed at once, so replicas lag by one hop. At a high rate the kernel holds back bytes that do not
-//! fill a segment (`MSG_MORE`), until the first batch after a fraction of a millisecond. The queues at such a load hide the extra lag, and
-//! each write gets cheaper. A timer is needed only if no batch follows: waking for every flush would cost more than it saves.
+//! At a low write rate each batch is flushed at once, so replicas lag by one hop. At a high rate the kernel holds back
+//! bytes that do not fill a segment (`MSG_MORE`), until the first batch after a fraction of a millisecond. The queues
+//! at such a load hide the extra lag, and each write gets cheaper. A timer is needed only if no batch follows: waking
+//! for every flush would cost more than it saves.
 //!
 //! ```text
 //!   batches  ▪  ▪   ▪      ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪ ▪
@@ -35,7 +37,8 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Whether the log up to `end` should be flushed now. If not, the kernel holds the bytes back until [`Pace::held_ns`] has passed.
+    /// Whether the log up to `end` should be flushed now. If not, the kernel holds the bytes back until
+    /// [`Pace::held_ns`] has passed.
     pub fn poll_flush(&mut self, now_ns: u64, end: u64) -> bool {
         let passed = now_ns.saturating_sub(self.window.0);
         if passed >= WINDOW_NS {
@@ -44,8 +47,8 @@ impl Pace {
             self.window = (now_ns, end);
         }
         if end == self.pushed.1 {
-            // Nothing is new. A lagging replica gets the stream as fast as it reads. This does not count as a flush, so the next write is
-            // not delayed.
+            // Nothing is new. A lagging replica gets the stream as fast as it reads. This does not count as a flush, so
+            // the next write is not delayed.
             self.held_until = None;
             return true;
         }
@@ -64,7 +67,7 @@ impl Pace {
         self.held_until = None;
     }
 
-    /// Has the next batch flushed whatever the write rate, because somebody waits for it to arrive.
+    /// Flushes the next batch at any write rate, because somebody waits for it to arrive.
     pub fn flush_next_batch(&mut self) {
         self.pushed.0 = 0;
     }
@@ -79,8 +82,8 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// Writes `bytes` every `every_ns` for a second. Returns the number of flushes, how many of them needed the timer, and the longest time
-    /// that a byte waited.
+    /// Writes `bytes` every `every_ns` for a second. Returns the number of flushes, how many of them needed the timer,
+    /// and the longest time that a byte waited.
     fn play(bytes: u64, every_ns: u64) -> (usize, usize, u64) {
         let mut pace = Pace::default();
         let mut times = 0;

@@ -1,12 +1,12 @@
-//! One replica as its primary sees it: what it has, and what it gets next.
+//! One replica as its primary sees it: the stage of its sync, its cursor in the log, and its acknowledgements.
 //!
 //! ```text
 //!   PSYNC refused ─► Waiting ─► Transferring ─► AwaitingAck ─► Streaming
 //!                                    │ length known before ────────▲
 //!   PSYNC granted ─────────────────────────────────────────────────┘
 //! ```
-//! After a full sync that ends with an EOF mark, the stream begins only with the replica's first acknowledgement. Until the replica has
-//! seen the mark, it would read the stream as part of the snapshot.
+//! After a full sync that ends with an EOF mark, the stream begins only with the replica's first acknowledgement. Until
+//! the replica has seen the mark, it would read the stream as part of the snapshot.
 
 use crate::api::settings::LagLimit;
 use crate::mutants::{Mutant, breaks};
@@ -55,7 +55,7 @@ enum CatchUp {
     LostLog,
 }
 
-/// Who reads the stream. Archivers and standbys get only committed bytes.
+/// The kind of a reader of the stream. Archivers and standbys get only committed bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReaderKind {
     Replica,
@@ -67,7 +67,7 @@ enum ReaderKind {
     },
 }
 
-/// What becomes of a replica that lags.
+/// What happens to a replica that lags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LagVerdict {
     Stays,
@@ -75,10 +75,10 @@ pub(crate) enum LagVerdict {
     IsCutOff,
 }
 
-/// How far the disk extends the output limit.
+/// How far a replica may lag beyond the output limit, because the log is on the disk.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct DiskAllowance {
-    /// The lag that a reading replica may have; 0 if the log is not on the disk.
+    /// The maximum lag of a replica that keeps reading, or 0 if the log is not on the disk.
     pub disk_bytes: u64,
     /// The part of the log that should be on the disk, and is still in memory.
     pub unspilled_bytes: u64,
@@ -141,12 +141,14 @@ impl Progress {
         }
     }
 
-    /// A replica that was granted a partial resync from `position`. Its request counts as an acknowledgement of everything before.
+    /// A replica that was granted a partial resync from `position`. Its request counts as an acknowledgement of
+    /// everything before.
     pub(crate) fn streaming(position: u64, now_ms: i64, tcp_merges: bool) -> Self {
         Self::new(ReplicaState::Streaming, position, Some(position), now_ms, tcp_merges)
     }
 
-    /// A replica that needs a full sync. It counts as having nothing until it acknowledges, however long ago its snapshot was sent.
+    /// A replica that needs a full sync. It has no acknowledged offset until its first acknowledgement, even after its
+    /// snapshot was sent.
     pub(crate) fn waiting(old_sync: bool, end: u64, now_ms: i64, tcp_merges: bool) -> Self {
         let state = ReplicaState::Waiting { since_ms: now_ms, old_sync };
         if breaks(Mutant::SentIsAcknowledged) {
@@ -194,8 +196,8 @@ impl Progress {
         if let ReaderKind::Archiver { stored } = self.reader { stored } else { None }
     }
 
-    /// Accepts an archiver's report of what is stored, unless the offset can only belong to another history. Returns whether it was
-    /// accepted.
+    /// Accepts an archiver's report of what is stored, unless the offset can only belong to another history. Returns
+    /// whether it was accepted.
     pub(crate) fn acknowledge_stored(&mut self, offset: u64) -> bool {
         let is_possible = self.is_online() && (self.snapshot..=self.cursor).contains(&offset);
         let (ReaderKind::Archiver { stored }, true) = (&mut self.reader, is_possible) else { return false };
@@ -209,7 +211,8 @@ impl Progress {
         self.is_held.then_some(since_ms)
     }
 
-    /// Releases a held snapshot if `archivable` covers it, or if the reader need not wait any more. Returns whether this call released it.
+    /// Releases a held snapshot if `archivable` covers it, or if the reader need not wait any more. Returns whether
+    /// this call released it.
     #[inline]
     pub(crate) fn release_snapshot(&mut self, archivable: Option<u64>) -> bool {
         let is_due = self.is_held && (Some(self.snapshot) <= archivable || !self.awaits_commit());
@@ -231,8 +234,8 @@ impl Progress {
         self.acknowledged.unwrap_or(0)
     }
 
-    /// Whether the replica is online and has acknowledged at least `offset`. A replica that was sent a snapshot may still be loading it, so
-    /// before its first acknowledgement this is false even for the offset 0.
+    /// Whether the replica is online and has acknowledged at least `offset`. A replica that was sent a snapshot may
+    /// still be loading it, so before its first acknowledgement this is false even for the offset 0.
     pub fn has_all(&self, offset: u64) -> bool {
         self.is_online() && self.acknowledged.is_some_and(|acknowledged| acknowledged >= offset)
     }
@@ -255,9 +258,9 @@ impl Progress {
         self.acknowledged_ms
     }
 
-    /// The replica's lag in milliseconds: the age of the oldest write that it lacked at its last acknowledgement. If the next
-    /// acknowledgement is late, the replica or this server has stalled. The replica may then lack all writes since, so the silence is
-    /// added.
+    /// The replica's lag in milliseconds: the age of the oldest write that it lacked at its last acknowledgement. If
+    /// the next acknowledgement is late, the replica or this server has stalled. The replica may then lack all writes
+    /// since, so the silence is added.
     pub fn lag_ms(&self, now_ms: i64) -> i64 {
         let silent_ms = now_ms - self.acknowledged_ms;
         if silent_ms > ACK_PERIOD_MS * 3 / 2 { self.lag_ms + silent_ms } else { self.lag_ms }
@@ -298,7 +301,8 @@ impl Progress {
         if self.is_waiting() || self.has_lost_log() { Needs::Nothing } else { Needs::From(self.cursor) }
     }
 
-    /// Begins the replica's full sync, with a snapshot at the offset `end`. Returns whether the replica used the old `SYNC`.
+    /// Begins the replica's full sync, with a snapshot at the offset `end`. Returns whether the replica used the old
+    /// `SYNC`.
     pub(crate) fn begin_transfer(&mut self, end: u64, by_mark: bool, now_ms: i64) -> bool {
         let ReplicaState::Waiting { old_sync, .. } = self.state else { panic!("only who waits is sent everything") };
         self.state = ReplicaState::Transferring { since_ms: now_ms, by_mark, sending: false };
@@ -326,7 +330,8 @@ impl Progress {
         let ReplicaState::Transferring { since_ms, by_mark, .. } = self.state else {
             panic!("only a transfer that has begun can end")
         };
-        // The acknowledgement of the snapshot can overtake the report of the thread that has sent it. The next one would take a second.
+        // The replica's acknowledgement can arrive before the sending thread reports the end. Count that
+        // acknowledgement, because the next one comes only after a second.
         let has_loaded =
             self.acknowledged >= Some(self.cursor) && self.acknowledged_ms >= since_ms && !self.is_archiver();
         self.state = Self::state_after_transfer(by_mark && !has_loaded);
@@ -336,8 +341,8 @@ impl Progress {
         now_ms - since_ms
     }
 
-    /// The replica's state once its snapshot is sent. After an RDB that ends with an EOF mark, the stream waits for an acknowledgement, or
-    /// the replica would read the stream as part of the RDB.
+    /// The replica's state once its snapshot is sent. After an RDB that ends with an EOF mark, the stream waits for an
+    /// acknowledgement, or the replica would read the stream as part of the RDB.
     fn state_after_transfer(awaits_ack: bool) -> ReplicaState {
         if breaks(Mutant::StreamBeforeMark) {
             return ReplicaState::Streaming;
@@ -371,7 +376,7 @@ impl Progress {
         }
     }
 
-    /// Whether the replica has anything to be sent: bytes before `end`, or held bytes if `may_flush` is set.
+    /// Whether the replica lacks bytes before `end`, or the kernel holds bytes for it and `may_flush` is set.
     #[inline]
     pub(crate) fn is_due(&self, end: u64, may_flush: bool) -> bool {
         self.state == ReplicaState::Streaming
@@ -422,7 +427,8 @@ impl Progress {
         self.catch_up != CatchUp::Done
     }
 
-    /// Returns true once, when the replica has caught up after its full sync: it has acknowledged, and was sent the stream up to `offset`.
+    /// Returns true once, when the replica has caught up after its full sync: it has acknowledged, and was sent the
+    /// stream up to `offset`.
     pub(crate) fn take_caught_up(&mut self, offset: u64) -> bool {
         let has_caught_up = self.catch_up == CatchUp::Pending && self.has_all(0) && self.cursor >= offset;
         if has_caught_up {
@@ -483,8 +489,8 @@ impl Progress {
         soft || (limit.hard_bytes > 0 && lag >= limit.hard_bytes)
     }
 
-    /// The percentage of the second half of its limit that the replica has used up. It is 0 for a replica that has read nothing for a
-    /// while, because that replica will not catch up however long the writers wait. It is also 0 for a standby.
+    /// How near the replica is to its limit: 0 up to half of the limit, and 100 at the limit. The pressure is also 0
+    /// for a standby, and for a stalled replica, which will not catch up however long the writers wait.
     pub(crate) fn pressure(&self, limit: &LagLimit, room: &DiskAllowance, end: u64, now_ms: i64) -> i64 {
         if self.is_waiting() || self.is_standby() || self.has_lost_log() || now_ms - self.moved.1 > STALL_MS {
             return 0;
@@ -499,7 +505,8 @@ impl Progress {
         if on_output_limit == 0 || room.disk_bytes == 0 {
             return on_output_limit;
         }
-        // The output limit cuts the replica off only once its lag exceeds the room on the disk, or the disk does not keep up.
+        // The output limit cuts the replica off only once its lag exceeds the room on the disk, or the disk does not
+        // keep up.
         let on_disk = part(lag_bytes, room.disk_bytes as i64).max(part(room.unspilled_bytes as i64, limit.hard_bytes));
         on_output_limit.min(on_disk)
     }

@@ -15,7 +15,7 @@ use base::kind::Feature;
 /// How `PSYNC` is answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PsyncAnswer {
-    /// The client is a replica now. It is to be sent this line, and the stream after it.
+    /// The client is a replica now. The driver sends it this line, and then the stream.
     Continue(String),
     /// The client is a replica now, and gets a full sync, which begins with a line of its own.
     FullSync {

@@ -2,8 +2,8 @@
 
 use crate::primary::rate::Rate;
 
-/// A replica that shows no progress for this long counts as not reading, milliseconds. The time is generous because a replica acknowledges
-/// only once a second, and on a slow link the kernel takes the stream in bursts.
+/// A replica that shows no progress for this long counts as not reading, milliseconds. The time is generous because a
+/// replica acknowledges only once a second, and on a slow link the kernel takes the stream in bursts.
 pub(crate) const IDLE_MS: i64 = 5000;
 
 /// Whether a replica keeps reading, and how fast.

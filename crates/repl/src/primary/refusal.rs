@@ -9,7 +9,7 @@ pub enum PsyncError {
     NoPrimaryLink,
     /// The client is an archiver, and this server does not know what its commit quorum has committed.
     NothingCommitted,
-    /// The same for a member in a standby site.
+    /// The client is a member in a standby site, and this server does not know what is committed.
     NothingForStandby,
     /// The client needs a full sync in a format that it cannot read.
     UnreadableFormat(Feature),

@@ -5,15 +5,15 @@ use crate::primary::replicas::Replicas;
 use crate::stream::Stream;
 use crate::stream::durability::AofReader;
 
-/// The part of the stream that no later primary can lack.
+/// The part of the stream that every later primary will have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Committed {
-    /// There is no commit quorum, so a write is as safe as it will ever be.
+    /// There is no commit quorum, so every write counts as committed.
     #[default]
     All,
     /// A majority has everything before this offset.
     UpTo(u64),
-    /// The server belongs to a commit quorum, and is not a primary that has committed anything.
+    /// The server belongs to a commit quorum, and either is not its primary or has committed nothing yet.
     Unknown,
 }
 

@@ -1,4 +1,5 @@
-//! All replicas as their primary sees them, and what clients have announced with `REPLCONF` before they became replicas.
+//! All replicas as their primary sees them, and what clients have announced with `REPLCONF` before they became
+//! replicas.
 
 use crate::api::{Action, ReplicaId};
 use crate::context::Context;
@@ -14,7 +15,8 @@ use core::ops::Bound::{Excluded, Unbounded};
 
 /// A primary's replicas, and what clients have announced before they became replicas.
 ///
-/// The *readers* of the stream are the replicas and the archivers. A method leaves archivers out unless it names them or readers.
+/// The *readers* of the stream are the replicas and the archivers. A method ignores archivers unless its name or its
+/// comment mentions archivers or readers.
 #[derive(Debug, Default)]
 pub struct Replicas {
     table: BTreeMap<ReplicaId, Progress>,
@@ -70,7 +72,8 @@ impl Replicas {
         self.table.iter().map(|(id, progress)| (*id, progress))
     }
 
-    /// Whether somebody may wait for the messages in the stream. That holds for each replica that has not denied it.
+    /// Whether any replica may need the Pub/Sub messages in the stream. A replica does unless it has reported that it
+    /// has no listeners.
     pub fn have_listeners(&self) -> bool {
         let lacks_them = |id| self.contact(id).is_some_and(|contact| contact.lacks_listeners);
         self.readers().any(|(id, reader)| !reader.is_archiver() && !lacks_them(id))
@@ -81,8 +84,9 @@ impl Replicas {
         self.contacts.get(&id)
     }
 
-    /// How many replicas have acknowledged within `max_lag_s` seconds. The limit is exact to the millisecond, because it bounds the writes
-    /// that a partition can lose. Healthy replicas acknowledge once a second, so the limit is at least one and a half seconds.
+    /// How many replicas have acknowledged within `max_lag_s` seconds. The limit is exact to the millisecond, because
+    /// it bounds the writes that a partition can lose. Healthy replicas acknowledge once a second, so the limit is at
+    /// least one and a half seconds.
     pub fn good(&self, now_ms: i64, max_lag_s: i64) -> usize {
         let max_lag_ms = (max_lag_s * 1000).max(ACK_PERIOD_MS * 3 / 2);
         self.iter().filter(|(_, r)| r.is_online() && now_ms - r.acknowledged_ms() <= max_lag_ms).count()
@@ -93,12 +97,13 @@ impl Replicas {
         self.iter().filter(|(_, r)| r.has_all(0)).map(|(_, r)| r.acknowledged())
     }
 
-    /// Whether a data file is being written for a reader, or data sent to its socket.
+    /// Whether a snapshot is being encoded for a reader, into a file or straight to the reader's socket.
     pub fn is_writing(&self) -> bool {
         self.table.values().any(|r| r.is_transferring() && r.state_name() != "send_bulk")
     }
 
-    /// The number of online replicas that have not acknowledged up to `end`. Nothing waits for a standby, so it does not count.
+    /// The number of online replicas that have not acknowledged up to `end`. Nothing waits for a standby, so it does
+    /// not count.
     pub(crate) fn lagging(&self, end: u64) -> usize {
         self.iter().filter(|(_, r)| r.is_online() && !r.is_standby() && !r.has_all(end)).count()
     }
@@ -200,7 +205,8 @@ impl Replicas {
         }
     }
 
-    /// Sends a keepalive to each replica that waits for its full sync. Such a replica gets no stream, and would otherwise time out.
+    /// Sends a keepalive to each replica that waits for its full sync. Such a replica gets no stream, and would
+    /// otherwise time out.
     pub(crate) fn keep_waiting_alive(&self, cx: &mut Context) {
         if breaks(Mutant::NoSignsOfLife) {
             return;

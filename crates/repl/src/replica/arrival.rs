@@ -1,7 +1,8 @@
 //! How much of the stream has arrived at a replica, including the part that it cannot run yet.
 //!
-//! The offset moves only when a whole command or transaction has run. A big command takes long to arrive on a slow link, and the primary of
-//! a commit quorum would take that for a standstill. So a member reports the bytes that arrive meanwhile.
+//! The offset moves only when a whole command or transaction has run. A big command takes long to arrive on a slow
+//! link, and the primary of a commit quorum would take that for a standstill. So a member reports the bytes that arrive
+//! meanwhile.
 
 /// The bytes that have arrived on one link.
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,7 +25,8 @@ impl ArrivedBytes {
         self.end = self.end.max(offset) + bytes;
     }
 
-    /// Called with each tick. Returns the end of what has arrived, if that has moved since the last tick and the offset has not.
+    /// Called with each tick. Returns the end of what has arrived, if that has moved since the last tick and the offset
+    /// has not.
     pub(crate) fn take_report(&mut self, offset: u64) -> Option<u64> {
         let (last_offset, last_end) = core::mem::replace(&mut self.at_last_tick, (offset, self.end));
         (offset == last_offset && self.end > last_end.max(offset)).then_some(self.end)

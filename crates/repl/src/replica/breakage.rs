@@ -1,8 +1,8 @@
 //! Tracks breaks of the primary's stream, and computes the pause before the full sync that follows each break.
 //!
-//! A full sync repairs the data but not the cause, so the next write of the same kind breaks the stream again, maybe minutes later. Each
-//! full sync makes a Redis primary fork. So the pause doubles with each break, and is reset only when the stream has stayed intact for a
-//! long time.
+//! A full sync repairs the data but not the cause, so the next write of the same kind breaks the stream again, maybe
+//! minutes later. Each full sync makes a Redis primary fork. So the pause doubles with each break, and is reset only
+//! when the stream has stayed intact for a long time.
 
 use crate::replica::delays::RETRY_MS;
 use alloc::string::String;

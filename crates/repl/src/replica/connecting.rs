@@ -18,7 +18,7 @@ use alloc::vec::Vec;
 
 /// The maximum length of a line in the handshake.
 const LINE_BYTES_MAX: usize = 4096;
-/// The most bytes that the primary may send while it has not read the replica's request.
+/// The limit on unrequested bytes during the handshake.
 const EARLY_BYTES_MAX: usize = 64 << 10;
 
 /// What a replica does with the server that has answered its introduction.
@@ -60,7 +60,8 @@ impl ReplicaSide {
             None => "Partial resynchronization not possible (no cached master)".into(),
         });
 
-        // A member of a commit quorum chooses its source by itself, and checks the source's group instead of its node ID.
+        // A member of a commit quorum chooses its source by itself, and checks the source's group instead of its node
+        // ID.
         let primary_id = if cx.mode.is_elective() { String::new() } else { self.primary_id.clone() };
         let identity = Identity { primary_id, ..identity };
         let (exchange, first) = Handshake::begin(identity, have, hands_role_over);
@@ -142,8 +143,8 @@ impl ReplicaSide {
         outcome
     }
 
-    /// Takes the primary's next answer, or gives up the attempt if the input is too long. A primary may answer before it
-    /// is asked, so no answer is read while the last request is still being sent.
+    /// Takes the primary's next answer, or gives up the attempt if the input is too long. A primary may answer before
+    /// it is asked, so no answer is read while the last request is still being sent.
     fn take_line(&mut self, cx: &mut Context, now_ms: i64) -> Option<Vec<u8>> {
         let link = self.link.as_mut()?;
         let LinkState::Handshake { exchange, input, sending } = link.state_mut() else { return None };
@@ -205,7 +206,8 @@ impl ReplicaSide {
         }
     }
 
-    /// The primary offers a full sync. It begins unless sentinels first get time to fail over to a server with more data.
+    /// The primary offers a full sync. It begins unless sentinels first get time to fail over to a server with more
+    /// data.
     fn judge_offer(&mut self, cx: &mut Context, now_ms: i64, offer: Box<Offer>, input: Vec<u8>) -> HandshakeOutcome {
         if let Some(wait_ms) = self.waits_for_sentinels(cx, now_ms, offer.offset) {
             self.retry(cx, now_ms, wait_ms);
@@ -218,8 +220,8 @@ impl ReplicaSide {
     fn fall_back_to_sync(&self, cx: &mut Context, input: Vec<u8>) -> HandshakeOutcome {
         self.warn_of_primary(cx, "The master refuses PSYNC: using SYNC, so every lost link costs a full sync");
 
-        // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an acknowledgement never overstates
-        // what the replica has.
+        // No other server has this ID. Offsets that count from 0 are never above the primary's own, so an
+        // acknowledgement never overstates what the replica has.
         let id = cx.stream.fresh_id();
         HandshakeOutcome::FullSync { offer: Box::new(Offer { history: History::new(id), offset: 0 }), input }
     }

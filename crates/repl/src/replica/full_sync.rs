@@ -16,7 +16,7 @@ use alloc::vec::Vec;
 /// How long a replica that sentinels watch keeps its data when its primary comes back with less, milliseconds.
 const KEEP_MS: i64 = base::restart_timers::Timer::ReplicaKeepsData.ms();
 
-/// A full sync that begins.
+/// How the driver receives a full sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reception {
     /// The bytes of the snapshot that have already arrived.
@@ -25,17 +25,19 @@ pub struct Reception {
     pub old_data: OldData,
     /// The replica asked for a partial resync, and was refused. If false, it had no position to resume from.
     pub was_refused: bool,
-    /// The old data that must be saved durably to a separate file before [`crate::Node::data_is_whole`] and [`crate::Node::data_is_built`]. If saving
-    /// fails, the reception fails too.
+    /// The old data that must be saved durably to a separate file before [`crate::Node::data_is_whole`] and
+    /// [`crate::Node::data_is_built`]. If saving fails, the reception fails too.
     pub to_keep: Option<AtRisk>,
-    /// How many bytes of this server's stream the primary lacks. `None` if their replication IDs show no common history.
+    /// How many bytes of this server's stream the primary lacks. `None` if their replication IDs show no common
+    /// history.
     pub lacking_bytes: Option<u64>,
 }
 
 impl ReplicaSide {
-    /// Whether to refuse the full sync for now. The primary that the data came from is back with another, shorter history, so it has most
-    /// likely lost its own data. Sentinels get time to promote a server that still has the data. Returns the delay before the next attempt,
-    /// in milliseconds. The delay grows, because each attempt makes the primary begin a full sync.
+    /// Whether to refuse the full sync for now. The primary that the data came from is back with another, shorter
+    /// history, so it has most likely lost its own data. Sentinels get time to promote a server that still has the
+    /// data. Returns the delay before the next attempt, in milliseconds. The delay grows, because each attempt makes
+    /// the primary begin a full sync.
     pub(super) fn waits_for_sentinels(&mut self, cx: &mut Context, now_ms: i64, offset: u64) -> Option<i64> {
         let (_, own) = cx.stream.lineage().position()?;
         let link = self.link.as_mut().filter(|_| cx.mode.is_watched() && !cx.mode.is_elective())?;
@@ -126,8 +128,9 @@ impl ReplicaSide {
         }
     }
 
-    /// Handles a broken stream. There is no telling where the stream went wrong, so the data loses its position, and the next link begins
-    /// with a full sync. This server's own replicas are disconnected, including those that wait for a full sync.
+    /// Handles a broken stream. There is no telling where the stream went wrong, so the data loses its position, and
+    /// the next link begins with a full sync. This server's own replicas are disconnected, including those that wait
+    /// for a full sync.
     pub fn stream_broken(&mut self, cx: &mut Context, replicas: &Replicas, now_ms: i64, what: &str) {
         let Some(link) = self.link.as_mut().filter(|link| link.is_up()) else { return };
         let wait_ms = link.note_break(now_ms, what);
@@ -144,12 +147,15 @@ impl ReplicaSide {
     }
 }
 
-/// Applies `repl-diskless-load`, except that data which must be copied first, and a voter's position, are never flushed early.
+/// Applies `repl-diskless-load`, except that data which must be copied first, and a voter's position, are never flushed
+/// early.
 fn choose_old_data(cx: &Context, offer: &Offer, is_empty: bool, needs_copy: bool) -> OldData {
-    // A voter without its position can neither vote nor campaign, so it keeps the position as long as it can, even without keys.
+    // A voter without its position can neither vote nor campaign, so it keeps the position as long as it can, even
+    // without keys.
     let keeps_position = cx.mode.is_elective() && cx.stream.lineage().position().is_some();
     let mut policy = cx.settings.data_policy;
-    // Redis answers until the file has arrived, and liveness probes rely on that. A voter must not look ready.
+    // Redis answers until the file has arrived, and liveness probes rely on that. But an empty voter must not look
+    // ready.
     let is_simply_empty = is_empty && !cx.mode.is_elective() && !cx.stream.lineage().is_missing();
     if policy == DataPolicy::Disabled && is_simply_empty && !breaks(Mutant::EmptyReplicaIsLoading) {
         return OldData::Absent;
@@ -162,7 +168,7 @@ fn choose_old_data(cx: &Context, offer: &Offer, is_empty: bool, needs_copy: bool
 }
 
 /// Disconnects this server's replicas, and marks the data as having no position.
-/// With `goes` the data is dropped, and counts as missing until a full sync has replaced it.
+/// If the data `goes`, it is dropped, and counts as missing until a full sync has replaced it.
 fn give_up_data(cx: &mut Context, replicas: &Replicas, goes: bool) {
     replicas.close_all(cx);
     if breaks(Mutant::DroppedIsKnown) {

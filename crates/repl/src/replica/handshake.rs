@@ -62,7 +62,7 @@ pub enum HandshakeError {
     Group(String),
     /// The server is not the cluster node that this replica is meant to follow.
     Stranger {
-        /// The id of the right node.
+        /// The node ID that the replica expects.
         expected: String,
         /// The server's reply to `CLUSTER MYID`.
         reply: String,
@@ -82,7 +82,8 @@ pub enum HandshakeError {
 }
 
 impl HandshakeError {
-    /// Whether the next attempt will most likely fail in the same way until somebody changes something. The retry then backs off.
+    /// Whether the next attempt will most likely fail in the same way until somebody changes something. The retry then
+    /// backs off.
     pub fn is_lasting(&self) -> bool {
         match self {
             Self::Auth(_) | Self::IsPrimary(_) | Self::Psync(_) | Self::Offset(_) => true,
@@ -160,8 +161,8 @@ fn command(out: &mut Vec<u8>, words: &[&[u8]]) {
 }
 
 impl Handshake {
-    /// Begins a handshake, and returns the first bytes to send. With `have`, the position of the replica's data, it asks for a partial
-    /// resync. With `failover` the other side is asked to become a primary first.
+    /// Begins a handshake, and returns the first bytes to send. With `have`, the position of the replica's data, it
+    /// asks for a partial resync. With `failover` the other side is asked to become a primary first.
     pub fn begin(identity: Identity, have: Option<(ReplicationId, u64)>, failover: bool) -> (Self, Vec<u8>) {
         let mut first = Vec::new();
         command(&mut first, &[b"PING"]);
@@ -209,7 +210,8 @@ impl Handshake {
             Await::Group if line.starts_with(b"-NOAUTH") => Err(HandshakeError::Auth(text())),
             Await::Group => Err(HandshakeError::Group(text())),
             Await::NodeId if line == b"$40" => Ok(HandshakeStep::Wait),
-            // Redis's replicas do not send `CLUSTER MYID`, so an ACL user that was made for them may lack the permission.
+            // Redis's replicas do not send `CLUSTER MYID`, so an ACL user that was made for them may lack the
+            // permission.
             Await::NodeId if line == self.identity.primary_id.as_bytes() || is_denied(line) || is_unknown(line) => {
                 Ok(HandshakeStep::Send(self.replconf()))
             }
@@ -246,8 +248,8 @@ impl Handshake {
         }
     }
 
-    /// A warning if `line` shows that the primary refuses `REPLCONF` altogether. The handshake continues, as in Redis. But the
-    /// acknowledgements will be refused too, and the primary then closes the link without an error.
+    /// A warning if `line` shows that the primary refuses `REPLCONF` altogether. The handshake continues, as in Redis.
+    /// But the acknowledgements will be refused too, and the primary then closes the link without an error.
     pub(crate) fn warning_about(&self, line: &[u8]) -> Option<String> {
         let is_refusal = line.starts_with(b"-NOPERM") || is_unknown(line);
         (self.awaiting == (Await::ReplConf { left: 1 }) && is_refusal).then(|| {
@@ -261,7 +263,7 @@ impl Handshake {
         (self.awaiting == Await::Verdict).then_some(&self.source)
     }
 
-    /// Has `PSYNC` name the replica's data by this replication ID.
+    /// Sets the replication ID that `PSYNC` will name.
     pub(crate) fn ask_under(&mut self, id: ReplicationId) {
         self.have = self.have.map(|(_, next)| (id, next));
     }
@@ -338,7 +340,8 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"ip-address", self.identity.announce_ip.as_bytes()]);
         }
-        // This request is full: without a login, one of over ten words ends the connection before NOAUTH is read.
+        // Add no capability to this request. Before a login, a request of over ten words makes the primary close the
+        // connection, and the replica would never read NOAUTH.
         let capabilities = "REPLCONF capa eof capa psync2 capa replid2 capa lone-voter";
         command(&mut out, &Vec::from_iter(capabilities.split(' ').map(str::as_bytes)));
         if self.identity.reads_zstd {
@@ -370,8 +373,9 @@ impl Handshake {
     }
 }
 
-/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too. So does `-MISCONF` from a server whose
-/// disk fails: that server still serves its data, and may be the only server that has all of the data.
+/// Whether a reply to `PING` comes from a Redis server. A demand for a password proves that too. So does `-MISCONF`
+/// from a server whose disk fails: that server still serves its data, and may be the only server that has all of the
+/// data.
 fn is_redis_reply(line: &[u8]) -> bool {
     let has_failing_disk = line.starts_with(b"-MISCONF") && !breaks(Mutant::QuorumFetchStopsAtFullDisk);
     line.starts_with(b"+") || has_failing_disk || is_denied(line) || line.starts_with(b"-ERR operation not permitted")
@@ -405,7 +409,7 @@ fn is_unknown(error: &[u8]) -> bool {
     error.starts_with(b"-ERR unknown command")
 }
 
-/// The number after the id in the announcement of a full sync.
+/// The offset in a `+FULLRESYNC` line.
 fn named_offset(line: &[u8]) -> Option<i64> {
     let mut words = line.split(|b| *b == b' ').filter(|w| !w.is_empty());
     base::num::parse_i64(words.nth(2)?)

@@ -4,8 +4,8 @@
 //!   primary   … writes, PING 12:00:00.000 ──┐  buffers, the network, other replicas on the way
 //!   replica                                 └─► run at 12:00:00.004: its data is 4 ms old
 //! ```
-//! Replicas forward heartbeats unchanged, so the last replica of a chain knows the total age of its data. The machines' clocks are compared
-//! without correction. While a heartbeat is overdue, the wait for it adds to the age.
+//! Replicas forward heartbeats unchanged, so the last replica of a chain knows the total age of its data. The machines'
+//! clocks are compared without correction. While a heartbeat is overdue, the wait for it adds to the age.
 
 /// What a replica has learned about the age of its data from its primary's heartbeats.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,8 +23,8 @@ impl Heartbeats {
         self.last = Some((now_ms, age_ms.max(0)));
     }
 
-    /// The age of the data in milliseconds, or `None` before the first heartbeat. Heartbeats are expected every `period_ms`, or at the last
-    /// observed interval if that is longer.
+    /// The age of the data in milliseconds, or `None` before the first heartbeat. Heartbeats are expected every
+    /// `period_ms`, or at the last observed interval if that is longer.
     pub(crate) fn age_ms(&self, now_ms: i64, period_ms: i64) -> Option<i64> {
         let (at_ms, age_ms) = self.last?;
         let silent_ms = now_ms - at_ms;

@@ -1,15 +1,16 @@
-//! The link to the primary: when to connect, the stages of an attempt, and what becomes of the old data during a full sync.
+//! The link to the primary: when to connect, the stages of an attempt, and what becomes of the old data during a full
+//! sync.
 //!
 //! ```text
 //!   Idle ─► Waiting ─► Connecting ─► Handshake ─┬─► Announced ─► Receiving ─► Up
 //!              ▲                                └──── partial resync ─────────▲
 //!              └──────────── any failure: again after a second, or later ─────┘
 //! ```
-//! `Idle` lasts while the server loads its data at startup. When attempts fail for a reason that is likely to persist, the pauses between
-//! them grow, so that the primary is not asked for a futile full sync each second.
+//! `Idle` lasts while the server loads its data at startup. When attempts fail for a reason that is likely to persist,
+//! the pauses between them grow, so that the primary is not asked for a futile full sync each second.
 //!
-//! Limits: a line of the handshake has at most 4 KiB. A primary that does not read the replica's requests may send at most 64 KiB
-//! meanwhile.
+//! Limits: a line of the handshake has at most 4 KiB. A primary that does not read the replica's requests may send at
+//! most 64 KiB meanwhile.
 
 use crate::api::settings::DataPolicy;
 use crate::mutants::{Mutant, breaks};
@@ -37,7 +38,7 @@ pub enum LinkState {
     Connecting,
     /// The handshake is under way.
     Handshake {
-        /// Where the exchange stands.
+        /// The state of the handshake.
         exchange: Box<Handshake>,
         /// Bytes from the primary that have not been read yet.
         input: Vec<u8>,
@@ -64,7 +65,7 @@ pub enum LinkState {
     Up,
 }
 
-/// What a full sync leaves of the old data while it is under way.
+/// What happens to the old data during a full sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OldData {
     /// The old data is still served, while the new data goes into a file.
@@ -109,7 +110,8 @@ impl OldData {
 #[derive(Debug)]
 pub struct Link {
     primary: (String, u16),
-    /// Whether `primary` names a real server. It does not on a former primary of a commit quorum that follows nobody yet.
+    /// Whether `primary` names a real server. It does not on a former primary of a commit quorum that follows nobody
+    /// yet.
     is_named: bool,
     state: LinkState,
     /// When the primary was last heard from.
@@ -129,7 +131,7 @@ pub struct Link {
     shorter_since_ms: Option<i64>,
     /// When the primary last answered that it cannot serve replicas.
     idle_at_ms: Option<i64>,
-    /// For how long in total the primary has given that answer since the link went down.
+    /// For how long in total the primary has been unable to serve replicas since the link went down.
     idle_ms: i64,
     /// Consecutive attempts that failed for a reason that is likely to persist. Reset by a link that stays up for long.
     refusals: u32,
@@ -191,8 +193,9 @@ impl Link {
 
     /// `master_link_down_since_seconds`, or -1 if no stream ever flowed.
     ///
-    /// Redis's sentinels wait 20 s for a primary that says it is a replica, and then promote no replica whose link has been down for
-    /// long. So on a server that `is_watched`, the time in which the primary took no writes does not count.
+    /// Redis's sentinels wait 20 s for a primary that says it is a replica, and then promote no replica whose link has
+    /// been down for long. So on a server that `is_watched`, the time in which the primary took no writes does not
+    /// count.
     pub fn down_s(&self, now_ms: i64, is_watched: bool) -> i64 {
         let Some(since_ms) = self.down_since_ms else { return -1 };
         let down_ms = now_ms - since_ms;
@@ -210,7 +213,8 @@ impl Link {
         }
     }
 
-    /// The age of this replica's data in milliseconds, or `None` before the first heartbeat. Heartbeats are expected every `period_ms`.
+    /// The age of this replica's data in milliseconds, or `None` before the first heartbeat. Heartbeats are expected
+    /// every `period_ms`.
     pub fn data_age_ms(&self, now_ms: i64, period_ms: i64) -> Option<i64> {
         self.heartbeats.age_ms(now_ms, period_ms)
     }
@@ -327,9 +331,9 @@ impl Link {
         self.breakage.end();
     }
 
-    /// Notes that the primary offers another history. `is_shorter` means that this history ends before the replica's data. Returns since
-    /// when the primary is known to lack some of that data, which its later writes do not make up for. Returns `None` if the data did not
-    /// come from this primary.
+    /// Notes that the primary offers another history, which `is_shorter` if it ends before the replica's data. Returns
+    /// the time of the first shorter offer. That time stays when the offers grow, because new writes do not replace the
+    /// lost ones. Returns `None` if no offer was shorter, or if the data did not come from this primary.
     pub(crate) fn offers_history(&mut self, now_ms: i64, is_shorter: bool) -> Option<i64> {
         if is_shorter && (self.was_ever_up() || self.from_start) {
             self.shorter_since_ms.get_or_insert(now_ms);
@@ -337,14 +341,15 @@ impl Link {
         self.shorter_since_ms
     }
 
-    /// Notes that a full sync has broken off, and returns the delay before the next attempt, milliseconds. The delay grows from the third
-    /// consecutive failure on.
+    /// Notes that a full sync has broken off, and returns the delay before the next attempt, milliseconds. The delay
+    /// grows from the third consecutive failure on.
     pub(crate) fn reception_broke(&mut self) -> i64 {
         self.broken_receptions = self.broken_receptions.saturating_add(1);
         (RETRY_MS * (i64::from(self.broken_receptions) - 1)).clamp(RETRY_MS, REFUSED_MS_MAX)
     }
 
-    /// Notes a failure that is likely to persist, and returns the delay before the next attempt: at most `max_ms` milliseconds.
+    /// Notes a failure that is likely to persist, and returns the delay before the next attempt: at most `max_ms`
+    /// milliseconds.
     pub(crate) fn refused(&mut self, max_ms: i64) -> i64 {
         let wait_ms = (RETRY_MS << self.refusals.min(10)).min(max_ms);
         self.refusals += 1;
@@ -356,7 +361,7 @@ impl Link {
         if self.down_since_ms.is_some_and(|since_ms| now_ms - since_ms < RESTART_MS) { SOON_MS } else { RETRY_MS }
     }
 
-    /// A link that was up is lost: whether the next attempt begins at once.
+    /// Called when the connection is lost. Returns whether the next attempt begins at once.
     pub(crate) fn retries_at_once(&mut self) -> bool {
         !core::mem::replace(&mut self.retried_at_once, true)
     }

@@ -1,8 +1,9 @@
 //! Whether a full sync may replace the data, and what must be kept of it first. The rule is the same in every mode.
 //!
-//! A full sync erases nothing if the replica is empty or the primary provably has all of the replica's writes. An operator who names a
-//! primary accepts the loss. In every other case the replica's data may be the last copy, so it is saved to a file first. Under sentinels
-//! the replica also waits a while, because a failover to this replica is better than a file.
+//! A full sync erases nothing if the replica is empty or the primary provably has all of the replica's writes. An
+//! operator who names a primary accepts the loss. In every other case the replica's data may be the last copy, so it is
+//! saved to a file first. Under sentinels the replica also waits a while, because a failover to this replica is better
+//! than a file.
 
 use crate::context::Context;
 use crate::mutants::{Mutant, breaks};
@@ -52,7 +53,7 @@ fn ends(history: &History, offset: u64) -> impl Iterator<Item = (ReplicationId, 
     [(history.id, offset)].into_iter().chain(history.earlier())
 }
 
-/// Where the data is that a full sync could erase for good.
+/// The location of data that a full sync could erase for good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AtRisk {
     /// In memory.
@@ -61,7 +62,8 @@ pub enum AtRisk {
     DataFile,
 }
 
-/// What decides whether a full sync may replace the data, besides the positions of the replica and the primary.
+/// The consents and guarantees that decide, together with both servers' positions, whether a full sync may replace the
+/// data.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Guard {
     /// An operator has named this primary, and the link has not come up since.
@@ -90,7 +92,7 @@ impl Guard {
         self.copying_attempt = Some(attempt);
     }
 
-    /// Ends the operator's consent. It covers one sync with one primary, and not whatever that address holds later.
+    /// Ends the operator's consent, which covers one sync with one primary. Another server may have that address later.
     pub fn end_consent(&mut self) {
         if breaks(Mutant::SyncConsentLasts) {
             return;
@@ -102,7 +104,7 @@ impl Guard {
         self.dropped_for = Some(offer);
     }
 
-    /// What must be kept before this offer replaces the data.
+    /// The data that must be saved before this offer replaces it, if any.
     pub fn data_to_keep(&self, cx: &mut Context, attempt: u64, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
         let at_risk = self.at_risk(attempt, cx.stream.lineage(), is_empty, offer)?;
 
@@ -122,7 +124,8 @@ impl Guard {
         Some(at_risk)
     }
 
-    /// Whether the offer has all that is known to be committed. `None` if its replication IDs do not reach back far enough to tell.
+    /// Whether the offer has all writes that are known to be committed. `None` if the offer's replication IDs do not
+    /// reach back far enough to tell.
     fn has_committed(&self, own: &Lineage, offer: &Offer) -> Option<bool> {
         let Some(committed) = self.committed.filter(|_| own.position().is_some()) else { return Some(true) };
         let History { id, second_id, second_offset, .. } = *own.history();

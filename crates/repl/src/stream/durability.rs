@@ -13,19 +13,21 @@ use crate::stream::Stream;
 use crate::stream::history::PsyncDecision;
 use crate::stream::log::Needs;
 
-/// What the append-only file needs from the log and adds to it. All fields are replication offsets.
+/// The part of the log that the append-only file still needs, and the part of the stream that the files hold. All
+/// fields are replication offsets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AofReader {
     /// The log keeps everything from here on in memory. `None` while no file is being written.
     pub unwritten: Option<u64>,
-    /// Replicas are sent nothing from this offset on, except as [`crate::Node::set_settled`] allows. `None` does not hold them back.
+    /// Replicas are sent nothing from this offset on, except as [`crate::Node::set_settled`] allows. `None` does not
+    /// hold them back.
     pub released: Option<u64>,
     /// The files hold the stream from here to at least the start of the log.
     pub retained: Option<u64>,
 }
 
 impl Stream {
-    /// Registers, updates or removes the reader.
+    /// Registers, updates or removes the append-only file as a reader of the log.
     pub fn set_aof_reader(&mut self, reader: Option<AofReader>) {
         if reader.is_some() && !self.is_replica() && !self.lineage.is_recording() {
             self.begin_recording();
@@ -38,7 +40,8 @@ impl Stream {
         self.aof.is_some()
     }
 
-    /// The offsets of the append-only file as a reader of the log. They are all `None` if the log has restarted since they were reported.
+    /// The offsets of the append-only file as a reader of the log. They are all `None` if the log has restarted since
+    /// they were reported.
     #[inline]
     pub fn aof_reader(&self) -> AofReader {
         self.aof.filter(|(_, restarts)| *restarts == self.log().restarts()).unwrap_or_default().0

@@ -1,8 +1,8 @@
 //! Replication IDs, and whether a replica's data is a prefix of this server's data.
 //!
-//! A primary's data at offset `n` is named by the pair (replication ID, n). A promoted replica starts a new ID, and keeps the old ID as its
-//! second ID, valid up to the offset of the promotion. Replicas that followed the old primary no further than that offset can continue
-//! without a full sync.
+//! A primary's data at offset `n` is named by the pair (replication ID, n). A promoted replica starts a new ID, and
+//! keeps the old ID as its second ID, valid up to the offset of the promotion. Replicas that followed the old primary
+//! no further than that offset can continue without a full sync.
 //!
 //! ```text
 //!   id A:  ──────────────────────●──────────  (old primary went on, that part is lost)
@@ -13,11 +13,11 @@
 use crate::mutants::{Mutant, breaks};
 use core::fmt;
 
-/// The greatest offset that is accepted from a primary's answer or a data file. A stream needs 146 years at a gigabyte a second to reach
-/// it, and later writes still cannot overflow the offset.
+/// The greatest offset that is accepted from a primary's answer or a data file. A stream needs 146 years at a gigabyte
+/// a second to reach it, and later writes still cannot overflow the offset.
 pub const OFFSET_MAX: u64 = 1 << 62;
 
-/// How many histories before the second one a server remembers.
+/// How many replication IDs a server remembers besides its current and its second one.
 const OLDER_MAX: usize = 4;
 
 /// Forty hexadecimal digits that name a history.
@@ -43,7 +43,7 @@ impl ReplicationId {
         (id != Self::NONE && text.iter().all(u8::is_ascii_alphanumeric)).then_some(id)
     }
 
-    /// Its digits.
+    /// The ID as text.
     pub fn as_str(&self) -> &str {
         core::str::from_utf8(&self.0).unwrap_or("?")
     }
@@ -64,13 +64,14 @@ impl fmt::Display for ReplicationId {
 /// The replication IDs under which replicas may ask for this server's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct History {
-    /// The current id.
+    /// The current replication ID.
     pub id: ReplicationId,
-    /// The id before the last change of primary.
+    /// The replication ID before the last change of primary.
     pub second_id: ReplicationId,
     /// The first offset that the second ID does not cover, or -1 if there is no second ID.
     pub second_offset: i64,
-    /// The histories before the second one, the latest first, each with its last offset. No replica resumes from them.
+    /// The replication IDs before the second one, the latest first, each with its last offset. No replica resumes from
+    /// them.
     older: [Option<(ReplicationId, u64)>; OLDER_MAX],
 }
 
@@ -107,8 +108,8 @@ impl History {
         Self { id, second_id: ReplicationId::NONE, second_offset: -1, older: [None; OLDER_MAX] }
     }
 
-    /// The history `id` at `offset`, which continues `earlier` ones, the latest first. An entry that ends after its
-    /// successor is left out, with all that follow it.
+    /// The history `id` at `offset`, with the `earlier` IDs and their last offsets, the latest first. The list is cut
+    /// at the first entry that ends after the entry before it.
     pub(crate) fn after(id: ReplicationId, offset: u64, earlier: impl Iterator<Item = (ReplicationId, u64)>) -> Self {
         let mut chain = [None; 1 + OLDER_MAX];
         let mut limit = offset;
@@ -133,8 +134,8 @@ impl History {
         end.map(|end| (self.second_id, end)).into_iter().chain(self.older.into_iter().flatten())
     }
 
-    /// Ends the current history at `offset`, and continues under the replication ID `id`. The old ID becomes the second ID. This happens
-    /// when a replica is promoted, or when its primary reports a new ID.
+    /// Ends the current history at `offset`, and continues under the replication ID `id`. The old ID becomes the second
+    /// ID. This happens when a replica is promoted, or when its primary reports a new ID.
     pub fn shift(&mut self, id: ReplicationId, offset: u64) {
         let former_second = self.earlier().next();
         self.older.rotate_right(1);
@@ -145,7 +146,8 @@ impl History {
         self.id = id;
     }
 
-    /// The `second_offset` for a history that ends at `end`. A replica that has all of it asks for `end + 1`, which must be granted.
+    /// The `second_offset` for a history that ends at `end`. A replica that has all of it asks for `end + 1`, which
+    /// must be granted.
     fn fork_offset(end: u64) -> i64 {
         if breaks(Mutant::SecondIdTooShort) {
             return end as i64;

@@ -1,7 +1,7 @@
 //! Generates replication IDs.
 //!
-//! The driver supplies twenty random bytes once. Each new ID combines these bytes with a sequence that never repeats, so two servers have
-//! the same ID only if the operating system gave them related bytes.
+//! The driver supplies twenty random bytes once. Each new ID combines these bytes with a sequence that never repeats,
+//! so two servers have the same ID only if the operating system gave them related bytes.
 
 use crate::stream::history::ReplicationId;
 use base::rng::Rng;

@@ -1,7 +1,8 @@
-//! Where a server's data stands: its role, the history that the data is part of, and the stream of that history.
+//! A server's role, the history that its data belongs to, and the stream of that history.
 //!
-//! The role, the replication IDs, the offset, the backlog and whether the data matches the offset must change together. If every caller set
-//! them by hand, one forgotten assignment would let a replica resume from data that it does not have.
+//! The role, the replication IDs, the offset, the backlog and whether the data matches the offset must change together.
+//! If every caller set them by hand, one forgotten assignment would let a replica resume from data that it does not
+//! have.
 //!
 //! ```text
 //!   transition        from                                  to
@@ -16,12 +17,13 @@
 //!   drop_data         Replica                               Replica, missing
 //!   promote           Replica, known or unknown             Primary
 //! ```
-//! Data is *known* if it is exactly the result of the first `offset` bytes of the history. Only known data has a [position], which goes
-//! into data files and into `PSYNC`, and only known data can be the base of another server's partial resync. Data is *missing* from the
-//! moment a full sync drops it until a full sync has succeeded, however many attempts that takes. Whatever the server holds meanwhile is
-//! neither saved nor served.
+//! Data is *known* if it is exactly the result of the first `offset` bytes of the history. Only known data has a
+//! [position], which goes into data files and into `PSYNC`, and only known data can be the base of another server's
+//! partial resync. Data is *missing* from the moment a full sync drops it until a full sync has succeeded, however many
+//! attempts that takes. Whatever the server holds meanwhile is neither saved nor served.
 //!
-//! Limits: this module does not refuse the replicas of a replica whose data is unknown. The node refuses them because its link is down.
+//! Limits: this module does not refuse the replicas of a replica whose data is unknown. The node refuses them because
+//! its link is down.
 //!
 //! [position]: Lineage::position
 
@@ -30,7 +32,7 @@ use crate::stream::history::{History, PsyncDecision, ReplicationId};
 use crate::stream::log::{Log, Needs};
 use alloc::vec::Vec;
 
-/// What a replica holds.
+/// The state of a replica's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Data {
     /// Exactly the result of the first `offset` bytes of the history.
@@ -41,7 +43,7 @@ enum Data {
     Missing,
 }
 
-/// What becomes of changes to the data, and what the data is.
+/// The server's role, which decides what enters the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DataRole {
     /// A primary whose changes are not recorded, since nobody follows it: the data has no position.
@@ -58,7 +60,8 @@ pub struct Lineage {
     role: DataRole,
     history: History,
     log: Log,
-    /// The bytes that a replica has received of an unfinished transaction. They are neither in the data nor in the log yet.
+    /// The bytes that a replica has received of an unfinished transaction. They are neither in the data nor in the log
+    /// yet.
     transaction: Vec<u8>,
 }
 
@@ -89,12 +92,12 @@ impl Lineage {
         matches!(self.role, DataRole::Replica(_))
     }
 
-    /// Whether changes by clients are to be recorded: [`Lineage::record`] takes them.
+    /// Whether the caller must pass clients' changes to [`Lineage::record`].
     pub fn is_recording(&self) -> bool {
         self.role == DataRole::Primary
     }
 
-    /// Whether there is a backlog: others may be granted a partial resync.
+    /// Whether there is a backlog from which replicas may resume.
     pub fn has_backlog(&self) -> bool {
         match self.role {
             DataRole::Unrecorded => false,
@@ -136,16 +139,16 @@ impl Lineage {
         self.transaction.len()
     }
 
-    /// Restores the position of a loaded data file, as if the server were a replica at that offset. The caller sets the real role next,
-    /// with [`Lineage::follow`] or [`Lineage::promote`].
+    /// Restores the position of a loaded data file, as if the server were a replica at that offset. The caller sets the
+    /// real role next, with [`Lineage::follow`] or [`Lineage::promote`].
     pub fn restore(&mut self, id: ReplicationId, offset: u64) {
         assert!(self.role != DataRole::Primary, "a primary whose changes are recorded takes no data from a file");
         self.become_replica_at(id, offset);
         self.check();
     }
 
-    /// Has a primary begin to record, before its first replica is served. The earlier changes are in no log, so the data gets a new
-    /// replication ID. Returns whether this call began the recording.
+    /// Begins to record a primary's changes, before its first replica is served. The earlier changes are in no log, so
+    /// the data gets a new replication ID. Returns whether this call began the recording.
     pub fn begin_recording(&mut self, id: ReplicationId) -> bool {
         if self.role != DataRole::Unrecorded {
             return false;
@@ -159,7 +162,8 @@ impl Lineage {
         true
     }
 
-    /// Has a primary without replicas stop recording. No replica can resume from here, so the data gets a new replication ID.
+    /// Stops recording the changes of a primary without replicas. No replica can resume from here, so the data gets a
+    /// new replication ID.
     pub fn stop_recording(&mut self, id: ReplicationId) {
         assert!(self.role == DataRole::Primary, "only a primary records");
         self.role = DataRole::Unrecorded;
@@ -176,8 +180,8 @@ impl Lineage {
         self.log.push(bytes);
     }
 
-    /// Makes the server a replica, or switches it to another primary. Recorded data stays known, because it may be a prefix of the
-    /// primary's data.
+    /// Makes the server a replica, or switches it to another primary. Recorded data stays known, because it may be a
+    /// prefix of the primary's data.
     pub fn follow(&mut self) {
         self.role = DataRole::Replica(self.data_as_replica());
         self.transaction.clear();
@@ -252,7 +256,8 @@ impl Lineage {
         self.check();
     }
 
-    /// The primary has granted a partial resync, possibly under a new replication ID. Returns whether the ID has changed.
+    /// The primary has granted a partial resync, possibly under a new replication ID. Returns whether the ID has
+    /// changed.
     pub fn continue_as(&mut self, id: Option<ReplicationId>) -> bool {
         assert!(self.role == DataRole::Replica(Data::Known), "a partial resync continues known data");
         let renamed = id.filter(|new| *new != self.history.id);
@@ -263,8 +268,8 @@ impl Lineage {
         renamed.is_some()
     }
 
-    /// Promotes the replica to a primary with the new replication ID `id`. If the data was known, the old ID is returned, and replicas that
-    /// are not ahead of this server may resume under that old ID.
+    /// Promotes the replica to a primary with the new replication ID `id`. If the data was known, the old ID is
+    /// returned, and replicas that are not ahead of this server may resume under that old ID.
     pub fn promote(&mut self, id: ReplicationId) -> Option<ReplicationId> {
         let DataRole::Replica(data) = self.role else { panic!("only a replica can be promoted") };
         assert!(data != Data::Missing, "a primary has data");
@@ -310,7 +315,7 @@ impl Lineage {
         }
     }
 
-    /// Drops what no reader of the log needs.
+    /// Drops the part of the log that no reader needs.
     pub fn trim(&mut self, readers: impl Iterator<Item = Needs>) {
         self.log.trim(readers);
     }

@@ -289,8 +289,8 @@ impl World {
                 self.servers[n].node.stop_recording(new);
             }
             Happening::BrokenStream(n) if self.servers[n].linked => {
-                // The replica has run something that the primary did not send. Its own replicas would get only what its log has, but this
-                // model feeds them from the list of writes, so it disconnects them.
+                // The replica has run something that the primary did not send. Its own replicas would get only what its
+                // log has, but this model feeds them from the list of writes, so it disconnects them.
                 self.cut_off_followers(n);
                 self.names += 1;
                 let server = &mut self.servers[n];
@@ -377,7 +377,8 @@ impl World {
         }
     }
 
-    /// Checks that each linked replica has a prefix of its primary's data, and that servers with the same position have the same data.
+    /// Checks that each linked replica has a prefix of its primary's data, and that servers with the same position have
+    /// the same data.
     fn check(&self) {
         for (n, server) in self.servers.iter().enumerate() {
             if server.linked {

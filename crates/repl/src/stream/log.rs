@@ -7,22 +7,22 @@
 //!            ▲ slow replica's cursor        ▲ backlog begins   ▲ others
 //! ```
 //!
-//! Readers hold a position, not a copy: a slow replica costs the blocks back to its position and nothing else. The backlog is a reader too.
-//! [`Log::trim`] asks each reader what it [needs](Needs), and drops whole blocks.
+//! Readers hold a position, not a copy: a slow replica costs the blocks back to its position and nothing else. The
+//! backlog is a reader too. [`Log::trim`] asks each reader what it [needs](Needs), and drops whole blocks.
 //!
-//! The oldest blocks may be spilled to a disk. The driver takes full blocks with [`Log::lend`], and reports its progress with
-//! [`Log::stored`]. Spilled blocks stay part of the log, but are read from the disk.
+//! The oldest blocks may be spilled to a disk. The driver takes full blocks with [`Log::lend`], and reports its
+//! progress with [`Log::stored`]. Spilled blocks stay part of the log, but are read from the disk.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-/// Bytes of a block.
+/// The size of a block.
 const BLOCK_BYTES: usize = 16 << 10;
 /// The least distance between two noted boundaries.
 const BOUNDARY_BYTES: u64 = 4 << 10;
 
-/// What a reader of the log needs kept, in memory or on the disk.
+/// The part of the log that must be kept for a reader, in memory or on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Needs {
     /// Nothing: the reader has not begun to read, or takes whatever is there.
@@ -34,7 +34,7 @@ pub enum Needs {
 }
 
 impl Needs {
-    /// The first position that is needed of a log with this end.
+    /// The first position that the reader needs, if the log ends at `end`.
     fn first(self, end: u64) -> u64 {
         match self {
             Self::Nothing => end,
@@ -51,13 +51,13 @@ pub struct Log {
     blocks: VecDeque<Arc<Vec<u8>>>,
     /// The position of the first byte that is kept.
     first: u64,
-    /// The position of the first byte that is kept in memory; what lies before is stored elsewhere.
+    /// The position of the first byte in memory. Earlier bytes are on the disk.
     first_in_memory: u64,
     /// The position after the last byte.
     end: u64,
     /// How often the log was restarted.
     restarts: u64,
-    /// Some of the positions in memory at which a command begins, rising.
+    /// A sample of the positions in memory at which a command begins, in ascending order.
     boundaries: VecDeque<u64>,
 }
 
@@ -83,7 +83,8 @@ impl Log {
         self.first_in_memory
     }
 
-    /// How often the log was restarted. Blocks that were stored elsewhere before a restart are no longer part of the log.
+    /// How often the log was restarted. Blocks that were stored elsewhere before a restart are no longer part of the
+    /// log.
     pub fn restarts(&self) -> u64 {
         self.restarts
     }
@@ -134,8 +135,7 @@ impl Log {
         );
 
         let skip = (position - self.first_in_memory) as usize;
-        // All blocks but the first are full when they are followed by another one, and the
-        // first one is only ever dropped whole.
+        // Every block but the last is full, and blocks are dropped only whole, so a division finds the block.
         let index = skip / BLOCK_BYTES;
         let within = skip % BLOCK_BYTES;
         self.blocks.get(index).map_or(&[], |block| &block[within..])
@@ -160,7 +160,7 @@ impl Log {
         self.boundaries.get(self.boundaries.partition_point(|boundary| *boundary < position)).copied()
     }
 
-    /// What the log has in memory now. The copy shares all full blocks.
+    /// Copies the part of the log that is in memory. The copy shares all full blocks.
     pub fn copy(&self) -> Self {
         let mut blocks = self.blocks.clone();
         if let Some(last) = blocks.back_mut() {
@@ -169,7 +169,7 @@ impl Log {
         Self { blocks, first: self.first_in_memory, boundaries: self.boundaries.clone(), ..*self }
     }
 
-    /// Drops what none of its readers needs.
+    /// Drops the blocks that no reader needs.
     pub fn trim(&mut self, readers: impl Iterator<Item = Needs>) {
         let keep_from = readers.map(|needs| needs.first(self.end)).min().unwrap_or(self.end);
         if self.first < self.first_in_memory {

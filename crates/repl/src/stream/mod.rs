@@ -13,7 +13,7 @@ use crate::stream::ids::Ids;
 use crate::stream::lineage::Lineage;
 use crate::stream::log::Log;
 
-/// The lineage of the data, with the source of its new IDs, and what the log does not show.
+/// The lineage of the data, the generator of its IDs, and the changes that are missing from its log.
 #[derive(Debug)]
 pub struct Stream {
     ids: Ids,

@@ -1,11 +1,13 @@
-//! Records when each part of the stream was written, so that a replica's lag can be given in milliseconds without changing the protocol.
+//! Records when each part of the stream was written, so that a replica's lag can be given in milliseconds without
+//! changing the protocol.
 //!
 //! ```text
 //!   written at   100 ms      101 ms      105 ms
 //!   up to        offset 40   offset 90   offset 300        who has acknowledged 60 lacks what was written at 101 ms
 //! ```
-//! There is at most one mark for each millisecond in which something was written. When there are too many marks, every second mark is
-//! dropped, and new marks are made half as often. So a long lag is accurate to about a thousandth of its length.
+//! There is at most one mark for each millisecond in which something was written. When there are too many marks, every
+//! second mark is dropped, and new marks are made half as often. So a long lag is accurate to about a thousandth of its
+//! length.
 
 use alloc::collections::VecDeque;
 
@@ -15,7 +17,7 @@ const MARKS_MAX: usize = 4096;
 /// The times at which the parts of the stream were written.
 #[derive(Debug)]
 pub struct Timeline {
-    /// The time, and the stream's end when the next mark was made.
+    /// Each mark's time, and the offset that the stream reached before the next mark.
     marks: VecDeque<(i64, u64)>,
     /// The minimum time between two marks, milliseconds.
     step_ms: i64,
@@ -40,7 +42,8 @@ impl Timeline {
 
     fn push(&mut self, now_ms: i64, end: u64) {
         if self.marks.len() == MARKS_MAX {
-            // Merge each pair of marks into the earlier time and the later end, so that no lag looks shorter than it is.
+            // Merge each pair of marks into the earlier time and the later end, so that no lag looks shorter than it
+            // is.
             let pairs = core::mem::take(&mut self.marks).into_iter().collect::<alloc::vec::Vec<_>>();
             self.marks = pairs.chunks(2).map(|pair| (pair[0].0, pair[pair.len() - 1].1)).collect();
             self.step_ms *= 2;

@@ -1,4 +1,5 @@
-//! Every transition of a node, without a server: two nodes that talk to each other, and what each of them asks to be done.
+//! Every transition of a node, without a server: two nodes that talk to each other, and what each of them asks to be
+//! done.
 
 mod archivers;
 mod breakage;
