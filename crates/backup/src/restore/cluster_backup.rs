@@ -1,4 +1,5 @@
-//! The folder that `cli --cluster backup` writes, as `redis-cli` does too: an RDB file of each primary, and `nodes.json` with its slots.
+//! The folder that `cli --cluster backup` writes, as `redis-cli` does too: an RDB file of each primary, and
+//! `nodes.json` with its slots.
 
 use base::slots::{SLOTS, Slot, SlotSet};
 use serde_json::Value;
@@ -11,9 +12,9 @@ pub const LIST_BYTES_MAX: u64 = 16 << 20;
 /// One primary's file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ShardFile {
-    /// Its name in the folder.
+    /// The file's name in the backup's folder.
     pub file: String,
-    /// The slots whose keys count: its own, and those that it was importing. It may have stale keys of others.
+    /// The slots that the primary owned or was importing. The file may also have stale keys of other slots.
     pub slots: SlotSet,
 }
 
@@ -25,7 +26,7 @@ pub enum BackupError {
     /// The entry with this number, counted from 1, is no node.
     #[error("entry {0} lacks a valid name, host, port or list of slots")]
     Node(usize),
-    /// No file has the keys of so many slots.
+    /// The backup's files lack this many slots.
     #[error("the backup lacks {0} slots. --allow-missing-slots restores the others")]
     MissingSlots(usize),
     /// No file has the keys of these ranges of `--slots`.
@@ -42,7 +43,7 @@ pub fn list_of(source: &Path) -> Option<PathBuf> {
     (has(LIST) && !has("dump.rdb") && !has("appendonlydir")).then(|| source.join(LIST))
 }
 
-/// The shards that have slots. Those that were importing come last, so that their copy of a key that was moving wins.
+/// The shards that have slots. Importing shards come last, so that their copy of a moving key wins.
 /// Each of the `required` slots must have an owner.
 pub fn parse(json: &[u8], required: &SlotSet) -> Result<Vec<ShardFile>, BackupError> {
     let nodes: Vec<Value> = serde_json::from_slice(json).map_err(|error| BackupError::Syntax(error.to_string()))?;

@@ -12,7 +12,7 @@ use persist::disk::Handle;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-/// The most threads that build values beside the one that reads. More would only wait for it.
+/// The maximum number of threads that build values. More would only wait for the thread that reads the file.
 const BUILDERS_MAX: usize = 3;
 
 /// Data, and the moment at which a server had it in Unix milliseconds.

@@ -1,4 +1,5 @@
-//! `rekindle restore`: brings the data of a backup, an append-only file or an archive into a folder or into running servers.
+//! `rekindle restore`: brings the data of a backup, an append-only file or an archive into a folder or into running
+//! servers.
 //!
 //! ```text
 //!   files.rs, cluster_backup.rs, an archive ─► source.rs ── one part for each shard ─► folder.rs   one dump.rdb
@@ -44,7 +45,7 @@ pub fn main(args: &[String]) -> ExitCode {
     client::tool::run_completed(args, 1, complete, |options: &Options| {
         // A mistyped scheme must not become the name of a folder, with a password in it.
         if options.into_group || options.into.contains("://") {
-            // A password among the arguments leaves the list of processes.
+            // Hide the arguments from the list of processes, since they may have a password.
             if sys::title::prepare() {
                 sys::title::set("rekindle restore");
             }

@@ -14,19 +14,19 @@ use std::sync::atomic::AtomicBool;
 
 /// The prefix of the keys that mark an unfinished restore (`live/marker.rs`).
 pub const MARKER_PREFIX: &str = "rekindle-restore:unfinished:";
-/// How many keys are looked at between two changes of a database.
+/// How many keys [`edit`] scans before it applies its changes.
 const PAGE_KEYS: usize = 1024;
 
 pub struct LoadedPart {
     pub keyspace: Keyspace,
     pub extras: Extras,
-    /// The slots that its keys are from.
+    /// The slots that this part covers.
     pub slots: SlotSet,
     /// When a server had this data, Unix milliseconds. The expiries are relative to it.
     moment_ms: i64,
 }
 
-/// What data has besides keys.
+/// The functions, and the shared users and options, that come with the keys.
 #[derive(Clone, Debug, Default)]
 pub struct Extras {
     /// The code of each library of functions, by its name.
@@ -102,7 +102,8 @@ impl LoadedPart {
         Self { keyspace, extras: Extras { libraries, shared }, slots: slots.clone(), moment_ms }
     }
 
-    /// Removes the marks of unfinished restores, and returns whether there was one. In a target, it would tie later restores to its moment.
+    /// Removes the markers of unfinished restores, and returns whether there was one. A restored marker would tie later
+    /// restores to the marker's moment.
     pub fn remove_markers(&mut self) -> bool {
         let db = self.keyspace.db_mut(0);
         let (keys, is_marker) = (db.len(), |key: &[u8]| key.starts_with(MARKER_PREFIX.as_bytes()));
@@ -135,7 +136,8 @@ impl LoadedPart {
         count
     }
 
-    /// Makes `now_ms` its moment: each key and field has as long to live from then on as it had from the old one.
+    /// Postpones all expiries, so that each key and field has the same time to live at `now_ms` as at the part's
+    /// moment.
     pub fn resume_expiries(&mut self, now_ms: i64) {
         let shift_ms = now_ms.saturating_sub(self.moment_ms);
         if shift_ms > 0 && self.has_expiries() {
@@ -177,7 +179,8 @@ fn library_name(text: &[u8]) -> &[u8] {
 }
 
 impl Extras {
-    /// Adds those of a later shard. Nothing but `replicate-functions` makes the shards of a cluster have the same libraries.
+    /// Adds the extras of a later shard. Without `replicate-functions`, the shards of a cluster may have different
+    /// libraries.
     pub fn join(&mut self, later: &Self) -> Result<(), RestoreError> {
         self.libraries.extend(later.libraries.clone());
         if self.shared.is_empty() {

@@ -1,4 +1,4 @@
-//! What the data comes from. Each kind of source hands it over in the same way: one shard after the other.
+//! The source of a restore. Each kind of source yields its data one shard after the other.
 
 use super::arguments::Options;
 use super::cluster_backup::{self, ShardFile};
@@ -26,7 +26,7 @@ pub enum Source {
     Archive(Box<Plan>),
 }
 
-/// What tells one state of a source from another.
+/// Identifies a state of a source, so that a repeated restore can tell whether the source has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
     /// The size of the files.
@@ -81,7 +81,7 @@ impl Source {
                 chosen_slots(options),
             )?)));
         }
-        // It may hold a password, so it is not shown.
+        // The URL may have a password, so the error does not show it.
         if options.source.contains("://") {
             return Err(RestoreError::Usage(
                 "the source is a URL, but not s3://BUCKET/PREFIX. A server is named with --into".into(),
@@ -151,7 +151,8 @@ impl Source {
         Ok(())
     }
 
-    /// Reads each shard, and hands over what the options want of it. Where two have a key, the later one is right.
+    /// Reads each shard, and passes the keys that the options choose to `take`. If two shards have a key, the later
+    /// shard wins.
     pub fn read(
         &self,
         options: &Options,

@@ -7,20 +7,20 @@ use client::tool::size;
 use client::topology::DiscoveryError;
 use client::{Failure, Refusal};
 
-/// A restore that has written nothing for so many minutes is abandoned.
+/// A restore counts as abandoned when it has written nothing for this many minutes.
 pub const ABANDONED_AFTER_MINUTES: u64 = 15;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LiveError {
     #[error("{0}")]
     Discovery(DiscoveryError),
-    /// Something that a failover or a move of slots explains, in these words. The step is tried again.
+    /// A failure that a failover or a move of slots can explain, with its message. The step is retried.
     #[error("{0}")]
     Passing(String),
-    /// That has lasted for so many seconds.
+    /// A passing failure has lasted for this many seconds.
     #[error("{0}. Giving up after {1} s (--timeout)")]
     Lasting(String, u64),
-    /// This server has lost acknowledged writes, or has given way to one that lacks them. The restore begins again.
+    /// This server has lost acknowledged writes, or a server that lacks them has replaced it. The restore begins again.
     #[error("a failover or a restart of {0} has lost restored keys")]
     LostWrites(Address),
     /// This server refuses, and waiting would not help.
@@ -32,16 +32,16 @@ pub enum LiveError {
     /// The operator has named a replica of this server, and nothing shows that the two change roles by themselves.
     #[error("the target is a replica of {0}. Name that primary, if its data is to be replaced")]
     IsReplica(Address),
-    /// This server has data that the restore would touch, in these words.
+    /// This server has data that the restore would overwrite. The text describes that data.
     #[error("{0} has {1}. --replace deletes what the restore covers first")]
     HasData(Address, String),
-    /// An interrupted restore of the same source had other data.
+    /// The source has changed since a restore of it was interrupted.
     #[error("the target has an unfinished restore of this source, which has changed since. --replace begins anew")]
     SourceChanged,
     /// An interrupted restore with `--replace` may not have deleted all that it had to.
     #[error("the target has an unfinished restore with --replace. Repeat it with --replace")]
     ReplaceUnfinished,
-    /// The marker with this name is old. Its restore had this moment, if the source is an archive.
+    /// The marker with this name is abandoned. For an archive, the pin is the moment that was being restored.
     #[error(
         "the target has the mark of a restore that stopped more than {ABANDONED_AFTER_MINUTES} minutes ago, \
          so clients may have written since. Nothing was changed. {}To begin anew, delete the key {} and use --replace",
@@ -55,10 +55,10 @@ pub enum LiveError {
         size(*needed), size(*room)
     )]
     TooSmall { server: Address, needed: u64, room: u64 },
-    /// This server lacks what these words name.
+    /// This server lacks a feature or a database, which the text names.
     #[error("{0} lacks {1}")]
     Lacks(Address, String),
-    /// This server has evicted so many keys during the restore.
+    /// This server has evicted this many keys during the restore.
     #[error("{0} has evicted {1} keys meanwhile, so it may lack restored ones. Raise its maxmemory")]
     Evicted(Address, u64),
     /// Another client has deleted the marker on this server.

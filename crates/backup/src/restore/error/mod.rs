@@ -19,7 +19,7 @@ pub enum RestoreError {
     /// This `nodes.json` does not describe a whole backup.
     #[error("{}: {}", .0.display(), .1)]
     Backup(PathBuf, BackupError),
-    /// The running target refuses, or is not there.
+    /// The running target refuses the data, or cannot be reached.
     #[error("{0}")]
     Live(#[from] LiveError),
     /// The source does not cover these ranges of the chosen slots.
@@ -34,7 +34,8 @@ pub enum RestoreError {
     /// The arguments do not fit together, for this reason.
     #[error("{0}")]
     Usage(String),
-    /// The data has shared users or options, as these words say, and nobody has said whether to restore them.
+    /// The data has shared users or options, which the text counts, and the operator has not said whether to restore
+    /// them.
     #[error("the data has {0}: --with-shared brings them back, and --without-shared leaves them out")]
     Undecided(String),
     /// The libraries of several shards cannot be loaded together, for this reason.

@@ -1,4 +1,5 @@
-//! Keys as the commands that write them. Each write replaces its key as a whole, so it can be sent again after any error.
+//! Keys as the commands that write them. Each write replaces its key as a whole, so it can be sent again after any
+//! error.
 
 use base::slots::{Slot, slot_of};
 use client::reply::Redirection;
@@ -6,9 +7,11 @@ use keyspace::{EntryRef, StrRef, ValueRef};
 use options::values::RdbDialect;
 use resp::encode_command;
 
-/// A larger value goes in many commands, since one `RESTORE` would stall the target, and may exceed its `proto-max-bulk-len`.
+/// A larger value goes in many commands, since one `RESTORE` would stall the target, and may exceed its
+/// `proto-max-bulk-len`.
 const PAYLOAD_BYTES_MAX: usize = 512 << 10;
-/// The same for a stream, if the target takes such a payload. Commands cannot set when a consumer was last seen.
+/// A larger stream goes in many commands, and a smaller one in one `RESTORE` if the target takes such a payload.
+/// Commands cannot set when a consumer was last seen.
 pub const STREAM_BYTES_MAX: usize = 128 << 20;
 
 /// The commands for one key.
@@ -34,7 +37,8 @@ impl Write {
         Self::command("UNLINK", key, &[])
     }
 
-    /// Makes the key what the entry is, on a server that reads this dialect. A stream above `stream_bytes_max` goes in commands.
+    /// Makes the key what the entry is, on a server that reads this dialect. A stream above `stream_bytes_max` goes in
+    /// commands.
     pub fn of(entry: EntryRef<'_>, dialect: RdbDialect, stream_bytes_max: usize) -> Self {
         if fits_payload(entry, stream_bytes_max)
             && let Ok(payload) = engine::commands::dump::payload(entry, dialect)

@@ -1,4 +1,5 @@
-//! Counts the keys that primaries evict during a restore. A target that is too small accepts every write, and drops other keys for it.
+//! Counts the keys that primaries evict during a restore. A target that is too small accepts every write, and drops
+//! other keys for it.
 
 use client::Info;
 use client::listing::Address;

@@ -7,7 +7,7 @@ use client::Failure;
 use client::listing::Address;
 use client::tool::size;
 
-/// No server lets either limit be lower.
+/// The lowest value that any server accepts for either limit.
 const LIMIT_MIN: usize = 1 << 20;
 
 /// Lengths in bytes: the longest that a restore sends, or the longest that a server takes.
@@ -27,7 +27,8 @@ fn limits_of(target: &mut Target, primary: &Address) -> Result<Option<Lengths>, 
     Ok(limits.map(|(argument, request)| Lengths { argument, request }))
 }
 
-/// The memory of the largest stream whose payload all primaries take. It is half of their limits, because that memory is an estimate.
+/// The memory of the largest stream whose payload all primaries take. It is half of their limits, because that memory
+/// is an estimate.
 pub fn stream_bytes_max(target: &mut Target) -> Result<usize, LiveError> {
     let mut bytes_max = STREAM_BYTES_MAX;
     for primary in target.primaries() {
@@ -61,7 +62,8 @@ impl Lengths {
         Ok(())
     }
 
-    /// Sends a server that hides its limits a `PING` of these lengths. It has too many arguments, so a short error shows that it was read.
+    /// Sends a server that hides its limits a `PING` of these lengths. It has too many arguments, so a short error
+    /// shows that it was read.
     fn is_taken_by(self, target: &mut Target, primary: &Address) -> Result<bool, LiveError> {
         let filler = vec![b'x'; self.argument];
         let rest = self.request.saturating_sub(self.argument);

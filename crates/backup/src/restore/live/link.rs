@@ -6,11 +6,12 @@ use resp::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// So much is sent before the replies are read. A server may stop reading from a client that leaves too many of them unread.
+/// How much is sent before the replies are read. A server may stop reading from a client that leaves too many of them
+/// unread.
 const WINDOW_COMMANDS: usize = 4096;
 const WINDOW_BYTES: usize = 1 << 20;
 
-/// What a server knows a connection by.
+/// Identifies a connection on a server, so that `CLIENT KILL` can close it.
 #[derive(Clone, Debug)]
 pub struct ConnectionId {
     pub run_id: String,

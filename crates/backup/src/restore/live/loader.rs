@@ -21,7 +21,7 @@ pub struct Loader<'a> {
     bar: ProgressBar,
     resumes_ttl: bool,
     stream_bytes_max: usize,
-    /// It is there if the target has the marker.
+    /// `None` if the target has no marker.
     renewal: Option<MarkerRenewal<'a>>,
     /// The slots of the shards so far.
     slots: SlotSet,

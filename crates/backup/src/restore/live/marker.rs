@@ -1,7 +1,9 @@
-//! The key that says that the target's data is an unfinished restore, so that the same command takes the same moment again.
+//! The key that says that the target's data is an unfinished restore, so that the same command takes the same moment
+//! again.
 //!
-//! It is kept with the data and not in a file, so it is gone when that data is. It allows overwriting keys, never deleting others.
-//! It tells when its restore last wrote, because an old marker no longer shows that the operator wants its moment.
+//! It is kept with the data and not in a file, so it is gone when that data is. It allows overwriting keys, never
+//! deleting others. It tells when its restore last wrote, because an old marker no longer shows that the operator wants
+//! its moment.
 
 use super::batch::Write;
 use super::target::Target;
@@ -22,7 +24,8 @@ use std::time::{Duration, Instant};
 /// How often a running restore notes that it is still writing.
 const RENEWAL_PERIOD: Duration = Duration::from_secs(30);
 
-/// A key of database 0, whose name says what was asked for, and whose value says which state of the source was being restored.
+/// A key of database 0, whose name says what was asked for, and whose value says which state of the source was being
+/// restored.
 pub struct Marker {
     key: Vec<u8>,
 }
@@ -44,7 +47,8 @@ pub struct FoundMarker {
 }
 
 impl FoundMarker {
-    /// Whether clients may have used the target since. Time that has gone backwards counts too, since it hides the real age.
+    /// Whether clients may have used the target since. Time that has gone backwards counts too, since it hides the real
+    /// age.
     pub fn is_abandoned(&self) -> bool {
         self.active_ms.is_none_or(|at_ms| at_ms.abs_diff(now_ms()) > ABANDONED_AFTER_MINUTES * 60_000)
     }
@@ -132,7 +136,7 @@ impl Marker {
         }
     }
 
-    /// The primary that has its slot.
+    /// The primary that owns the marker's slot.
     pub fn owner(&self, target: &Target) -> Address {
         target.layout().primaries()[target.layout().owner(slot_of(&self.key))].address.clone()
     }
@@ -145,7 +149,8 @@ impl Marker {
         db == 0 && key == self.key
     }
 
-    /// Returns whether it is there: a user whose rights end at the restored keys cannot place it.
+    /// Sets the marker, and returns whether that was allowed. A user whose rights end at the restored keys cannot set
+    /// it.
     pub fn place(&self, target: &mut Target, restore: Unfinished) -> Result<bool, LiveError> {
         match target.write(0, vec![Write::command("SET", &self.key, &[encode(restore).as_bytes()])]) {
             Ok(()) => Ok(true),
@@ -154,7 +159,7 @@ impl Marker {
         }
     }
 
-    /// Deletes all keys of its primary, and places it in the same transaction. As a step of [`Target::retry`].
+    /// Flushes the marker's primary, and sets the marker in the same transaction. Call this inside [`Target::retry`].
     pub fn outlast_flush(&self, target: &mut Target, restore: Unfinished) -> Result<(), LiveError> {
         let (owner, value) = (self.owner(target), encode(restore));
         let (flush, set): (&[&[u8]], &[&[u8]]) = (&[b"ASYNC"], &[&self.key, value.as_bytes()]);
@@ -168,9 +173,11 @@ impl Marker {
         Ok(())
     }
 
-    /// Fails if it is gone, because whoever has deleted it has most likely deleted restored keys too.
+    /// Deletes the marker. Fails if the marker is gone, because whoever has deleted it has most likely deleted restored
+    /// keys too.
     pub fn remove(&self, target: &mut Target) -> Result<(), LiveError> {
-        // Renaming a key to itself changes nothing, is an error if it is missing, and follows a moving slot as every write does.
+        // Renaming a key to itself changes nothing, is an error if it is missing, and follows a moving slot as every
+        // write does.
         match target.write(0, vec![Write::command("RENAME", &self.key, &[&self.key])]) {
             Err(LiveError::KeyRefused(server, .., refusal)) if refusal.text.contains("no such key") => {
                 return Err(LiveError::Flushed(server));

@@ -1,11 +1,13 @@
-//! A restore into a running server, group or cluster, through ordinary writes. Its replicas get the data as they get any other.
+//! A restore into a running server, group or cluster, through ordinary writes. Its replicas get the data as they get
+//! any other.
 //!
 //! ```text
 //!   find the primaries ─► read the source ─► check the target ─► delete ─► write ─► wait for the replicas
 //!                                                                  ▲                   │ a failover has lost writes
 //!                                                                  └───────────────────┘
 //! ```
-//! Nothing is deleted before the whole source has proved readable. Several shards need not fit into memory together, so they are read twice.
+//! Nothing is deleted before the whole source has proved readable. Several shards need not fit into memory together, so
+//! they are read twice.
 //!
 //! Each part imports only those above it. This file has the order of the steps.
 //!
@@ -147,11 +149,11 @@ fn refuse_abandoned(
 /// What happens to the data that the target has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Mode {
-    /// It has none that the restore covers.
+    /// The target has no data that the restore covers.
     Fill,
-    /// It is what an interrupted run has written, and is overwritten.
+    /// An interrupted run has written the target's data, which is overwritten.
     Repeat,
-    /// It is deleted.
+    /// The target's data is deleted.
     Replace,
 }
 
@@ -201,7 +203,8 @@ fn intent(mode: Mode, target: &Target, options: &Options) -> String {
     }
 }
 
-/// Reads the whole source, and checks that the user may write its keys. Returns what it needs, and its data if that is one shard.
+/// Reads the whole source, and checks that the user may write its keys. Returns what the data needs of the target, and
+/// the data itself if the source has only one shard.
 fn survey(
     source: &Source,
     target: &mut Target,
@@ -331,7 +334,7 @@ fn warn_of_missing_functions(target: &Target) {
 /// A restore that has passed all checks.
 struct Run<'a> {
     options: &'a Options,
-    /// It is there with `--replace`.
+    /// `None` without `--replace`.
     deletion: Option<Deletion<'a>>,
     source: Source,
     version: Version,

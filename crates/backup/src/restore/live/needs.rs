@@ -18,7 +18,7 @@ use options::values::RdbDialect;
 use resp::Value;
 use std::collections::BTreeSet;
 
-/// All that is remembered of the shards after a first reading.
+/// What the first reading of the shards has found, for the checks of the target.
 #[derive(Debug, Default)]
 pub struct DataNeeds {
     pub keys: u64,

@@ -1,7 +1,7 @@
 //! How a restore knows that a failover has lost none of its writes.
 //!
-//! Replication is asynchronous, so a new primary may lack writes that the old one acknowledged. After each batch the restore notes where
-//! the primary's stream ended. Whoever is the primary later must have that stream up to there.
+//! Replication is asynchronous, so a new primary may lack writes that the old one acknowledged. After each batch the
+//! restore notes where the primary's stream ended. Whoever is the primary later must have that stream up to there.
 
 use client::Info;
 
@@ -37,7 +37,8 @@ impl StreamEnd {
             .then_some(Self { offset: Some(ours), ..now })
     }
 
-    /// How many of the online replicas in this `INFO replication` have acknowledged the position, and how many there are.
+    /// How many of the online replicas in this `INFO replication` have acknowledged the position, and how many there
+    /// are.
     pub fn replicated(&self, replication: &Info) -> (usize, usize) {
         let online = || replication.numbered("slave").filter(|(_, field)| replication.part(field, "state") == "online");
         let has_it = |field| replication.part(field, "offset").parse().ok() >= self.offset;

@@ -1,4 +1,5 @@
-//! Whether the target lets the restore run each of its commands on each of its keys. The probes leave the data as it was.
+//! Whether the target lets the restore run each of its commands on each of its keys. The probes leave the data as it
+//! was.
 
 use super::batch::Write;
 use super::contents::{self, Deletion};
@@ -10,9 +11,10 @@ use client::Refusal;
 use client::listing::Address;
 use std::collections::BTreeMap;
 
-/// So many keys are tried in one pipeline.
+/// How many keys one pipeline probes.
 const PAGE_KEYS: usize = 4096;
-/// It stands for any argument of a probe. Where an option or a number belongs, it makes the command fail after the check of the rights.
+/// The placeholder for each argument of a probe. Where an option or a number belongs, it makes the command fail after
+/// the check of the rights.
 const FILLER: &[u8] = b"x";
 
 /// Commands that write keys, by their names in ACL rules, each with a number of arguments after the key that it takes.
@@ -96,7 +98,8 @@ pub fn check_commands(target: &mut Target, commands: &Commands, deletion: Option
     Ok(())
 }
 
-/// Returns the refusal if the user's rights end at some keys. No pattern but `*` matches a key that nobody has thought of.
+/// Returns the refusal if the user's rights end at some keys. No pattern but `*` matches a key that nobody has thought
+/// of.
 pub fn limit_on_keys(target: &mut Target) -> Result<Option<LiveError>, LiveError> {
     let key = format!("\x01{:x}\x01", crate::tool::now_ms());
     probe(target, "restore", &[key.as_bytes(), b"0", b""], |refusal| refusal.missing_rule().is_some())

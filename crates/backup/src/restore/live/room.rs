@@ -1,4 +1,5 @@
-//! Whether the data fits into the target's `maxmemory`. This is an estimate, so it only guards the deletion of what the target has.
+//! Whether the data fits into the target's `maxmemory`. This is an estimate, so it only guards the deletion of what the
+//! target has.
 
 use super::contents;
 use super::target::Target;
@@ -10,7 +11,8 @@ use client::topology::Product;
 use keyspace::{EntryRef, StrRef, ValueRef};
 use std::collections::BTreeMap;
 
-/// What Redis and Valkey need beyond Rekindle for a key, and for an element of a value that they keep in a table, in bytes.
+/// What Redis and Valkey need beyond Rekindle for a key, and for an element of a value that they keep in a table, in
+/// bytes.
 const KEY_SURCHARGE: u64 = 64;
 const ELEMENT_SURCHARGE: u64 = 56;
 /// By default they keep a hash, a set or a sorted set in a table if it has more elements than this.
@@ -59,7 +61,8 @@ impl Weights {
         bytes + bytes / MARGIN_DIVISOR
     }
 
-    /// Checks that each primary has room for its keys once those that match the pattern are deleted, or without one all.
+    /// Checks that each primary has room for its keys once those that match the pattern are deleted, or without one
+    /// all.
     pub fn check(&self, target: &mut Target, pattern: Option<&str>) -> Result<(), LiveError> {
         let mut freed: Option<BTreeMap<Address, u64>> = None;
         for (at, primary) in target.layout().primaries().to_vec().into_iter().enumerate() {

@@ -1,7 +1,7 @@
 //! `--with-shared` for a running target: the users and options of the source as `ACL SETUSER` and `CONFIG SET`.
 //!
-//! Users that the source lacks stay, since the operator and the replicas may log in as one of them. For the same reason, the users
-//! whose passwords an admin folder has keep their present passwords.
+//! Users that the source lacks stay, since the operator and the replicas may log in as one of them. For the same
+//! reason, the users whose passwords an admin folder has keep their present passwords.
 
 use super::rights;
 use super::target::Target;
@@ -20,7 +20,7 @@ pub struct SharedChanges {
     options: Words,
     /// The arguments of each `ACL SETUSER`.
     users: Vec<Words>,
-    /// Those for the user that the restore logs in as, who may lose its password or its rights by them.
+    /// The arguments for the restore's own user, which they may deprive of its password or its rights.
     own_user: Option<Words>,
 }
 
@@ -99,7 +99,7 @@ impl SharedChanges {
         self.users.iter().try_for_each(|words| send(target, "acl|setuser", words))
     }
 
-    /// This is the last thing that a restore does.
+    /// Sets the restore's own user. This comes last, since it may lock the restore out.
     pub fn apply_own_user(&self, target: &mut Target) -> Result<(), LiveError> {
         let Some(words) = &self.own_user else { return Ok(()) };
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();

@@ -35,7 +35,7 @@ type Result<T> = std::result::Result<T, LiveError>;
 
 pub struct Target {
     discovery: Discovery,
-    /// The last one that had a layout. One from the middle of a failover may lack nodes.
+    /// The last topology that had a layout. A topology from the middle of a failover may lack nodes.
     topology: Topology,
     layout: Layout,
     /// The slots that the restore is confined to.
@@ -54,7 +54,7 @@ pub struct Target {
     patience: Duration,
 }
 
-/// Runs `step` until it gives anything but a passing error. It is told whether it has failed before.
+/// Runs `step` until it gives anything but a passing error. Its argument says whether it has failed before.
 fn persist<T>(patience: Duration, mut step: impl FnMut(bool) -> Result<T>) -> Result<T> {
     let mut since = None;
     let mut is_told = false;
@@ -88,7 +88,8 @@ fn layout_of(topology: &Topology, slots: Option<&Slots>) -> Result<(Layout, Vec<
     Ok((layout, dialects))
 }
 
-/// Refuses a replica that no sentinel, quorum or cluster ties to its primary: the operator may take it for a server of its own.
+/// Refuses a replica that no sentinel, quorum or cluster ties to its primary: the operator may take it for a server of
+/// its own.
 fn check_first(topology: &Topology) -> Result<()> {
     let is_managed =
         topology.is_cluster() || topology.nodes.iter().any(|node| node.is_voter || node.role == Role::Sentinel);
@@ -144,7 +145,7 @@ impl Target {
         }
     }
 
-    /// No restored key has been evicted so far.
+    /// Forgets the evictions so far, since they cannot have hit a restored key.
     pub fn forget_evictions(&mut self) {
         self.evictions.forget();
     }
@@ -180,12 +181,12 @@ impl Target {
         self.dialects[self.layout.owner(slot)]
     }
 
-    /// How many servers it has, replicas included.
+    /// How many servers the target has, replicas included.
     pub fn servers(&self) -> usize {
         self.topology.nodes.iter().filter(|node| node.is_server()).count()
     }
 
-    /// The user that it logs in as.
+    /// The user that the restore logs in as.
     pub fn user(&self) -> &str {
         self.discovery.login.as_ref().and_then(|login| login.user.as_deref()).unwrap_or("default")
     }
@@ -210,7 +211,8 @@ impl Target {
         })
     }
 
-    /// The same for a step that visits each primary, and would miss keys that go from one to another meanwhile.
+    /// Like [`Target::retry`], but also repeats the step if slots have moved. A step that visits each primary would
+    /// miss their keys.
     pub fn retry_unmoved<T>(&mut self, mut step: impl FnMut(&mut Self) -> Result<T>) -> Result<T> {
         self.is_stale = true;
         self.retry(|target| {
@@ -285,7 +287,8 @@ impl Target {
         }
     }
 
-    /// Closes the link to a primary. The restore must not have written yet, so that no abandoned request can change data.
+    /// Closes the link to a primary. The restore must not have written yet, so that no abandoned request can change
+    /// data.
     pub fn drop_link(&mut self, address: &Address) {
         self.links.remove(address);
         self.abandoned.clear();
@@ -340,7 +343,7 @@ impl Target {
         self.retry(|target| target.try_write(db, &mut writes))
     }
 
-    /// The same as a step of [`Target::retry`]. It leaves the writes that are still to be made.
+    /// One try of [`Target::write`], for use inside [`Target::retry`]. `writes` keeps those that are still to be made.
     pub fn try_write(&mut self, db: usize, writes: &mut Vec<Write>) -> Result<()> {
         writes.iter_mut().for_each(|write| write.redirection = None);
         for _ in 0..=REDIRECTIONS_MAX {
@@ -413,7 +416,8 @@ impl Target {
         outcome
     }
 
-    /// Waits until the replicas have all that was written, so that a failover cannot undo it. Returns how many still lack some of it.
+    /// Waits until the replicas have all that was written, so that a failover cannot undo it. Returns how many still
+    /// lack some of it.
     pub fn await_replicas(&mut self) -> Result<usize> {
         let deadline = Instant::now() + self.patience;
         self.retry(|target| {
