@@ -102,7 +102,7 @@ pub(crate) enum Work {
     Verify(u64),
     /// List the files for a scrub. The incremental one has this length and checksum.
     PlanScrub(u64, Checksum),
-    /// Remove the stored [`Doubt`](crate::Doubt).
+    /// Remove the stored [`FileDoubt`](crate::FileDoubt).
     EndDoubt,
     /// Remove all cut files but the newest few.
     RemoveOldCuts,

@@ -33,7 +33,7 @@ mod writer;
 pub use files::directory::{Directory, Found, ReceivedFile, finish_base};
 pub use files::location::Location;
 pub use files::scrub::Scrub;
-pub use format::doubt::Doubt;
+pub use format::doubt::FileDoubt;
 pub use format::error::{AofError, Damage, ManifestFault, Operation, Refusal};
 #[cfg(any(test, feature = "fuzz"))]
 pub use format::fuzz;

@@ -4,7 +4,7 @@ use crate::carried::{Script, Subscription};
 use crate::closure::Closure;
 use crate::messages::Heard;
 use crate::proxy::Epochs;
-use crate::receipts::{Doubt, RequestKind};
+use crate::receipts::{LinkDoubt, RequestKind};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -184,7 +184,7 @@ pub enum Action {
     },
     /// This server is the primary, and is to resolve the doubt of a session with this token. The driver answers with
     /// [`Relay::resolve_here`](crate::Relay::resolve_here).
-    AskHere(SessionId, Box<(SessionToken, Doubt)>),
+    AskHere(SessionId, Box<(SessionToken, LinkDoubt)>),
     /// A proxy follows this primary from now on, which has this epoch.
     Found(HostPort, u64),
     /// A proxy has learned that its group has these machines. Store them for its next start.

@@ -5,7 +5,7 @@
 use crate::proxy::{Epochs, MACHINES_MAX, Memory, Question, Whereabouts};
 use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
 use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
-use crate::{Backlog, Counts, Doubt, Index, Inquiry, Owner, RequestKind, Resolution};
+use crate::{Backlog, Counts, Index, Inquiry, LinkDoubt, Owner, RequestKind, Resolution};
 use crate::{Heard, Horizon, Messages, Missed, Subscription};
 use alloc::vec::Vec;
 
@@ -211,8 +211,8 @@ impl Backlog for Blocks<'_> {
 fn fuzz_index(piece: usize, data: &[u8]) -> Option<Resolution> {
     let (doubt, stream) = data.split_at(data.iter().position(|byte| *byte == b'|')?);
     let stream = &stream[1..];
-    let doubt = Doubt::parse(doubt)?;
-    assert_eq!(Doubt::parse(&doubt.encode()).as_ref(), Some(&doubt));
+    let doubt = LinkDoubt::parse(doubt)?;
+    assert_eq!(LinkDoubt::parse(&doubt.encode()).as_ref(), Some(&doubt));
 
     // No fuzzer would find the name that belongs to a tag.
     let owner = Owner { name: u64::from_le_bytes(*b"our-name"), seed: 0 };

@@ -12,7 +12,7 @@ use crate::carried::{SCRIPTS_MAX, Script, Subscription};
 use crate::contact::Tie;
 use crate::messages::Heard;
 use crate::proxy::SESSION;
-use crate::receipts::{Doubt, Grant, Resolution, Tag};
+use crate::receipts::{Grant, LinkDoubt, Resolution, Tag};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -52,7 +52,7 @@ pub struct Introduction {
     /// Rule 35: the relay also knows the receipts of messages. A proxy then knows the frames `U` and `H` too.
     pub wants_messages: bool,
     /// The session's last link was lost with unanswered writes.
-    pub doubt: Option<Doubt>,
+    pub doubt: Option<LinkDoubt>,
     /// The tag of the session's last link, by which a proxy proves that the session is its own.
     pub earlier: Option<Tag>,
 }
@@ -129,7 +129,7 @@ impl Introduction {
         };
         // Skipping a doubt would run its writes again.
         let doubt = match value("doubt") {
-            Some(bytes) => Some(Doubt::parse(bytes)?),
+            Some(bytes) => Some(LinkDoubt::parse(bytes)?),
             None => None,
         };
         let text = |name| value(name).map(|word| String::from_utf8_lossy(word).into());

@@ -75,7 +75,7 @@ pub use messages::{HELLO_CHANNEL, Heard, Horizon, Messages, Missed, NoReplay, RE
 pub use reads::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 pub use reads::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use reads::{Permit, ReadGate, ReadOffset, Step};
-pub use receipts::{Doubt, Grant, Index, Inquiry, Items, Owner, RequestKind, Resolution, Tag, Unproven, Written};
+pub use receipts::{Grant, Index, Inquiry, Items, LinkDoubt, Owner, RequestKind, Resolution, Tag, Unproven, Written};
 pub use receipts::{RESOLUTION_BYTES_MAX, is_receipt};
 pub use relay::Relay;
 pub use requests::KEPT_BYTES_MAX;

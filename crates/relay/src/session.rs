@@ -21,7 +21,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::proxy::{Hearing, Unfenced};
 use crate::queued::Queued;
 use crate::reads;
-use crate::receipts::{Doubt, Grant, RequestKind, Resolution, Survey, Tag};
+use crate::receipts::{Grant, LinkDoubt, RequestKind, Resolution, Survey, Tag};
 use crate::refusals::begins_with_opening;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
@@ -157,7 +157,7 @@ impl Standing {
 /// What the next primary has to resolve before any request leaves.
 #[derive(Debug)]
 struct Open {
-    doubt: Doubt,
+    doubt: LinkDoubt,
     /// The session's requests begin with so many bytes that the lost primary had queued.
     queued_len: usize,
     /// So many bytes after those may have run.
@@ -302,7 +302,7 @@ impl Session {
     }
 
     /// What the next primary has to resolve, if the first requests may have run.
-    pub fn doubt(&self) -> Option<&Doubt> {
+    pub fn doubt(&self) -> Option<&LinkDoubt> {
         self.doubt.as_ref().map(|open| &open.doubt)
     }
 
@@ -869,7 +869,7 @@ impl Link {
         unanswered: &[u8],
         transaction: Transaction,
         is_repeating: bool,
-    ) -> Result<Doubt, Closure> {
+    ) -> Result<LinkDoubt, Closure> {
         let (Some(Grant { tag, settled: Some(settled) }), Some(kind_of)) = (self.grant, settings.kind_of) else {
             return Err(if self.progress.is_at_rest { Closure::NoReceipts } else { Closure::State });
         };
@@ -887,7 +887,7 @@ impl Link {
             return Err(Closure::State);
         }
 
-        Ok(Doubt {
+        Ok(LinkDoubt {
             tag,
             history: self.history.clone(),
             settled,

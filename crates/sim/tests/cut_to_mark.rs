@@ -1,7 +1,7 @@
 //! A voter's append-only file keeps its position through any crash: `RecoverOptions::claim`. It notices any flipped bit.
 
 use aof::{
-    Action, Aof, Claim, ClaimedEnd, Context, Directory, Doubt, Forks, Fsync, Job, Lane, Location, Opened, Preamble,
+    Action, Aof, Claim, ClaimedEnd, Context, Directory, FileDoubt, Forks, Fsync, Job, Lane, Location, Opened, Preamble,
     RecoverOptions, Refusal, Replay, Rollback, Settings,
 };
 use base::rng::Rng;
@@ -259,7 +259,7 @@ fn voter_with_appends() -> Voter {
 }
 
 /// Starts on a disk as a member does. Returns the data and its offset, unless the files are set aside, and the doubt.
-fn start(disk: &SimDisk) -> (Option<(u64, Vec<u8>)>, Doubt) {
+fn start(disk: &SimDisk) -> (Option<(u64, Vec<u8>)>, FileDoubt) {
     let mut directory = Directory::new(Arc::new(disk.clone()), Location { dir: "aof".into(), stem: "a".into() });
     let mut data = Data::default();
     let recovered = match directory.find() {
@@ -292,7 +292,7 @@ fn after_any_flipped_bit_the_data_is_right_and_what_it_lacks_is_in_doubt() {
             match &data {
                 Some((offset, data)) => {
                     let (_, len) = voter.versions.iter().find(|(at, _)| at == offset).expect(&place);
-                    assert!(*data == voter.data[..*len] && (*offset == end || doubt == Doubt::END), "{place}");
+                    assert!(*data == voter.data[..*len] && (*offset == end || doubt == FileDoubt::END), "{place}");
                 }
                 None => assert!(
                     doubt.last_mark == Some((3, end)) || doubt.last_mark.is_some() && doubt.may_lack_end,
@@ -446,7 +446,7 @@ fn a_lost_write_of_any_sector_changes_no_data_or_leaves_a_doubt() {
             let disk = voter.disk.image().after_kill();
             disk.open(&path, Mode::Write).unwrap().write_at(sector, (number * sector_bytes) as u64).unwrap();
             let (offset, opened) = voter.offset_after(&disk);
-            assert!(offset == voter.node.offset() || opened.doubt == Doubt::END, "sector {number}");
+            assert!(offset == voter.node.offset() || opened.doubt == FileDoubt::END, "sector {number}");
             doubts += u32::from(!opened.doubt.is_none());
         }
     }
@@ -564,7 +564,7 @@ fn a_disk_without_room_for_padding_takes_writes_and_gets_it_later() {
 
         assert_eq!(voter.has_padding(), has_padding);
         let (offset, opened) = voter.offset_after(&voter.disk.image().after_power_loss(&mut Rng::new(1)));
-        assert_eq!((offset, opened.doubt), (voter.node.offset(), Doubt::default()));
+        assert_eq!((offset, opened.doubt), (voter.node.offset(), FileDoubt::default()));
     }
 }
 

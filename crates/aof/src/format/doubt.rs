@@ -10,14 +10,14 @@ use std::fmt;
 
 /// What a voter's data may lack. The default is no doubt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Doubt {
+pub struct FileDoubt {
     /// Bytes at the end of the files were cut off or are missing, so the voter cannot know how much it has acknowledged.
     pub may_lack_end: bool,
     /// Damaged files were set aside. Their data reached at most this epoch and offset.
     pub last_mark: Option<(u64, u64)>,
 }
 
-impl Doubt {
+impl FileDoubt {
     /// Only the end is in doubt.
     pub const END: Self = Self { may_lack_end: true, last_mark: None };
 
@@ -47,7 +47,7 @@ impl Doubt {
     }
 }
 
-impl fmt::Display for Doubt {
+impl fmt::Display for FileDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (epoch, offset) = self.last_mark.unwrap_or_default();
         write!(f, "doubt:{}:{epoch}:{offset}", u8::from(self.may_lack_end))
@@ -61,16 +61,16 @@ mod tests {
     #[test]
     fn the_file_of_a_released_build_is_read() {
         let bytes = include_bytes!("../../../../tests/fixtures/released/31c3f379/appendonly.aof.doubt");
-        assert_eq!(Doubt::from_file(bytes), Doubt { may_lack_end: false, last_mark: Some((7, 9120)) });
+        assert_eq!(FileDoubt::from_file(bytes), FileDoubt { may_lack_end: false, last_mark: Some((7, 9120)) });
     }
 
     #[test]
     fn a_flipped_bit_leaves_the_end_in_doubt() {
-        let bytes = Doubt { may_lack_end: false, last_mark: Some((7, 9120)) }.to_file().into_bytes();
+        let bytes = FileDoubt { may_lack_end: false, last_mark: Some((7, 9120)) }.to_file().into_bytes();
         for (at, bit) in (0..bytes.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1 << bit;
-            assert_eq!(Doubt::from_file(&damaged), Doubt::END);
+            assert_eq!(FileDoubt::from_file(&damaged), FileDoubt::END);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The entry point of the fuzz target `aof`: any bytes as a manifest, as a doubt, and as a file of commands and annotations.
 
-use crate::format::doubt::Doubt;
+use crate::format::doubt::FileDoubt;
 use crate::format::error::{AofError, ManifestFault, Refusal};
 use crate::format::manifest::Manifest;
 use crate::format::padding::{Padding, data_len};
@@ -120,8 +120,8 @@ pub fn fuzz_aof(data: &[u8]) {
         },
         Err((_, fault)) => assert!(!fault.to_string().is_empty()),
     }
-    let doubt = Doubt::from_file(data);
-    assert!(doubt == Doubt::END || doubt.to_file().as_bytes() == data);
+    let doubt = FileDoubt::from_file(data);
+    assert!(doubt == FileDoubt::END || doubt.to_file().as_bytes() == data);
     let marked = with_valid_marks(data);
     for bytes in [data, &marked, &with_padding(&marked)] {
         let last = crate::format::marks::last_whole_append(&file_of(bytes)).expect("the bytes are in memory");

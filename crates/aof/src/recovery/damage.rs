@@ -8,7 +8,7 @@
 use crate::files::directory::Directory;
 use crate::files::doubt_file;
 use crate::files::scrub::Scrub;
-use crate::format::doubt::Doubt;
+use crate::format::doubt::FileDoubt;
 use crate::format::error::{AofError, Damage, ManifestFault, Operation, is_bad_sector};
 use crate::format::manifest::Manifest;
 use crate::format::marks::last_whole_append;
@@ -102,14 +102,14 @@ pub fn set_aside(directory: &mut Directory, claim: Claim, error: &AofError) -> R
     let mut names: Vec<String> = names.into_iter().filter_map(|name| name.into_string().ok()).collect();
     names.retain(|name| location.owns(name) || *name == location.stem);
     let doubt = match claim.end {
-        ClaimedEnd::Unknown | ClaimedEnd::Forgotten => Doubt::default(),
-        ClaimedEnd::Offset(offset) => Doubt { may_lack_end: false, last_mark: Some((claim.epoch, offset)) },
+        ClaimedEnd::Unknown | ClaimedEnd::Forgotten => FileDoubt::default(),
+        ClaimedEnd::Offset(offset) => FileDoubt { may_lack_end: false, last_mark: Some((claim.epoch, offset)) },
         ClaimedEnd::LastMark => {
             let is_file_missing =
                 matches!(error, AofError::Unlisted(_) | AofError::Disk { operation: Operation::Open, .. });
             let (offset, is_sure) = last_offset(directory, &names);
             let may_lack_end = is_file_missing || !is_sure || offset < claim.stored_offset;
-            Doubt { may_lack_end, last_mark: Some((claim.epoch, offset.max(claim.stored_offset))) }
+            FileDoubt { may_lack_end, last_mark: Some((claim.epoch, offset.max(claim.stored_offset))) }
         }
     };
     doubt_file::add(directory, doubt)?;

@@ -8,7 +8,7 @@
 use crate::files::directory::{Directory, NextIncrement, finish_base};
 use crate::files::increment::OpenIncrement;
 use crate::files::{cut_files, doubt_file};
-use crate::format::doubt::Doubt;
+use crate::format::doubt::FileDoubt;
 use crate::format::error::{AofError, Damage, Operation};
 use crate::format::manifest::{Entry, Manifest};
 use crate::format::marks::{Marks, Verified, last_whole_append};
@@ -64,7 +64,7 @@ pub struct Opened {
     /// The torn end that was removed.
     pub cut: Option<Cut>,
     /// What the data may lack of all that a voter has acknowledged.
-    pub doubt: Doubt,
+    pub doubt: FileDoubt,
     /// The uncommitted end that was removed.
     pub rollback: Rollback,
     /// The directory has more cut files than a member keeps.
@@ -237,7 +237,7 @@ pub fn recover(
     }
     let stored_offset = options.claim.filter(|_| cuts_to_mark).map_or(0, |claim| claim.stored_offset);
     if position.is_some_and(|(at, _)| at.offset < stored_offset) {
-        doubt_file::add(directory, Doubt::END)?;
+        doubt_file::add(directory, FileDoubt::END)?;
     }
     let backlog = read_backlog(directory.disk(), &mut stream_index, options.backlog_bytes).unwrap_or_default();
     Ok(Opened {
@@ -298,7 +298,7 @@ fn cut_to_mark(
         }
         (Err(error), _) => return Err(error),
     };
-    doubt_file::add(directory, Doubt::END)?;
+    doubt_file::add(directory, FileDoubt::END)?;
     Ok(Some(Cut { is_to_mark: true, ..cut(directory.disk(), path, len)? }))
 }
 

@@ -25,7 +25,7 @@ impl Leftover {
 
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
-    /// The stored [`Doubt`](crate::Doubt).
+    /// The stored [`FileDoubt`](crate::FileDoubt).
     doubt: Leftover,
     /// The cut files beyond the newest few.
     old_cuts: Leftover,

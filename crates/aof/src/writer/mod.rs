@@ -379,7 +379,7 @@ impl Aof {
         self.scrubs.hurry();
     }
 
-    /// The files lack nothing that the server has acknowledged, so a stored [`Doubt`](crate::Doubt) is removed.
+    /// The files lack nothing that the server has acknowledged, so a stored [`FileDoubt`](crate::FileDoubt) is removed.
     #[inline]
     pub fn end_doubt(&mut self) {
         self.leftovers.outdate_doubt();

@@ -4,7 +4,9 @@ use crate::support::{Nowhere, Server, values, words};
 use engine::clients::sessions::LinkTerms;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::{Engine, Flow};
-use relay::{Answer, Backlog, Doubt, Grant, Index, Inquiry, Introduction, Resolution, State, Support, Tag, Unproven};
+use relay::{
+    Answer, Backlog, Grant, Index, Inquiry, Introduction, LinkDoubt, Resolution, State, Support, Tag, Unproven,
+};
 use relay::{Horizon, Messages, Missed, SessionToken, Transaction};
 use resp::{Args, Limits, Protocol, RequestParser, Status, Value};
 
@@ -247,7 +249,7 @@ impl Primary {
     }
 }
 
-fn resolve(engine: &mut Engine, stream: &[u8], state: &State, doubt: &Doubt) -> Result<Resolution, Unproven> {
+fn resolve(engine: &mut Engine, stream: &[u8], state: &State, doubt: &LinkDoubt) -> Result<Resolution, Unproven> {
     let end = stream.len() as u64;
     let owner = engine.owner_of_receipts(doubt.tag);
     let inquiry = Inquiry { doubt, owner, holds: &|offset| offset <= end, committed: end };

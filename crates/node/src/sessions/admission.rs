@@ -5,7 +5,7 @@ use super::liveness::{Liveness, Purpose, usable_tie};
 use super::replays::Replays;
 use super::server::{Bringer, Engine, LoginFailure};
 use relay::mutants::{Mutant, breaks};
-use relay::{Answer, Code, Doubt, Grant, Introduction, Resolution, Script, SessionToken, State, Support, Tie};
+use relay::{Answer, Code, Grant, Introduction, LinkDoubt, Resolution, Script, SessionToken, State, Support, Tie};
 use relay::{Heard, NoReplay, Transaction, Unfit, Unproven};
 use resp::Protocol;
 
@@ -218,7 +218,7 @@ impl<E: Engine> Admission<'_, E> {
         }
     }
 
-    fn resolve(&mut self, state: &State, doubt: &Doubt, bringer: Bringer) -> Result<Resolution, Answer> {
+    fn resolve(&mut self, state: &State, doubt: &LinkDoubt, bringer: Bringer) -> Result<Resolution, Answer> {
         self.engine.log_in(state, bringer).map_err(refusal_of)?;
 
         self.receipts.resolve(self.now_ms, state, doubt, self.engine).map_err(|unproven| match unproven {

@@ -4,7 +4,7 @@
 use super::server::{Engine, Reader};
 use member::Member;
 use relay::mutants::{Mutant, breaks};
-use relay::{Backlog, Doubt, Index, Inquiry, Owner, Resolution, State, Tag, Unproven};
+use relay::{Backlog, Index, Inquiry, LinkDoubt, Owner, Resolution, State, Tag, Unproven};
 use repl::{Log, ReplicationId};
 
 /// Rule 9: closes the link with this tag, if it is here, and returns it.
@@ -114,7 +114,7 @@ impl Receipts {
         &mut self,
         now_ms: i64,
         state: &State,
-        doubt: &Doubt,
+        doubt: &LinkDoubt,
         engine: &mut impl Engine,
     ) -> Result<Resolution, Unproven> {
         if engine.link_with(doubt.tag).is_some_and(|link| !engine.has_callers_user(link)) {
@@ -142,7 +142,7 @@ impl Receipts {
         &mut self,
         until_ms: i64,
         member: &Member,
-        (doubt, owner): (&Doubt, Owner),
+        (doubt, owner): (&LinkDoubt, Owner),
         read_again: &mut Reader,
     ) -> Result<Resolution, Unproven> {
         let (Some(term), Some(committed)) = (&mut self.term, member.commit_offset()) else {

@@ -28,7 +28,7 @@ use admission::Admission;
 use doubts::Receipts;
 use liveness::{Liveness, Purpose, usable_tie};
 use member::Member;
-use relay::{Doubt, HostPort, Introduction, Refusal, Resolution, SessionToken, State, Tag, Tie};
+use relay::{HostPort, Introduction, LinkDoubt, Refusal, Resolution, SessionToken, State, Tag, Tie};
 use replays::Replays;
 use settling::Settling;
 use std::collections::VecDeque;
@@ -213,7 +213,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
     pub fn resolve_own(
         &mut self,
         now_ms: i64,
-        (token, doubt): (&SessionToken, &Doubt),
+        (token, doubt): (&SessionToken, &LinkDoubt),
         engine: &mut impl Engine<Link = L, Socket = S>,
     ) -> Result<Resolution, Refusal> {
         let state = State::decode(&token.state).ok_or(Refusal::Session)?;

@@ -16,7 +16,7 @@ pub const RESOLUTION_BYTES_MAX: usize = 16 << 20;
 
 /// What a relay knows of a lost link. Positions count that link's bytes.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Doubt {
+pub struct LinkDoubt {
     /// The link's tag.
     pub tag: Tag,
     /// The replication ID of its primary.
@@ -33,13 +33,13 @@ pub struct Doubt {
     pub requests: Vec<u8>,
 }
 
-impl fmt::Debug for Doubt {
+impl fmt::Debug for LinkDoubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Doubt({}, settled {}, received {})", self.history, self.settled, self.received)
     }
 }
 
-impl Doubt {
+impl LinkDoubt {
     /// `TAG HISTORY SETTLED RECEIVED EXECUTED 0|1 REQUESTS`.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let Self { tag, history, settled, received, executed, is_at_rest, requests } = self;
@@ -88,7 +88,7 @@ pub struct Survey {
     pub has_message: bool,
     /// One of them may change data without waiting for anything.
     pub has_write: bool,
-    /// Where the last read ends that a [`Doubt`] has room for.
+    /// Where the last read ends that a [`LinkDoubt`] has room for.
     pub reads_end: usize,
     /// Where the first request begins that sets the session up, if one does.
     pub set_up_at: Option<usize>,
@@ -139,14 +139,14 @@ fn waits_for_replicas(args: &Args) -> bool {
     args[0].eq_ignore_ascii_case(b"wait") || args[0].eq_ignore_ascii_case(b"waitaof")
 }
 
-/// The answer to a [`Doubt`].
+/// The answer to a [`LinkDoubt`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolution {
     /// The requests before this position have run, and the others have changed nothing.
     pub executed: u64,
     /// The offset after the last write among them, or 0 if no receipt has been found.
     pub written: u64,
-    /// Their replies from [`Doubt::received`] on.
+    /// Their replies from [`LinkDoubt::received`] on.
     pub replies: Vec<u8>,
 }
 

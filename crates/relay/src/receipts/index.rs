@@ -1,6 +1,6 @@
 //! Rules 9 to 12 and 15: finds receipts in a backlog, and resolves a doubt by them.
 
-use super::doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
+use super::doubt::{LinkDoubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
 use super::format::{MAGIC, Piece, Receipt};
 use super::hash::{self, Items};
 use super::tag::Owner;
@@ -14,7 +14,7 @@ use resp::{Args, Out};
 /// A doubt, and what the primary knows about it.
 pub struct Inquiry<'a> {
     /// The relay's question.
-    pub doubt: &'a Doubt,
+    pub doubt: &'a LinkDoubt,
     /// The lost link, and the user that the session has proven to be.
     pub owner: Owner,
     /// Whether the stream is that of the doubt's history up to this offset.

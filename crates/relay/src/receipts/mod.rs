@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   old primary   a request changes data ─► Journal ─► a receipt with the reply, in the stream before the effects
-//!   relay         the link is lost ─► Doubt: what it has received, and what it has forwarded
+//!   relay         the link is lost ─► LinkDoubt: what it has received, and what it has forwarded
 //!   next primary  Index finds the receipts in its backlog ─► Resolution: the missing replies, and where to continue
 //! ```
 //! No server keeps a table of sessions. A request without a receipt has changed nothing, and runs again. Whatever cannot
@@ -18,7 +18,7 @@ mod tag;
 mod tests;
 
 pub(crate) use doubt::Survey;
-pub use doubt::{Doubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
+pub use doubt::{LinkDoubt, RESOLUTION_BYTES_MAX, Resolution, Unproven};
 pub use format::is_receipt;
 pub use hash::Items;
 pub use index::{Index, Inquiry};

@@ -120,8 +120,8 @@ impl Link {
     }
 
     /// The question of a relay that has got so many bytes of replies, and no count of the requests.
-    fn doubt(&self, received: u64) -> Doubt {
-        Doubt {
+    fn doubt(&self, received: u64) -> LinkDoubt {
+        LinkDoubt {
             tag: tag(),
             history: "history".into(),
             settled: 0,
@@ -138,7 +138,7 @@ impl Link {
     }
 }
 
-fn ask(index: &mut Index, stream: &Stream, doubt: &Doubt, read: &[u8]) -> Result<Resolution, Unproven> {
+fn ask(index: &mut Index, stream: &Stream, doubt: &LinkDoubt, read: &[u8]) -> Result<Resolution, Unproven> {
     let holds = |offset| offset <= stream.end();
     let inquiry = Inquiry { doubt, owner: owner(), holds: &holds, committed: stream.end() };
     index.resolve(stream, &inquiry, &mut |_| {
@@ -205,12 +205,13 @@ fn the_described_bytes_are_a_receipt_and_damaged_ones_are_none() {
 
 #[test]
 fn a_doubt_reads_back_and_no_debug_output_has_its_tag() {
-    let doubt = Doubt { settled: 5, executed: 9, requests: b"GET a\r\nGET \xFF \r\n".into(), ..Link::new().doubt(0) };
-    assert_eq!(Doubt::parse(&doubt.encode()), Some(doubt.clone()));
+    let doubt =
+        LinkDoubt { settled: 5, executed: 9, requests: b"GET a\r\nGET \xFF \r\n".into(), ..Link::new().doubt(0) };
+    assert_eq!(LinkDoubt::parse(&doubt.encode()), Some(doubt.clone()));
 
     let hex = tag().encode();
     for text in [format!("{hex} h 0 0 0 1"), format!("{hex} h -1 0 0 1 "), format!("+{} h 0 0 0 1 ", &hex[1..])] {
-        assert_eq!(Doubt::parse(text.as_bytes()), None, "{text}");
+        assert_eq!(LinkDoubt::parse(text.as_bytes()), None, "{text}");
     }
 
     let shown = format!("{doubt:?} {:?}", Grant { tag: tag(), settled: None });
@@ -268,7 +269,7 @@ fn reads_beyond_a_kilobyte_leave_a_hash_and_must_give_the_same_reply_again() {
     assert_eq!(link.resolve(0, &[b'x'; 400]), Err(Unproven::Reply));
     assert_eq!(link.resolve(0, &reply[1..]), Err(Unproven::Reply));
 
-    let without_requests = Doubt { requests: Vec::new(), ..link.doubt(0) };
+    let without_requests = LinkDoubt { requests: Vec::new(), ..link.doubt(0) };
     assert_eq!(ask(&mut Index::default(), &link.stream, &without_requests, &reply), Err(Unproven::Reply));
 
     // No read runs again whose reply the client has.
@@ -378,7 +379,7 @@ fn a_value_that_imitates_a_receipt_counts_for_no_offset_that_a_relay_names() {
 
     let mut index = Index::default();
     for settled in (0..=link.stream.end() + 1).rev() {
-        assert_eq!(ask(&mut index, &link.stream, &Doubt { settled, ..link.doubt(0) }, b""), nothing_has_run());
+        assert_eq!(ask(&mut index, &link.stream, &LinkDoubt { settled, ..link.doubt(0) }, b""), nothing_has_run());
     }
 }
 
@@ -433,7 +434,7 @@ fn a_backlog_must_have_the_history_and_reach_back_to_the_settled_offset() {
     link.write(b":1\r\n");
     let settled = link.stream.end();
     link.write(b":2\r\n");
-    let doubt = Doubt { settled, ..link.doubt(4) };
+    let doubt = LinkDoubt { settled, ..link.doubt(4) };
 
     let inquiry = Inquiry { doubt: &doubt, owner: owner(), holds: &|_| false, committed: u64::MAX };
     assert_eq!(Index::default().resolve(&link.stream, &inquiry, &mut |_| None), Err(Unproven::Backlog));
@@ -454,7 +455,7 @@ fn an_index_grows_in_both_directions_and_has_each_receipt_once() {
     link.write(b":2\r\n");
 
     let mut index = Index::default();
-    assert_eq!(ask(&mut index, &link.stream, &Doubt { settled, ..link.doubt(4) }, b"").unwrap().replies, b":2\r\n");
+    assert_eq!(ask(&mut index, &link.stream, &LinkDoubt { settled, ..link.doubt(4) }, b"").unwrap().replies, b":2\r\n");
     let of_one_receipt = index.memory_bytes();
 
     link.write(b":3\r\n");
@@ -474,7 +475,7 @@ fn a_late_question_makes_an_index_forget_only_what_the_backlog_has_dropped() {
 
     for (drops, receipts) in [(false, 3), (true, 1)] {
         link.write(b":2\r\n");
-        let doubt = Doubt { settled: link.stream.end(), ..link.doubt(link.replied()) };
+        let doubt = LinkDoubt { settled: link.stream.end(), ..link.doubt(link.replied()) };
         link.write(b":3\r\n");
         if drops {
             link.stream.first = doubt.settled;

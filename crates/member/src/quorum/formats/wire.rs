@@ -24,7 +24,7 @@
 use super::ancestry::SourceHistory;
 use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
 use crate::api::HostPort;
-use aof::Doubt;
+use aof::FileDoubt;
 use std::fmt;
 
 /// The form of a state, for errors.
@@ -83,13 +83,13 @@ pub struct PeerState {
     pub priority: u32,
     /// Milliseconds since the server last heard from a primary, or since it started. In a promise only probes count.
     pub silent_ms: u64,
-    pub doubt: Doubt,
+    pub doubt: FileDoubt,
 }
 
 impl PeerState {
     pub fn parse(text: &[u8]) -> Option<Self> {
         let mut words: Vec<&str> = str::from_utf8(text).ok()?.splitn(10, ' ').collect();
-        let doubt = if words.len() == 10 { Doubt::parse(words.pop()?)? } else { Doubt::default() };
+        let doubt = if words.len() == 10 { FileDoubt::parse(words.pop()?)? } else { FileDoubt::default() };
         let [group, id, promised, epoch, offset, role, votes, priority, silent_ms] = words[..] else { return None };
         let position = Position { epoch: parse_number(epoch)?, offset: parse_number(offset)? };
         Some(Self {
@@ -107,7 +107,7 @@ impl PeerState {
 
     /// The state for a handshake or a standby's report, which an earlier release must be able to read.
     pub fn without_doubt(self) -> Self {
-        Self { doubt: Doubt::default(), ..self }
+        Self { doubt: FileDoubt::default(), ..self }
     }
 
     /// Whether the server can promise: it has data, or knows the last mark of the data that it had.

@@ -10,7 +10,7 @@ use crate::quorum::role::{Intent, Role, RoleState};
 use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::identity::Found;
 use crate::quorum::state::local::LocalVoter;
-use aof::Doubt;
+use aof::FileDoubt;
 
 /// Rule 1: adopts the record in the loaded data, which ends at `offset`.
 pub fn restore_record(record: Record, offset: u64, role_state: &mut RoleState, cx: &Context) {
@@ -58,7 +58,7 @@ pub fn rejoin(now: Now, group: Id, found: Found, role_state: &mut RoleState, cx:
     }
 }
 
-fn explain_doubt(doubt: Doubt, cx: &mut Context) {
+fn explain_doubt(doubt: FileDoubt, cx: &mut Context) {
     if let Some((epoch, offset)) = doubt.last_mark {
         cx.warn(format!(
             "Commit quorum: this server's files were damaged. Until it has copied the data from its group, it votes only for a server that has reached {}",

@@ -2,19 +2,19 @@
 
 use crate::quorum::formats::record::{Id, Position, Record};
 use crate::quorum::formats::wire::Holding;
-use aof::Doubt;
+use aof::FileDoubt;
 use base::election::Votes;
 use repl::mutants::{Mutant, breaks};
 
 /// Whether a voter with this doubt may vote for a candidate whose data reaches `position`.
-pub fn allows(doubt: Doubt, position: Position) -> bool {
+pub fn allows(doubt: FileDoubt, position: Position) -> bool {
     doubt.last_mark.is_none_or(|(epoch, offset)| position >= Position { epoch, offset })
         || breaks(Mutant::QuorumIgnoresLastMark)
 }
 
 /// Whether these votes elect. `vote` returns the doubt of each voter that gives its vote.
-pub fn elects(record: &Record, vote: impl Fn(Id) -> Option<Doubt>) -> bool {
-    let is_sure = |doubt: Doubt| !doubt.may_lack_end || breaks(Mutant::QuorumDoubtCountsInFull);
+pub fn elects(record: &Record, vote: impl Fn(Id) -> Option<FileDoubt>) -> bool {
+    let is_sure = |doubt: FileDoubt| !doubt.may_lack_end || breaks(Mutant::QuorumDoubtCountsInFull);
     let votes = || record.voters.iter().filter_map(|voter| vote(voter.id));
     let given = votes().count() as u64;
     let sure = votes().filter(|doubt| is_sure(*doubt)).count() as u64;
@@ -25,17 +25,17 @@ pub fn elects(record: &Record, vote: impl Fn(Id) -> Option<Doubt>) -> bool {
 /// This server's doubt, and the position at which it ends.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct OwnDoubt {
-    doubt: Doubt,
+    doubt: FileDoubt,
     target: Option<Position>,
 }
 
 impl OwnDoubt {
-    pub fn new(doubt: Doubt) -> Self {
+    pub fn new(doubt: FileDoubt) -> Self {
         Self { doubt, target: None }
     }
 
     #[inline]
-    pub fn get(self) -> Doubt {
+    pub fn get(self) -> FileDoubt {
         self.doubt
     }
 
@@ -71,8 +71,8 @@ mod tests {
         for (votes, expected) in cases.into_iter().chain([("sddd-", true), ("dd", true), ("d-", false), ("", false)]) {
             let voters = (0..votes.len()).map(|id| Voter { id: Id(id as u64), address: ("a".into(), 1) }).collect();
             let vote = |id: Id| match votes.as_bytes()[id.0 as usize] {
-                b's' => Some(Doubt::default()),
-                b'd' => Some(Doubt::END),
+                b's' => Some(FileDoubt::default()),
+                b'd' => Some(FileDoubt::END),
                 _ => None,
             };
             assert_eq!(elects(&Record::new(Id(9), 1, 3, voters), vote), expected, "{votes}");

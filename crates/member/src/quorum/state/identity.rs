@@ -13,7 +13,7 @@ use crate::quorum::formats::record::{Id, Position};
 use crate::quorum::formats::voter_file::{self, Durability, VoterFile};
 use crate::quorum::formats::wire::Holding;
 use crate::quorum::timers::Timer;
-use aof::{Aof, Doubt, Fsync};
+use aof::{Aof, FileDoubt, Fsync};
 use repl::Node;
 use repl::mutants::{Mutant, breaks};
 
@@ -35,7 +35,7 @@ pub struct Found {
     /// The data came from the append-only file.
     pub is_replayed: bool,
     /// What the files say that they may lack.
-    pub doubt: Doubt,
+    pub doubt: FileDoubt,
 }
 
 /// The latest epoch that the server can no longer promise, and the candidate that got the promise, if that is known.
@@ -440,7 +440,7 @@ impl Identity {
 
     /// What the data files may lack of all that the server has acknowledged.
     #[inline]
-    pub fn doubt(&self) -> Doubt {
+    pub fn doubt(&self) -> FileDoubt {
         self.doubt.get()
     }
 

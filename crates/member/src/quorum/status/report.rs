@@ -19,7 +19,7 @@ use crate::quorum::state::affiliation::Affiliation;
 use crate::quorum::state::fitness::Ailment;
 use crate::quorum::state::local::LocalVoter;
 use crate::quorum::state::peers::Call;
-use aof::Doubt;
+use aof::FileDoubt;
 
 /// A server's part in a commit quorum, as `INFO` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -156,7 +156,7 @@ pub struct Report {
     /// On the primary, whether its last record is committed.
     pub is_record_committed: bool,
     /// What this server's files may lack of all that it has acknowledged.
-    pub doubt: Doubt,
+    pub doubt: FileDoubt,
     /// This server's disk has stopped answering.
     pub disk_hangs: bool,
     /// Why this member should not be the primary, unless it is fit.

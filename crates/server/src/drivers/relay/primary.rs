@@ -9,7 +9,7 @@ use engine::clients::Client;
 use member::quorum::BusyNotice;
 use net::{ConnId, Side};
 use node::sessions::{Action, Event, Sessions};
-use relay::{BEAT, BUSY_OPTION, Doubt, HostPort, Refusal, Resolution, SessionToken};
+use relay::{BEAT, BUSY_OPTION, HostPort, LinkDoubt, Refusal, Resolution, SessionToken};
 
 /// The state machine of a primary's sessions, and the thread that speaks for a busy event loop.
 pub struct Primary {
@@ -52,7 +52,7 @@ impl Primary {
         &mut self,
         cx: &mut Context,
         token: &SessionToken,
-        doubt: &Doubt,
+        doubt: &LinkDoubt,
     ) -> Result<Resolution, Refusal> {
         // The question needs the session's user, and its connection is still the relay's.
         let key = cx.engine.add_client(String::new(), String::new(), -1);

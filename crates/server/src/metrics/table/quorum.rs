@@ -31,9 +31,9 @@ pub(super) fn quorum(Source { e, .. }: Source, report: Report, out: &mut Snapsho
     // `voters_up` alone does not identify a primary, because it is 0 while every voter's disk is full.
     let is_primary = report.voters_up > 0 || report.lacks_storage;
     let doubt = match report.doubt {
-        aof::Doubt { last_mark: Some(_), .. } => "files",
-        aof::Doubt { may_lack_end: true, .. } => "end",
-        aof::Doubt { .. } => "none",
+        aof::FileDoubt { last_mark: Some(_), .. } => "files",
+        aof::FileDoubt { may_lack_end: true, .. } => "end",
+        aof::FileDoubt { .. } => "none",
     };
     rows!(out,
         "quorum_group" => report.group;

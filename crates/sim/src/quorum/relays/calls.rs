@@ -10,7 +10,7 @@
 
 use super::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WRITE_IS_DENIED, WRITE_RUNS_TWICE};
 use crate::quorum::store::{Command, Value, Version};
-use relay::{Code, Doubt, RequestKind, Resolution};
+use relay::{Code, LinkDoubt, RequestKind, Resolution};
 use resp::{Args, Out};
 use std::collections::BTreeMap;
 
@@ -140,7 +140,7 @@ impl Surroundings<'_> {
     }
 
     /// This server has resolved a doubt, or has refused it with this text.
-    pub(super) fn judge_verdict(&mut self, doubt: &Doubt, verdict: Result<&Resolution, String>) {
+    pub(super) fn judge_verdict(&mut self, doubt: &LinkDoubt, verdict: Result<&Resolution, String>) {
         self.wire.tell(|| format!("server {}: {doubt:?}: {:?}", self.s, verdict.as_ref().map(|found| found.executed)));
         if let Ok(resolution) = verdict {
             self.check.counts.resolutions += 1;

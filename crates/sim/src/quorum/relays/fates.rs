@@ -4,7 +4,7 @@ use super::{BACKLOG_SUFFICES, Hearing, JOB_GOES_TO_DEAD_SESSION, PROMISE_MS, STA
 use crate::Time;
 use crate::quorum::wire::Socket;
 use crate::quorum::world::RETRANSMIT_MS;
-use relay::{Doubt, Tag};
+use relay::{LinkDoubt, Tag};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A backlog that reaches this far back before a link's last frame must resolve the link's doubt.
@@ -91,7 +91,7 @@ impl Timeline {
 
 impl Surroundings<'_> {
     /// This server has refused a doubt, since its backlog is too short.
-    pub(super) fn judge_short_backlog(&mut self, doubt: &Doubt) {
+    pub(super) fn judge_short_backlog(&mut self, doubt: &LinkDoubt) {
         let fates = &self.check.relays.fates;
         let Some(reach) = fates.numbers.get(&doubt.tag).and_then(|number| fates.all.get(number)?.reach) else { return };
 

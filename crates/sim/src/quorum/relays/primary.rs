@@ -12,7 +12,7 @@ use crate::quorum::plan::pick;
 use crate::quorum::store;
 use crate::quorum::wire::{Parcel, Socket};
 use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Response, Sessions};
-use relay::{Answer, Doubt, Framer, Introduction, Refusal, Resolution, SessionToken, Support, Tie};
+use relay::{Answer, Framer, Introduction, LinkDoubt, Refusal, Resolution, SessionToken, Support, Tie};
 use resp::{Out, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -362,7 +362,7 @@ impl Primary {
     pub(super) fn resolve_own(
         &mut self,
         (around, hearing): (&mut Surroundings, &Hearing),
-        (token, doubt): (&SessionToken, &Doubt),
+        (token, doubt): (&SessionToken, &LinkDoubt),
     ) -> Result<Resolution, Refusal> {
         let found = self
             .call((around, hearing), None, |sessions, now_ms, host| sessions.resolve_own(now_ms, (token, doubt), host));

@@ -10,7 +10,7 @@ use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, r
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
-use relay::{Counts, Doubt, LinkEvent, LinkId, Links, Refusal, Resolution, Woken};
+use relay::{Counts, LinkDoubt, LinkEvent, LinkId, Links, Refusal, Resolution, Woken};
 use std::collections::VecDeque;
 
 /// It waits in `BRPOP`, and asks again after each job.
@@ -47,7 +47,7 @@ pub struct Replica {
     /// Since when the worker has waited for a job.
     working_ms: i64,
     /// The doubts that the relay's own server is to resolve.
-    questions: VecDeque<(SessionId, SessionToken, Doubt)>,
+    questions: VecDeque<(SessionId, SessionToken, LinkDoubt)>,
     /// The server is a replica in a commit quorum, or the proxy has found a primary.
     has_clients: bool,
     /// The relay's closures, as far as the world has counted them.
@@ -313,7 +313,7 @@ impl Replica {
     }
 
     /// The next doubt that the relay's own server is to resolve.
-    pub fn next_question(&mut self) -> Option<(SessionId, SessionToken, Doubt)> {
+    pub fn next_question(&mut self) -> Option<(SessionId, SessionToken, LinkDoubt)> {
         self.questions.pop_front()
     }
 
