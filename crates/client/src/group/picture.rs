@@ -4,7 +4,7 @@
 
 use super::{Progress, Stage};
 use crate::listing::Address;
-use crate::server::{Condition, Doubt, Lead, LinkState, ListedVoter, Miss, Quorum, QuorumState, Role, Server};
+use crate::server::{Condition, Lead, LinkState, ListedVoter, Miss, Quorum, QuorumState, ReportedDoubt, Role, Server};
 use crate::shard_line::ShardLine;
 use crate::topology::{Member, Node, Topology};
 use base::election::Votes;
@@ -58,7 +58,7 @@ pub struct Voter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// The server with the voter's ID answers, and may have lost this much of its files.
-    Running(Doubt),
+    Running(ReportedDoubt),
     /// The server with the voter's ID answers, but has not got the group's data yet, so it cannot vote.
     Joining,
     /// The server is still reading its files, so it does not know its ID yet.
@@ -267,8 +267,8 @@ impl<'a> Picture<'a> {
         }
         let voters = self.voters();
         let count = |presence| voters.iter().filter(|voter| voter.presence == presence).count() as u64;
-        let sure = count(Presence::Running(Doubt::None)) + count(Presence::Unseen);
-        let given = sure + count(Presence::Running(Doubt::End));
+        let sure = count(Presence::Running(ReportedDoubt::None)) + count(Presence::Unseen);
+        let given = sure + count(Presence::Running(ReportedDoubt::End));
 
         Votes { voters: record.voter_count, given, sure }.elect()
     }

@@ -3,7 +3,7 @@
 use super::Severity::{Critical, Warning};
 use super::{Cure, Findings, add_command, counted, machine_in, machine_name};
 use crate::group::{Picture, Presence, Voter, broken_paths};
-use crate::server::{Doubt, Miss, QuorumState, Server, Writes, ZoneLoss};
+use crate::server::{Miss, QuorumState, ReportedDoubt, Server, Writes, ZoneLoss};
 use crate::topology::{LinkState, Member, Role, Topology};
 
 /// How many machines a reason or a cure names.
@@ -79,7 +79,7 @@ pub(super) fn missing_primaries(topology: &Topology, groups: &[Picture], found: 
 fn not_founded(topology: &Topology, servers: &[Member], found: &mut Findings) {
     let founders = servers.iter().filter(|server| server.quorum.state == QuorumState::Founding);
     let nodes: Vec<usize> = servers.iter().map(|server| server.at).collect();
-    if servers.iter().any(|server| server.quorum.doubt == Doubt::Files) {
+    if servers.iter().any(|server| server.quorum.doubt == ReportedDoubt::Files) {
         let reason = "No server that answers has the data of the commit quorum, so it serves no data.";
         let cure = "Start the machines that are down. If all have damaged files, restore the archive, \
             or repair the files that one server has set aside: docs/reference/quorum.md has the steps under Bad disks.";
@@ -126,8 +126,9 @@ fn lost(group: &Picture, found: &mut Findings) {
     let nodes: Vec<usize> = members.iter().map(|member| member.at).collect();
     let (listed, voters, name) =
         (informed.quorum.voter_count, group.voters(), machine_in(group, &furthest.node.address));
-    let has_data =
-        |voter: &&Voter| matches!(voter.presence, Presence::Running(Doubt::None | Doubt::End) | Presence::Unseen);
+    let has_data = |voter: &&Voter| {
+        matches!(voter.presence, Presence::Running(ReportedDoubt::None | ReportedDoubt::End) | Presence::Unseen)
+    };
     let running = voters.iter().filter(has_data).count();
     let mut reason = "No server of the commit quorum leads it, so it serves no data.".to_owned();
     let loading = names(group, |voter| group.server(&voter.address).is_some_and(Server::is_starting));
@@ -156,7 +157,7 @@ fn lost(group: &Picture, found: &mut Findings) {
             }
             false => format!(" Only {running} of {listed} voters are running with their data."),
         };
-        let torn = names(group, |voter| voter.presence == Presence::Running(Doubt::End));
+        let torn = names(group, |voter| voter.presence == Presence::Running(ReportedDoubt::End));
         if !torn.is_empty() {
             reason += &format!(
                 " The files of {torn} may have lost their end, so an election needs one voter more than a majority."

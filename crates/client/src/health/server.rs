@@ -2,7 +2,7 @@
 
 use super::Severity::{Critical, Warning};
 use super::{Cure, Findings, counted};
-use crate::server::{Ailment, ArchiveLag, Doubt, Eviction, Expiry, Memory, QuorumState, Writes};
+use crate::server::{Ailment, ArchiveLag, Eviction, Expiry, Memory, QuorumState, ReportedDoubt, Writes};
 use crate::tool::size;
 use crate::topology::{Role, Seen, Topology};
 
@@ -94,7 +94,7 @@ fn disk(seen: Seen, found: &mut Findings) {
         found.add(Warning, "disk-hangs", at, reason, cure).summarize("A disk hangs");
     }
     let Some(quorum) = &seen.server.quorum else { return };
-    if quorum.doubt == Doubt::Files {
+    if quorum.doubt == ReportedDoubt::Files {
         let reason = "The server has set its damaged files aside, and has not copied the data from its group yet.";
         let cure = "Its log names the files. It copies the data by itself from a member that has it.";
         found.add(Warning, "files-damaged", at, reason, cure).summarize("Files were damaged");

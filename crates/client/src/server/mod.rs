@@ -15,7 +15,9 @@ mod unshardable;
 
 pub use intake::{FileLoad, Intake, Pass};
 pub use proxies::CutOffProxies;
-pub use quorum::{Ailment, Denial, Doubt, Lead, ListedVoter, Miss, Quorum, QuorumState, Sites, StandbySite, ZoneLoss};
+pub use quorum::{
+    Ailment, Denial, Lead, ListedVoter, Miss, Quorum, QuorumState, ReportedDoubt, Sites, StandbySite, ZoneLoss,
+};
 pub use replication::{FullSync, LinkState, Replica, Replication};
 pub use resources::{ArchiveLag, Certificates, Disk, Eviction, Expiry, KeptCopies, Memory, Room};
 pub use settings::{Change, Setting, Settings};

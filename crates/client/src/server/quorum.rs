@@ -35,7 +35,7 @@ pub struct Quorum {
     /// The server has data of the group. It may be from before a `FORCE`, and then only another `FORCE` continues with it.
     pub has_data: bool,
     /// What the server may have lost of its files.
-    pub doubt: Doubt,
+    pub doubt: ReportedDoubt,
     /// How often the server has found its files damaged.
     pub damages: u64,
     /// Why the server takes itself for unfit to be the primary, if it does.
@@ -90,7 +90,7 @@ pub struct ListedVoter {
 
 /// What a voter may have lost of its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doubt {
+pub enum ReportedDoubt {
     /// Nothing.
     None,
     /// Their end. An election that counts this voter needs one vote more than a majority.
@@ -259,9 +259,9 @@ impl Quorum {
             can_stand: info.is_on("quorum_can_stand"),
             has_data: info.flag("quorum_has_data").unwrap_or(info.is_on("quorum_can_stand") || has_older_data),
             doubt: match info.get("quorum_doubt") {
-                "" | "none" => Doubt::None,
-                "end" => Doubt::End,
-                _ => Doubt::Files,
+                "" | "none" => ReportedDoubt::None,
+                "end" => ReportedDoubt::End,
+                _ => ReportedDoubt::Files,
             },
             damages: info.count("quorum_damages"),
             ailment: Ailment::parse(info.get("quorum_unfit")),

@@ -10,7 +10,7 @@ use crate::set_up::SHARED_ROLES;
 use client::group::Picture;
 use client::listing::Address;
 use client::reply::text;
-use client::server::{Doubt, QuorumState, Role};
+use client::server::{QuorumState, ReportedDoubt, Role};
 use client::topology::{Member, Node, Seen};
 use std::time::{Duration, Instant};
 
@@ -59,7 +59,7 @@ pub fn resume(group: &Picture, replies: &Replies, is_stuck: bool) -> Decision<()
     }
     for member in group.members() {
         // Files that are set aside may have a shared user.
-        if member.quorum.doubt == Doubt::Files || has_shared_user(replies, member.node)? {
+        if member.quorum.doubt == ReportedDoubt::Files || has_shared_user(replies, member.node)? {
             return Ok(());
         }
     }

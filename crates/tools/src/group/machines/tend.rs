@@ -30,7 +30,7 @@ use client::access::Access;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Named, Picture, Stage};
 use client::listing::Address;
-use client::server::{Doubt, Role};
+use client::server::{ReportedDoubt, Role};
 use client::topology::Seen;
 use options::voters_for;
 use std::path::PathBuf;
@@ -153,7 +153,9 @@ impl Tender<'_> {
         for address in group.listed() {
             let server = running(group, address)?.server;
             let obstacle = match &server.quorum {
-                Some(quorum) if quorum.doubt != Doubt::None => "has damaged files, which may be those of a group",
+                Some(quorum) if quorum.doubt != ReportedDoubt::None => {
+                    "has damaged files, which may be those of a group"
+                }
                 Some(_) if server.machine.is_some() => continue,
                 Some(_) => "lacks the option group",
                 None => "has its commit quorum switched off",

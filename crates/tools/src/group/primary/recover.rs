@@ -16,7 +16,7 @@ use base::text::as_line;
 use client::group::{Picture, Presence};
 use client::health::Release;
 use client::listing::Address;
-use client::server::{Doubt, Holding, Quorum, Sighting};
+use client::server::{Holding, Quorum, ReportedDoubt, Sighting};
 use client::tool::size;
 use client::topology::Node;
 use std::collections::BTreeSet;
@@ -323,7 +323,7 @@ pub fn force(group: &Picture, replies: &Replies, survivor: &Address, plan: &Plan
 
 /// One line about a member, for the operator.
 fn finding(group: &Picture, Sighting { address, holding }: &Sighting) -> String {
-    let has_files = group.quorum(address).is_some_and(|quorum: &Quorum| quorum.doubt == Doubt::Files);
+    let has_files = group.quorum(address).is_some_and(|quorum: &Quorum| quorum.doubt == ReportedDoubt::Files);
     let note =
         if has_files { ". Its damaged files stay set aside, and rekindle check-aof may repair them" } else { "" };
     format!("{} {holding}{note}", name(address))
