@@ -390,6 +390,65 @@ fn the_folders_of_the_append_only_file_and_the_archive_import_only_those_before_
     }
 }
 
+/// What the files under `folder` of a crate import against the table of parts in the folder's own header.
+fn wrong_imports_within(krate: &str, folder: &str, outsiders: &[&str]) -> Vec<String> {
+    let header = if folder.is_empty() { "lib.rs".to_owned() } else { format!("{folder}mod.rs") };
+    let rows = table_in(&format!("crates/{krate}/src/{header}"), "| part | owns");
+    let layers: Vec<_> = rows.iter().map(|cells| cells[0].trim_matches(['`', '/']).trim_end_matches(".rs")).collect();
+
+    // The folder counts as the root. The rest of the crate is no part of the order.
+    let own_path = format!("outside::{}", folder.replace('/', "::"));
+    let wrong_in = |name: &str, text: &str| {
+        wrong_imports(&layers, name, &text.replace("crate::", "outside::").replace(&own_path, "crate::"))
+    };
+    let upward = format!("use crate::{}{}::Item;", folder.replace('/', "::"), layers.last().unwrap());
+    assert!(!wrong_in(&format!("{}.rs", layers[0]), &upward).is_empty(), "{upward}");
+
+    let mut wrong = Vec::new();
+    for (name, text) in sources_of(krate) {
+        if let Some(name) = name.strip_prefix(folder).filter(|name| *name != "mod.rs" && !outsiders.contains(name)) {
+            wrong.extend(wrong_in(name, &text));
+        }
+    }
+    wrong
+}
+
+#[test]
+fn the_folders_of_sentinel_replication_group_and_restore_import_only_those_before_them() {
+    // The sentinel's fuzz targets drive a whole core from outside.
+    for (krate, folder, outsiders) in [
+        ("sentinel", "", &["fuzz.rs"][..]),
+        ("repl", "", &[]),
+        ("tools", "group/", &[]),
+        ("backup", "restore/", &[]),
+        ("backup", "restore/live/", &[]),
+    ] {
+        let wrong = wrong_imports_within(krate, folder, outsiders);
+        complain(&format!("these imports go against the order of parts in crates/{krate}/src/{folder}"), wrong);
+    }
+}
+
+/// A type whose methods are spread over many files shares its fields with all of them.
+#[test]
+fn no_type_of_sentinel_or_replication_has_methods_in_more_than_four_files() {
+    for krate in ["sentinel", "repl"] {
+        let mut files: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for (name, text) in sources_of(krate) {
+            for line in text.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
+                let subject = line.trim_end_matches(" {").rsplit(' ').next().unwrap();
+                files.entry(subject.split('<').next().unwrap().to_owned()).or_default().insert(name.clone());
+            }
+        }
+        assert!(files.contains_key("Context"), "the types of {krate} were not found");
+
+        let spread = files.iter().filter(|(_, files)| files.len() > 4);
+        complain(
+            "give these types' parts their own state",
+            spread.map(|(name, files)| format!("{name}: {files:?}")).collect(),
+        );
+    }
+}
+
 /// The packages that a package of Cargo.lock depends on, directly or not.
 fn all_dependencies(package: &str) -> BTreeSet<String> {
     let lock = fs::read_to_string(root().join("Cargo.lock")).unwrap();
