@@ -1,4 +1,4 @@
-//! Rules 7, 8 and 13: the question of a relay that has lost a link with unanswered writes, and the answer.
+//! The question of a relay that has lost a link with unanswered writes, and the answer (the relay's rules 7, 8 and 13).
 
 use super::journal::RequestKind;
 use super::tag::Tag;
