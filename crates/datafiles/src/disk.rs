@@ -187,8 +187,13 @@ pub fn inherit_rights(new: &Path, replaced: &Path, default_mode: u32, contents: 
     };
     let own = file.metadata()?;
     let is_ours = (own.uid(), own.gid()) == (old.uid(), old.gid());
-    let owned = if is_ours { Ok(()) } else { fchown(&file, Some(old.uid()), Some(old.gid())) };
+    let owned = if is_ours { Ok(()) } else { give_owner(&file, &old) };
     file.set_permissions(Permissions::from_mode(contents.restrict(old.mode()))).and(owned)
+}
+
+fn give_owner(file: &fs::File, like: &fs::Metadata) -> io::Result<()> {
+    sys::call_filter::check(sys::call_filter::Call::ChangeOwner)?;
+    fchown(file, Some(like.uid()), Some(like.gid()))
 }
 
 /// Makes `copy` a hard link to a file. Copies the file instead if it is a mount point or its file system has no links.

@@ -248,6 +248,7 @@ fn start(
     files::on_rights_not_kept(|path, error| {
         log!(Verbose, "{} changes its owner or permissions: {error}", path.display())
     });
+    sys::call_filter::probe();
     let signals = signals::take()?;
     let program = program();
     log::set_program(&program);

@@ -202,6 +202,11 @@ impl OomScore {
 /// Lowers the calling thread's priority below the event loop's. The thread never preempts the event loop, and the
 /// higher `nice` (`background-nice`) is, the smaller is its share of a contended processor.
 pub fn lower_priority(nice: i64) {
+    if let Err(error) = sys::call_filter::check(sys::call_filter::Call::Scheduling) {
+        log!(Verbose, "Can't lower the priority of a thread in the background: {error}");
+        return;
+    }
+
     if let Err(error) = sys::scheduling::never_interrupt_others() {
         log!(Verbose, "Can't keep a thread in the background from interrupting others: {error}");
     }
