@@ -11,5 +11,6 @@ mod chart;
 mod engine;
 mod failover;
 mod figures;
+mod package;
 mod session;
 mod walkthroughs;
