@@ -22,6 +22,8 @@ ENV PATH=/usr/local/bin:/usr/bin:/bin \
 WORKDIR /data
 VOLUME /data
 EXPOSE 6379
-HEALTHCHECK --interval=10s --timeout=5s --retries=6 CMD ["docker-healthcheck"]
+# Swarm starts a task with its first passed check, which comes after one interval.
+# Docker before version 25 refuses --start-interval.
+HEALTHCHECK --interval=2s --timeout=5s --retries=20 CMD ["docker-healthcheck"]
 ENTRYPOINT ["docker-entrypoint.sh"]
 CMD ["redis-server"]

@@ -13,4 +13,5 @@ mod failover;
 mod figures;
 mod package;
 mod session;
+mod swarm;
 mod walkthroughs;
