@@ -292,3 +292,17 @@ pub fn random_writes(server: &Server, seed: u64) -> Load {
         Ok(BATCH as u64)
     })
 }
+
+/// How many keys [`fill_with_json`] writes.
+pub const JSON_KEYS: i64 = 6000;
+
+/// Writes 24 MB of JSON, which `rdbcompression` shrinks to about a third.
+pub fn fill_with_json(server: &super::Server) {
+    let script = "for key = ARGV[1] + 1, ARGV[1] + 500 do local rows = {} \
+        for row = 1, 50 do rows[row] = string.format('{\"customer_id\":%d,\"status\":\"shipped\",\"amount\":%d,\"postal_code\":%d}', \
+        math.random(1e6), math.random(1e4), math.random(1e5)) end \
+        redis.call('SET', 'json:' .. key, '[' .. table.concat(rows, ',') .. ']') end";
+    for first in (0..JSON_KEYS).step_by(500) {
+        assert_eq!(server.call(&["EVAL", script, "0", &first.to_string()]), resp::Value::Null);
+    }
+}

@@ -23,6 +23,7 @@ pub mod shell;
 pub mod signals;
 mod skipping;
 pub mod small_disk;
+pub mod stalled_backup;
 pub mod system;
 pub mod time_bounds;
 pub mod waiting;

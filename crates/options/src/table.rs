@@ -38,7 +38,7 @@ options! {
     /// While the default user needs no password, refuse all clients except those on the loopback interface or the Unix socket.
     protected_mode: bool = true, "protected-mode", Live, Works(Access), marks [Sentinel];
     /// Whether strings are compressed with LZF in RDB files and `DUMP` payloads; Valkey's `lzf`, `lz4` and `zstd` mean
-    /// `yes`. A diskless full sync compresses only while the link is the bottleneck.
+    /// `yes`. Full syncs obey it too, unless a Rekindle replica has free disk space for four times the data.
     rdbcompression: RdbCompression = RdbCompression::Yes, "rdbcompression", Live, Works(Snapshots);
     /// Whether a replica deletes the file of a full sync instead of keeping it as its RDB file. It applies only with `save ""` and `appendonly no`.
     rdb_del_sync_files: bool = false, "rdb-del-sync-files", Live, Works(Replication);

@@ -22,6 +22,7 @@ pub fn fuzz_handshake(data: &[u8]) {
         site: "far".into(),
         zone: text(how & 128 != 0, "east"),
         reads_zstd: how & 128 != 0,
+        room_mb: u64::from(how & 128),
         group_name: GroupName::parse(text(how & 64 != 0, "shop").as_bytes()).expect("it is a name"),
         port: 6379,
         announce_ip: text(how & 1 != 0, "10.0.0.1"),

@@ -1,7 +1,9 @@
 //! A volume with room for two data files suffices, as with Redis, unless a copy is the last one of much data.
 
+use crate::support::data::{JSON_KEYS, fill_with_json};
 use crate::support::small_disk::SmallDisk;
-use crate::support::{PATIENCE, Product, Server, ours, program, wait_until};
+use crate::support::stalled_backup::{self, StalledBackup};
+use crate::support::{PATIENCE, Product, Server, ours, products, program, wait_until};
 use std::fs;
 use std::process::Command;
 
@@ -172,4 +174,60 @@ fn a_former_primary_whose_data_is_given_up_keeps_no_copy_of_its_own_save() {
     former.follow(&stranger);
 
     save(&former);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn compressible_data_is_synced_to_a_volume_that_holds_only_its_compressed_form() {
+    let primary = ours(&[]);
+    fill_with_json(&primary);
+
+    for (product, compression) in products().into_iter().map(|product| (product, "no")).chain([(Product::Ours, "yes")])
+    {
+        let Some(disk) = SmallDisk::of_megabytes(20) else { return };
+        primary.ok(&["CONFIG", "SET", "repl-compression", compression]);
+        let replica = Server::start(product, &["--dir", &disk.0.file("")]);
+        // A replica with data receives the sync into a file.
+        replica.ok(&["SET", "old", "1"]);
+
+        replica.follow(&primary);
+        assert_eq!(replica.int(&["DBSIZE"]), JSON_KEYS, "{product:?} with repl-compression {compression}");
+    }
+}
+
+#[test]
+fn only_a_replica_with_ample_room_gets_its_strings_uncompressed() {
+    let Some(disk) = SmallDisk::of_megabytes(1) else { return };
+    let primary = ours(&[]);
+    // It shrinks to about half, which a hurried sync does not try for.
+    let value: String = (0..2000).map(|row| format!("{{\"id\":{},\"n\":{row}}}", row * 7919 % 10_007)).collect();
+    primary.ok(&["SET", "json", &value]);
+
+    let synced_bytes = |options: &[&str]| {
+        let replica = ours(options);
+        let before = primary.log().len();
+        replica.follow(&primary);
+        wait_until(PATIENCE, || primary.log()[before..].contains("with success: "));
+        let log = primary.log();
+        log[before..].split("with success: ").nth(1).unwrap().split(' ').next().unwrap().parse::<usize>().unwrap()
+    };
+    assert!(synced_bytes(&["--dir", &disk.0.file("")]) < value.len() * 3 / 4);
+    assert!(synced_bytes(&[]) > value.len());
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_stalled_backup_is_cut_off_only_if_its_snapshot_holds_more_than_the_output_limit() {
+    // With room on the disk the snapshot is read ahead into a file, and holds nothing.
+    for (volume_mb, overwrites, succeeds) in [(200, true, true), (1, false, true), (1, true, false)] {
+        let Some(disk) = SmallDisk::of_megabytes(volume_mb) else { return };
+        let server = ours(&["--dir", &disk.0.file("")]);
+
+        let backup = StalledBackup::begin(&server);
+        if overwrites {
+            stalled_backup::overwrite(&server, "b");
+        }
+        backup.outlast_heavy_writes(&server);
+        assert_eq!(backup.finish(), succeeds, "{volume_mb} MB, overwrites: {overwrites}\n{}", server.log());
+    }
 }

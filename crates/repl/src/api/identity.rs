@@ -33,6 +33,8 @@ pub struct Identity {
     pub site: String,
     /// The replica offers to read a compressed snapshot and stream.
     pub reads_zstd: bool,
+    /// The free space on the replica's disk, in megabytes. It is not sent if it is 0.
+    pub room_mb: u64,
 }
 
 /// What a replica can handle, as `REPLCONF capa` tells.
@@ -56,4 +58,15 @@ pub struct Capabilities {
     pub zstd: bool,
     /// A compressed stream whose pieces have a checksum each.
     pub zstd_pieces: bool,
+    /// A snapshot of this many megabytes fits on the replica's disk. It is 0 if the replica has not said.
+    pub room_mb: u64,
+}
+
+impl Capabilities {
+    /// Whether the replica's disk has ample room for a snapshot without compression, if the data takes `used_bytes` of
+    /// memory. The disk may have to hold the received file, an append-only file and a save at the same time. An
+    /// archiver compresses the snapshot itself.
+    pub fn has_ample_room(&self, used_bytes: u64) -> bool {
+        self.archiver || self.room_mb.saturating_mul(1 << 20) / 4 > used_bytes
+    }
 }

@@ -104,6 +104,13 @@ pub enum Event {
         /// The bytes since the last such event.
         bytes: u64,
     },
+    /// The socket of a replica has taken nothing since the last tick, and its snapshot is still being read.
+    SnapshotHolds {
+        /// The replica of the full sync.
+        replica: ReplicaId,
+        /// The memory of the overwritten and deleted data that snapshots keep alive.
+        bytes: u64,
+    },
     /// A full sync to a replica has ended.
     TransferEnded {
         /// The replica of the full sync.

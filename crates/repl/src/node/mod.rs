@@ -129,6 +129,7 @@ impl Node {
             Event::LinkSettingsChanged => self.as_replica.end_backoff(now_ms),
             Event::TransferSending { replica } => self.as_primary.transfer_sending(replica),
             Event::TransferFlows { replica, bytes } => self.as_primary.transfer_flows(replica, bytes),
+            Event::SnapshotHolds { replica, bytes } => self.as_primary.snapshot_holds(&mut self.cx, replica, bytes),
             Event::TransferEnded { replica, result } => {
                 self.as_primary.transfer_ended(&mut self.cx, now_ms, replica, result)
             }

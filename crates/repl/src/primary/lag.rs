@@ -10,6 +10,9 @@
 //! | is within the size on disk, and the log is on the disk | it stays |
 //! | otherwise, during its full sync | its log is dropped. It still gets the snapshot, and then starts over |
 //! | otherwise | it is cut off |
+//!
+//! A backup (`--rdb`) wants no stream, so it never lags. For it, the hard limit bounds the memory that its snapshot holds
+//! while it reads nothing.
 
 use crate::api::{Action, ReplicaId};
 use crate::context::Context;
@@ -209,6 +212,21 @@ impl Lag {
         };
         let overruns = address_of(replicas, id).and_then(|address| self.overruns.get(&address));
         !is_needed && overruns.is_some_and(|overruns| now_ms < overruns.until_ms)
+    }
+}
+
+/// Ends a backup that has stalled, if its snapshot holds `bytes` of memory and that is over the hard limit.
+pub fn bound_snapshot(cx: &mut Context, replicas: &Replicas, id: ReplicaId, bytes: u64) {
+    let is_backup = replicas.contact(id).is_some_and(|contact| contact.data_only);
+    let has_stalled = replicas.reader(id).is_some_and(|reader| !reader.is_reading());
+    let limit_bytes = cx.settings.effective_lag_limit().hard_bytes as u64;
+    if is_backup && has_stalled && limit_bytes > 0 && bytes >= limit_bytes {
+        cx.warn(format!(
+            "The backup to {} has stalled, and the disk has no room to read its snapshot ahead. \
+             The snapshot holds {bytes} bytes of memory, which is over client-output-buffer-limit replica",
+            replicas.name(id)
+        ));
+        cx.actions.push_back(Action::CutOff(id));
     }
 }
 

@@ -111,6 +111,10 @@ impl PrimarySide {
         }
     }
 
+    pub fn snapshot_holds(&self, cx: &mut Context, id: ReplicaId, bytes: u64) {
+        lag::bound_snapshot(cx, &self.replicas, id, bytes);
+    }
+
     pub fn transfer_ended(&mut self, cx: &mut Context, now_ms: i64, id: ReplicaId, result: Result<u64, TransferError>) {
         self.full_syncs.end_transfer(cx, &mut self.replicas, now_ms, id, result);
     }

@@ -51,7 +51,7 @@ enum CatchUp {
     Pending,
     /// The replica has caught up, or needed no full sync.
     Done,
-    /// The replica cannot catch up, because the log after its snapshot was dropped. It gets no stream.
+    /// The replica cannot catch up, because the log after its snapshot was dropped or is not wanted. It gets no stream.
     LostLog,
 }
 
@@ -420,6 +420,10 @@ impl Progress {
             self.activity.note_progress();
         }
         self.activity.tick(now_ms, elapsed_ms);
+    }
+
+    pub(crate) fn is_reading(&self) -> bool {
+        self.activity.is_reading()
     }
 
     /// Whether the replica needed a full sync, and has not caught up since.

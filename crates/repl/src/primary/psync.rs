@@ -106,6 +106,9 @@ impl PrimarySide {
     fn add_reader(&mut self, now_ms: i64, client: ReplicaId, mut reader: Progress) {
         let contact = self.asking_contact(client);
         reader.set_standby(contact.is_standby);
+        if contact.data_only && reader.is_waiting() {
+            reader.lose_log();
+        }
         if contact.capabilities.archiver {
             reader = reader.into_archiver();
             self.archivers.note_attached(now_ms);

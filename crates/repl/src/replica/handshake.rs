@@ -8,7 +8,7 @@
 //!   REPLCONF group-name    ───►  +OK | -WRONGGROUP        only with a name; a primary that does not know the option has none
 //!   CLUSTER MYID           ───►  the node's id            only in a cluster, where another server may have taken the address
 //!   REPLCONF listening-port, ip-address, capa eof psync2 replid2 lone-voter [zstd zstd-pieces], [zone,] [site,]
-//!            version with capa history cursors
+//!            version with capa history cursors room-<MB>
 //!                          ───►  +OK each                 an old primary's error is no obstacle
 //!   REPLCONF quorum state  ───►  +state                   the caller judges it: see `SourceVerdict`
 //!   PSYNC id offset | ? -1 ───►
@@ -26,6 +26,7 @@ use crate::stream::history::{History, OFFSET_MAX, ReplicationId};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
+use alloc::vec;
 use alloc::vec::Vec;
 use base::group_name;
 use core::fmt;
@@ -360,10 +361,14 @@ impl Handshake {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"site", self.identity.site.as_bytes()]);
         }
-        command(
-            &mut out,
-            &[b"REPLCONF", b"version", self.identity.version.as_bytes(), b"capa", b"history", b"capa", b"cursors"],
-        );
+        // The room is sent as a capability, because all servers ignore capabilities that they do not know.
+        let room = format!("room-{}", self.identity.room_mb);
+        let mut words: Vec<&[u8]> =
+            vec![b"REPLCONF", b"version", self.identity.version.as_bytes(), b"capa", b"history", b"capa", b"cursors"];
+        if self.identity.room_mb > 0 {
+            words.extend([b"capa", room.as_bytes()]);
+        }
+        command(&mut out, &words);
         if !self.identity.introduction.is_empty() {
             left += 1;
             command(&mut out, &[b"REPLCONF", b"quorum", self.identity.introduction.as_bytes()]);
@@ -522,12 +527,14 @@ mod tests {
             zone: "a".into(),
             site: "far".into(),
             reads_zstd: true,
+            room_mb: 900,
             ..identity("")
         };
         let (mut h, _) = Handshake::begin(identity, None, false);
 
         let requests = sent(h.handle_line(b"-NOAUTH Authentication required."));
         assert_eq!(requests.len(), 8);
+        assert!(requests.iter().any(|request| request.ends_with(" capa room-900")), "{requests:?}");
         assert!(requests.iter().all(|request| request.split(' ').count() <= 10), "{requests:?}");
     }
 

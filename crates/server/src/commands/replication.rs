@@ -265,6 +265,9 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.archiver |= is(value, "archiver");
                 capabilities.zstd |= is(value, "zstd");
                 capabilities.zstd_pieces |= is(value, "zstd-pieces");
+                if let Some(megabytes) = value.strip_prefix(b"room-") {
+                    capabilities.room_mb = String::from_utf8_lossy(megabytes).parse().unwrap_or(0);
+                }
             }
             () if is(option, "zone") => contact(services, e).zone = base::zone::label(value),
             () if is(option, "node-id") => {

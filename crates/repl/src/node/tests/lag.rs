@@ -59,3 +59,29 @@ fn only_a_replica_that_reads_from_a_log_on_the_disk_may_pass_the_output_limit() 
     // The backlog, the slack and the limit fill up, and then the disk gets its time.
     assert_eq!(ticks_until_cut_off(true, false, true), ticks_for(4 * MB) + OVERFLOW_MS / 100 - 1, "the disk hangs");
 }
+
+#[test]
+fn a_stalled_backup_is_cut_off_for_what_its_snapshot_holds_and_never_for_the_stream() {
+    const BACKUP: ReplicaId = ReplicaId { number: 2, slot: 1 };
+    let cut_off_ms = |held_bytes: usize, reads: bool| {
+        let mut node = primary();
+        node.contact_mut(BACKUP, "::1").data_only = true;
+        node.contact_mut(BACKUP, "::1").capabilities.eof = true;
+        node.sync(0, BACKUP, "::1").unwrap();
+        node.begin_transfer(0, BACKUP).unwrap();
+
+        (100..20_000).step_by(100).find(|&now_ms| {
+            node.record(&vec![0; 100_000]);
+            if reads {
+                node.handle(now_ms, Event::TransferFlows { replica: BACKUP, bytes: 1 });
+            }
+            node.handle(now_ms, Event::Tick);
+            node.handle(now_ms, Event::SnapshotHolds { replica: BACKUP, bytes: held_bytes as u64 });
+            node.begin_feeding(now_ms, 0);
+            node.cx.actions.contains(&Action::CutOff(BACKUP))
+        })
+    };
+    assert_eq!(cut_off_ms(2 * MB - 1, false), None);
+    assert_eq!(cut_off_ms(2 * MB, true), None);
+    assert_eq!(cut_off_ms(2 * MB, false), Some(IDLE_MS));
+}

@@ -287,6 +287,7 @@ impl PrimaryLink {
             password: login.password,
             version: repl::FieldFormat::ANNOUNCED.to_owned(),
             group_name: config.group_name,
+            room_mb: super::free_bytes_for_sync(config.dir.get()) >> 20,
             ..Identity::default()
         };
 

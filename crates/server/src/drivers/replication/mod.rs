@@ -302,6 +302,15 @@ fn report_disk_room(cx: &mut Context) {
     cx.handle(Event::DiskRoom(free_bytes.saturating_sub(cx.engine.store().meter.used() as u64)));
 }
 
+/// The free space in the folder that receives a full sync. A disk that cannot be measured counts as full.
+fn free_bytes_for_sync(dir: &str) -> u64 {
+    static FREE_BYTES: Latest<u64> = Latest::new(&file_thread::DATA);
+
+    let path = PathBuf::from(dir);
+    let measure = move || RealDisk.open(&path, Mode::Read).and_then(|folder| folder.space()).unwrap_or(0);
+    FREE_BYTES.refresh(measure).unwrap_or(0)
+}
+
 fn conn_of(cx: &Context, replica: ReplicaId) -> Option<ConnId> {
     cx.conn_of(client_of(cx.engine, replica)?)
 }

@@ -10,8 +10,11 @@
 //!                       └─► [ a file without a name    ]─┘
 //!                             takes what does not fit
 //! ```
-//! Bytes keep their order: nothing is queued in memory while the file has unread bytes. Strings are compressed only
-//! when much data is waiting to be sent, or when they are very repetitive.
+//! Bytes keep their order: nothing is queued in memory while the file has unread bytes.
+//!
+//! Strings are compressed as in a data file, since the receiver may have room for no more. A *hurried* transfer, to
+//! replicas that have ample room, compresses them only when much data is waiting to be sent, or when they are very
+//! repetitive.
 //!
 //! Limits: the file may grow as large as the whole data file. If it cannot be created, or the disk has only the room
 //! that saving the data needs, the writer waits for the reader.
@@ -76,6 +79,7 @@ pub struct Writer {
     dir: PathBuf,
     /// Bytes of the disk to leave free.
     reserve: u64,
+    is_hurried: bool,
     /// The spool's file cannot be created, or cannot grow.
     refused: bool,
     /// The writer is far ahead of the reader.
@@ -96,6 +100,7 @@ pub fn channel(dir: &Path, reserve: u64) -> (Writer, Reader) {
             shared: shared.clone(),
             dir: dir.into(),
             reserve,
+            is_hurried: false,
             refused: false,
             far_ahead: false,
             file_began: Instant::now(),
@@ -111,6 +116,11 @@ fn is_far_ahead(waiting: u64, sent: u64, elapsed: Duration) -> bool {
 }
 
 impl Writer {
+    /// Saves time instead of bytes, for as long as the reader keeps up.
+    pub fn hurry(&mut self) {
+        self.is_hurried = true;
+    }
+
     /// Ends the stream with the writer's result.
     pub fn end(self, result: Result<(), TransferError>) {
         self.shared.change(|state| state.end = Some(result));
@@ -177,10 +187,9 @@ impl persist::Sink for Writer {
         Ok(())
     }
 
-    /// Compresses only if sending lags: when replicas receive the data about as fast as it is read, compression would only slow the
-    /// transfer.
+    /// When replicas receive the data about as fast as it is read, compression only slows a hurried transfer.
     fn saves_bytes(&self) -> bool {
-        self.far_ahead || self.refused
+        !self.is_hurried || self.far_ahead || self.refused
     }
 }
 
@@ -290,9 +299,11 @@ mod tests {
     }
 
     #[test]
-    fn strings_are_compressed_only_when_much_waits() {
+    fn a_hurried_transfer_compresses_strings_only_when_much_waits() {
         let (mut writer, mut reader) = channel(&std::env::temp_dir(), 0);
         let block = vec![0; 1 << 20];
+        assert!(writer.saves_bytes());
+        writer.hurry();
         assert!(!writer.saves_bytes());
         (0..FAR >> 19).for_each(|_| writer.write(&block).unwrap());
         assert!(writer.saves_bytes());

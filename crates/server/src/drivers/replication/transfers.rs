@@ -85,9 +85,11 @@ struct Kind {
     by_mark: bool,
     /// The data is compressed as it is sent, which only a transfer by mark allows.
     is_compressed: bool,
+    /// The replicas have room for strings that are not compressed one by one, which saves time.
+    is_hurried: bool,
     parts: Parts,
     audience: Audience,
-    /// An archiver or a standby shares its transfer with nobody, since the slowest reader sets the pace.
+    /// An archiver, a standby or a backup shares its transfer with nobody, since the slowest reader sets the pace.
     sole_reader: Option<ReplicaId>,
 }
 
@@ -116,6 +118,8 @@ struct Group {
     left: AtomicUsize,
     /// Cancels the snapshot when the last replica is gone.
     cancel: Arc<CancelToken>,
+    /// The snapshot has been read to its end, so it holds no memory any more.
+    is_read: AtomicBool,
 }
 
 impl Transfers {
@@ -194,12 +198,15 @@ impl Transfers {
         let keyspace = &cx.engine.store().keyspace;
         let audience = audience_of(contact, cx.engine.config().rdb_dialect)
             .widest(keyspace.stream_format(), keyspace.has_expiring_fields());
-        let sole_reader = cx.membership.replicas().reader(id).is_some_and(repl::Progress::awaits_commit).then_some(id);
+        let awaits_commit = cx.membership.replicas().reader(id).is_some_and(repl::Progress::awaits_commit);
+        let sole_reader = (awaits_commit || contact.is_some_and(|contact| contact.data_only)).then_some(id);
+        let used_bytes = cx.engine.store().meter.used() as u64;
+        let is_hurried = by_mark && contact.is_some_and(|contact| contact.capabilities.has_ample_room(used_bytes));
         let is_compressed = by_mark && contact.is_some_and(|contact| contact.is_compressed);
         let (release, released) = is_held.then(channel).unzip();
         let first = Planned { group: Arc::default(), targets: Vec::new(), lease: for_file, release: released };
         let Planned { group, targets, .. } =
-            planned.entry(Kind { by_mark, is_compressed, parts, audience, sole_reader }).or_insert(first);
+            planned.entry(Kind { by_mark, is_compressed, is_hurried, parts, audience, sole_reader }).or_insert(first);
         group.left.fetch_add(1, Ordering::Relaxed);
         let has_begun = Arc::new(Mutex::new(by_mark && !is_held));
         let sent = Arc::<AtomicU64>::default();
@@ -217,7 +224,7 @@ impl Transfers {
     }
 
     fn spawn(&mut self, cx: &mut Context, kind: Kind, Planned { group, targets, lease, release }: Planned) {
-        let Kind { by_mark, is_compressed, parts, audience, .. } = kind;
+        let Kind { by_mark, is_compressed, is_hurried, parts, audience, .. } = kind;
         let replicas = cx.membership.replicas();
         let names: Vec<String> =
             targets.iter().filter_map(|t| replicas.contact(t.id)).map(|contact| contact.to_string()).collect();
@@ -232,8 +239,8 @@ impl Transfers {
         options.cancel = Some(group.cancel.clone());
         options.add_open_slots(cx.engine.open_slots());
         options.audience = audience;
-        // zstd finds less in values that LZF has compressed one by one.
-        options.compress &= !is_compressed;
+        // zstd finds less in values that LZF has compressed one by one. But the replica stores what zstd gives back.
+        options.compress &= !(is_compressed && is_hurried);
         if parts == Parts::Nothing {
             options.leave_functions_out();
         }
@@ -261,10 +268,15 @@ impl Transfers {
                 for (_, has_begun) in &ids {
                     *has_begun.lock().unwrap_or_else(PoisonError::into_inner) = true;
                 }
-                read_ahead(snapshot, options, &dir, reserve, nice)
-                    .and_then(|data| transfer_by_mark(&mut outputs, data, encoder.as_mut()))
+                let (mut writer, data) = spool::channel(Path::new(&dir), reserve);
+                if is_hurried {
+                    writer.hurry();
+                }
+                read_ahead(snapshot, options, writer, group, nice)
+                    .and_then(|()| transfer_by_mark(&mut outputs, data, encoder.as_mut()))
             } else {
                 let sending = || {
+                    group.is_read.store(true, Ordering::Relaxed);
                     for (replica, has_begun) in &ids {
                         *has_begun.lock().unwrap_or_else(PoisonError::into_inner) = true;
                         handle.send(WorkerEvent::TransferSending(*replica));
@@ -306,12 +318,16 @@ impl Transfers {
         }
     }
 
-    /// Each tick: tells the member how many bytes each replica's transfer has sent since the last tick.
+    /// Each tick: tells the member how many bytes each replica's transfer has sent since the last tick, and what its
+    /// snapshot holds.
     pub(super) fn report_flow(&self, cx: &mut Context) {
         for (&replica, running) in &self.running {
             let bytes = running.sent.swap(0, Ordering::Relaxed);
             if bytes > 0 {
                 cx.handle(member::Event::Replication(repl::Event::TransferFlows { replica, bytes }));
+            } else if !running.group.is_read.load(Ordering::Relaxed) {
+                let bytes = cx.engine.store().keyspace.kept() as u64;
+                cx.handle(member::Event::Replication(repl::Event::SnapshotHolds { replica, bytes }));
             }
         }
     }
@@ -388,25 +404,25 @@ impl Outputs {
     }
 }
 
-/// Reads a snapshot on another thread, and returns the spool's reading end.
+/// Reads a snapshot into the spool on another thread.
 fn read_ahead(
     snapshot: Snapshot,
     options: SaveOptions,
-    dir: &str,
-    reserve: u64,
+    mut writer: spool::Writer,
+    group: Arc<Group>,
     nice: i64,
-) -> Result<spool::Reader, TransferError> {
-    let (mut writer, reader) = spool::channel(Path::new(dir), reserve);
+) -> Result<(), TransferError> {
     let read = move || {
         let _registered = keyspace::memory::register_snapshot_reader();
         crate::os::process::lower_priority(nice);
         let result = write_snapshot(snapshot, &mut writer, &options);
+        group.is_read.store(true, Ordering::Relaxed);
         writer.end(result.map_err(TransferError::Failed));
     };
     // A panic drops the writer, which is how the reader learns of it.
     let started = crate::os::worker::run("rk-read", read, || {});
     started.map_err(|error| TransferError::Failed(format!("no thread can read the data: {error}")))?;
-    Ok(reader)
+    Ok(())
 }
 
 fn transfer_by_mark(
