@@ -38,6 +38,10 @@ pub enum Timer {
     ReplicaKeepsData,
     /// A sentinel may replace a primary that is back with less data. Later, the writes since its return count for more.
     DataLossDetection,
+    /// Sentinels must name a provisional replica for this long before it leads. They may yet hear of a newer failover.
+    SentinelsSettle,
+    /// A provisional replica leaves a ring to the sentinels, since they may find a server with more data.
+    RingAwaitsSentinels,
     /// A full sync first keeps a copy of the file that a primary started from.
     KeepStartFile,
 }
@@ -62,6 +66,8 @@ impl Timer {
             Self::StartedEmptyWatched => 10_000,
             Self::ReplicaKeepsData => 10_000,
             Self::DataLossDetection => 10_000,
+            Self::SentinelsSettle => 3000,
+            Self::RingAwaitsSentinels => 60_000,
             Self::KeepStartFile => 600_000,
         }
     }
@@ -80,6 +86,7 @@ const _: () = {
     assert!(DataLossDetection.ms() <= StartedEmptyWatched.ms(), "the data survives while a sentinel may choose it");
     assert!(DataLossDetection.ms() <= ReplicaKeepsData.ms(), "the data survives while a sentinel may choose it");
     assert!(ReplicaKeepsData.ms() <= SentinelsReturn.ms(), "a restarted replica counts as watched for that wait");
+    assert!(SentinelsSettle.ms() < FenceUnconfirmed.ms(), "a linked replica asks for long enough to be named");
     assert!(SentinelNameChange.ms() < ForgetPeer.ms(), "a name expires before its sentinels do");
     assert!(FenceUnconfirmed.ms() + DataLossDetection.ms() < KeepStartFile.ms(), "a demotion finds the file guarded");
 };

@@ -4,6 +4,7 @@ use crate::clocks::{FreshTime, RoundTime};
 use crate::commit::Refused;
 use crate::discovery::Answer;
 use crate::files::Keep;
+use crate::provisional::Upstream;
 use crate::quorum;
 use crate::sentinels::{KnownSentinels, Recalled};
 use crate::stop::{StopAction, StopEvent};
@@ -140,6 +141,10 @@ pub enum Event {
         /// The primary that the sentinels name was a replica of this server in its last run.
         was_replica: bool,
     },
+    /// A sentinel has answered [`Action::RecheckSentinels`], or the driver has given up on it.
+    SentinelRechecked(Answer),
+    /// The result of [`Action::AskUpstream`].
+    UpstreamAnswered(Upstream),
     /// The data files have been read at startup, or there are none.
     Loaded(Box<Loaded>),
     /// [`Action::InstallData`] is done.
@@ -276,6 +281,15 @@ pub enum Action {
         /// The replicas that this server had before it restarted.
         replicas: Vec<HostPort>,
     },
+    /// Ask these sentinels for the primary again, and report [`Event::SentinelRechecked`] once for each.
+    RecheckSentinels {
+        /// The sentinels' name for the primary.
+        name: String,
+        /// Their addresses.
+        sentinels: Vec<HostPort>,
+    },
+    /// Ask the server at this address whom it follows, and report [`Event::UpstreamAnswered`].
+    AskUpstream(HostPort),
     /// Give the loaded data to the engine, and report [`Event::Installed`].
     InstallData,
     /// If the load of the start has yet to pass its base, give it these [`aof::Forks::OfGroup`].

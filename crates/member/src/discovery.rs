@@ -15,6 +15,7 @@
 
 use crate::api::{Action, HostPort};
 use crate::context::Context;
+use crate::provisional::Provisional;
 use crate::sentinels::KnownSentinels;
 use base::restart_timers::Timer;
 
@@ -199,6 +200,11 @@ impl Discovery {
     pub fn matched(&mut self, cx: &mut Context, was_replica: bool) -> Option<Verdict> {
         let primary = self.matching.take()?;
         Some(self.other_primary(cx, primary, was_replica))
+    }
+
+    /// The state of a server that follows the verdict of these sentinels.
+    pub fn provisional(&self) -> Provisional {
+        Provisional::new(self.name.clone(), self.sentinels.clone(), self.replicas.is_none())
     }
 
     fn other_primary(&self, cx: &mut Context, (host, port): HostPort, may_follow: bool) -> Verdict {

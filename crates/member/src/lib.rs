@@ -7,7 +7,7 @@
 //!                    │ commit       which reply may leave                   │ ───► next_deadline()
 //!                    │ quorum       elections, voters, what is committed    │
 //!   hot path:        │ restart      what a restarted or stalled primary does│
-//!   record, receive, │ sentinels    who watched it                          │
+//!   record, receive, │ sentinels    who watched it; `provisional` asks them │
 //!   commit, feeder   │ files, stop  which file wins; what a clean stop is   │
 //!                    └──────────────────────────────────────────────────────┘
 //! ```
@@ -29,6 +29,7 @@ mod founder;
 pub mod fuzz;
 pub mod kept;
 mod member;
+mod provisional;
 pub mod quorum;
 mod report;
 mod restart;
@@ -48,6 +49,7 @@ pub use discovery::Answer;
 pub use feeder::Feeder;
 pub use founder::Founder;
 pub use member::Member;
+pub use provisional::Upstream;
 pub use report::ReplicationReport;
 pub use sentinels::{KnownSentinels, Recalled};
 pub use status::{Loading, Reason, Role, Status, Writes};

@@ -14,7 +14,7 @@ use crate::kept;
 use crate::quorum::{self, CommandError, Introduction, PeerAnswer, PeerError, PeerRequest, Quorum, ShardRole, shard};
 use crate::report::ReplicationReport;
 use crate::restart::{LastRun, Restart};
-use crate::sentinels::{Recalled, Sentinels};
+use crate::sentinels::{KnownSentinels, Recalled, Sentinels};
 use crate::status::{Loading, Status};
 use crate::stop::{self, Stop, StopEvent};
 use aof::Aof;
@@ -95,6 +95,16 @@ impl Member {
             Event::PrimaryMatched { was_replica } => {
                 self.discover(now, |discovery, cx| discovery.matched(cx, was_replica));
             }
+            Event::SentinelRechecked(answer) => {
+                if let Some(provisional) = &mut restart.provisional {
+                    provisional.hear_sentinel(now.ms, &answer);
+                }
+            }
+            Event::UpstreamAnswered(upstream) => {
+                if let Some(provisional) = &mut restart.provisional {
+                    provisional.hear_upstream(now.ms, cx, upstream);
+                }
+            }
             Event::Loaded(loaded) => {
                 if let Some(loaded) = restart.loaded(now.ms, cx, loaded) {
                     self.install(now, *loaded);
@@ -125,12 +135,16 @@ impl Member {
             Event::TickDone => self.end_tick(now),
 
             Event::Follow((host, port)) => {
+                restart.note_order(now.ms, cx);
                 quorum.role_state.obey(now, cx);
                 cx.node.follow(now.ms, host, port);
             }
             // For a member of a commit quorum, `REPLICAOF` only says where the group is. Giving up the data requires `FORCE`.
             Event::OperatorChosePrimary if quorum.role_state.is_bound() => {}
-            Event::OperatorChosePrimary => cx.node.consent_to_replacement(),
+            Event::OperatorChosePrimary => {
+                restart.provisional = None;
+                cx.node.consent_to_replacement();
+            }
             Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.role_state, &order) => {}
             Event::Replication(mut event) => {
                 if let repl::Event::LinkOpened { attempt, identity } = &mut event
@@ -568,6 +582,7 @@ impl Member {
             None => {}
         }
         cx.node.promote(now.ms);
+        self.restart.provisional = None;
         Ok(())
     }
 
@@ -584,6 +599,7 @@ impl Member {
     /// `REPLICAOF host port FORCE`: the server leaves its commit quorum, and takes whatever data that primary has.
     pub fn leave(&mut self, now: Now, (host, port): HostPort) {
         let was_bound = self.quorum.role_state.is_bound();
+        self.restart.provisional = None;
         self.quorum.role_state.leave_by_force(now, &mut self.cx);
         self.cx.node.follow(now.ms, host, port);
         if was_bound {
@@ -667,6 +683,7 @@ impl Member {
     pub fn take_over(&mut self, now: Now, id: &[u8]) -> Result<(), SyncError> {
         let old_primary = self.cx.node.primary().cloned();
         self.cx.node.take_role_over(now.ms, id).map_err(SyncError::Refused)?;
+        self.restart.provisional = None;
         self.sentinels.take_over_from(now.ms, &mut self.cx, old_primary.expect("only a replica takes over"));
         Ok(())
     }
@@ -788,9 +805,8 @@ impl Member {
         }
 
         let is_unreadable = matches!(recalled, Recalled::Unreadable);
-        if let Recalled::Known(known) = recalled {
-            self.sentinels.recall(known, follows.is_some());
-        }
+        let known = if let Recalled::Known(known) = recalled { known } else { KnownSentinels::default() };
+        self.sentinels.recall(known, follows.is_some());
 
         match follows {
             Some((host, port)) => self.cx.node.follow(now.ms, host, port),
@@ -881,6 +897,22 @@ impl Member {
         restart.advance_check(now.ms, cx);
         cx.node.handle(now.ms, repl::Event::Tick);
         restart.review_fence(now.ms, cx);
+        self.tick_provisional(now);
+    }
+
+    fn tick_provisional(&mut self, now: Now) {
+        // A server with `quorum-voters` would found a second commit quorum if it made itself a primary.
+        if self.quorum.role_state.size() > 0 {
+            self.restart.provisional = None;
+        }
+        if self.is_starting() || self.stop.deadline_ms().is_some() {
+            return;
+        }
+
+        if let Some(provisional) = &mut self.restart.provisional {
+            provisional.tick(now.ms, &mut self.cx, self.sentinels.known());
+        }
+        self.restart.review_role(now.ms, &mut self.cx);
     }
 
     fn end_tick(&mut self, now: Now) {

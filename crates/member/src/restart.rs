@@ -20,10 +20,11 @@
 use crate::api::{Action, Loaded, SyncError};
 use crate::context::Context;
 use crate::discovery::{Discovery, Verdict};
+use crate::provisional::Provisional;
 use crate::status::Loading;
 use base::restart_timers::Timer;
 use repl::mutants::{Mutant, breaks};
-use repl::{PsyncDecision, PsyncRefusal, ReplicaId, Signal};
+use repl::{Link, OldData, PsyncDecision, PsyncRefusal, ReplicaId, Signal};
 
 #[derive(Debug)]
 enum State {
@@ -104,13 +105,22 @@ pub(crate) struct Restart {
     deferred: Vec<(i64, i64)>,
     state: State,
     empty_start: Option<EmptyStart>,
+    /// The server follows its sentinels' verdict, against its own file.
+    pub provisional: Option<Provisional>,
     /// When the last round began.
     awake_ms: i64,
 }
 
 impl Restart {
     pub fn new() -> Self {
-        Self { has_old_files: false, deferred: Vec::new(), state: State::Loading(None), empty_start: None, awake_ms: 0 }
+        Self {
+            has_old_files: false,
+            deferred: Vec::new(),
+            state: State::Loading(None),
+            empty_start: None,
+            provisional: None,
+            awake_ms: 0,
+        }
     }
 
     /// The current stage of startup, or `None` once the server serves.
@@ -185,6 +195,7 @@ impl Restart {
         }
         if let Verdict::Follow((host, port)) = &verdict {
             cx.node.follow(now_ms, host.clone(), *port);
+            self.provisional = Some(discovery.provisional());
         }
 
         let loaded = loaded.take();
@@ -261,6 +272,7 @@ _ if cx.node.is_replica() => None,
     /// A commit quorum or a cluster protects the server, so no guard here applies.
     pub fn disable_guards(&mut self) {
         self.empty_start = None;
+        self.provisional = None;
         if self.loading().is_none() {
             self.state = State::Serving;
         }
@@ -326,6 +338,34 @@ _ if cx.node.is_replica() => None,
         cx.notice("A sentinel has confirmed that this server is still the primary");
         self.set_fence(Some(WriteFence { until_ms, if_confirmed_ms: None, ..fence }));
         self.review_fence(now_ms, cx);
+    }
+
+    /// The server is about to obey a `REPLICAOF`.
+    ///
+    /// Our sentinels demote a returned primary at once, while Redis's wait for several seconds. In that time a tool may
+    /// restore the other servers' files, so a server that is demoted so early still looks out for a ring. If the order
+    /// is an operator's, `Event::OperatorChosePrimary` follows and ends that.
+    pub fn note_order(&mut self, now_ms: i64, cx: &Context) {
+        let served_ms = match &self.provisional {
+            Some(provisional) => provisional.served_ms(now_ms),
+            None => cx.node.started_as_primary_ms_ago(now_ms),
+        };
+        let early_ms = served_ms.filter(|ms| *ms < Timer::FenceUnconfirmed.ms());
+        self.provisional = early_ms.map(|served_ms| Provisional::demoted_early(now_ms, served_ms));
+    }
+
+    /// Lets a provisional replica take the role that its file gave it, if it has found a reason.
+    pub fn review_role(&mut self, now_ms: i64, cx: &mut Context) {
+        let Some(reason) = self.provisional.as_ref().and_then(Provisional::reason_to_lead) else { return };
+        // A server that has dropped its data for a full sync would wipe the others.
+        if cx.node.lineage().is_missing() || cx.node.link().and_then(Link::receiving) == Some(OldData::Dropped) {
+            return;
+        }
+
+        self.provisional = None;
+        cx.warn(format!("This server becomes a primary, as its configuration said at its start: {reason}"));
+        cx.node.promote(now_ms);
+        cx.push(Action::Replication(repl::Action::SaveRole));
     }
 
     /// Notes that a full sync has replaced the data, so the server no longer counts as having started empty.

@@ -11,6 +11,7 @@
 use crate::api::{Action, HostPort};
 use crate::context::Context;
 use base::restart_timers::Timer;
+use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -51,6 +52,8 @@ pub(crate) struct Sentinels {
     is_storing: bool,
     /// Until this time, a restarted replica assumes that its sentinels still watch it.
     expected_until_ms: i64,
+    /// The configuration made the server a primary at its start, and may do so again at the next one.
+    started_as_primary: bool,
 }
 
 impl Sentinels {
@@ -61,6 +64,7 @@ impl Sentinels {
     /// Continues with what the last run stored. A replica may be promoted before its sentinels have introduced themselves again.
     pub fn recall(&mut self, known: KnownSentinels, is_replica: bool) {
         self.known = known;
+        self.started_as_primary = !is_replica;
         if is_replica {
             self.known.replicas.clear();
             self.known.at_once = AtOnce::default();
@@ -87,6 +91,14 @@ impl Sentinels {
 
     pub fn hear(&mut self, now_ms: i64, cx: &Context, name: &str, run_id: &str, address: HostPort) {
         self.is_changed |= self.known.hear(name, run_id, address, connected_replicas(cx), now_ms);
+
+        // The file of a demoted primary may be read-only. Its next start must then ask again, and may follow this server.
+        if let Some(primary) = cx.node.primary()
+            && self.started_as_primary
+            && !breaks(Mutant::ForgetsWhomToFollow)
+        {
+            self.is_changed |= self.known.add_replica(primary.clone(), now_ms);
+        }
     }
 
     pub fn add_replica(&mut self, now_ms: i64, cx: &Context, replica: HostPort) {
@@ -175,7 +187,7 @@ pub struct KnownSentinels {
     name: String,
     /// The address of each sentinel and when it was last heard from, by run ID.
     sentinels: BTreeMap<String, (HostPort, i64)>,
-    /// When each replica was last connected.
+    /// When each replica was last connected. A server that started as a primary also lists the primary that it follows.
     replicas: BTreeMap<HostPort, i64>,
     at_once: AtOnce,
     /// The server stopped cleanly, and saved its data up to this offset. The value is 0 in files of earlier releases, which lack the

@@ -150,6 +150,12 @@ pub enum Mutant {
     IgnoresVerdict,
     /// A primary trusts what its sentinels said before a long load.
     TrustsEarlyVerdict,
+    /// A server that follows against its own file never takes the role that the file gives it.
+    ProvisionalForEver,
+    /// A server that follows its sentinels' choice does not write `replicaof` into its file.
+    RoleIsNotRecorded,
+    /// A replica forgets its sentinels' primary along with its own former replicas.
+    ForgetsWhomToFollow,
     /// A restarted primary takes writes at once.
     NoFenceAfterRestart,
     /// A primary takes writes at once after a stall.

@@ -748,6 +748,8 @@ impl RoundHost for EventLoop {
         match action {
             Action::Log(level, text) => log::write(level.into(), &text),
             Action::AskSentinels { name, sentinels, limit_ms } => self.discovery.ask(cx, &name, sentinels, limit_ms),
+            Action::RecheckSentinels { name, sentinels } => self.discovery.recheck(cx, &name, sentinels),
+            Action::AskUpstream(server) => self.discovery.ask_upstream(cx, server),
             Action::MatchPrimary { primary, replicas } => self.discovery.match_primary(primary, replicas),
             Action::StoreSentinels { known, at_once } => self.discovery.store(cx, known, at_once),
             Action::InstallData => self.services.persistence.install_data(cx.engine, cx.membership),

@@ -10,7 +10,8 @@
 //! | nothing is shown before it is synced | epochs in hellos, votes and requests, against the durable file |
 //! | a promoted replica follows the rules | `+selected-slave`, against what `INFO` told that sentinel |
 //!
-//! A sentinel whose disk fails shows epochs that are not synced. If it then crashes, those epochs are not judged.
+//! A sentinel whose disk fails shows epochs that are not synced. If it then crashes, those epochs are not judged. After a
+//! sentinel has got its first day's file back, no epoch is.
 
 use crate::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -225,6 +226,11 @@ impl Checker {
             self.forgotten_epoch = self.forgotten_epoch.max(epoch);
         }
         self.told.retain(|(s, _), _| *s != sentinel);
+    }
+
+    /// A sentinel has lost its file, and with it its votes and its peers. No epoch can be judged from now on.
+    pub fn file_is_lost(&mut self) {
+        self.forgotten_epoch = u64::MAX;
     }
 
     /// A sentinel has switched to another primary: it keeps only what that one has said as a primary.

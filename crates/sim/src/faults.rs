@@ -98,6 +98,18 @@ pub enum FaultKind {
         /// With `COORDINATED`.
         coordinated: bool,
     },
+    /// An operator restarts a server with its first day's file.
+    RestoreServer {
+        /// Which.
+        server: usize,
+        /// It is asked to stop, and not killed.
+        is_clean: bool,
+    },
+    /// An operator restarts a sentinel with its first day's file.
+    RestoreSentinel {
+        /// Which.
+        sentinel: usize,
+    },
     /// Somebody points a server at another by hand, or makes it a primary.
     Meddle {
         /// Which server.

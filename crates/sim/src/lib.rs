@@ -31,6 +31,7 @@ pub mod durability;
 mod erasure;
 pub mod explore;
 pub mod faults;
+pub mod first_day;
 pub mod net;
 pub mod node;
 mod observe;

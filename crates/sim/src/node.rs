@@ -37,9 +37,9 @@ pub struct Node {
 }
 
 impl Node {
-    /// A sentinel with its first configuration.
-    pub fn new(plan: &Plan, rng: &mut Rng) -> Self {
-        let durable = format!(
+    /// The file that each sentinel has on its first day.
+    pub fn first_file(plan: &Plan) -> String {
+        format!(
             "port 26379\nsentinel monitor mymaster {} 6379 {}\nsentinel down-after-milliseconds mymaster {}\n\
              sentinel failover-timeout mymaster {}\nsentinel parallel-syncs mymaster {}\n",
             address(0),
@@ -47,13 +47,17 @@ impl Node {
             plan.down_after_ms,
             plan.failover_timeout_ms,
             plan.parallel_syncs
-        );
+        )
+    }
+
+    /// A sentinel with its first configuration.
+    pub fn new(plan: &Plan, rng: &mut Rng) -> Self {
         Self {
             sentinel: None,
             group_name: plan.named.of_sentinels(),
             run: 0,
             hung_until: 0,
-            durable,
+            durable: Self::first_file(plan),
             unsynced: None,
             slow_disk_ms: None,
             disk_fails: false,

@@ -57,6 +57,11 @@ pub fn agreement(world: &World) -> Result<usize, String> {
     Ok(primary)
 }
 
+/// What must hold in the end.
+fn goal(world: &World) -> Result<(), String> {
+    if world.plan.has_operator() { world.has_primary_by_files() } else { agreement(world).map(|_| ()) }
+}
+
 /// Runs a plan.
 pub fn run(plan: &Plan, verbose: bool) -> Result<Outcome, Violation> {
     let mut world = World::new(plan.clone());
@@ -87,8 +92,8 @@ pub fn run(plan: &Plan, verbose: bool) -> Result<Outcome, Violation> {
             return false;
         }
         looked_at = w.now;
-        match agreement(w) {
-            Ok(_) => w.now > *since.get_or_insert(w.now) + 3 * w.plan.down_after_ms.min(1000),
+        match goal(w) {
+            Ok(()) => w.now > *since.get_or_insert(w.now) + 3 * w.plan.down_after_ms.min(1000),
             Err(_) => {
                 since = None;
                 false
@@ -102,7 +107,7 @@ pub fn run(plan: &Plan, verbose: bool) -> Result<Outcome, Violation> {
         let what = format!(
             "no agreement within {} ms: {}",
             plan.bound_ms(),
-            agreement(&world).err().unwrap_or_else(|| "it does not last".into())
+            goal(&world).err().unwrap_or_else(|| "it does not last".into())
         );
         return Err(Violation { at: world.now, what });
     }

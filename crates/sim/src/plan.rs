@@ -176,6 +176,9 @@ impl Plan {
         plan.save_every_ms = if rng.below(2) == 0 { 2000 } else { 20_000 };
         plan.aof = replication::draw_aof(&mut rng).filter(|_| !plan.old_servers);
         plan.has_sentinel_password = rng.below(3) == 0;
+        if rng.below(3) == 0 {
+            plan.add_operator(&mut rng, begin);
+        }
         plan
     }
 

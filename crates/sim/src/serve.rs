@@ -249,6 +249,7 @@ impl World {
     /// anew. `knows` is the connection whose command has just been executed.
     pub(crate) fn look_at_servers(&mut self, knows: Option<ConnId>) {
         for server in 0..self.servers.len() {
+            self.note_following(server);
             let holds = self.member_holds_writes(server);
             let Some(member) = self.group.servers[server].member() else { continue };
             let (is_replica, is_linked) = (member.is_replica(), member.is_linked());
@@ -271,14 +272,16 @@ impl World {
         }
     }
 
-    /// A starting server asks a sentinel for the primary, until it gets an answer or the time is up.
+    /// A server asks a sentinel for the primary, until it gets an answer or the time is up.
     pub(crate) fn ask_sentinel(&mut self, question: Question) {
         let (server, at) = (question.server, self.nodes.len() + question.server);
         if self.group.servers[server].node.is_none() || self.group.servers[server].run != question.run {
             return;
         }
         if self.now >= question.until && self.server_runs(server) {
-            self.group.handle(server, Event::SentinelsTimedOut);
+            let event =
+                if question.is_recheck { Event::SentinelRechecked(Answer::Silent) } else { Event::SentinelsTimedOut };
+            self.group.handle(server, event);
             return self.look_at_servers(None);
         }
         let node = question.sentinel.0.parse().ok().and_then(|ip| self.node_at(ip)).expect("it has said hello");
@@ -297,7 +300,12 @@ impl World {
         } else {
             Answer::Other((host, PORT))
         };
-        self.group.handle(server, Event::SentinelAnswered(question.sentinel, answer));
+        let event = if question.is_recheck {
+            Event::SentinelRechecked(answer)
+        } else {
+            Event::SentinelAnswered(question.sentinel, answer)
+        };
+        self.group.handle(server, event);
         self.look_at_servers(None);
     }
 
@@ -398,6 +406,7 @@ impl World {
             Disk::Lost => self.group.lose_disk(server),
         }
         self.tell(|| format!("server {server} starts"));
+        self.check_file_at_start(server);
         self.group.start(server);
         let (group, process) = (&self.group.servers[server], &mut self.servers[server]);
         process.loaded = group.start_file.map_or(Data::EMPTY, |file| file.data);
@@ -461,6 +470,8 @@ impl World {
                 self.nodes[sentinel].wall_stopped = (!ends).then_some(self.nodes[sentinel].millis(now).wall);
                 end_later = true;
             }
+            FaultKind::RestoreServer { server, is_clean } => self.restore_server(server, is_clean, ms),
+            FaultKind::RestoreSentinel { sentinel } => self.restore_sentinel(sentinel, ms),
             FaultKind::ResetLinks { sentinel } => self.reset_links(sentinel),
             FaultKind::Failover { sentinel, coordinated } => {
                 let words: &[&str] = if coordinated {
@@ -475,6 +486,7 @@ impl World {
             FaultKind::Meddle { server, follows } => {
                 if self.server_runs(server) {
                     self.repoint(server, follows, false);
+                    self.note_meddling(server);
                     self.look_at_servers(None);
                 }
             }

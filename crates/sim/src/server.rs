@@ -2,6 +2,7 @@
 //! than it had. Its part in replication is a real member, in [`crate::replication`].
 
 use crate::Time;
+use crate::first_day::Following;
 use crate::plan::Plan;
 use crate::replication::{Data, DataFile};
 use crate::sharing::TableId;
@@ -32,6 +33,8 @@ pub struct Server {
     pub regained_at: Option<Time>,
     /// When it started.
     pub started_at: Time,
+    /// What its file must say at its next start.
+    pub(crate) following: Following,
 }
 
 /// What a server finds on its disk when it starts again.
@@ -60,6 +63,7 @@ impl Server {
             has_lost: false,
             regained_at: None,
             started_at: 0,
+            following: Following::default(),
         }
     }
 

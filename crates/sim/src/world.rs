@@ -42,7 +42,7 @@ pub(crate) enum Happening {
     ScriptEnds { node: NodeId, run: u32, script: sentinel::ScriptId },
     /// The client writes.
     Write,
-    /// A starting server asks a sentinel for the primary.
+    /// A server asks a sentinel for the primary.
     Ask(replication::Question),
     /// Paused commands are executed.
     Unpause { server: usize },
@@ -50,6 +50,8 @@ pub(crate) enum Happening {
     Fault { kind: FaultKind, ms: u64, ends: bool },
     /// A server is started again.
     StartServer { server: usize, disk: Disk },
+    /// A server that was asked to stop gets its first day's file, and is started again.
+    RestoreServer { server: usize, ms: u64 },
     /// A sentinel is started again.
     StartSentinel { node: NodeId },
 }
@@ -251,6 +253,7 @@ impl World {
             Happening::Unpause { server } => self.unpause(server),
             Happening::Fault { kind, ms, ends } => self.fault(kind, ms, ends),
             Happening::StartServer { server, disk } => self.start_server(server, disk),
+            Happening::RestoreServer { server, ms } => self.restore_stopped_server(server, ms),
             Happening::StartSentinel { node } => self.start_sentinel(node),
         }
         while let Some(node) = self.crashed.pop() {

@@ -3,6 +3,7 @@
 mod beside_valkey;
 mod clients;
 mod failover;
+mod first_files;
 mod group_names;
 mod ipv6;
 mod options;

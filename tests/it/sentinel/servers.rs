@@ -282,12 +282,13 @@ fn the_majority_of_those_that_answer_decides() {
 
 #[test]
 fn a_server_knows_itself_by_what_it_announces() {
-    let sentinel = impostor(b"*2\r\n$11\r\n203.0.113.9\r\n$4\r\n7001\r\n");
+    let port = free_port().to_string();
+    let sentinel = impostor(format!("*2\r\n$9\r\n127.0.0.9\r\n${}\r\n{port}\r\n", port.len()).leak().as_bytes());
     let hint = hint(&[sentinel]);
     let announced =
-        ours(&["--sentinel-hint", &hint, "--replica-announce-ip", "203.0.113.9", "--replica-announce-port", "7001"]);
+        ours(&["--sentinel-hint", &hint, "--replica-announce-ip", "127.0.0.9", "--replica-announce-port", &port]);
     assert_eq!(announced.info("role"), "master", "{}", announced.log());
-    let another = ours(&["--sentinel-hint", &hint, "--replica-announce-ip", "203.0.113.8"]);
+    let another = ours(&["--sentinel-hint", &hint, "--replica-announce-ip", "127.0.0.8"]);
     assert_eq!(another.info("role"), "slave", "{}", another.log());
     // A replica knows its role: it asks nobody.
     let replica = ours(&["--sentinel-hint", &hint, "--replicaof", "127.0.0.1", &announced.port.to_string()]);

@@ -140,6 +140,8 @@ pub struct Engine {
     owes_receipt: bool,
     /// When the operator was last warned of an HTTP client, on the steady clock.
     http_warned_ms: Option<i64>,
+    /// The secret argument of `QUIT` by which this server recognizes itself, and the secret reply to it.
+    self_test: Option<(String, String)>,
 }
 
 /// The minimum interval between warnings about HTTP clients.
@@ -181,6 +183,7 @@ impl Engine {
             memory: Memory::default(),
             owes_receipt: false,
             http_warned_ms: None,
+            self_test: None,
             config,
         };
 

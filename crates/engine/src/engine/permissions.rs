@@ -97,6 +97,12 @@ impl Engine {
         })
     }
 
+    /// Has `QUIT question` answered with `proof`, which needs no login. So the server can tell without sending a
+    /// password whether an address leads back to it.
+    pub fn set_self_test(&mut self, question: &str, proof: &str) {
+        self.self_test = Some((question.to_owned(), proof.to_owned()));
+    }
+
     /// Whether the running client may name another primary for this server.
     pub fn may_replace_primary(&self) -> bool {
         self.client_may_replace_primary(self.clients.current)

@@ -293,6 +293,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             // The `OK` tells a replica that `AUTH` on its link gets no reply. A reply would break the stream.
             () if is(option, "auth-on-link") => {}
             () if is(option, "quorum") => return super::quorum::introduce(services, e, value),
+            () if is(option, "role") => return tell_role(services, e),
             () if is(option, "sentinel-hello") => watched(services, e, value)?,
             () if is(option, "sentinel-confirms") => confirmed(services, e, value)?,
             () if is(option, "rdb-only") => contact(services, e).data_only = number()? != 0,
@@ -378,6 +379,28 @@ fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Resul
     let key = e.current();
     e.clients_mut().close_after_reply(key);
     Err(Error::new(format!("{} its group-name is '{own}', not '{theirs}'", group_name::REFUSAL)))
+}
+
+/// Tells a replica whom this server follows, in the fields of `INFO`. A replica's user may lack the right to that command.
+fn tell_role(services: &Services, e: &mut Engine) -> Result {
+    let member = &services.membership;
+    let mut text = format!("loading:{}\r\nmaster_repl_offset:{}\r\n", u8::from(member.is_starting()), member.offset());
+    if member.failover_stage() != Stage::None {
+        text.push_str("master_failover_state:failover-in-progress\r\n");
+    }
+
+    match member.primary() {
+        Some((host, port)) => {
+            let status = if member.is_linked() { "up" } else { "down" };
+            let host = host.escape_default();
+            text.push_str(&format!(
+                "role:slave\r\nmaster_host:{host}\r\nmaster_port:{port}\r\nmaster_link_status:{status}\r\n"
+            ));
+        }
+        None => text.push_str("role:master\r\n"),
+    }
+    e.out().bulk(text.as_bytes());
+    Ok(())
 }
 
 const NO_SENTINEL: &str = "NOPERM this user may not run 'replicaof', as a sentinel has to";

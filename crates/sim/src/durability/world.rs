@@ -258,6 +258,8 @@ impl RoundHost for World<'_> {
             | Action::Quorum(_)
             | Action::LimitLoad(_)
             | Action::Reload { .. }
+            | Action::RecheckSentinels { .. }
+            | Action::AskUpstream(_)
             | Action::Stop(_) => unreachable!("this world has no sentinels, no commit quorum and no stops"),
         }
     }

@@ -6,12 +6,15 @@
 use super::conn::{ConnId, Parcel};
 use super::server::Server;
 use super::world::{Happening, Inside, Question, World};
-use member::{Access, Action, BootTime, Event, Member, Now, Output, Start};
+use base::restart_timers::Timer;
+use member::{Access, Action, BootTime, Event, Member, Now, Output, Start, Upstream};
 use node::round::{self, RoundHost};
 use node::{DataNode, Host};
 
 /// The slot of the client that writes. Replicas have the others.
 const WRITER: u32 = 0;
+/// How long a provisional replica waits for a server's answer.
+const UPSTREAM_LIMIT_MS: u64 = 1000;
 
 /// A running process, for one step of a round.
 struct Driver<'a> {
@@ -47,8 +50,19 @@ impl RoundHost for Driver<'_> {
             Action::Log(_, text) => world.tell(|| format!("server {server}: {text}")),
             Action::AskSentinels { name, sentinels, limit_ms } => {
                 let (run, until) = (world.servers[server].run, world.now + limit_ms as u64);
-                let ask = |sentinel| Question { server, run, name: name.clone(), sentinel, until };
+                let ask = |sentinel| Question { server, run, name: name.clone(), sentinel, until, is_recheck: false };
                 world.questions.extend(sentinels.into_iter().map(ask));
+            }
+            Action::RecheckSentinels { name, sentinels } => {
+                let run = world.servers[server].run;
+                let until = world.now + Timer::AskKnownSentinels.ms() as u64;
+                let ask = |sentinel| Question { server, run, name: name.clone(), sentinel, until, is_recheck: true };
+                world.questions.extend(sentinels.into_iter().map(ask));
+            }
+            Action::AskUpstream((host, _)) => {
+                let other = super::server_at(&host).expect("servers follow only each other");
+                let delay = world.net.delay(&mut world.rng);
+                world.plan_inside(server, delay, Inside::AskUpstream { other });
             }
             // Every server has one name here.
             Action::MatchPrimary { .. } => world.report(server, Event::PrimaryMatched { was_replica: false }),
@@ -206,6 +220,24 @@ impl World {
     pub(super) fn store_sentinels(&mut self, server: usize, known: &member::KnownSentinels, at_once: bool) {
         self.servers[server].sentinels_file = (!known.is_empty()).then(|| known.write(&super::address(server)));
         self.report(server, Event::SentinelsStored { at_once, is_stored: true });
+    }
+
+    /// The question of a provisional replica arrives at `other`, or times out.
+    pub(super) fn ask_upstream(&mut self, server: usize, other: usize) {
+        let is_reached = self.net.reaches(server, other) && self.net.reaches(other, server);
+        let answers = is_reached && self.servers[other].hung_until <= self.now;
+        let is_steady = |member: &&Member| !member.is_starting() && member.failover_stage() == repl::Stage::None;
+        let upstream = match self.servers[other].member().filter(is_steady) {
+            _ if other == server => Upstream::Itself,
+            Some(member) if answers && !member.is_linked() => match member.primary() {
+                Some(follows) => Upstream::Unlinked { follows: follows.clone(), offset: member.offset() },
+                None => Upstream::Primary,
+            },
+            Some(_) | None => Upstream::Other,
+        };
+
+        let delay = if answers || other == server { self.net.delay(&mut self.rng) } else { UPSTREAM_LIMIT_MS };
+        self.plan_inside(server, delay, Inside::UpstreamAnswered { upstream });
     }
 
     fn work_on_aof(&mut self, server: usize, action: aof::Action) {

@@ -133,7 +133,9 @@ impl World {
 
     /// The settings file says from now on whom the server follows (`CONFIG REWRITE`).
     pub(crate) fn save_role(&mut self, s: usize) {
-        self.servers[s].follows = self.follows(s);
+        if !self.servers[s].has_read_only_file {
+            self.servers[s].follows = self.follows(s);
+        }
     }
 
     /// Points a server at another, for good.

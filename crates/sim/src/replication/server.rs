@@ -169,6 +169,8 @@ pub struct Server {
     pub full_syncs: u32,
     /// Whom it follows by its settings file.
     pub follows: Option<usize>,
+    /// That file cannot be rewritten.
+    pub has_read_only_file: bool,
     /// The other settings, in the file and in force.
     pub settings: Settings,
     /// Its data file.

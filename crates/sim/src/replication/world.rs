@@ -19,7 +19,7 @@ const SLOW_MS: u64 = 10;
 /// The monotonic clock's beginning, nanoseconds.
 const CLOCK_NS: u64 = 1_000_000_000;
 
-/// A starting server asks a sentinel for the primary.
+/// A server asks a sentinel for the primary.
 #[derive(Clone, Debug)]
 pub struct Question {
     /// The server.
@@ -32,6 +32,8 @@ pub struct Question {
     pub sentinel: HostPort,
     /// When the server gives up.
     pub until: Time,
+    /// The server is a provisional replica, and asks again.
+    pub is_recheck: bool,
 }
 
 /// An entry of the agenda. One that names a run of a process is dropped once that run has ended.
@@ -64,6 +66,10 @@ pub(super) enum Inside {
     Base,
     /// A thread stores the known sentinels.
     StoreSentinels { known: member::KnownSentinels },
+    /// A thread asks this server whom it follows.
+    AskUpstream { other: usize },
+    /// That thread reports.
+    UpstreamAnswered { upstream: member::Upstream },
     /// A deadline of the member has come, or replicas may be sent more.
     Feed,
     /// The kernel has taken what was sent to the primary.
@@ -257,6 +263,8 @@ impl World {
                 }
             }
             Inside::StoreSentinels { known } => self.store_sentinels(server, &known, false),
+            Inside::AskUpstream { other } => self.ask_upstream(server, other),
+            Inside::UpstreamAnswered { upstream } => self.handle(server, Event::UpstreamAnswered(upstream)),
             Inside::Feed => self.end_round(server),
             Inside::Sent { attempt } => self.give(server, repl::Event::LinkSent { attempt }),
             Inside::TakeOver { attempt } => self.take_over(server, attempt),

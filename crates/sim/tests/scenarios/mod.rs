@@ -1,6 +1,7 @@
 //! Scenarios by hand, in the same world as the random ones: what a user does, and what must come of it.
 
 mod bad_timing;
+mod first_day;
 mod restarts;
 mod service;
 

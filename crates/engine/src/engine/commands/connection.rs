@@ -81,8 +81,11 @@ fn echo(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn quit(e: &mut Engine, _: &Args) -> Result {
-    e.out.ok();
+fn quit(e: &mut Engine, a: &Args) -> Result {
+    match &e.self_test {
+        Some((question, proof)) if a.get(1).is_some_and(|word| word == question.as_bytes()) => e.out.simple(proof),
+        Some(_) | None => e.out.ok(),
+    }
     e.clients.close_after_reply(e.clients.current);
     Ok(())
 }

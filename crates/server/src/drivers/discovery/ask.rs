@@ -1,5 +1,6 @@
 //! Asks one sentinel for the primary, over a blocking connection, and recognizes this server's own addresses in the answer.
 
+use super::servers::Caller;
 use crate::config::Login;
 use crate::os::dialer::{self, Age, is_local};
 use base::group_name::{self, GroupName};
@@ -16,6 +17,8 @@ use std::time::{Duration, Instant};
 const RETRY: Duration = Duration::from_millis(100);
 /// How long one attempt to connect may take.
 const CONNECT_MAX: Duration = Duration::from_millis(500);
+/// How long the server that a sentinel names may take to show that it is this one.
+const SELF_TEST_MAX: Duration = Duration::from_millis(300);
 /// The first bytes of a TLS alert.
 const TLS_ALERT: &[u8] = b"\x15\x03";
 const NEEDS_TLS: &str =
@@ -29,8 +32,7 @@ pub struct Question {
     name: String,
     limit: Duration,
     until: Instant,
-    /// How connections are encrypted, if they are.
-    connector: Option<tls::Connector>,
+    caller: Caller,
     login: Option<Login>,
     own: Own,
     group_name: GroupName,
@@ -94,7 +96,7 @@ fn addresses(host: &str) -> Vec<IpAddr> {
 
 impl Question {
     /// A question that times out after `limit`, counted from now.
-    pub fn new(config: &Config, connector: Option<tls::Connector>, name: &str, limit: Duration) -> Self {
+    pub fn new(config: &Config, caller: Caller, name: &str, limit: Duration) -> Self {
         let ports = [config.port.get(), config.tls_port.get(), config.replica_announce_port.get()];
         let ports = ports.into_iter().filter(|port| *port > 0).map(|port| port as u16).collect();
         let own = Own { ports, announced: config.replica_announce_ip.get().to_owned(), bound: config.bind.0.clone() };
@@ -102,7 +104,7 @@ impl Question {
             name: name.to_owned(),
             limit,
             until: Instant::now() + limit,
-            connector,
+            caller,
             login: crate::config::sentinel_login(config),
             own,
             group_name: config.group_name,
@@ -118,6 +120,7 @@ impl Question {
             let patience = (self.limit / (2 * all.len().max(1) as u32)).min(CONNECT_MAX);
             for address in all {
                 match self.ask_once(&sentinel.0, address, patience) {
+                    Ok(Answer::Other(primary)) if self.leads_here(&primary) => return Answer::Ours,
                     Ok(answer) => return answer,
                     Err(Failure::Handshake(why)) => last = Answer::Refused(why),
                     Err(Failure::Stranger(why)) => last = Answer::Nobody(why),
@@ -131,13 +134,19 @@ impl Question {
         }
     }
 
+    /// Whether an address that this server does not know leads to it. A silent address must not use up the time limit.
+    fn leads_here(&self, primary: &HostPort) -> bool {
+        let limit = (self.until.saturating_duration_since(Instant::now()) / 3).min(SELF_TEST_MAX);
+        self.caller.is_itself(primary, limit)
+    }
+
     /// Asks one address. The replies are parsed here, because their length must be bounded and a TLS alert must be recognized.
     fn ask_once(&self, host: &str, address: SocketAddr, patience: Duration) -> Result<Answer, Failure> {
         let rest =
             || self.until.checked_duration_since(Instant::now()).filter(|d| !d.is_zero()).ok_or(Failure::Unreachable);
         let mut connection = Connection::to_address(address, Some(rest()?.min(patience)))?;
         connection.set_read_timeout(Some(rest()?))?;
-        if let Some(connector) = &self.connector {
+        if let Some(connector) = &self.caller.connector {
             connection = connection
                 .secure(&connector.clone().for_host(host))
                 .map_err(|why| Failure::Handshake(why.to_string()))?;

@@ -1,22 +1,30 @@
-//! The driver of role discovery: `ask.rs` asks sentinels for the primary, and `file.rs` stores which sentinels to ask.
-//! The member decides which answer to trust.
+//! The driver of role discovery: `ask.rs` asks sentinels for the primary, `servers.rs` asks the servers that they name,
+//! and `file.rs` stores which sentinels to ask. The member decides which answer to trust.
 
 mod ask;
 mod file;
+mod servers;
 
 use crate::dispatch::Context;
 use crate::os::log::log;
 use crate::os::worker::{self, LoopHandle};
 use ask::Question;
+use base::restart_timers::Timer;
 use engine::engine::Engine;
 use file::Files;
-use member::{Answer, Event, HostPort, KnownSentinels, Start};
+use member::{Answer, Event, HostPort, KnownSentinels, Start, Upstream};
+use servers::{Caller, SelfTest};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How long a server may take to answer a question about its role.
+const UPSTREAM_LIMIT: Duration = Duration::from_secs(1);
 
 /// The I/O of role discovery. Its threads report straight to the member.
 pub struct Discovery {
     threads: LoopHandle<Event>,
+    /// Made for the first question, since most servers never ask one.
+    self_test: Option<SelfTest>,
 }
 
 /// What the options and the last run say about this server's role.
@@ -38,22 +46,58 @@ pub fn recall(engine: &Engine) -> Start {
 impl Discovery {
     /// A driver whose threads report through `threads`.
     pub fn new(threads: LoopHandle<Event>) -> Self {
-        Self { threads }
+        Self { threads, self_test: None }
     }
 
-    /// Asks all sentinels at once, each on a thread of its own.
-    pub fn ask(&self, cx: &Context, name: &str, sentinels: Vec<HostPort>, limit_ms: i64) {
-        let (config, limit) = (cx.engine.config(), Duration::from_millis(limit_ms as u64));
-        let question = Arc::new(Question::new(config, cx.encryption.connector(config), name, limit));
+    fn caller(&mut self, cx: &mut Context) -> Caller {
+        let self_test = self.self_test.get_or_insert_with(|| SelfTest::new(cx.engine)).clone();
+        Caller { connector: cx.encryption.connector(cx.engine.config()), self_test }
+    }
+
+    /// Asks all sentinels at once, each on a thread of its own. `event` makes the report of one answer.
+    fn ask_each(
+        &mut self,
+        cx: &mut Context,
+        name: &str,
+        sentinels: Vec<HostPort>,
+        limit: Duration,
+        event: fn(HostPort, Answer) -> Event,
+    ) {
+        let caller = self.caller(cx);
+        let question = Arc::new(Question::new(cx.engine.config(), caller, name, limit));
         for sentinel in sentinels {
-            let (question, unasked) = (question.clone(), sentinel.clone());
+            let question = question.clone();
+            let unasked = sentinel.clone();
             let work = move |handle: &LoopHandle<_>| {
                 let answer = question.ask(&sentinel);
-                handle.send(Event::SentinelAnswered(sentinel, answer));
+                handle.send(event(sentinel, answer));
             };
-            let failed = |why: &str| vec![Event::SentinelAnswered(unasked, Answer::Unasked(why.to_owned()))];
+            let failed = move |why: &str| vec![event(unasked, Answer::Unasked(why.to_owned()))];
             worker::start("rk-hint", self.threads.clone(), work, failed);
         }
+    }
+
+    /// Asks the sentinels again for a provisional replica.
+    pub fn recheck(&mut self, cx: &mut Context, name: &str, sentinels: Vec<HostPort>) {
+        let limit = Duration::from_millis(Timer::AskKnownSentinels.ms() as u64);
+        self.ask_each(cx, name, sentinels, limit, |_, answer| Event::SentinelRechecked(answer));
+    }
+
+    /// Asks a server whom it follows, with the login that this server has for its primary.
+    pub fn ask_upstream(&mut self, cx: &mut Context, server: HostPort) {
+        let caller = self.caller(cx);
+        let login = crate::config::login(cx.engine.config());
+        let work = move |handle: &LoopHandle<_>| {
+            handle.send(Event::UpstreamAnswered(caller.ask_upstream(&server, login.as_ref(), UPSTREAM_LIMIT)));
+        };
+        worker::start("rk-hint", self.threads.clone(), work, |_| vec![Event::UpstreamAnswered(Upstream::Other)]);
+    }
+
+    /// Asks the sentinels at the start.
+    pub fn ask(&mut self, cx: &mut Context, name: &str, sentinels: Vec<HostPort>, limit_ms: i64) {
+        let limit = Duration::from_millis(limit_ms as u64);
+        self.ask_each(cx, name, sentinels, limit, Event::SentinelAnswered);
+
         // Each asking thread keeps to the limit by itself, unless it hangs while resolving a name. So it is tolerable if this timer thread
         // fails to start.
         let time_out = move |handle: &LoopHandle<_>| {

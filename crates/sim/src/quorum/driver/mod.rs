@@ -742,6 +742,7 @@ impl RoundHost for Driver<'_> {
             Action::AskSentinels { limit_ms, .. } => {
                 self.later(limit_ms as u64, Input::Member(Event::SentinelsTimedOut.into()));
             }
+            Action::RecheckSentinels { .. } | Action::AskUpstream(_) => unreachable!("no sentinel has named a primary"),
             Action::MatchPrimary { .. } => self.handle(Event::PrimaryMatched { was_replica: false }),
             Action::InstallData => {
                 self.replace_data(self.p.loaded);
