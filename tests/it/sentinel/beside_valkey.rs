@@ -2,9 +2,12 @@
 //! protections may cost at most two seconds of service, and must lose no more writes.
 
 use crate::support::client::texts;
+use crate::support::data::{JSON_KEYS, fill_with_json};
 use crate::support::load::{Load, Pace, Reconnecting};
+use crate::support::proxy::{Proxy, Route};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::small_disk::SmallDisk;
+use crate::support::stalled_backup::StalledBackup;
 use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, newest, wait_until};
 use std::time::Duration;
@@ -30,6 +33,8 @@ struct Situation {
     has_tight_disks: bool,
     /// The sentinels cannot save their files.
     has_full_sentinel_disk: bool,
+    /// The others reach the first server through a port that it does not know, as with `docker -p`.
+    has_published_port: bool,
     play: fn(&mut Setup),
 }
 
@@ -42,6 +47,7 @@ impl Situation {
             down_after_ms,
             has_tight_disks: false,
             has_full_sentinel_disk: false,
+            has_published_port: false,
             play,
         }
     }
@@ -54,12 +60,16 @@ impl Situation {
         Self { has_full_sentinel_disk: true, ..self }
     }
 
+    const fn behind_published_port(self) -> Self {
+        Self { has_published_port: true, ..self }
+    }
+
     const fn on_tight_disks(self) -> Self {
         Self { has_tight_disks: true, ..self }
     }
 }
 
-const SITUATIONS: [Situation; 21] = [
+const SITUATIONS: [Situation; 27] = [
     Situation::new("the primary dies", SNAPSHOTS, SOON_MS, |setup| setup.lose(0)),
     Situation::new("it crashes back to a snapshot", SNAPSHOTS, LATE_MS, |setup| setup.crash(0)),
     Situation::new("it crashes back to its append-only file", APPENDS, LATE_MS, |setup| setup.crash(0)),
@@ -96,7 +106,71 @@ const SITUATIONS: [Situation; 21] = [
     .on_tight_disks(),
     Situation::new("it dies while the sentinels' disk is full", SNAPSHOTS, SOON_MS, |setup| setup.lose(0))
         .on_full_sentinel_disk(),
+    Situation::new("the first day's files return, its own first", SNAPSHOTS, LATE_MS, |setup| {
+        restore_files(setup, [0, 1, 2])
+    }),
+    Situation::new("the first day's files return, its own last", SNAPSHOTS, LATE_MS, |setup| {
+        restore_files(setup, [2, 1, 0])
+    }),
+    Situation::new("it returns, and restarts without its list of sentinels", SNAPSHOTS, SOON_MS, restart_after_return),
+    Situation::new("JSON is synced to a volume of 20 MB", SNAPSHOTS, LATE_MS, sync_json_to_small_volume),
+    Situation::new("a backup's pipe stalls under heavy writes", SNAPSHOTS, LATE_MS, stall_backup),
+    Situation::new("published port: it restarts while a replica is away", SNAPSHOTS, LATE_MS, |setup| {
+        setup.servers[2].kill();
+        setup.restart(0);
+    })
+    .behind_published_port(),
 ];
+
+/// After a failover, a tool writes all files anew and restarts the servers in this order, and then the sentinels.
+fn restore_files(setup: &mut Setup, order: [usize; 3]) {
+    setup.force_failover(0);
+    setup.settle();
+
+    for server in order {
+        setup.servers[server].shutdown(&[]);
+        fs::write(&setup.servers[server].options[0], &setup.first_files.servers[server]).unwrap();
+        setup.servers[server].restart();
+    }
+    for sentinel in &mut setup.sentinels {
+        sentinel.shutdown(&[]);
+    }
+    for (sentinel, file) in setup.sentinels.iter_mut().zip(&setup.first_files.sentinels) {
+        fs::write(&sentinel.options[0], file).unwrap();
+        sentinel.restart();
+    }
+}
+
+/// Without the list, only its configuration file can tell the old primary its role.
+fn restart_after_return(setup: &mut Setup) {
+    return_after_failover(setup);
+    setup.settle();
+    wait_until(PATIENCE, || fs::read_to_string(&setup.servers[0].options[0]).unwrap().contains("replicaof"));
+
+    setup.servers[0].shutdown(&[]);
+    _ = fs::remove_file(setup.servers[0].sentinels_file());
+    setup.servers[0].restart();
+    assert!(setup.servers[0].text(&["SET", "late", "1"]).starts_with("READONLY"));
+}
+
+fn sync_json_to_small_volume(setup: &mut Setup) {
+    let Some(disk) = SmallDisk::of_megabytes(20) else { return };
+    setup.servers[0].ok(&["CONFIG", "SET", "rdbcompression", "yes"]);
+    fill_with_json(&setup.servers[0]);
+
+    let file = setup.servers[2].options[0].clone();
+    setup.servers[2].kill();
+    setup.servers[2].restart_with(&[&file, "--dir", &disk.0.file(""), "--rdbcompression", "yes", "--appendonly", "no"]);
+    setup.servers[2].wait_for_link();
+    assert!(setup.servers[2].int(&["DBSIZE"]) > JSON_KEYS);
+    setup.disks.push(disk);
+}
+
+fn stall_backup(setup: &mut Setup) {
+    let backup = StalledBackup::begin(&setup.servers[0]);
+    backup.outlast_heavy_writes(&setup.servers[0]);
+    assert!(backup.finish(), "{}", setup.servers[0].log());
+}
 
 fn crash_without_files(setup: &mut Setup) {
     setup.servers[0].kill();
@@ -224,18 +298,31 @@ fn regain_role(setup: &mut Setup) {
 struct Setup {
     servers: Vec<Server>,
     sentinels: Vec<Sentinel>,
-    _disks: Vec<SmallDisk>,
+    first_files: Files,
+    /// Leads to the first server, if that has a published port.
+    published: Option<Proxy>,
+    disks: Vec<SmallDisk>,
+}
+
+/// The configuration files, as the operator has written them.
+#[derive(Default)]
+struct Files {
+    servers: Vec<String>,
+    sentinels: Vec<String>,
 }
 
 impl Setup {
     fn start(product: Product, situation: &Situation) -> Option<Self> {
         let mut servers: Vec<Server> = Vec::new();
         let mut disks = Vec::new();
+        let mut first_files = Files::default();
+        let mut published = None;
+        let mut first_port = 0;
         for _ in 0..3 {
             let mut lines = format!("{}rdbcompression no\nrepl-backlog-size 1mb\n", situation.server_lines);
             lines += "repl-diskless-sync-delay 0\nenable-debug-command yes\n";
-            if let Some(primary) = servers.first() {
-                lines += &format!("replicaof 127.0.0.1 {}\n", primary.port);
+            if !servers.is_empty() {
+                lines += &format!("replicaof 127.0.0.1 {first_port}\n");
             }
             if situation.has_tight_disks {
                 let disk = SmallDisk::of_megabytes(26)?;
@@ -245,8 +332,14 @@ impl Setup {
 
             let mut server = Server::prepare(product, &[]);
             let file = server.folder.file("redis.conf");
-            fs::write(&file, lines).unwrap();
+            fs::write(&file, &lines).unwrap();
+            first_files.servers.push(lines);
             server.restart_with(&[&file]);
+            if servers.is_empty() {
+                let port = server.port;
+                published = situation.has_published_port.then(|| Proxy::start(move |_| Route::to(port)));
+                first_port = published.as_ref().map_or(port, |proxy| proxy.port);
+            }
             servers.push(server);
         }
 
@@ -267,7 +360,7 @@ impl Setup {
         let lines = format!(
             "{}sentinel monitor {NAME} 127.0.0.1 {} 2\nsentinel down-after-milliseconds {NAME} {}\n\
              sentinel failover-timeout {NAME} 5000\n",
-            situation.sentinel_lines, servers[0].port, situation.down_after_ms
+            situation.sentinel_lines, first_port, situation.down_after_ms
         );
         let sentinels = if situation.has_full_sentinel_disk {
             let disk = SmallDisk::of_megabytes(1)?;
@@ -275,12 +368,25 @@ impl Setup {
             disks.push(disk);
             sentinels
         } else {
-            (0..3).map(|_| Sentinel::start(product, &lines)).collect()
+            let mut sentinels: Vec<Sentinel> = (0..3).map(|_| Sentinel::prepare(product, &lines)).collect();
+            for sentinel in &mut sentinels {
+                first_files.sentinels.push(sentinel.file());
+                sentinel.restart();
+            }
+            sentinels
         };
         for sentinel in &sentinels {
             sentinel.wait_to_know(2, 2);
         }
-        Some(Self { servers, sentinels, _disks: disks })
+        Some(Self { servers, sentinels, first_files, published, disks })
+    }
+
+    /// The port under which the others know a server.
+    fn port_of(&self, server: usize) -> u16 {
+        match &self.published {
+            Some(proxy) if server == 0 => proxy.port,
+            Some(_) | None => self.servers[server].port,
+        }
     }
 
     /// An application that asks the first sentinel, and uses the last address while that is away.
@@ -305,8 +411,8 @@ impl Setup {
 
     /// The server that the first sentinel names.
     fn primary(&self) -> usize {
-        let port = self.sentinels.first().map_or(self.servers[0].port, Sentinel::primary_port);
-        self.servers.iter().position(|server| server.port == port).unwrap()
+        let port = self.sentinels.first().map_or(self.port_of(0), Sentinel::primary_port);
+        (0..self.servers.len()).find(|server| self.port_of(*server) == port).unwrap()
     }
 
     fn wait_for_successor_of(&self, server: usize) {
@@ -337,10 +443,12 @@ impl Setup {
     /// Waits until each running server follows the one that the sentinels name.
     fn settle(&self) {
         let is_settled = holds_within(SETTLING, || {
-            let primary = &self.servers[self.primary()];
+            let named = self.primary();
+            let primary = &self.servers[named];
             let mut others = self.servers.iter().filter(|server| server.launched() && server.port != primary.port);
             let follows = |server: &Server| {
-                server.info("master_port") == primary.port.to_string() && server.info("master_link_status") == "up"
+                server.info("master_port") == self.port_of(named).to_string()
+                    && server.info("master_link_status") == "up"
             };
             primary.launched() && primary.info("role") == "master" && others.all(follows)
         });
@@ -373,7 +481,9 @@ fn run(product: Product, situation: &Situation) -> Option<Outcome> {
 fn writes_resume_about_as_soon_as_with_valkey_and_no_more_are_lost() {
     let Some(valkey) = newest("valkey-server") else { return };
     let mut rows = Vec::new();
-    for situation in &SITUATIONS {
+    // SITUATION=WORDS runs only the situations whose names have these words.
+    let wanted = std::env::var("SITUATION").unwrap_or_default();
+    for situation in SITUATIONS.iter().filter(|situation| situation.name.contains(&wanted)) {
         let outcomes = thread::scope(|scope| {
             let runs = [Product::Ours, valkey].map(|product| scope.spawn(move || run(product, situation)));
             runs.map(|run| run.join().expect(situation.name))
@@ -384,6 +494,7 @@ fn writes_resume_about_as_soon_as_with_valkey_and_no_more_are_lost() {
         rows.push((situation.name, ours, theirs));
     }
 
+    assert!(!rows.is_empty(), "no situation has run");
     for (name, ours, theirs) in rows {
         assert!(ours.lost <= theirs.lost, "{name}: {} writes are lost, and {} with Valkey", ours.lost, theirs.lost);
         expect_within(theirs.longest_pause + ALLOWED_DELAY, ours.longest_pause, name);
