@@ -75,7 +75,9 @@ fn a_ring_ends_at_once_in_any_order_of_restarts_and_loses_nothing() {
 
 #[test]
 fn a_ring_ends_even_if_a_sentinel_has_demoted_the_server_at_once_and_rewritten_its_file() {
-    for seed in 1..=SEEDS {
+    // A server whose sync has only just ended may lack writes, and then gives the sentinels a minute.
+    let cases = [(1000, 1000), (0, 61_000)];
+    for (seed, (linked_ms, limit_ms)) in (1..=SEEDS).flat_map(|seed| cases.map(|case| (seed, case))) {
         let (mut world, successor) = failed_over(seed);
         slow_sentinels(&mut world);
         // On a new volume the server knows no sentinels, so it starts as a primary.
@@ -84,9 +86,10 @@ fn a_ring_ends_even_if_a_sentinel_has_demoted_the_server_at_once_and_rewritten_i
         assert_eq!(world.group.servers[0].follows, Some(successor));
         assert!(world.emitted.iter().any(|event| event.name == "+convert-to-slave"));
 
+        world.run_for(linked_ms);
         world.restore_server(successor, true, 100);
         world.run_for(1000);
-        assert!(leads_within(&mut world, 1000), "seed {seed}");
+        assert!(leads_within(&mut world, limit_ms), "seed {seed}, linked for {linked_ms} ms");
     }
 }
 
