@@ -92,6 +92,9 @@ impl World {
             known_up && open(false) && open(true) && answered
         };
         let others: Vec<usize> = (0..self.servers.len()).filter(|s| *s != chosen && up(s)).collect();
+        // A former replica that a restored file has made a primary may lack writes that it never had.
+        let report = self.group.servers[primary].member().map(|member| member.replication_report(self.now as i64));
+        let has_only_led = report.is_some_and(|report| report.started_as_primary_ms_ago.is_some());
         let choice = Choice {
             sentinel: node,
             chosen,
@@ -99,7 +102,7 @@ impl World {
             down_after_ms: self.plan.down_after_ms,
             down_for_ms,
             // Somebody may have pointed it elsewhere meanwhile.
-            data_lost: self.servers[primary].has_lost,
+            data_lost: self.servers[primary].has_lost || (has_only_led && self.has_loaded_less(primary)),
             // A server that it has not heard of may lead others.
             nobody_leads: (0..self.servers.len())
                 .filter(|s| *s == primary || as_known(*s).is_some())
