@@ -218,6 +218,8 @@ pub enum Event {
         run_id: String,
         /// Where it listens.
         address: HostPort,
+        /// The primary that it names.
+        primary: HostPort,
     },
     /// A sentinel says that this server is the primary of this name.
     SentinelConfirms(String),

@@ -187,7 +187,10 @@ impl Member {
             Event::NewerFeature(feature) => cx.node.warn_of_old_replicas(feature),
             Event::StartFileKept => self.start_file = None,
 
-            Event::SentinelHello { name, run_id, address } => sentinels.hear(now.ms, cx, &name, &run_id, address),
+            Event::SentinelHello { name, run_id, address, primary } => {
+                sentinels.hear(now.ms, cx, &name, &run_id, address);
+                sentinels.note_primary(cx, &name, primary);
+            }
             Event::SentinelConfirms(name) if sentinels.known().is_for(&name) => restart.confirm(now.ms, cx),
             Event::SentinelConfirms(_) => {}
             Event::SentinelsStored { at_once, is_stored } => sentinels.stored(at_once, is_stored),
@@ -347,6 +350,12 @@ impl Member {
     /// The rest of the state of replication.
     pub fn replication_report(&self, now_ms: i64) -> ReplicationReport {
         ReplicationReport::of(&self.cx.node, now_ms, self.restart.awaits_sentinels())
+    }
+
+    /// The sentinels' name for the server that this one follows, if they have ever called that server their primary.
+    pub fn sentinels_name_of_primary(&self) -> Option<&str> {
+        let known = self.sentinels.known();
+        known.has_named(self.cx.node.primary()?).then(|| known.name())
     }
 
     /// The offset up to which the append-only file is synced, unless the data has had a change since that is in no log.

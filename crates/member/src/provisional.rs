@@ -202,6 +202,7 @@ impl Provisional {
         let serves_since_ms = *self.serves_since_ms.get_or_insert(now_ms);
         let primary = link.primary().clone();
         let is_linked = link.is_up();
+        let is_findable = known.has_named(&primary);
         let is_served = is_linked || link.receiving().is_some();
 
         let changed_ms = link.down_since_ms().unwrap_or(serves_since_ms);
@@ -214,8 +215,10 @@ impl Provisional {
             self.chain.begin_walk(cx, primary);
         }
 
-        // A server that is served keeps its role once Redis's sentinels would have demoted it.
-        let may_be_named = !is_served || now_ms - serves_since_ms < Timer::FenceUnconfirmed.ms();
+        // A server that is served keeps its role once Redis's sentinels would have demoted it. It also keeps its role
+        // if it can lead Rekindle's sentinels to its primary, which loses no write.
+        let is_young = now_ms - serves_since_ms < Timer::FenceUnconfirmed.ms();
+        let may_be_named = !is_served || (is_young && !is_findable);
         let pause_ms = if is_served { LATER_MS } else { pause_ms };
         if !may_be_named || self.recheck.sentinels.is_empty() {
             self.recheck.named_ms = None;

@@ -30,6 +30,9 @@ const STOPPED: &str = "stopped-properly";
 /// The line that says how many of the listed replicas were connected at once. Earlier releases skip it as a comment.
 const AT_ONCE: &str = "# replicas-at-once ";
 
+/// The line with [`KnownSentinels::primary`]. Earlier releases skip it as a comment.
+const PRIMARY: &str = "# primary ";
+
 /// What the last run of a server stored.
 #[derive(Debug, Default)]
 pub enum Recalled {
@@ -98,6 +101,22 @@ impl Sentinels {
             && !breaks(Mutant::ForgetsWhomToFollow)
         {
             self.is_changed |= self.known.add_replica(primary.clone(), now_ms);
+        }
+    }
+
+    /// A sentinel with this `name` for the primary has said where that is.
+    ///
+    /// Sentinels that have lost their files may later name this server. What it notes here leads them to the primary.
+    pub fn note_primary(&mut self, cx: &Context, name: &str, named: HostPort) {
+        if self.known.name != name {
+            return;
+        }
+
+        let followed = cx.node.primary().filter(|primary| is_plain(primary));
+        let confirmed = followed.filter(|primary| **primary == named || self.known.has_named(primary));
+        if self.known.primary.as_ref() != confirmed {
+            self.known.primary = confirmed.cloned();
+            self.is_changed = true;
         }
     }
 
@@ -190,6 +209,8 @@ pub struct KnownSentinels {
     /// When each replica was last connected. A server that started as a primary also lists the primary that it follows.
     replicas: BTreeMap<HostPort, i64>,
     at_once: AtOnce,
+    /// The server that this one follows, if a sentinel has named it as the primary.
+    primary: Option<HostPort>,
     /// The server stopped cleanly, and saved its data up to this offset. The value is 0 in files of earlier releases, which lack the
     /// offset.
     stopped_at: Option<u64>,
@@ -242,6 +263,11 @@ impl KnownSentinels {
         self.replicas.keys().cloned().collect()
     }
 
+    /// Whether a sentinel has named this address as the primary while the server followed it.
+    pub(crate) fn has_named(&self, primary: &HostPort) -> bool {
+        self.primary.as_ref() == Some(primary)
+    }
+
     /// How many replicas a restarted primary can expect back.
     pub(crate) fn replicas_at_once(&self) -> usize {
         self.at_once.count.min(self.replicas.len())
@@ -274,6 +300,9 @@ impl KnownSentinels {
         if self.at_once.count < self.replicas.len() {
             let _ = writeln!(text, "{AT_ONCE}{}", self.at_once.count);
         }
+        if let Some((host, port)) = &self.primary {
+            let _ = writeln!(text, "{PRIMARY}{host} {port}");
+        }
         if let Some(offset) = self.stopped_at {
             let _ = writeln!(text, "{STOPPED} {offset}");
         }
@@ -288,9 +317,8 @@ impl KnownSentinels {
             return None;
         }
         known.name = lines.next()?.strip_prefix("name ").filter(|name| !name.is_empty())?.to_owned();
+        let address = |host: &str, port: &str| Some((host.to_owned(), port.parse().ok().filter(|port| *port != 0)?));
         for line in lines {
-            let address =
-                |host: &str, port: &str| Some((host.to_owned(), port.parse().ok().filter(|port| *port != 0)?));
             match line.split(' ').collect::<Vec<_>>().as_slice() {
                 ["sentinel", run_id, host, port] => {
                     known.sentinels.insert((*run_id).to_owned(), (address(host, port)?, now_ms));
@@ -304,6 +332,9 @@ impl KnownSentinels {
 
         let at_once = text.lines().find_map(|line| line.strip_prefix(AT_ONCE)?.parse().ok());
         known.at_once = AtOnce { count: at_once.unwrap_or(known.replicas.len()), seen_ms: now_ms };
+
+        let primary = text.lines().find_map(|line| line.strip_prefix(PRIMARY)?.split_once(' '));
+        known.primary = primary.and_then(|(host, port)| address(host, port));
         Some(known)
     }
 }
@@ -383,6 +414,7 @@ mod tests {
             hear(&mut known, n, "my master", vec![replica(n)], 7);
         }
         known.stopped_at = Some(500);
+        known.primary = Some(replica(2));
         let text = known.write("a:6379");
         assert_eq!(KnownSentinels::read(&text, "a:6379", 7), Some(known));
         assert_eq!((KnownSentinels::read(&text, "a:6380", 7), KnownSentinels::read(&text, "b:6379", 7)), (None, None));

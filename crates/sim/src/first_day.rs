@@ -1,9 +1,10 @@
 //! Operators who put the first day's files back on any machines, and restart them in any order, as Ansible does.
 //!
-//! Such files can leave Redis without a primary too, so these worlds need not agree in the end. Two things must hold:
+//! Such files can leave Redis without a primary too, so these worlds need not agree in the end. Three things must hold:
 //!
 //! - Some server is a primary in the end, if some server's file has no `replicaof`. If the sentinels all name such a
 //!   server, it is a primary or is linked to one.
+//! - The sentinels do not all name a server that is linked to the choice of earlier sentinels.
 //! - A server that has followed a primary for a while does not start as a primary, unless its file was put back.
 
 use crate::Time;
@@ -104,6 +105,11 @@ impl World {
         self.plan_at(self.now + ms, Happening::StartSentinel { node });
     }
 
+    /// An operator sends a server `REPLICAOF`.
+    pub fn order(&mut self, server: usize, follows: Option<usize>) {
+        self.fault(FaultKind::Meddle { server, follows }, 0, false);
+    }
+
     /// An operator has sent a server `REPLICAOF`. One who manages files also has them rewritten.
     pub(crate) fn note_meddling(&mut self, server: usize) {
         if self.plan.has_operator() && self.group.servers[server].serves() {
@@ -155,6 +161,14 @@ impl World {
 
         let named: Vec<_> = (0..self.nodes.len()).filter_map(|node| server_at(&self.view(node)?.host)).collect();
         let is_named = |server: &usize| named.iter().all(|named| named == server);
+        let follows_choice = |server: &usize| {
+            let member = self.group.servers[*server].member().expect("it runs");
+            member.is_linked() && member.sentinels_name_of_primary().is_some()
+        };
+        if let Some(server) = running().filter(follows_choice).find(is_named) {
+            return Err(format!("all sentinels name server {server}, which follows the choice of earlier ones"));
+        }
+
         match running().filter(is_primary_by_file).find(is_named) {
             Some(server) if !self.group.accepts_writes(server) && !self.is_linked(server) => Err(format!(
                 "server {server} is the primary by its file and by all sentinels, and follows nobody who leads"

@@ -89,9 +89,10 @@ impl World {
                 }
             },
             ["REPLCONF", "sentinel-hello", hello] if self.plan.watched => {
-                let Hello { name, run_id, host, port, .. } =
+                let Hello { name, run_id, host, port, primary_host, primary_port, .. } =
                     Hello::parse(hello.as_bytes()).expect("a sentinel wrote it");
-                self.group.handle(server, Event::SentinelHello { name, run_id, address: (host, port) });
+                let primary = (primary_host, primary_port);
+                self.group.handle(server, Event::SentinelHello { name, run_id, address: (host, port), primary });
                 ok()
             }
             ["REPLCONF", "sentinel-confirms", name] => {
@@ -165,6 +166,9 @@ impl World {
         }
         if member.replication_report(now_ms).awaits_sentinels {
             text.push_str("awaits_sentinels:1\r\n");
+        }
+        if let Some(name) = member.sentinels_name_of_primary() {
+            let _ = write!(text, "master_sentinel_name:{name}\r\n");
         }
         if let Some(link) = member.link() {
             let ((host, port), status) = (link.primary(), if link.is_up() { "up" } else { "down" });

@@ -107,6 +107,25 @@ fn a_ring_from_the_first_days_files_ends_with_all_data_in_either_order() {
 }
 
 #[test]
+fn a_sentinel_with_its_first_days_file_finds_the_present_primary() {
+    let Returned { mut old, new, sentinel, .. } = returned(Product::Ours);
+    wait_until(PATIENCE, || remembered(&old, "# primary ") == 1 && file_of(&old).contains("replicaof"));
+    drop(sentinel);
+    old.shutdown(&[]);
+    old.restart();
+    assert_eq!(old.info("master_sentinel_name"), NAME);
+
+    let lines = format!(
+        "sentinel monitor {NAME} 127.0.0.1 {} 1\nsentinel auth-pass {NAME} secret\nsentinel down-after-milliseconds {NAME} 600000\n",
+        old.port
+    );
+    let sentinel = Sentinel::start(Product::Ours, &lines);
+    wait_until(PATIENCE, || sentinel.primary("port") == new.port.to_string());
+    old.wait_for_link();
+    assert_eq!(old.text(&["GET", "k"]), "after the failover");
+}
+
+#[test]
 fn a_primary_recognizes_itself_behind_a_port_that_it_does_not_know() {
     let mut primary = with_file(LOGINS);
     let port = primary.port;

@@ -138,6 +138,7 @@ impl Executor<'_> {
 
         let addr = self.cx.address(host, port).map_err(|_| bad_host())?;
         let id = roster::add_primary(self.cx, self.links, name, addr, quorum);
+        self.cx.view.primary_mut(id).is_named_by_command = true;
         self.cx.saving.changed();
         self.cx.emit_detail(LogLevel::Warning, "+monitor", id, &format!("quorum {quorum}"));
         Ok(self.after_save())

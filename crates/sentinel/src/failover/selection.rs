@@ -4,6 +4,7 @@
 //!
 //! - It is down, or its last answers are too old (`Watched::is_responsive`).
 //! - Its priority is 0.
+//! - It is loading. It would refuse the promotion, and the failover would then wait for `failover-timeout`.
 //! - The primary has come back without its data, and this replica does not have that data.
 //! - It lost its link over ten times `down-after-milliseconds` before the primary last answered. Redis counts from when
 //!   it found the primary down. After TILT that can be so late that no replica is ever fit again. A replica that has
@@ -57,6 +58,7 @@ pub(crate) fn select_replica(cx: &Context, links: &Links, id: InstanceId) -> Opt
     let fit = view.primary(id).replicas.iter().copied().filter(|&replica| {
         watched.is_responsive(replica)
             && view.replica(replica).priority != 0
+            && !view.reports(replica).is_loading
             && (!lost_data || watched.has_kept_data(replica))
             && !watched.successor_lost_data(replica)
             && had_link_recently(cx, links, id, replica)

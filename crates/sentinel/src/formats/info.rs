@@ -38,6 +38,8 @@ pub struct InfoReport {
     pub primary_host: Option<String>,
     /// `master_port`.
     pub primary_port: Option<u16>,
+    /// `master_sentinel_name`: sentinels with this name for their primary have named the server that it follows.
+    pub primary_name: Option<String>,
     /// `master_link_status`: whether it is up.
     pub link_up: Option<bool>,
     /// `slave_priority`.
@@ -96,6 +98,7 @@ impl InfoReport {
             link_down_ms: 0,
             primary_host: None,
             primary_port: None,
+            primary_name: None,
             link_up: None,
             priority: None,
             replica_offset: None,
@@ -154,6 +157,7 @@ impl InfoReport {
             }
             "master_host" => self.primary_host = Some(value.to_owned()).filter(|h| is_host(h)),
             "master_port" => self.primary_port = parse_port(value),
+            "master_sentinel_name" => self.primary_name = Some(value.to_owned()),
             "master_link_status" => self.link_up = Some(value == "up"),
             "slave_priority" => self.priority = value.parse().ok().filter(|p| (0..=i64::from(i32::MAX)).contains(p)),
             "slave_repl_offset" => self.replica_offset = offset(value),

@@ -68,6 +68,7 @@ impl Watched<'_> {
     /// saved, unless it is a member of a commit quorum, which fetches what it lacks.
     pub fn can_be_reinstated(self) -> bool {
         let primary = self.primary();
-        self.is_stranded() && (primary.link_down_ms != NEVER_LINKED || primary.reports.quorum.can_stand)
+        let has_data = primary.link_down_ms != NEVER_LINKED || primary.reports.quorum.can_stand;
+        self.is_stranded() && has_data && !primary.reports.is_loading
     }
 }

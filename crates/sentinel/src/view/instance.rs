@@ -71,6 +71,8 @@ pub(crate) struct Primary {
     pub vote: Vote,
     /// How often the primary's address has changed since this sentinel started.
     pub switches: u64,
+    /// An operator has named it by `SENTINEL MONITOR` since this sentinel started.
+    pub is_named_by_command: bool,
 }
 
 impl Primary {
@@ -91,6 +93,7 @@ impl Primary {
             membership: Membership::Unknown,
             vote: Vote::default(),
             switches: 0,
+            is_named_by_command: false,
         }
     }
 

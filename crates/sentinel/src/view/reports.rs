@@ -104,6 +104,8 @@ pub(crate) struct Reports {
     pub second_offset: Option<u64>,
     /// `master_repl_offset`.
     pub offset: Option<u64>,
+    /// It is loading its data, and refuses `REPLICAOF` meanwhile.
+    pub is_loading: bool,
     /// It is handing its role over by itself.
     pub hands_over: bool,
     /// It has restarted, and refuses writes until a sentinel confirms its role.
@@ -130,6 +132,7 @@ impl Reports {
             never_replica: false,
             second_replid: None,
             second_offset: None,
+            is_loading: false,
             hands_over: false,
             awaits_sentinels: false,
             offset: None,
@@ -166,6 +169,7 @@ impl Reports {
         self.never_replica = report.never_replica || report.served_ms.is_some();
         self.offset = report.offset;
         self.second_offset = report.second_offset;
+        self.is_loading = report.loading;
         self.hands_over = report.hands_over;
         self.awaits_sentinels = report.awaits_sentinels;
         core::mem::replace(&mut self.replid, report.replid.clone())

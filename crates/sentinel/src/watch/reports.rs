@@ -113,6 +113,7 @@ impl Intake<'_> {
         }
 
         self.learn_replicas(report);
+        self.learn_successor(report);
         self.failovers.leader(self.cx, self.links, id).note_report(report);
         self.note_whom_it_follows(report);
 
@@ -124,23 +125,40 @@ impl Intake<'_> {
         }
     }
 
-    /// A sentinel finds replicas only in their primary's list.
+    /// A sentinel finds replicas in their primary's list.
     fn learn_replicas(&mut self, report: &InfoReport) {
         for (host, port) in &report.replicas {
-            let Ok(addr) = self.cx.address(host, *port) else {
-                self.cx.log_refusal(format!("a replica with an impossible address: {host:?}"));
-                continue;
-            };
-            if addr.ip.is_none() && self.cx.look_up(host) == Lookup::Asked {
-                // Two names may mean one server, so the replica is added only when its address is known.
-                self.cx.names.add_waiting(self.id);
-                continue;
-            }
+            self.learn_server(host, *port);
+        }
+    }
 
-            if let Some(replica) = roster::add_replica(self.cx, self.links, self.id, addr) {
-                self.cx.emit(LogLevel::Notice, "+slave", replica);
-                self.cx.saving.changed();
-            }
+    /// A sentinel that starts from an outdated file may watch a former primary. If that server follows the choice of
+    /// earlier sentinels, this one watches their choice too, and then fails over to it as after a handover.
+    ///
+    /// It does not follow to any other server. That may be another group's primary, which a repair would later wipe.
+    /// An operator who names a replica by a command may be about to promote it.
+    fn learn_successor(&mut self, report: &InfoReport) {
+        let instance = &self.cx.view[self.id];
+        let is_chosen = report.primary_name.as_ref() == Some(&instance.name);
+        let Some((host, port)) = report.primary_host.as_ref().zip(report.primary_port) else { return };
+        if is_chosen && !instance.primary().is_named_by_command && !self.cx.names.is_at(&instance.addr, host, port) {
+            self.learn_server(host, port);
+        }
+    }
+
+    fn learn_server(&mut self, host: &str, port: u16) {
+        let Ok(addr) = self.cx.address(host, port) else {
+            return self.cx.log_refusal(format!("a replica with an impossible address: {host:?}"));
+        };
+        if addr.ip.is_none() && self.cx.look_up(host) == Lookup::Asked {
+            // Two names may mean one server, so the replica is added only when its address is known.
+            self.cx.names.add_waiting(self.id);
+            return;
+        }
+
+        if let Some(replica) = roster::add_replica(self.cx, self.links, self.id, addr) {
+            self.cx.emit(LogLevel::Notice, "+slave", replica);
+            self.cx.saving.changed();
         }
     }
 

@@ -121,6 +121,62 @@ fn a_server_leads_when_new_sentinels_name_it_and_its_successor_is_gone() {
 }
 
 #[test]
+fn new_sentinels_find_the_primary_that_their_predecessors_have_chosen() {
+    for seed in 1..=SEEDS {
+        for restarts in [false, true] {
+            let (mut world, successor) = returned(seed);
+            world.run_for(2500);
+            if restarts {
+                (0..3).for_each(|node| world.crash_sentinel(node, true));
+                world.crash_server(0, true);
+                world.start_server(0, Disk::Whole);
+            }
+            restore_sentinels(&mut world);
+            world.run_for(200);
+
+            assert_eq!(agreed(&mut world, 15_000), successor, "seed {seed}");
+            assert_eq!(world.lost_on(successor), 0, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn sentinels_do_not_follow_their_primary_to_a_server_that_an_operator_has_chosen() {
+    for seed in 1..=SEEDS {
+        let (mut world, successor) = returned(seed);
+        world.run_for(2500);
+        (0..3).for_each(|node| world.crash_sentinel(node, true));
+        let other = 3 - successor;
+        world.order(other, None);
+        world.order(0, Some(other));
+
+        restore_sentinels(&mut world);
+        world.run_for(15_000);
+        assert!(world.is_linked(0));
+        for node in 0..3 {
+            assert_eq!(world.view(node).unwrap().replicas.len(), 0, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn no_server_is_chosen_while_it_loads_and_writes_resume_soon_after_the_load() {
+    for seed in 1..=SEEDS {
+        let (mut world, _) = returned(seed);
+        let load_ms = 4 * world.plan.down_after_ms;
+        world.group.plan.load_ms = load_ms;
+        for server in 0..3 {
+            world.restore_server(server, false, 100);
+        }
+        world.emitted.clear();
+
+        world.run_for(load_ms);
+        assert!(!world.emitted.iter().any(|event| event.name == "+selected-slave"), "seed {seed}");
+        agreed(&mut world, 5000);
+    }
+}
+
+#[test]
 fn a_handover_to_a_provisional_replica_leaves_one_primary() {
     for seed in 1..=SEEDS {
         let (mut world, successor) = returned(seed);

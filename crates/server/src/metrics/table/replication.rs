@@ -160,6 +160,9 @@ pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut
     if report.awaits_sentinels {
         rows!(out, "awaits_sentinels" => 1;);
     }
+    if let Some(name) = services.membership.sentinels_name_of_primary() {
+        rows!(out, "master_sentinel_name" => name.replace(char::is_control, " "););
+    }
     if let Some(ms) = report.started_as_primary_ms_ago {
         rows!(out, "started_as_primary_ms_ago" => ms;);
     }
