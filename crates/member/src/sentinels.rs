@@ -389,6 +389,13 @@ mod tests {
     }
 
     #[test]
+    fn the_released_file_of_a_replica_names_its_primary() {
+        let text = include_str!("../../../tests/fixtures/released/361c8574/replica.sentinels");
+        let known = KnownSentinels::read(text, "127.0.0.1:7801", 0).unwrap();
+        assert!(known.has_named(&("127.0.0.1".into(), 7802)));
+    }
+
+    #[test]
     fn silent_sentinels_and_absent_replicas_are_forgotten() {
         let mut known = KnownSentinels::default();
         hear(&mut known, 1, "m", vec![replica(1)], 0);
