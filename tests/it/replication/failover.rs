@@ -249,8 +249,10 @@ fn clients_that_can_be_redirected_hear_where_the_primary_is() {
 #[test]
 fn a_replica_that_a_person_promotes_forgets_its_group() {
     for by_sentinel in [true, false] {
-        let (primary, replica) = (ours(&[]), ours(&[]));
-        replica.follow(&primary);
+        let primary = ours(&[]);
+        // A server that has started as a primary would already list the server that it follows.
+        let replica = ours(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+        replica.wait_for_link();
         let mut sentinel = replica.client();
         let hello = format!("127.0.0.1,26379,{},1,m,127.0.0.1,{},1", "a".repeat(40), primary.port);
         sentinel.ok(&["REPLCONF", "sentinel-hello", &hello]);
