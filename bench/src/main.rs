@@ -142,6 +142,9 @@ enum Run {
         /// Only these rows
         #[arg(long, value_delimiter = ',')]
         only: Vec<runs::production::Row>,
+        /// Where the clients of Rekindle connect
+        #[arg(long, default_value = "proxy")]
+        entry: runs::production::Entry,
         /// Run all groups at once, and cut each case into so many turns. This compares builds on a noisy machine
         #[arg(long)]
         turns: Option<std::num::NonZeroU8>,
@@ -356,10 +359,10 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
         Run::Snapshot(common) => runs::sync::snapshot(&plan(common)?),
         Run::Fullsync { common, how } => runs::sync::full(&plan(common)?, how),
         Run::BigReads(common) => runs::big_reads::run(&plan(common)?),
-        Run::Production { common, only, turns, journal } => {
+        Run::Production { common, only, entry, turns, journal } => {
             let plan = plan(common)?;
             let _journal = journal.then(Journal::mount).transpose()?;
-            runs::production::run(&plan, &only, turns)
+            runs::production::run(&plan, &only, entry, turns)
         }
         Run::Everyday { common, only, journal } => {
             let plan = plan(common)?;

@@ -6,11 +6,14 @@
 /// the peers their best way to do the same, and the label names that way.
 pub const HEADLINES: &[[&str; 4]] = &[
     [
-        "Doubled writes and errors in a crash of the primary, 16 clients that resend (peers: sentinels)",
+        "A crash of the primary in the recommended set-up (peers: sentinels): acknowledged writes lost",
         "crash",
         "kill -9",
-        "doubled writes and errors",
+        "acknowledged writes lost",
     ],
+    ["In that crash: writes that ran twice, of 16 clients that resend", "crash", "kill -9", "doubled writes"],
+    ["In that crash: errors and broken connections", "crash", "kill -9", "errors"],
+    ["In that crash: longest pause of a client, ms", "crash", "kill -9", "longest pause, ms"],
     [
         "A write in the recommended set-up, on two disks, 48 clients, ms (peers: `WAITAOF`)",
         "production",
@@ -18,10 +21,10 @@ pub const HEADLINES: &[[&str; 4]] = &[
         "p50 ms",
     ],
     [
-        "Its cost: CPU of the three servers per write, µs (peers: waiting for one disk, without their HAProxy)",
+        "Its cost: CPU of three servers and the proxy per write, µs (peers: HAProxy, and waiting for one disk)",
         "production",
         "SET, 48 clients, pipeline 1",
-        "CPU µs of the three servers",
+        "the same with the proxy's",
     ],
     ["Longest stall of other clients during `KEYS` over 2 million keys, ms", "big-reads", "KEYS", "longest PING, ms"],
     ["The same during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
@@ -60,12 +63,12 @@ pub const SECTIONS: &[Section] = &[
     section(
         "production",
         "The recommended set-up",
-        "Rekindle runs as `rekindle init` sets it up: a commit quorum of three with `appendfsync always`, TLS and local reads. A third of the\n\
-         clients connect to each machine's `primary-port`, as behind a DNS name. A peer has two replicas, TLS and `appendfsync always`, and\n\
-         its clients reach the primary through HAProxy in TCP mode. A peer answers when its own disk has a write, and Rekindle when two disks\n\
+        "Rekindle runs as `rekindle init` sets it up: a commit quorum of three with `appendfsync always` and TLS. All clients connect to\n\
+         `rekindle proxy`, which speaks TLS for them. A peer has two replicas, TLS and `appendfsync always`. Its clients speak TLS themselves, and\n\
+         reach the primary through HAProxy in TCP mode. A peer answers when its own disk has a write, and Rekindle when two disks\n\
          have it. In the cases \"on two disks\", a peer's client follows each `SET` with `WAITAOF 1 1 0`, and the clients are threads of `bench`.\n\n\
          The other load comes from three processes of `rekindle benchmark`, with values of 64 bytes and 100,000 keys. The latency is that of a batch:\n\
-         the middle one of the processes' medians, and the worst p99. CPU is per request. All six or seven processes share the cores and one disk,\n\
+         the middle one of the processes' medians, and the worst p99. CPU is per request. All seven processes share the cores and one disk,\n\
          so the rates are far below those of three machines.",
     ),
     section(
@@ -74,12 +77,14 @@ pub const SECTIONS: &[Section] = &[
         "16 clients append rising numbers to a list each, in pipelines of 8, and the primary gets `kill -9`. After a broken connection or an\n\
          error, a client connects again and resends what has had no reply, as ioredis does. The lists then show doubled and lost writes.\n\n\
          Rekindle runs as `rekindle init` sets it up, and its clients connect to `rekindle proxy`. A peer has two replicas and three\n\
-         sentinels, and its clients connect to the primary that those name. Failed attempts to connect do not count as errors.",
+         sentinels with `down-after-milliseconds 1000`, and its clients connect to the primary that those name. Failed attempts to connect\n\
+         do not count as errors. The pause is the longest time in which one client has completed no pipeline.",
     ),
     section(
         "everyday",
         "Far below full load",
-        "The set-ups are those above, but a peer has `appendfsync everysec`: it answers before any disk has a write. Each sync takes 1 ms longer,\n\
+        "The set-ups are those above, with two changes. A third of Rekindle's clients connect to each machine's `primary-port`, and\n\
+         a peer has `appendfsync everysec`: it answers before any disk has a write. Each sync takes 1 ms longer,\n\
          as on a cloud volume. A case names its requests a second. Each kind comes from 12 connections, at random times, over 100,000 keys.\n\
          The latency is that of the first kind. CPU, wake-ups and syncs are those of three servers and HAProxy, for each request of either kind.\n\n\
          A script reads two keys, and `MGET` four. \"Relayed\" is `primary-port-reads primary`. Nobody subscribes to the messages.\n\
@@ -196,7 +201,7 @@ pub const SECTIONS: &[Section] = &[
         "Full sync",
         "The time from `REPLICAOF` until a new replica has 1 million strings and has caught up, while clients write\n\
          20,000 times a second. Values are 64 bytes, mostly random digits. The pings and the memory are the primary's.\n\
-         Rekindle compresses only for a slow replica. The peers have `rdbcompression no` and `repl-diskless-load swapdb`, which is faster here\n\
+         Rekindle's replica has ample disk space, so it gets its strings uncompressed. The peers have `rdbcompression no` and `repl-diskless-load swapdb`, which is faster here\n\
          than their defaults.",
     ),
     Section {

@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const CLIENTS: usize = 16;
 const PIPELINE: u64 = 8;
@@ -38,6 +38,8 @@ struct Damage {
     errors: u64,
     doubled: u64,
     lost: u64,
+    /// The longest time in which a client has completed no pipeline.
+    pause: Duration,
 }
 
 impl Damage {
@@ -49,12 +51,16 @@ impl Damage {
     }
 }
 
-/// Appends rising numbers to a list until it is stopped. Returns the number of errors.
-fn write(connect: Connect, list: &str, acknowledged: &AtomicU64, stop: &AtomicBool) -> Result<u64> {
+/// Appends rising numbers to a list until it is stopped. Returns the number of errors, and the longest pause.
+fn write(connect: Connect, list: &str, acknowledged: &AtomicU64, stop: &AtomicBool) -> Result<(u64, Duration)> {
     let mut client = connect()?;
     let mut errors = 0;
+    let mut pause = Duration::ZERO;
+    let mut completed = Instant::now();
     while !stop.load(Relaxed) {
         if write_pipeline(&mut client, list, acknowledged).is_ok() {
+            pause = pause.max(completed.elapsed());
+            completed = Instant::now();
             continue;
         }
 
@@ -64,7 +70,7 @@ fn write(connect: Connect, list: &str, acknowledged: &AtomicU64, stop: &AtomicBo
             Ok(connect().map(|new| client = new).is_ok())
         })?;
     }
-    Ok(errors)
+    Ok((errors, pause))
 }
 
 fn write_pipeline(client: &mut Control, list: &str, acknowledged: &AtomicU64) -> Result<()> {
@@ -106,7 +112,9 @@ fn crash(connect: Connect, primary: u32) -> Result<Damage> {
 
         drop(stopper);
         for writer in writers {
-            damage.errors += writer.join().map_err(|_| anyhow!("a writer panicked"))??;
+            let (errors, pause) = writer.join().map_err(|_| anyhow!("a writer panicked"))??;
+            damage.errors += errors;
+            damage.pause = damage.pause.max(pause);
         }
         Ok(())
     })?;
@@ -148,16 +156,12 @@ pub fn run(plan: &Plan) -> Result<Vec<Figure>> {
         for at in plan.order(round) {
             let product = &plan.products[at];
             let damage = if product.is_ours() { crash_ours(product) } else { crash_peer(product) };
-            let Damage { errors, doubled, lost } = damage.context(product.name.clone())?;
+            let Damage { errors, doubled, lost, pause } = damage.context(product.name.clone())?;
 
-            for (unit, count) in [
-                ("doubled writes and errors", doubled + errors),
-                ("doubled writes", doubled),
-                ("errors", errors),
-                ("acknowledged writes lost", lost),
-            ] {
+            for (unit, count) in [("acknowledged writes lost", lost), ("doubled writes", doubled), ("errors", errors)] {
                 results.add("kill -9", unit, Less, at, count as f64);
             }
+            results.add("kill -9", "longest pause, ms", Less, at, pause.as_secs_f64() * 1e3);
         }
     }
     Ok(results.print(plan, "A crash of the primary under clients that resend"))
@@ -171,6 +175,6 @@ mod tests {
     fn a_repeated_number_is_doubled_and_only_an_acknowledged_one_can_be_lost() {
         let mut damage = Damage::default();
         damage.add_list(&[0, 1, 1, 1, 3, 5], 4);
-        assert_eq!(damage, Damage { errors: 0, doubled: 2, lost: 1 });
+        assert_eq!(damage, Damage { errors: 0, doubled: 2, lost: 1, pause: Duration::ZERO });
     }
 }

@@ -203,6 +203,13 @@ pub fn load(plan: &Plan, folders: &Folders, ports: &[u16], case: Case, requests:
     processes.into_iter().map(report_of).collect()
 }
 
+/// Runs one process of the load without TLS for each port, all at once.
+pub fn plain_loads(plan: &Plan, folders: &Folders, ports: &[u16], case: Case, requests: u64) -> Result<Vec<Report>> {
+    let start = |port: &u16| start_load(plan, folders, (*port, &[]), case, requests);
+    let processes = ports.iter().map(start).collect::<Result<Vec<_>>>()?;
+    processes.into_iter().map(report_of).collect()
+}
+
 /// Runs one process of the load without TLS.
 pub fn plain_load(plan: &Plan, folders: &Folders, port: u16, case: Case, requests: u64) -> Result<Report> {
     report_of(start_load(plan, folders, (port, &[]), case, requests)?)

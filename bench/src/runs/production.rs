@@ -1,22 +1,24 @@
 //! The group that `rekindle init` sets up, beside the nearest that a peer offers: two replicas, TLS, `appendfsync always` and HAProxy.
 //!
 //! ```text
-//!   Rekindle   a third of the clients ─► each machine's primary-port ─► the primary ─► two voters
+//!   Rekindle   all clients ─► rekindle proxy ─► the primary ─► two voters
 //!   a peer     all clients ─► HAProxy in TCP mode ─► the primary ─► two replicas
 //! ```
-//! The load comes from three processes of `rekindle benchmark`, which speaks TLS. Writers that confirm their writes, or keep a rate,
-//! are threads of this process.
+//! The load comes from three processes of `rekindle benchmark`. Writers that confirm their writes, or keep a rate, are threads
+//! of this process. Our proxy takes plain connections and speaks TLS to the group, while a peer's clients speak TLS themselves.
 
-use super::init::{Case, Client, Folders, MACHINES, Report, Running, load, start_ours};
+use super::init::{Case, Folders, MACHINES, Report, Running, load, plain_loads, start_ours, start_proxy};
 use super::results::Results;
 use super::sync::until;
 use super::{Plan, note};
 use crate::figure::Better::{Less, More};
 use crate::figure::Figure;
 use crate::haproxy;
+use crate::resp::Control;
 use crate::server::{Product, Server, cpu, first_thread_cpu};
 use crate::table::median;
 use anyhow::{Context, Result, anyhow, ensure};
+use std::io::{Read, Write};
 use std::num::NonZeroU8;
 use std::time::{Duration, Instant};
 
@@ -35,6 +37,15 @@ pub enum Row {
     Rewrites,
     /// The event loop's CPU on primary-port with I/O threads; ours only
     Threads,
+}
+
+/// Where the clients of Rekindle connect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Entry {
+    /// All connect to `rekindle proxy`
+    Proxy,
+    /// A third connect to each machine's primary-port
+    PrimaryPorts,
 }
 
 /// How long a case runs, unless it is to be quick.
@@ -94,6 +105,8 @@ struct Trial<'a> {
     product: usize,
     group: Running,
     folders: Folders,
+    /// The clients connect without TLS.
+    is_plain: bool,
     /// How long a case runs without a break.
     turn_time: Duration,
 }
@@ -110,15 +123,27 @@ struct Writers {
 }
 
 impl<'a> Trial<'a> {
-    fn start(plan: &'a Plan, product: usize, options: &[&str]) -> Result<Self> {
+    fn start(plan: &'a Plan, product: usize, entry: Entry, options: &[&str]) -> Result<Self> {
         let (program, is_ours) = (&plan.products[product], plan.products[product].is_ours());
         let folders = Folders::write(if is_ours { program } else { &plan.products[0] })?;
-        let group =
+        let mut group =
             if is_ours { start_ours(program, &folders, options) } else { start_peer(program, &folders, options) }?;
-        Ok(Self { plan, product, group, folders, turn_time: Duration::from_millis(plan.scaled(CASE_MS)) })
+
+        let is_plain = is_ours && entry == Entry::Proxy;
+        if is_plain {
+            let (proxy, port) = start_proxy(program, &folders)?;
+            group.proxy = Some(proxy);
+            group.ports.fill(port);
+        }
+        Ok(Self { plan, product, group, folders, is_plain, turn_time: Duration::from_millis(plan.scaled(CASE_MS)) })
     }
 
-    /// The CPU seconds of the three servers, and the same with HAProxy's.
+    fn load(&self, case: Case, requests: u64) -> Result<Vec<Report>> {
+        let run = if self.is_plain { plain_loads } else { load };
+        run(self.plan, &self.folders, &self.group.ports, case, requests)
+    }
+
+    /// The CPU seconds of the three servers, and the same with the proxy's.
     fn cpu(&self) -> Result<[f64; 2]> {
         let servers = self.group.servers.iter().map(|id| cpu(*id)).sum::<Result<f64>>()?;
         Ok([servers, servers + self.group.proxy.as_ref().map_or(Ok(0.0), |proxy| cpu(proxy.id()))?])
@@ -127,14 +152,14 @@ impl<'a> Trial<'a> {
     /// Warms the group up, and returns how many requests of each process fill a turn.
     fn requests_per_turn(&self, case: Case) -> Result<u64> {
         let batch = case.clients * case.pipeline;
-        let reports = load(self.plan, &self.folders, &self.group.ports, case, 150 * batch)?;
+        let reports = self.load(case, 150 * batch)?;
         Ok(batch.max((slowest(&reports) * self.turn_time.as_secs_f64()) as u64))
     }
 
     fn at_full_speed(&self, case: Case, requests: u64, results: &mut Results) -> Result<()> {
         let &Self { plan, product, .. } = self;
         let (cpu_before, syncs_before, stolen_before) = (self.cpu()?, self.folders.syncs.count()?, stolen_ticks()?);
-        let reports = load(plan, &self.folders, &self.group.ports, case, requests)?;
+        let reports = self.load(case, requests)?;
         let (cpu, syncs, stolen) = (self.cpu()?, self.folders.syncs.count()? - syncs_before, stolen_ticks()?);
         let name = format!("{}, {} clients, pipeline {}", case.command, MACHINES as u64 * case.clients, case.pipeline);
         let total = (MACHINES as u64 * requests) as f64;
@@ -143,7 +168,7 @@ impl<'a> Trial<'a> {
         results.add(&name, "p50 ms", Less, product, median(&medians));
         results.add(&name, "p99 ms", Less, product, reports.iter().map(|report| report.p99_ms).fold(0.0, f64::max));
         results.add(&name, "CPU µs of the three servers", Less, product, (cpu[0] - cpu_before[0]) * 1e6 / total);
-        results.add(&name, "the same with HAProxy's", Less, product, (cpu[1] - cpu_before[1]) * 1e6 / total);
+        results.add(&name, "the same with the proxy's", Less, product, (cpu[1] - cpu_before[1]) * 1e6 / total);
         if case.command == "SET" {
             results.add(&name, "syncs per write, all servers", Less, product, syncs as f64 / total);
         }
@@ -157,9 +182,22 @@ impl<'a> Trial<'a> {
     /// milliseconds.
     fn write(&self, writers: Writers, goes_on: impl Fn(u32, Duration) -> bool + Sync) -> Result<Vec<f64>> {
         let ports = self.group.ports.iter().cycle().take(writers.clients);
-        let clients = ports.map(|port| self.folders.client(*port)).collect::<Result<Vec<_>>>()?;
+        if self.is_plain {
+            let clients = ports.map(|port| self.folders.plain_client(*port)).collect::<Result<Vec<_>>>()?;
+            Self::write_with(clients, writers, goes_on)
+        } else {
+            let clients = ports.map(|port| self.folders.client(*port)).collect::<Result<Vec<_>>>()?;
+            Self::write_with(clients, writers, goes_on)
+        }
+    }
+
+    fn write_with<S: Read + Write + Send>(
+        clients: Vec<Control<S>>,
+        writers: Writers,
+        goes_on: impl Fn(u32, Duration) -> bool + Sync,
+    ) -> Result<Vec<f64>> {
         let (began, value) = (Instant::now(), vec![b'v'; writers.value_bytes]);
-        let write = |number: usize, mut client: Client| -> Result<Vec<f64>> {
+        let write = |number: usize, mut client: Control<S>| -> Result<Vec<f64>> {
             let (mut request, mut times) = (Vec::new(), Vec::new());
             crate::resp::command(&mut request, &[b"SET", format!("key:{number}").as_bytes(), &value]);
             if writers.confirms {
@@ -214,8 +252,8 @@ impl<'a> Trial<'a> {
 }
 
 /// One client writes 5.5 times what makes a server rewrite its file.
-fn measure_rewrites(plan: &Plan, product: usize, results: &mut Results) -> Result<()> {
-    let trial = Trial::start(plan, product, &["--auto-aof-rewrite-min-size", "2000000"])?;
+fn measure_rewrites(plan: &Plan, product: usize, entry: Entry, results: &mut Results) -> Result<()> {
+    let trial = Trial::start(plan, product, entry, &["--auto-aof-rewrite-min-size", "2000000"])?;
     trial.folders.syncs.delay(Duration::from_millis(20))?;
     let writers = Writers { clients: 1, per_second: None, value_bytes: 50_000, confirms: false };
     let times = trial.write(writers, |count, _| count < 220)?;
@@ -234,10 +272,10 @@ struct Turns<'a> {
 }
 
 impl<'a> Turns<'a> {
-    fn start(plan: &'a Plan, products: &[usize], count: u8) -> Result<Self> {
+    fn start(plan: &'a Plan, products: &[usize], entry: Entry, count: u8) -> Result<Self> {
         let mut trials = Vec::new();
         for &product in products {
-            let mut trial = Trial::start(plan, product, &[]).context(plan.products[product].name.clone())?;
+            let mut trial = Trial::start(plan, product, entry, &[]).context(plan.products[product].name.clone())?;
             trial.turn_time /= count.into();
             trials.push(trial);
         }
@@ -266,8 +304,15 @@ impl<'a> Turns<'a> {
 }
 
 /// Measures one round of these products.
-fn measure(plan: &Plan, products: &[usize], turns: u8, rows: &[Row], results: &mut Results) -> Result<()> {
-    let turns = Turns::start(plan, products, turns)?;
+fn measure(
+    plan: &Plan,
+    products: &[usize],
+    entry: Entry,
+    turns: u8,
+    rows: &[Row],
+    results: &mut Results,
+) -> Result<()> {
+    let turns = Turns::start(plan, products, entry, turns)?;
     let mut of_turns = Results::new(plan);
     for row in rows {
         match row {
@@ -284,7 +329,7 @@ fn measure(plan: &Plan, products: &[usize], turns: u8, rows: &[Row], results: &m
 
     for &product in products {
         if rows.contains(&Row::Rewrites) {
-            measure_rewrites(plan, product, results).context(plan.products[product].name.clone())?;
+            measure_rewrites(plan, product, entry, results).context(plan.products[product].name.clone())?;
         }
         if rows.contains(&Row::Threads) && product == 0 {
             measure_io_threads(plan, results)?;
@@ -311,16 +356,16 @@ fn measure_io_threads(plan: &Plan, results: &mut Results) -> Result<()> {
 }
 
 /// Measures these rows, or all, and prints them. Without `turns`, each group has the machine to itself.
-pub fn run(plan: &Plan, only: &[Row], turns: Option<NonZeroU8>) -> Result<Vec<Figure>> {
+pub fn run(plan: &Plan, only: &[Row], entry: Entry, turns: Option<NonZeroU8>) -> Result<Vec<Figure>> {
     let (mut results, rows) =
         (Results::new(plan), if only.is_empty() { clap::ValueEnum::value_variants() } else { only });
     for round in 0..plan.rounds {
         note(&format!("production, round {} of {}", round + 1, plan.rounds));
         if let Some(turns) = turns {
-            measure(plan, &plan.order(round), turns.get(), rows, &mut results)?;
+            measure(plan, &plan.order(round), entry, turns.get(), rows, &mut results)?;
         } else {
             for product in plan.order(round) {
-                measure(plan, &[product], 1, rows, &mut results)?;
+                measure(plan, &[product], entry, 1, rows, &mut results)?;
             }
         }
     }

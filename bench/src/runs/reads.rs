@@ -4,7 +4,7 @@
 
 use super::relay::{start, verdict};
 use super::{Plan, cache, fill_keys, note, overwrite};
-use crate::load::{Load, histogram};
+use crate::load::{Load, fill, histogram};
 use crate::resp::Control;
 use crate::server::{Product, Server};
 use crate::table::{Table, median, ratio, spread};
@@ -18,11 +18,51 @@ const KEYS: u64 = 100_000;
 const CONNECTIONS_PER_SERVER: usize = 50;
 /// One request in so many is a `SET`.
 const WRITE_ONE_IN: u64 = 20;
-const REQUESTS_PER_SERVER: u64 = 100_000;
+/// How many keys of each kind the costly reads use.
+const COLLECTIONS: u64 = 200;
 const CPU_TARGET: f64 = 0.5;
 const LATENCY_TARGET: f64 = 1.1;
 /// The most percentage points by which the hit ratio may be lower than a single server's.
 const HITS_TARGET: f64 = 1.0;
+
+/// A kind of read.
+struct Read {
+    name: &'static str,
+    /// The hole in it is a key's number.
+    words: &'static str,
+    keys: u64,
+    /// The command that adds one element to such a key, and how many each key gets.
+    elements: Option<(&'static str, u64)>,
+    requests_per_server: u64,
+}
+
+const GET: Read =
+    Read { name: "GET", words: "GET key:00##########", keys: KEYS, elements: None, requests_per_server: 100_000 };
+
+/// Two reads with long replies, and one that computes much for a short reply.
+const COSTLY: [Read; 3] = [
+    Read {
+        name: "HGETALL of 100 fields",
+        words: "HGETALL hash:##########",
+        keys: COLLECTIONS,
+        elements: Some(("HSET hash:########## field:########## @16", 100)),
+        requests_per_server: 30_000,
+    },
+    Read {
+        name: "ZRANGE of 100 members",
+        words: "ZRANGE zset:########## 400 499 WITHSCORES",
+        keys: COLLECTIONS,
+        elements: Some(("ZADD zset:########## 1.5 member:##########", 1000)),
+        requests_per_server: 30_000,
+    },
+    Read {
+        name: "SINTERCARD of 1,000 members",
+        words: "SINTERCARD 2 set:########## set:0000000000",
+        keys: COLLECTIONS,
+        elements: Some(("SADD set:########## member:##########", 1000)),
+        requests_per_server: 20_000,
+    },
+];
 
 /// Three servers, the primary first, each with its `primary-port`.
 fn start_group(product: &Product, reads: &str, options: &[&str]) -> Result<Vec<(Server, u16)>> {
@@ -65,9 +105,9 @@ struct Rounds {
 }
 
 /// Puts the load on the `primary-port`s of these servers at once. Returns the median latency in µs.
-fn load(ports: &[u16], requests: u64) -> Result<f64> {
+fn load(ports: &[u16], read: &Read, requests: u64) -> Result<f64> {
     let run = |port: u16| {
-        let reads = Work::new("GET key:00##########", &[Number::Random(KEYS)]).seeded(port.into());
+        let reads = Work::new(read.words, &[Number::Random(read.keys)]).seeded(port.into());
         let work = reads.mixed_with(overwrite(KEYS).seeded(u64::from(port) << 16), WRITE_ONE_IN);
         Load { port, clients: CONNECTIONS_PER_SERVER, pipeline: 1, rate: None, ops: requests, work }
             .run(&AtomicBool::new(false))
@@ -83,13 +123,17 @@ fn load(ports: &[u16], requests: u64) -> Result<f64> {
     Ok(latency.value_at_quantile(0.5) as f64 / 1e3)
 }
 
-fn measure_load(plan: &Plan, reads: &str, options: &[&str], rounds: &mut Rounds) -> Result<()> {
+fn measure_load(plan: &Plan, read: &Read, reads: &str, options: &[&str], rounds: &mut Rounds) -> Result<()> {
     let group = start_group(&plan.products[0], reads, options)?;
     fill_keys(&group[0].0, KEYS)?;
+    if let Some((words, count)) = read.elements {
+        let numbers = [Number::Counted(count, read.keys), Number::Counted(1, count)];
+        fill(group[0].0.port, read.keys * count, Work::new(words, &numbers))?;
+    }
     ensure!(group[0].0.control()?.ask("WAIT 2 60000")? == "2", "the replicas do not catch up");
     let cpu = || group.iter().map(|(server, _)| server.cpu()).collect::<Result<Vec<f64>>>();
-    let (before, requests) = (cpu()?, plan.scaled(REQUESTS_PER_SERVER));
-    rounds.latency_us.push(load(&group.iter().map(|(_, port)| *port).collect::<Vec<_>>(), requests)?);
+    let (before, requests) = (cpu()?, plan.scaled(read.requests_per_server));
+    rounds.latency_us.push(load(&group.iter().map(|(_, port)| *port).collect::<Vec<_>>(), read, requests)?);
     let per_request = |(after, before): (f64, f64)| (after - before) * 1e6 / (3 * requests) as f64;
     let used: Vec<f64> = cpu()?.into_iter().zip(before).map(per_request).collect();
     rounds.primary_us.push(used[0]);
@@ -110,16 +154,16 @@ fn projected(rounds: &Rounds, own_us: f64, servers: f64) -> f64 {
     1e6 / primary_us.max(median(&rounds.replica_us) * 3.0 / servers)
 }
 
-fn compare_loads(plan: &Plan, name: &str, options: &[&str]) -> Result<()> {
+fn compare_loads(plan: &Plan, read: &Read, name: &str, options: &[&str]) -> Result<()> {
     let mut all = [Rounds::default(), Rounds::default()];
     for round in 0..plan.rounds {
         note(&format!("reads, {name}, round {} of {}", round + 1, plan.rounds));
         for i in [round % 2, 1 - round % 2] {
-            measure_load(plan, ["primary", "local"][i], options, &mut all[i])?;
+            measure_load(plan, read, ["primary", "local"][i], options, &mut all[i])?;
         }
     }
     let [relayed, local] = &all;
-    let title = format!("95 % GET from 150 connections over three servers, {name}");
+    let title = format!("95 % {} from 150 connections over three servers, {name}", read.name);
     let mut table = Table::new(&title, &["figure", "relayed", "local", "ratio", "spread", "target"]);
     for (figure, theirs, ours, target) in [
         ("the primary's CPU µs per request", &relayed.primary_us, &local.primary_us, Some(CPU_TARGET)),
@@ -188,6 +232,8 @@ pub enum Row {
     Plain,
     /// The same in a commit quorum
     Quorum,
+    /// The same with reads that cost more than GET
+    Costly,
     /// The hit ratio of a cache
     Cache,
 }
@@ -196,8 +242,13 @@ pub enum Row {
 pub fn run(plan: &Plan, only: &[Row]) -> Result<()> {
     for row in if only.is_empty() { clap::ValueEnum::value_variants() } else { only } {
         match row {
-            Row::Plain => compare_loads(plan, "asynchronous replicas", &[])?,
-            Row::Quorum => compare_loads(plan, "commit quorum", &["--quorum-voters", "3"])?,
+            Row::Plain => compare_loads(plan, &GET, "asynchronous replicas", &[])?,
+            Row::Quorum => compare_loads(plan, &GET, "commit quorum", &["--quorum-voters", "3"])?,
+            Row::Costly => {
+                for read in &COSTLY {
+                    compare_loads(plan, read, "commit quorum", &["--quorum-voters", "3"])?;
+                }
+            }
             Row::Cache => compare_caches(plan)?,
         }
     }

@@ -134,7 +134,12 @@ pub enum Data {
     Hashes,
     /// One sorted set of a million members
     Zset,
+    /// 200,000 strings of JSON with ten similar items, which compress well
+    Json,
 }
+
+/// One item of [`Data::Json`].
+const JSON_ITEM: &str = r#"{"sku":"SKU-##########","quantity":1,"currency":"EUR","in_stock":true}"#;
 
 impl Data {
     fn name(self) -> &'static str {
@@ -142,6 +147,7 @@ impl Data {
             Self::Strings => "2 M strings",
             Self::Hashes => "100 k hashes of 20 fields",
             Self::Zset => "a sorted set of 1 M members",
+            Self::Json => "200 k JSON strings",
         }
     }
 
@@ -151,6 +157,7 @@ impl Data {
             Self::Strings => ("SET key:00########## @64", None, plan.scaled(2_000_000)),
             Self::Hashes => ("HSET hash:########## field:########## @64", Some(20), plan.scaled(2_000_000)),
             Self::Zset => ("ZADD zset ########## member:##########", Some(1), plan.scaled(1_000_000)),
+            Self::Json => ("SET key:00########## @json", None, plan.scaled(200_000)),
         };
         let (all, random) = match (self, each) {
             (Self::Hashes, Some(fields)) => (
@@ -158,11 +165,15 @@ impl Data {
                 vec![Number::Random(count / fields), Number::Random(fields)],
             ),
             (Self::Zset, _) => (vec![Number::Counted(1, count); 2], vec![Number::Random(count); 2]),
-            (Self::Strings | Self::Hashes, _) => (vec![Number::Counted(1, count)], vec![Number::Random(count)]),
+            (Self::Strings | Self::Hashes | Self::Json, _) => {
+                (vec![Number::Counted(1, count)], vec![Number::Random(count)])
+            }
         };
         // Values are random digits, which do not shrink on the wire as one repeated byte does.
-        let digits = vec![Number::Random(10_000_000_000); 6 * words.matches("@64").count()];
+        let holes = 6 * words.matches("@64").count() + 10 * words.matches("@json").count();
+        let digits = vec![Number::Random(10_000_000_000); holes];
         let words = words.replace("@64", &format!("val:{}", "#".repeat(60)));
+        let words = words.replace("@json", &format!("[{}]", [JSON_ITEM; 10].join(",")));
         (Work::new(&words, &[all, digits.clone()].concat()), count, Work::new(&words, &[random, digits].concat()))
     }
 }
