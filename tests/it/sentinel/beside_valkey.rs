@@ -286,6 +286,9 @@ fn regain_role(setup: &mut Setup) {
     let is_preferred = |sentinel: &Sentinel| {
         sentinel.list("REPLICAS").iter().any(|known| known["slave-priority"] == "1" && known["flags"] == "slave")
     };
+    // Valkey's leader ends its failover only after that full sync, and would report the wrong primary meanwhile.
+    let port = setup.servers[successor].port.to_string();
+    wait_until(SETTLING, || setup.sentinels.iter().all(|sentinel| sentinel.primary("port") == port));
     wait_until(SETTLING, || setup.sentinels.iter().all(is_preferred));
 
     setup.lose(successor);
