@@ -282,8 +282,7 @@ mod tests {
     #[test]
     fn the_page_has_headlines_hardware_and_commands() {
         let page = page(&results());
-        let head =
-            "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| Doubled writes and errors in a crash";
+        let head = "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| A crash of the primary in the";
         assert!(page.contains(head));
         assert!(page.contains("a virtual machine with 2 cores (Some CPU)"));
         assert!(page.contains("bench load --only 'SET of 300 kB' $PRODUCTS"));
