@@ -132,7 +132,8 @@ fn measure_load(plan: &Plan, read: &Read, reads: &str, options: &[&str], rounds:
     }
     ensure!(group[0].0.control()?.ask("WAIT 2 60000")? == "2", "the replicas do not catch up");
     let cpu = || group.iter().map(|(server, _)| server.cpu()).collect::<Result<Vec<f64>>>();
-    let (before, requests) = (cpu()?, plan.scaled(read.requests_per_server));
+    let before = cpu()?;
+    let requests = plan.scaled(read.requests_per_server);
     rounds.latency_us.push(load(&group.iter().map(|(_, port)| *port).collect::<Vec<_>>(), read, requests)?);
     let per_request = |(after, before): (f64, f64)| (after - before) * 1e6 / (3 * requests) as f64;
     let used: Vec<f64> = cpu()?.into_iter().zip(before).map(per_request).collect();

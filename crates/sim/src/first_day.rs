@@ -51,7 +51,11 @@ impl Plan {
         let servers = (0..self.servers).map(|server| FaultKind::RestoreServer { server, is_clean });
         let sentinels = (0..self.sentinels).map(|sentinel| FaultKind::RestoreSentinel { sentinel });
         let takes_all = rng.below(2) == 0;
-        let mut steps: Vec<FaultKind> = servers.chain(sentinels).filter(|_| takes_all || rng.below(2) == 0).collect();
+        let mut steps: Vec<FaultKind> = servers.chain(sentinels).collect();
+        if !takes_all {
+            steps.retain(|_| rng.below(2) == 0);
+        }
+
         let is_in_order = rng.below(2) == 0;
         let longest_gap_ms = [50, 500, 3000][rng.below(3) as usize];
         while !steps.is_empty() {

@@ -40,6 +40,12 @@ fn restore_servers(world: &mut World, order: [usize; 3]) {
     }
 }
 
+fn crash_sentinels(world: &mut World) {
+    for node in 0..3 {
+        world.crash_sentinel(node, true);
+    }
+}
+
 fn restore_sentinels(world: &mut World) {
     for node in 0..3 {
         world.restore_sentinel(node, 100);
@@ -127,7 +133,7 @@ fn new_sentinels_find_the_primary_that_their_predecessors_have_chosen() {
             let (mut world, successor) = returned(seed);
             world.run_for(2500);
             if restarts {
-                (0..3).for_each(|node| world.crash_sentinel(node, true));
+                crash_sentinels(&mut world);
                 world.crash_server(0, true);
                 world.start_server(0, Disk::Whole);
             }
@@ -145,7 +151,7 @@ fn sentinels_do_not_follow_their_primary_to_a_server_that_an_operator_has_chosen
     for seed in 1..=SEEDS {
         let (mut world, successor) = returned(seed);
         world.run_for(2500);
-        (0..3).for_each(|node| world.crash_sentinel(node, true));
+        crash_sentinels(&mut world);
         let other = 3 - successor;
         world.order(other, None);
         world.order(0, Some(other));
