@@ -3,7 +3,7 @@
 use crate::support::client::{bulk, text, texts};
 use crate::support::data::fill;
 use crate::support::waiting::Ending;
-use crate::support::{Folder, PATIENCE, Product, Server, ours, products, program, wait_until};
+use crate::support::{Client, Folder, PATIENCE, Product, Server, ours, products, program, wait_until};
 use resp::Value;
 use std::net::TcpListener;
 use std::process::{Command, Output};
@@ -47,6 +47,23 @@ fn clients_are_listed_and_killed() {
     assert!(field(&b.text(&["CLIENT", "INFO"]), "flags").contains('e'));
     b.ok(&["CLIENT", "KILL", &address]);
     assert!(b.is_closed());
+}
+
+#[test]
+fn a_killed_client_is_closed_before_the_killer_gets_its_reply() {
+    for (backend, threads) in [("io_uring", "1"), ("io_uring", "3"), ("epoll", "1"), ("epoll", "3")] {
+        let server = ours(&["--io-backend", backend, "--io-threads", threads]);
+        for kill in [&["CLIENT", "KILL", "USER", "victim"][..], &["ACL", "DELUSER", "victim"]] {
+            for round in 0..100 {
+                server.ok(&["ACL", "SETUSER", "victim", "on", ">word"]);
+                let mut victim = Client::tcp(server.port).unwrap();
+                victim.ok(&["AUTH", "victim", "word"]);
+
+                assert_eq!(server.int(kill), 1);
+                assert!(victim.has_been_closed(), "{kill:?} on {backend} with {threads} threads, round {round}");
+            }
+        }
+    }
 }
 
 #[test]

@@ -584,7 +584,7 @@ impl EventLoop {
         match action {
             EngineAction::Close(key) => {
                 if let Some(id) = cx.conn_of(key) {
-                    cx.close(id);
+                    cx.kill(id);
                 }
             }
             EngineAction::CloseReplica(key, command) => {

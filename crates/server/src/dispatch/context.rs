@@ -8,7 +8,7 @@ use crate::os::log::log;
 use base::private::Private;
 use engine::clients::pause::Holder;
 use engine::clients::{Client, ClientFlags, ClientKey};
-use engine::engine::{Action, Engine};
+use engine::engine::Engine;
 use member::Event;
 use net::{ConnId, Outgoing, SendFlags};
 use resp::Inserts;
@@ -291,17 +291,22 @@ impl Context<'_> {
         }
     }
 
+    /// Closes a connection that the engine has given up. Its peer sees the end before any reply of this round: whoever
+    /// has the reply to `CLIENT KILL` may rely on it, and a `DEBUG SLEEP` may follow.
+    pub fn kill(&mut self, id: ConnId) {
+        self.connections.shut_down(id);
+        self.close(id);
+    }
+
     /// Closes any connection now, and removes its client.
     pub fn discard(&mut self, id: ConnId) {
-        // If `DEBUG SLEEP` is queued, the peer must see the close before the sleep begins.
-        let at_once = self.engine.actions().iter().any(|action| matches!(action, Action::Sleep(_)));
         if self.is_aborted_relay_link(id) {
             self.connections.reset_if_unread(id);
         }
 
         // The buffer may outlive its client for a moment, and no key must be evicted for it.
         self.engine.add_freeing(self.connections.large_send_bytes(id));
-        if let Some(slot) = self.connections.close(id, at_once) {
+        if let Some(slot) = self.connections.close(id) {
             self.forget(ClientKey(slot));
         }
     }

@@ -257,14 +257,18 @@ impl Connections {
         id
     }
 
-    /// Closes a connection, and returns the slot of its client. The backend closes the socket at the next poll; `at_once` also shuts it
-    /// down now.
-    pub fn close(&mut self, id: ConnId, at_once: bool) -> Option<u32> {
-        let conn = self.table.remove(id)?;
-        if at_once && let Some(fd) = self.net.fd(id) {
+    /// Tells the peer now that nothing more will be sent. Call [`Self::close`] next.
+    pub fn shut_down(&mut self, id: ConnId) {
+        self.net.send_close_notify(id);
+        if let Some(fd) = self.net.fd(id) {
             // Errors are ignored: they mean that the peer is already gone.
-            let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Both);
+            let _ = rustix::net::shutdown(fd, rustix::net::Shutdown::Write);
         }
+    }
+
+    /// Closes a connection, and returns the slot of its client. The backend may close the socket only at a later poll.
+    pub fn close(&mut self, id: ConnId) -> Option<u32> {
+        let conn = self.table.remove(id)?;
         self.net.close(id);
         self.abandoned.extend(conn.watch.filter(|watch| watch.held_bytes() > 0));
         conn.client
