@@ -29,7 +29,7 @@ fn fail_over(group: &Group, sentinels: &[Sentinel], leader: usize) -> usize {
     group.number_of(port)
 }
 
-/// `RELEASED_PROGRAM` names a build of a release without `group-name`.
+/// `RELEASED_PROGRAM` names a build of an earlier release, which need not know `group-name`.
 #[test]
 #[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
 fn a_sentinel_group_of_an_earlier_release_fails_over_at_each_step_of_a_rolling_upgrade() {
