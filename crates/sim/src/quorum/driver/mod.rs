@@ -742,7 +742,11 @@ impl RoundHost for Driver<'_> {
             Action::AskSentinels { limit_ms, .. } => {
                 self.later(limit_ms as u64, Input::Member(Event::SentinelsTimedOut.into()));
             }
-            Action::RecheckSentinels { .. } | Action::AskUpstream(_) => unreachable!("no sentinel has named a primary"),
+            Action::RecheckSentinels { .. } => unreachable!("no sentinel has named a primary"),
+            // A server without `quorum-voters` asks this if it gets `REPLICAOF` soon after its start. Nobody answers.
+            Action::AskUpstream(_) => {
+                self.later(1000, Input::Member(Event::UpstreamAnswered(member::Upstream::Other).into()));
+            }
             Action::MatchPrimary { .. } => self.handle(Event::PrimaryMatched { was_replica: false }),
             Action::InstallData => {
                 self.replace_data(self.p.loaded);
