@@ -127,6 +127,12 @@ fn restore_files(setup: &mut Setup, order: [usize; 3]) {
     setup.force_failover(0);
     setup.settle();
 
+    // A sentinel of Valkey that has never seen the old primary as a replica would demote it right after its restart.
+    // Valkey's servers would then follow each other for good, and there would be nothing to compare with.
+    for sentinel in &setup.sentinels {
+        wait_until(SETTLING, || sentinel.list("REPLICAS").iter().all(|known| known["role-reported"] == "slave"));
+    }
+
     for server in order {
         setup.servers[server].shutdown(&[]);
         fs::write(&setup.servers[server].options[0], &setup.first_files.servers[server]).unwrap();
