@@ -362,8 +362,8 @@ impl Setup {
             if server.port != servers[0].port {
                 server.wait_for_offset_of(&servers[0]);
             }
-            wait_until(PATIENCE, || server.info("rdb_bgsave_in_progress") == "0");
-            server.ok(&["SAVE"]);
+            // A replica saves by itself soon after its first sync, and refuses `SAVE` meanwhile.
+            wait_until(PATIENCE, || server.text(&["SAVE"]) == "OK");
         }
 
         let lines = format!(
