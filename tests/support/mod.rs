@@ -595,8 +595,21 @@ impl Server {
     /// Makes it a replica of another one, and waits until the link is up.
     #[track_caller]
     pub fn follow(&self, primary: &Server) {
-        self.ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+        let reply = self.text(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+        // A sentinel may have sent the same command a moment earlier.
+        assert!(reply == "OK" || reply == "OK Already connected to specified master", "{reply}");
         self.wait_for_link();
+    }
+
+    /// Runs `SAVE` once no background save is in its way. A replica with save points begins one soon after a sync.
+    #[track_caller]
+    pub fn save(&self) {
+        let mut reply = String::new();
+        holds_within(PATIENCE, || {
+            reply = self.text(&["SAVE"]);
+            reply != "ERR Background save already in progress"
+        });
+        assert_eq!(reply, "OK", "{}", self.log());
     }
 
     /// Waits until its link to its primary is up.

@@ -24,11 +24,6 @@ fn fill(server: &Server) {
     }
 }
 
-fn save(server: &Server) {
-    wait_until(PATIENCE, || server.info("rdb_bgsave_in_progress") == "0");
-    server.ok(&["SAVE"]);
-}
-
 /// A replica with a saved file, whose primary crashes and lacks so many bytes when it is back.
 fn replica_of_crashed_primary(disk: &SmallDisk, lacking_bytes: usize, options: &[&str]) -> (Server, Server) {
     let mut primary = ours(&[]);
@@ -39,7 +34,7 @@ fn replica_of_crashed_primary(disk: &SmallDisk, lacking_bytes: usize, options: &
 
     primary.ok(&["SET", "last", &"x".repeat(lacking_bytes)]);
     replica.wait_for_offset_of(&primary);
-    save(&replica);
+    replica.save();
     primary.kill();
     primary.restart();
     (primary, replica)
@@ -56,8 +51,8 @@ fn a_replica_without_room_for_a_copy_syncs_if_the_primary_lacks_little() {
         replica.expect_log("No copy of the old data is kept");
         replica.wait_for_offset_of(&primary);
         assert_eq!(replica.int(&["EXISTS", "last"]), 0, "{mode}");
-        save(&replica);
-        save(&replica);
+        replica.save();
+        replica.save();
     }
 }
 
@@ -86,7 +81,7 @@ fn crashed_primary_and_successor(disk: &SmallDisk) -> (Server, Server) {
     let successor = Server::start(Product::Ours, &["--repl-backlog-size", "16kb"]);
     successor.follow(&primary);
     fill(&primary);
-    save(&primary);
+    primary.save();
     successor.wait_for_offset_of(&primary);
 
     primary.kill();
@@ -105,7 +100,7 @@ fn a_crashed_primary_keeps_no_copy_of_its_own_save_and_can_save_again() {
 
     assert_eq!(successor.number("sync_full"), 1);
     assert_eq!(former.info("kept_start_files"), "");
-    save(&former);
+    former.save();
 }
 
 #[test]
@@ -116,7 +111,7 @@ fn a_crashed_primary_rejoins_although_it_has_restarted_since_its_last_save() {
     successor.follow(&former);
     fill(&former);
     successor.wait_for_offset_of(&former);
-    save(&former);
+    former.save();
 
     former.kill();
     former.restart();
@@ -131,7 +126,7 @@ fn a_crashed_primary_rejoins_although_it_has_restarted_since_its_last_save() {
     former.wait_for_offset_of(&successor);
 
     assert_eq!([former.info("master_link_status"), former.info("kept_copies")], ["up", "0"]);
-    save(&former);
+    former.save();
 }
 
 #[test]
@@ -173,7 +168,7 @@ fn a_former_primary_whose_data_is_given_up_keeps_no_copy_of_its_own_save() {
     former.ok(&["CONFIG", "SET", "repl-keep-replaced", "no"]);
     former.follow(&stranger);
 
-    save(&former);
+    former.save();
 }
 
 #[test]

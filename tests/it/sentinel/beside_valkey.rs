@@ -299,8 +299,7 @@ fn regain_role(setup: &mut Setup) {
 
     setup.lose(successor);
     assert_eq!(setup.primary(), 0);
-    wait_until(PATIENCE, || setup.servers[0].info("rdb_bgsave_in_progress") == "0");
-    setup.servers[0].ok(&["SAVE"]);
+    setup.servers[0].save();
 }
 
 /// Three servers and three sentinels. The first server begins as the primary.
@@ -362,8 +361,7 @@ impl Setup {
             if server.port != servers[0].port {
                 server.wait_for_offset_of(&servers[0]);
             }
-            // A replica saves by itself soon after its first sync, and refuses `SAVE` meanwhile.
-            wait_until(PATIENCE, || server.text(&["SAVE"]) == "OK");
+            server.save();
         }
 
         let lines = format!(
