@@ -269,8 +269,8 @@ pub struct Server {
     pub env: Vec<(&'static str, String)>,
     child: Option<Child>,
     client: Mutex<Option<Client>>,
-    /// What clients go through where `CUT_STREAMS` is set.
-    cutter: OnceLock<proxy::Proxy>,
+    /// What clients go through where `CUT_STREAMS` is set: a proxy for each port that the server has had.
+    cutters: Mutex<BTreeMap<u16, proxy::Proxy>>,
     /// How to log in, if that is needed.
     password: Option<String>,
     /// The options of the last start.
@@ -313,7 +313,6 @@ impl Server {
         let password = options.windows(2).find(|w| w[0] == "--requirepass").map(|w| w[1].to_owned());
         let options = options.iter().map(|o| (*o).to_owned()).collect();
         let (port, folder) = (free_port(), Folder::new());
-        let (client, cutter) = (Mutex::new(None), OnceLock::new());
         let (is_sentinel, own_group, child) = (false, false, None);
         Self {
             product,
@@ -324,8 +323,8 @@ impl Server {
             program: None,
             env: Vec::new(),
             child,
-            client,
-            cutter,
+            client: Mutex::new(None),
+            cutters: Mutex::default(),
             password,
             options,
         }
@@ -487,9 +486,16 @@ impl Server {
     }
 
     fn connect(&self) -> std::io::Result<Client> {
-        let cut = std::env::var_os("CUT_STREAMS").is_some();
-        let before = || proxy::Proxy::cutting(self.port, u64::from(self.port));
-        let port = if cut { self.cutter.get_or_init(before).port } else { self.port };
+        if std::env::var_os("CUT_STREAMS").is_none() {
+            return self.log_in_at(self.port);
+        }
+
+        let start_cutter = || proxy::Proxy::cutting(self.port, u64::from(self.port));
+        let port = self.cutters.lock().unwrap().entry(self.port).or_insert_with(start_cutter).port;
+        self.log_in_at(port)
+    }
+
+    fn log_in_at(&self, port: u16) -> std::io::Result<Client> {
         let mut client = Client::tcp(port)?;
         if let Some(password) = &self.password {
             client.try_call(&["AUTH", password])?;
@@ -504,6 +510,12 @@ impl Server {
             Ok(client) => client,
             Err(error) => panic!("can't connect to port {}: {error}\n{}", self.port, self.log()),
         }
+    }
+
+    /// A new connection that no proxy buffers or cuts, for a test of how the server treats a socket that is full or closed.
+    #[track_caller]
+    pub fn direct_client(&self) -> Client {
+        self.log_in_at(self.port).unwrap()
     }
 
     /// Sends a command once, on the connection that is kept for this.

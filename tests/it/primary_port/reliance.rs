@@ -196,9 +196,8 @@ fn the_relay_of_an_earlier_release_gets_no_session_back_that_has_scripts_or_subs
     });
     nodes[0].hand_over(&nodes[1]);
     for (link, moves) in links {
-        let mut bytes = Vec::new();
         link.writer().shutdown(std::net::Shutdown::Write).unwrap();
-        _ = std::io::Read::read_to_end(&mut link.writer(), &mut bytes);
+        let bytes = link.remaining_bytes();
         let (mut rest, mut letters) = (&bytes[..], String::new());
         while let Some(header) = rest.first_chunk::<25>() {
             letters.push(header[0].into());

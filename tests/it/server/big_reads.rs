@@ -45,7 +45,7 @@ pub struct BusyWorkers {
 impl BusyWorkers {
     pub fn of(server: &Server) -> Self {
         let pattern = slow_pattern(server);
-        let clients = (0..WORKERS_MAX).map(|_| begin_slow_read(server.client(), &pattern)).collect();
+        let clients = (0..WORKERS_MAX).map(|_| begin_slow_read(server.direct_client(), &pattern)).collect();
         wait_for_readers(server, WORKERS_MAX);
         Self { _clients: clients }
     }

@@ -117,7 +117,7 @@ fn slow_full_syncs_wait_for_descriptors_and_leave_enough_for_saves_and_clients()
         (0..80).for_each(|n| primary.ok(&["SET", &format!("key:{n}"), &value]));
         let slow: Vec<Client> = (1..=40)
             .map(|count| {
-                let mut client = primary.client();
+                let mut client = primary.direct_client();
                 client.ok(&["REPLCONF", "capa", "eof"]);
                 client.send(&["PSYNC", "?", "-1"]);
                 wait_until(PATIENCE, || primary.number("connected_slaves") == count);
