@@ -212,6 +212,7 @@ impl Services {
     #[inline]
     pub fn report_memory(&mut self, engine: &mut Engine, batch_bytes: usize) {
         let uncounted_bytes = self.membership.uncounted_bytes(engine)
+            + self.membership.aof().buffer_bytes()
             + self.replication.spilling_bytes(self.membership.log())
             + engine.debug_copies_bytes()
             + engine.held_bytes()

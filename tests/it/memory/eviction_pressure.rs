@@ -10,7 +10,7 @@ use resp::Value;
 use std::io::Write;
 
 const KEYS: i64 = 20_000;
-/// What may be evicted beyond the growth of the data: the counted part of the buffers, the backlog, the AOF's buffer, new clients.
+/// What may be evicted beyond the growth of the data: the counted part of the buffers, the backlog, new clients.
 const SLACK_BYTES: i64 = 1 << 20;
 
 /// A cache that is exactly full, and the bytes of one of its keys.
@@ -56,6 +56,23 @@ fn the_deletions_of_evicted_keys_evict_no_further_keys() {
         let evicted_bytes = server.number("evicted_keys") * key_bytes;
         assert!((100_000..700_000).contains(&evicted_bytes), "appendonly {appendonly}: {evicted_bytes}");
     }
+}
+
+#[test]
+fn the_buffer_of_the_append_only_file_evicts_no_keys() {
+    let (server, key_bytes) = full_cache(&["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"], 64);
+    let counted_bytes = || server.number("used_memory") - server.number("mem_not_counted_for_evict");
+    let limit_bytes = counted_bytes();
+
+    // Only the file's buffer keeps a trace of this value: it grows to at least 256 kB.
+    server.ok(&["SET", "big", &"x".repeat(2_000_000)]);
+    assert_eq!(server.int(&["DEL", "big"]), 1);
+    wait_until(PATIENCE, || server.number("aof_buffer_length") == 0);
+
+    server.ok(&["CONFIG", "SET", "maxmemory", &limit_bytes.to_string()]);
+    server.ok(&["SET", "small", "v"]);
+    let evicted_bytes = server.number("evicted_keys") * key_bytes;
+    assert!(evicted_bytes < 256 << 10, "{evicted_bytes} bytes were evicted");
 }
 
 /// One request that adds no data but the value of `big`.

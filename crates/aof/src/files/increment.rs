@@ -122,6 +122,11 @@ impl OpenIncrement {
         self.end.len
     }
 
+    #[inline]
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        self.buffer.capacity()
+    }
+
     pub(crate) fn checksum(&self) -> Checksum {
         self.end.checksum
     }

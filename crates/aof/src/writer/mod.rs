@@ -495,6 +495,12 @@ impl Aof {
         self.progress.seen().offset.saturating_sub(self.progress.written().offset)
     }
 
+    /// The memory of the buffer that each append passes through. It keeps the size that the longest append has needed.
+    #[inline]
+    pub fn buffer_bytes(&self) -> usize {
+        self.increment.as_ref().map_or(0, OpenIncrement::buffer_bytes)
+    }
+
     /// The size of the base and the incremental files, bytes.
     pub fn size(&self) -> u64 {
         self.closed_bytes + self.increment.as_ref().map_or(0, OpenIncrement::len)
