@@ -19,11 +19,15 @@ pub fn fill_list(server: &Server, count: usize, len: usize) {
 }
 
 /// Fills database 1 so that the returned pattern takes `KEYS` minutes, and each key only milliseconds.
+///
+/// The keys stay below 1,024 bytes. From that length on, the server matches with a faster method.
 fn slow_pattern(server: &Server) -> String {
     let script =
-        "redis.call('SELECT', 1) for i = 1, 8000 do redis.call('SET', string.rep('a', 1200) .. i, 1) end return 1";
+        "redis.call('SELECT', 1) for i = 1, 8000 do redis.call('SET', string.rep('a', 1000) .. i, 1) end return 1";
     assert_eq!(server.int(&["EVAL", script, "0"]), 1);
-    format!("*{}b", "[xyzwvutsrqa]".repeat(600))
+
+    let class = format!("[{}a]", "xyz".repeat(20));
+    format!("*{}b", class.repeat(500))
 }
 
 fn begin_slow_read(mut client: Client, pattern: &str) -> Client {
@@ -131,7 +135,7 @@ fn a_client_that_has_only_stopped_sending_gets_its_replies() {
 #[test]
 fn the_writes_behind_a_cancelled_read_still_run() {
     on_each_path(|server| {
-        let mut client = begin_slow_read(server.client(), &slow_pattern(&server));
+        let mut client = begin_slow_read(server.direct_client(), &slow_pattern(&server));
         client.send(&["SELECT", "0"]);
         client.send(&["SET", "after", "1"]);
         wait_for_readers(&server, 1);
