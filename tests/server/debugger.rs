@@ -173,7 +173,7 @@ fn dialogues_are_those_of_redis() {
 #[test]
 fn modes_are_chosen_as_on_redis() {
     let ask = |server: &Server| {
-        let mut client = server.client();
+        let mut client = server.direct_client();
         let requests: [&[&str]; 8] = [
             &["SCRIPT", "DEBUG", "NO"],
             &["SCRIPT", "DEBUG", "x"],

@@ -512,7 +512,7 @@ impl Server {
         }
     }
 
-    /// A new connection that no proxy buffers or cuts, for a test of how the server treats a socket that is full or closed.
+    /// A new connection that no proxy buffers or cuts, for a test that depends on what the server's socket holds.
     #[track_caller]
     pub fn direct_client(&self) -> Client {
         self.log_in_at(self.port).unwrap()

@@ -34,7 +34,15 @@ pub fn catch_up(replica: &Server, primary: &Server) {
 
 /// Whether a new connection can log in.
 pub fn logs_in(server: &Server, user: &str, password: &str) -> bool {
-    Client::tcp(server.port).unwrap().text(&["AUTH", user, password]) == "OK"
+    let login = ["AUTH", user, password];
+    if let Ok(reply) = Client::tcp(server.port).unwrap().try_call(&login) {
+        return crate::support::client::text(&reply) == "OK";
+    }
+
+    // A deletion of the user right after the login closes the connection before the reply. The user is then gone.
+    let reply = Client::tcp(server.port).unwrap().text(&login);
+    assert!(reply.starts_with("WRONGPASS"), "the server closed a login of {user}, and then replied {reply}");
+    false
 }
 
 pub fn users(server: &Server) -> Vec<String> {
