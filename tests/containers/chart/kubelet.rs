@@ -6,6 +6,7 @@ use super::{CHART, EARLIER};
 use crate::support::client::{text, texts};
 use crate::support::{missing, ours};
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 const ON_ONE_NODE: &str = "antiAffinity=preferred,imagePullPolicy=Never";
@@ -186,12 +187,21 @@ fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_up
             release.call(&["ACL", "LIST"]),
             options.map(|option| release.call(&["CONFIG", "GET", option])),
             cluster.kubectl("get services -o jsonpath={..ports}"),
-            cluster.kubectl("get secret rekindle -o jsonpath={.data}"),
         )
     };
+    let secret = || {
+        let data = cluster.kubectl("get secret rekindle -o jsonpath={.data}");
+        serde_json::from_str::<BTreeMap<String, String>>(&data).unwrap()
+    };
     let before = set_up();
+    let secret_before = secret();
     release.step("an upgrade from the earlier chart", 3, || release.upgrade("image=rekindle"));
     assert_eq!(set_up(), before);
+
+    // The earlier chart had no proxy.
+    let mut secret_after = secret();
+    assert!(secret_after.remove("proxy.url").is_some());
+    assert_eq!(secret_after, secret_before);
 
     release.step("two of three volumes lost", 3, || {
         // The survivor must have all writes, which only the primary has for certain.
