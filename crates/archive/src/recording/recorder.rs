@@ -244,6 +244,11 @@ impl Recorder {
         assert!(!self.has_long_half(), "the segment can end now");
         self.seal(now_ms, spool);
         self.scope = scope;
+
+        // The last slots of other shards may still be on their way. Only a sample of the group proves that all keys are here.
+        if scope == Scope::Server {
+            self.timeline = Timeline::new(now_ms);
+        }
     }
 
     /// Ends the segment, or does so at the next boundary if the draft has half a command.

@@ -3,7 +3,7 @@
 use crate::directed::{Directed, WRITE, time};
 use crate::store::Memory;
 use archive::catalog::Catalog;
-use archive::restore::{Goal, Plan, View};
+use archive::restore::{Goal, Plan, Refusal, View};
 use archive::upkeep::{RetentionNeeds, Upkeep};
 use archive::{Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
@@ -58,6 +58,34 @@ fn each_moment_keeps_its_data_and_its_scope_through_merges_and_retention() {
             assert_eq!(plan.parts[0].slots.is_some(), scope(step) == Scope::Shard, "{step}");
         }
     }
+}
+
+#[test]
+fn a_group_offers_no_moment_after_an_undone_conversion_until_the_archiver_has_caught_up() {
+    let all: SlotSet = (0..SLOTS as Slot).collect();
+    let sample = |step: i64, offset_step: i64| Sample {
+        asked_ms: time(step).ms,
+        answered_ms: time(step).ms,
+        position: position(offset_step),
+        slots: Slots { owned: all.clone(), assigned: all.clone(), ..Slots::default() },
+    };
+    let mut archiver = Directed::new(Scope::Shard);
+    archiver.add_shard(time(0), SHARD, position(0));
+
+    let core = &mut archiver.core;
+    core.handle_bytes(time(1), SHARD, WRITE).unwrap();
+    core.handle_sample(time(1), SHARD, sample(1, 1));
+    core.handle_tick(time(1));
+    assert!(core.change_scope(time(2), Scope::Server));
+
+    // This write is from the time of the cluster, and may bring a slot's keys.
+    core.handle_bytes(time(4), SHARD, WRITE).unwrap();
+    core.handle_sample(time(4), SHARD, sample(4, 2));
+
+    let store = archiver.stop(time(5));
+    let mut view = View::new(&store, Catalog::load(&store).unwrap());
+    assert_eq!(view.plan(Goal::Time(time(3).ms), None), Err(Refusal::NotOffered(time(3).ms)));
+    assert_eq!(view.plan(Goal::Time(time(5).ms), None).unwrap().ends(), [position(2)]);
 }
 
 /// The plan before the write of step 31. The archiver gets that in step 50, when the conversion has been undone.
