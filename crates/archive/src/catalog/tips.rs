@@ -94,6 +94,22 @@ impl Catalog {
         (scope == Scope::Shard).then_some(first_ms)
     }
 
+    /// Whether a shard of another chain than that of `position` has an object within these times.
+    pub(crate) fn has_other_shard(&self, position: Position, first_ms: i64, last_ms: i64) -> bool {
+        let is_other = |end: Position| end.id != position.id && !self.is_one_chain(end, position);
+        self.entries().iter().any(|entry| {
+            let period = entry.name.period();
+            let is_within = period.last_ms >= first_ms && period.first_ms <= last_ms;
+            is_within && entry.name.end().is_some_and(|(end, scope)| scope == Scope::Shard && is_other(end))
+        })
+    }
+
+    /// Whether a group's data at this position may lack the keys of other shards. That is so after an undone
+    /// conversion, until the archiver has caught up: the last moves of slots may lie further on in the stream.
+    pub fn may_lack_other_shards(&self, position: Position, at_ms: i64) -> bool {
+        self.last_seen_as_shard_ms(position).is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
+    }
+
     /// The replication IDs whose first object is from this time or later.
     pub fn ids_since(&self, since_ms: i64) -> Vec<repl::ReplicationId> {
         let mut firsts = BTreeMap::new();

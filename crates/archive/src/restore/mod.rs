@@ -467,11 +467,7 @@ impl<'a> View<'a> {
         };
 
         let is_other = |end: Position| end.id != write.id && !self.catalog.is_one_chain(end, write);
-        let is_of_other_shard = |Entry { name, .. }: &Entry| {
-            let is_in_gap = name.period().last_ms >= since_ms && name.period().first_ms <= at_ms;
-            is_in_gap && name.end().is_some_and(|(end, scope)| scope == Scope::Shard && is_other(end))
-        };
-        let has_other_shard = self.catalog.entries().iter().any(is_of_other_shard);
+        let has_other_shard = self.catalog.has_other_shard(write, since_ms, at_ms);
         match self.plan_cluster_before(write, at_ms) {
             Ok(plan) if !has_other_shard && !plan.ends().into_iter().any(is_other) => {
                 self.single(write, at_ms, i64::MAX)

@@ -152,6 +152,23 @@ impl<'a> Checker<'a> {
         if restored.is_empty() { Err(Broken::Unreadable(goal, view.faults().to_vec())) } else { Ok(restored) }
     }
 
+    /// The latest data of a group is data that clients once saw, unless a restore warns of missing shards.
+    pub fn check_latest_is_whole(&self, seen: &mut Seen) -> Result<(), Broken> {
+        // Other checks find out why there is no plan.
+        let Ok(restored) = self.restore(Goal::Latest, &mut Seen::default()) else { return Ok(()) };
+
+        for (plan, data) in restored.into_iter().filter(|(plan, _)| !is_of_cluster(plan)) {
+            if self.source.truth.iter().any(|(_, state)| *state == data) {
+                continue;
+            }
+            if !self.catalog.may_lack_other_shards(plan.ends()[0], plan.at_ms) {
+                return Err(Broken::WrongData(Goal::Latest, plan, data));
+            }
+            seen.note("group without moved keys", true);
+        }
+        Ok(())
+    }
+
     /// Returns the positions that the moment stands for.
     pub fn check_moment(&self, at_ms: i64, seen: &mut Seen) -> Result<Vec<Position>, Broken> {
         let mut positions = Vec::new();

@@ -88,8 +88,8 @@ fn a_group_offers_no_moment_after_an_undone_conversion_until_the_archiver_has_ca
     assert_eq!(view.plan(Goal::Time(time(5).ms), None).unwrap().ends(), [position(2)]);
 }
 
-/// The plan before the write of step 31. The archiver gets that in step 50, when the conversion has been undone.
-fn plan_before_late_write(has_second_shard: bool) -> Plan {
+/// An archiver that gets the writes of the steps 21 to 50 only in step 50, when the conversion has been undone.
+fn late_archiver(has_second_shard: bool) -> Directed {
     let second = |step| Position { id: ReplicationId::parse(&[b'b'; 40]).unwrap(), ..position(step) };
     let all: SlotSet = (0..SLOTS as Slot).collect();
     let boundary = if has_second_shard { 100 } else { 0 };
@@ -118,8 +118,12 @@ fn plan_before_late_write(has_second_shard: bool) -> Plan {
     }
     assert!(core.change_scope(time(49), Scope::Server));
     core.handle_bytes(time(50), SHARD, &WRITE.repeat(30)).unwrap();
+    archiver
+}
 
-    let store = archiver.stop(time(50));
+/// The plan before the write of step 31.
+fn plan_before_late_write(has_second_shard: bool) -> Plan {
+    let store = late_archiver(has_second_shard).stop(time(50));
     View::new(&store, Catalog::load(&store).unwrap()).plan(Goal::Before(position(30)), None).unwrap()
 }
 
@@ -130,4 +134,24 @@ fn a_late_write_after_an_undone_conversion_goes_back_to_the_last_cut_if_there_we
     assert!(plan.parts.iter().all(|part| part.at_ms == time(20).ms), "{plan:?}");
 
     assert_eq!(plan_before_late_write(false).ends(), [position(30)]);
+}
+
+#[test]
+fn the_latest_data_may_lack_other_shards_until_the_archiver_has_caught_up_with_the_group() {
+    let cases = [(true, false, true), (true, true, false), (false, false, false)];
+    for (has_second_shard, has_caught_up, may_lack) in cases {
+        let mut archiver = late_archiver(has_second_shard);
+        if has_caught_up {
+            let at_ms = time(50).ms;
+            let sample =
+                Sample { asked_ms: at_ms, answered_ms: at_ms, position: position(50), slots: Slots::default() };
+            archiver.core.handle_sample(time(50), SHARD, sample);
+        }
+
+        let store = archiver.stop(time(51));
+        let mut view = View::new(&store, Catalog::load(&store).unwrap());
+        let plan = view.plan(Goal::Latest, None).unwrap();
+        assert_eq!(plan.ends(), [position(50)]);
+        assert_eq!(view.catalog().may_lack_other_shards(position(50), plan.at_ms), may_lack, "{has_caught_up}");
+    }
 }

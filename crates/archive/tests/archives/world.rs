@@ -466,6 +466,7 @@ impl World {
     }
 
     fn check(&mut self, seen: &mut Seen) -> Result<(), Broken> {
+        let may_convert = self.operator.is_some();
         let Self { store, source, rng, promised, archivers, now_ms, policy, weather, hazards, loss, .. } = self;
         store.calmly(|| {
             let checker = Checker::new(store, source, !hazards.clock_steps && !hazards.misdated_run);
@@ -517,6 +518,9 @@ impl World {
                 return Err(broken);
             }
             checker.check_latest_is_named()?;
+            if may_convert {
+                checker.check_latest_is_whole(seen)?;
+            }
             if rng.below(4) == 0
                 && let Err(broken) = checker.check_before(rng, seen)
                 && !is_excused(&broken)

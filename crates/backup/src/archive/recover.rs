@@ -267,6 +267,7 @@ pub(super) fn warnings_of(
         warnings.extend(overlap(catalog, notes, plan, goal));
     }
     warnings.extend(new_histories(store, catalog, plan));
+    warnings.extend(warnings::unfinished_conversion(catalog, plan));
     warnings.extend(warnings::wrong_clock(catalog, plan, goal));
     warnings
 }

@@ -50,6 +50,22 @@ pub(super) fn abandoned(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Op
     })
 }
 
+/// Says that a group's data may lack the keys that the shards of its former cluster have handed to it.
+pub(super) fn unfinished_conversion(catalog: &Catalog, plan: &Plan) -> Option<String> {
+    let group = plan.parts.iter().find(|part| part.slots.is_none())?;
+    if !catalog.may_lack_other_shards(group.route.end(), plan.at_ms) {
+        return None;
+    }
+
+    let cure = match catalog.neighbours(plan.at_ms).0 {
+        Some(at_ms) => format!("--to {} is the last moment with all keys", time(at_ms)),
+        None => "The archive has no earlier moment with all keys".to_owned(),
+    };
+    Some(format!(
+        "this data may lack the keys of removed shards: the cluster became a group again, and the archiver had not caught up since. {cure}"
+    ))
+}
+
 /// Says that the plan's time cannot be trusted.
 pub(super) fn wrong_clock(catalog: &Catalog, plan: &Plan, goal: Goal) -> Option<String> {
     let is_chosen_by_time = !matches!(goal, Goal::Before(_));
