@@ -19,6 +19,7 @@ mod retention;
 mod rewrites;
 mod running;
 mod scrub_schedule;
+mod state;
 
 use crate::files::directory::{Keep, NextIncrement, ReceivedFile};
 use crate::files::increment::{Batch, OpenIncrement};
@@ -40,6 +41,7 @@ use retention::Retention;
 use rewrites::Rewrites;
 use running::{HANG_MS, Jobs};
 use scrub_schedule::Schedule;
+use state::State;
 use std::collections::VecDeque;
 
 /// The period of syncs under `everysec`, and of checks that the files still exist, milliseconds.
@@ -51,16 +53,6 @@ const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
 const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
-    #[default]
-    Off,
-    /// The listed files do not lead to the current data.
-    Starting { was_off: bool },
-    /// The listed files hold everything up to `written`.
-    On,
-}
 
 /// The append-only file of a running server.
 #[derive(Debug, Default)]
