@@ -245,7 +245,8 @@ impl Recorder {
         self.seal(now_ms, spool);
         self.scope = scope;
 
-        // The last slots of other shards may still be on their way. Only a sample of the group proves that all keys are here.
+        // The last slots of other shards may still be on their way. Only a sample of the group proves that all
+        // keys are here.
         if scope == Scope::Server {
             self.timeline = Timeline::new(now_ms);
         }

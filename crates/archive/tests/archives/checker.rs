@@ -153,7 +153,7 @@ impl<'a> Checker<'a> {
     }
 
     /// The latest data of a group is data that clients once saw, unless a restore warns of missing shards.
-    pub fn check_latest_is_whole(&self, seen: &mut Seen) -> Result<(), Broken> {
+    pub fn check_latest_is_whole(&self) -> Result<(), Broken> {
         // Other checks find out why there is no plan.
         let Ok(restored) = self.restore(Goal::Latest, &mut Seen::default()) else { return Ok(()) };
 
@@ -164,7 +164,6 @@ impl<'a> Checker<'a> {
             if !self.catalog.may_lack_other_shards(plan.ends()[0], plan.at_ms) {
                 return Err(Broken::WrongData(Goal::Latest, plan, data));
             }
-            seen.note("group without moved keys", true);
         }
         Ok(())
     }

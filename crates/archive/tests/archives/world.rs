@@ -519,7 +519,7 @@ impl World {
             }
             checker.check_latest_is_named()?;
             if may_convert {
-                checker.check_latest_is_whole(seen)?;
+                checker.check_latest_is_whole()?;
             }
             if rng.below(4) == 0
                 && let Err(broken) = checker.check_before(rng, seen)

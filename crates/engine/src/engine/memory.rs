@@ -30,8 +30,8 @@ fn time_limit_ns(tenacity: i64) -> u64 {
 /// The server's own memory, as it has reported it, and the state of eviction.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
-    /// Memory that `maxmemory` does not count: what slow replicas have not read yet, the parsed batch, and the buffer of the
-    /// append-only file.
+    /// Memory that `maxmemory` does not count: what slow replicas have not read yet, the parsed batch, and the buffer
+    /// of the append-only file.
     pub uncounted_bytes: usize,
     /// The memory of the empty server.
     pub startup_bytes: usize,
