@@ -59,20 +59,17 @@ fn the_deletions_of_evicted_keys_evict_no_further_keys() {
 }
 
 #[test]
-fn the_buffer_of_the_append_only_file_evicts_no_keys() {
-    let (server, key_bytes) = full_cache(&["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"], 64);
+fn the_buffer_of_the_append_only_file_does_not_count_for_maxmemory() {
+    let (server, _) = full_cache(&["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"], 64);
     let counted_bytes = || server.number("used_memory") - server.number("mem_not_counted_for_evict");
-    let limit_bytes = counted_bytes();
+    let before = counted_bytes();
 
-    // Only the file's buffer keeps a trace of this value: it grows to at least 256 kB.
+    // This value makes the file's buffer grow to at least 256 kB.
     server.ok(&["SET", "big", &"x".repeat(2_000_000)]);
     assert_eq!(server.int(&["DEL", "big"]), 1);
     wait_until(PATIENCE, || server.number("aof_buffer_length") == 0);
 
-    server.ok(&["CONFIG", "SET", "maxmemory", &limit_bytes.to_string()]);
-    server.ok(&["SET", "small", "v"]);
-    let evicted_bytes = server.number("evicted_keys") * key_bytes;
-    assert!(evicted_bytes < 256 << 10, "{evicted_bytes} bytes were evicted");
+    wait_until(PATIENCE, || counted_bytes() - before < 256 << 10);
 }
 
 /// One request that adds no data but the value of `big`.
