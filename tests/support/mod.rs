@@ -13,6 +13,7 @@ pub mod impostor;
 pub mod load;
 pub mod logs;
 pub mod long_link;
+pub mod memory;
 pub mod monitoring;
 mod ports;
 pub mod proxy;

@@ -2,6 +2,7 @@
 
 use crate::support::certificates::Certificates;
 use crate::support::client::{encoded, text, texts};
+use crate::support::memory::peak_bytes;
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 use resp::Value;
 use std::io::Write;
@@ -261,20 +262,14 @@ fn saving_a_long_value_takes_no_copy_of_it() {
         client.raw(&encoded(&[command.as_bytes(), b"k", &block.repeat(LEN / block.len())])).unwrap();
         client.reply();
         client.ok(&["MEMORY", "PURGE"]);
-        let peak_kb = || -> usize {
-            let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-            status
-                .lines()
-                .find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse().ok())
-                .unwrap()
-        };
         // This resets the peak of the resident memory.
         std::fs::write(format!("/proc/{}/clear_refs", server.pid()), "5").unwrap();
-        let before_kb = peak_kb();
+        let before = peak_bytes(server.pid());
         for (start, running) in [("BGSAVE", "rdb_bgsave_in_progress"), ("BGREWRITEAOF", "aof_rewrite_in_progress")] {
             client.call(&[start]);
             wait_until(PATIENCE, || server.number(running) == 0);
-            assert!(peak_kb() - before_kb < LEN / 4 / 1024, "{command}, {start}: {} kB more", peak_kb() - before_kb);
+            let growth = peak_bytes(server.pid()) - before;
+            assert!(growth < LEN as i64 / 4, "{command}, {start}: {growth} bytes more");
         }
         let digest = server.text(&["DEBUG", "DIGEST"]);
         server.kill();

@@ -8,6 +8,7 @@ use crate::support::client::{encoded, text, texts};
 use crate::support::groups::nodes;
 use crate::support::groups::replicas::start_following;
 use crate::support::logs::expect_log;
+use crate::support::memory::peak_bytes;
 use crate::support::monitoring::get;
 use crate::support::waiting::Ending;
 use crate::support::{
@@ -99,13 +100,6 @@ impl Proxy {
 
     pub fn session(&self) -> Client {
         Client::tcp(self.port).unwrap()
-    }
-
-    /// The most memory that its process has used, bytes.
-    fn peak_bytes(&self) -> u64 {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
-        let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
     }
 
     /// Asserts that both the operator and a client are told this reason.
@@ -463,7 +457,7 @@ fn a_client_that_never_reads_or_never_logs_in_costs_bounded_memory() {
     let proxy = Proxy::before(&group, &[]);
     let [mut deaf, mut other] = [(); 2].map(|()| proxy.session().logged_in("app", "app-secret").unwrap());
     other.ok(&["SET", "long", &"x".repeat(1 << 20)]);
-    let before = proxy.peak_bytes();
+    let before = peak_bytes(proxy.pid());
 
     // The other client shares the trunk, so each of its replies gives the first one's a turn.
     deaf.raw(&encoded(&[b"GET", b"long"]).repeat(FLOOD_BYTES >> 20)).unwrap();
@@ -490,7 +484,7 @@ fn a_client_that_never_reads_or_never_logs_in_costs_bounded_memory() {
     group.0[0].thaw();
 
     // Most of this is for io_uring, which reads some megabytes of a fast sender in one round.
-    let growth = proxy.peak_bytes() - before;
+    let growth = peak_bytes(proxy.pid()) - before;
     assert!(growth < 64 << 20, "{growth} bytes");
 }
 

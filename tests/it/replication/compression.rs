@@ -3,6 +3,7 @@
 use crate::support::client::{bulk, encoded};
 use crate::support::data::{assert_same, fill};
 use crate::support::impostor::{ID, Impostor};
+use crate::support::memory::peak_bytes;
 use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::{PATIENCE, Server, ours, peer_products, wait_until};
 use std::io::Write;
@@ -138,14 +139,11 @@ fn a_stream_that_expands_a_thousandfold_is_decoded_only_as_it_runs() {
     let replica = ours(&ON);
     replica.follow(&primary);
     let mut client = primary.client();
-    let (value, peak) = ("0".repeat(1 << 20), || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", replica.pid())).unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-        line.trim_end_matches("kB").trim().parse::<u64>().unwrap() << 10
-    });
+    let value = "0".repeat(1 << 20);
     client.ok(&["SET", "k", &value]);
     replica.wait_for_offset_of(&primary);
-    let (before, snapshot) = (peak(), sizes(&primary, "output").0 - primary.number("master_repl_offset"));
+    let before = peak_bytes(replica.pid());
+    let snapshot = sizes(&primary, "output").0 - primary.number("master_repl_offset");
     replica.freeze();
     (0..100).for_each(|_| client.ok(&["SET", "k", &value]));
     client.ok(&["SET", "last", "write"]);
@@ -154,7 +152,8 @@ fn a_stream_that_expands_a_thousandfold_is_decoded_only_as_it_runs() {
     drop(primary);
     replica.thaw();
     wait_until(PATIENCE, || replica.call(&["GET", "last"]) == bulk("write"));
-    assert!(peak() - before < 50 << 20, "{} MB more", (peak() - before) >> 20);
+    let growth = peak_bytes(replica.pid()) - before;
+    assert!(growth < 50 << 20, "{growth} bytes more");
 }
 
 /// A standard frame by RFC 8878 with one raw block and no checksum. Unless it `ends`, further blocks may follow.

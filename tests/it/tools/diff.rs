@@ -1,6 +1,7 @@
 //! `rekindle diff` between our servers and peers.
 
 use crate::support::data::fill;
+use crate::support::memory::peak_bytes;
 use crate::support::waiting::Ending;
 use crate::support::{PATIENCE, Product, Server, have, newest, newest_products, ours, program, wait_until};
 use resp::Value;
@@ -231,8 +232,7 @@ fn memory_stays_small_with_large_values_and_many_differences() {
     // The process cannot end while its last lines are unread, and by then it has read all values.
     let mut lines = std::io::BufRead::lines(std::io::BufReader::new(child.stdout.take().unwrap()));
     assert_eq!(lines.by_ref().take(95_000).count(), 95_000);
-    let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
-    let peak_kb: u64 = status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap().parse().unwrap();
+    let peak = peak_bytes(child.id());
     assert_eq!((lines.count(), child.wait_for_end().code()), (5000, Some(1)));
-    assert!(peak_kb < 64 << 10, "{peak_kb} kB");
+    assert!(peak < 64 << 20, "{peak} bytes");
 }
