@@ -207,7 +207,9 @@ fn who_is_in_the_middle_of_something_is_not_idle() {
     let upload = encoded(&[b"SET", b"b", &[b'x'; 500_000]]);
     reads.send(&["GET", "long"]);
     let (mut reader, mut pieces, mut taken) = (reads.writer(), upload.chunks(300), 0);
-    let clients = server.number("connected_clients");
+    // These four, and the connection that asks.
+    let clients = 5;
+    wait_until(PATIENCE, || server.number("connected_clients") == clients);
 
     // The timeout begins only now, since the steps above can take seconds on a busy machine.
     uploads.raw(pieces.next().unwrap()).unwrap();

@@ -162,12 +162,12 @@ fn all_pages_share_one_connection_to_a_node_and_it_ends_with_the_last_page() {
     let (replica, port) = monitored(&[]);
     replica.follow(&primary);
     let connections = || (primary.number("connected_clients"), primary.number("total_connections_received"));
-    let (open, received) = connections();
+    let (_, received) = connections();
     let first = picture(port, |picture| node(picture, primary.port)["report"]["product"] == "Redis");
     let second = picture(port, |picture| picture["at_ms"] != first["at_ms"]);
     assert!(answering(&second) == 2 && nodes(&second).len() == 2, "{second:#}");
     assert!(connections().1 - received <= 2, "one, or another after a timeout on a busy machine");
-    wait_until(PATIENCE, || connections().0 == open);
+    wait_until(PATIENCE, || connections().0 == 1);
 }
 
 #[test]

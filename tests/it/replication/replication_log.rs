@@ -329,11 +329,10 @@ fn the_log_shrinks_when_the_replica_that_held_it_goes() {
 #[test]
 fn what_a_connection_said_of_itself_is_forgotten_with_it() {
     let primary = ours(&[]);
-    let clients = primary.number("connected_clients");
     let mut first = primary.client();
     first.ok(&["REPLCONF", "listening-port", "7777", "ip-address", "192.0.2.1", "capa", "eof"]);
     drop(first);
-    wait_until(PATIENCE, || primary.number("connected_clients") == clients);
+    wait_until(PATIENCE, || primary.number("connected_clients") == 1);
     // The next connection is given the place of the one that went; it says nothing of itself.
     let mut second = primary.client();
     second.send(&["PSYNC", "?", "-1"]);
