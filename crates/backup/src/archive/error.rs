@@ -49,9 +49,9 @@ pub enum ArchiveError {
     NoCuts,
     /// The data has only so many slots of a cluster, although its objects are named as those of a whole server.
     #[error(
-        "this data is only one shard, with {0} of 16384 slots: an archiver of an earlier release has missed the \
-         conversion. Upgrade and restart the archiver. Restore an earlier moment with --to, or this part with --slots \
-         or --allow-missing-slots"
+        "this data is only one shard, with {0} of 16384 slots: the archiver had not caught up after the cluster \
+         became a group again, or it is of an earlier release and has missed the conversion to shards. Run an archiver \
+         of this release. Restore an earlier moment with --to, or this part with --slots or --allow-missing-slots"
     )]
     OneShard(usize),
     /// The archive does not offer the moment.
