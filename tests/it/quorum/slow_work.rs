@@ -70,10 +70,7 @@ fn a_write_that_takes_long_to_run_commits() {
 
 fn slowest_command_ms(server: &Server) -> usize {
     let Value::Array(entries) = server.call(&["SLOWLOG", "GET"]) else { panic!("SLOWLOG GET returns an array") };
-    let microseconds = |entry: &Value| match entry {
-        Value::Array(fields) if let Value::Int(microseconds) = fields[2] => microseconds as usize,
-        other => panic!("{other:?} is no entry"),
-    };
+    let microseconds = |entry: &Value| entry.elements()[2].as_int().unwrap() as usize;
     entries.iter().map(microseconds).max().unwrap_or(0) / 1000
 }
 
