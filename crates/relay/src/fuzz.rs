@@ -41,7 +41,7 @@ pub fn fuzz_relay(data: &[u8]) {
     if let Ok(epochs) = Epochs::parse(data) {
         assert_eq!(Epochs::parse(epochs.encode().as_bytes()), Ok(epochs));
     }
-    let error = crate::refusals::Outage::NoPrimary.error(data, None);
+    let error = crate::refusals::Outage::NoPrimary.error(data, crate::Origin::Moved, None);
     assert!(error.is_none_or(|error| error.starts_with("LOADING ") || error.starts_with("MASTERDOWN ")));
 
     let mut relay = Relay::default();

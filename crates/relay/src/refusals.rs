@@ -1,5 +1,6 @@
 //! Why a session gets no link: the errors for its client, and the reasons for the log.
 
+use crate::api::Origin;
 use crate::reads::{Front, Parser};
 use alloc::format;
 use alloc::string::String;
@@ -19,6 +20,13 @@ const OPENING: [&str; 12] =
 const MESSAGING: [&str; 8] =
     ["psubscribe", "publish", "punsubscribe", "spublish", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe"];
 
+/// The commands with which workers wait for a job.
+const POPPING: [&str; 10] =
+    ["blmove", "blmovem", "blmpop", "blpop", "brpop", "brpoplpush", "bzmove", "bzmpop", "bzpopmax", "bzpopmin"];
+
+/// The commands that wait if they have the option `BLOCK`.
+const STREAM_READS: [&str; 2] = ["xread", "xreadgroup"];
+
 /// Why a session has waited in vain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
@@ -30,9 +38,14 @@ impl Outage {
     /// The error for the first of these requests, if it gets one. `why` is given in a proxy, whose users may never see its log.
     ///
     /// Libraries take `LOADING` for a reason to connect again. They take any other error for final if it answers one of
-    /// their own requests, and workers then exit.
-    pub fn error(self, requests: &[u8], why: Option<&str>) -> Option<String> {
+    /// their own requests, and workers then exit. So a worker that loses its primary while it waits for a job gets no
+    /// error, as with Redis.
+    pub fn error(self, requests: &[u8], origin: Origin, why: Option<&str>) -> Option<String> {
         if requests.is_empty() || begins_with(requests, &MESSAGING) {
+            return None;
+        }
+
+        if origin == Origin::Moved && begins_with_wait(requests) {
             return None;
         }
 
@@ -55,10 +68,22 @@ pub fn begins_with_opening(requests: &[u8]) -> bool {
     begins_with(requests, &OPENING)
 }
 
+fn begins_with_wait(requests: &[u8]) -> bool {
+    let mut parser = Parser::default();
+    let Front::Request(args, _) = parser.front(requests) else { return false };
+
+    let mut options = args.iter().take_while(|word| !word.eq_ignore_ascii_case(b"streams"));
+    is_among(&args[0], &POPPING) || is_among(&args[0], &STREAM_READS) && options.any(|word| is_among(word, &["block"]))
+}
+
 fn begins_with(requests: &[u8], names: &[&str]) -> bool {
     let mut parser = Parser::default();
     let Front::Request(args, _) = parser.front(requests) else { return false };
-    names.iter().any(|name| args[0].eq_ignore_ascii_case(name.as_bytes()))
+    is_among(&args[0], names)
+}
+
+fn is_among(word: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 #[cfg(test)]
@@ -77,8 +102,25 @@ mod tests {
             (b"*0\r\n", "MASTERDOWN "),
         ];
         for (requests, code) in cases {
-            assert!(Outage::NoPrimary.error(requests, None).unwrap().starts_with(code), "{}", requests.escape_ascii());
+            let error = Outage::NoPrimary.error(requests, Origin::New, None);
+            assert!(error.unwrap().starts_with(code), "{}", requests.escape_ascii());
         }
-        assert_eq!(Outage::NoPrimary.error(b"PUBLISH news 1\r\nGET k\r\n", None), None);
+        assert_eq!(Outage::NoPrimary.error(b"PUBLISH news 1\r\nGET k\r\n", Origin::New, None), None);
+    }
+
+    #[test]
+    fn a_wait_for_a_job_gets_an_error_only_on_a_new_connection() {
+        let cases = [
+            ("BLMOVE jobs taken LEFT RIGHT 405\r\n", true),
+            ("XREADGROUP GROUP workers one BLOCK 0 STREAMS jobs >\r\n", true),
+            ("XREAD STREAMS block 0\r\n", false),
+            ("WAIT 1 0\r\n", false),
+            ("INCR n\r\nBLPOP jobs 0\r\n", false),
+        ];
+        for (requests, waits) in cases {
+            let error = |origin| Outage::NoPrimary.error(requests.as_bytes(), origin, None);
+            assert_eq!(error(Origin::Moved).is_none(), waits, "{requests}");
+            assert!(error(Origin::New).is_some(), "{requests}");
+        }
     }
 }

@@ -974,7 +974,7 @@ impl Relay {
         let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
         let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
 
-        let error = outage.error(session.requests.front(), self.settings.is_proxy.then_some(&why));
+        let error = outage.error(session.requests.front(), session.origin, self.settings.is_proxy.then_some(&why));
         if !session.has_ended {
             self.tally.count_timeout(session.origin);
             if self.tally.take_warning(now_ms) {

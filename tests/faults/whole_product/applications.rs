@@ -268,13 +268,20 @@ fn no_worker_exits_behind_the_proxy_in_failovers_or_in_an_outage_of_the_whole_gr
         assert_nothing_lost(program, "the failovers", &(began_ms..now_ms()));
     }
 
-    for (event, strike) in [("an outage", Site::switch_off as fn(&Site, usize)), ("a silent outage", Site::lose)] {
+    let outages = [
+        ("an outage", Site::switch_off as fn(&Site, usize), false),
+        ("a silent outage", Site::lose, false),
+        ("the loss of both replicas", Site::switch_off, true),
+    ];
+    for (event, strike, spares_primary) in outages {
+        let survivor = spares_primary.then(|| site.settle());
+
         // With any server, RQ outlasts an outage only between two jobs.
         let rq = programs.last().unwrap();
         signals::send(rq.producer.child.0.id(), "STOP");
         wait_for("an idle RQ", || is_rq_idle(&site).then_some(()));
 
-        for host in site.machines() {
+        for host in site.machines().into_iter().filter(|host| Some(*host) != survivor) {
             strike(&site, host);
         }
         signals::send(rq.producer.child.0.id(), "CONT");

@@ -127,8 +127,10 @@ impl Drop for Proxy {
     }
 }
 
-fn group_at(ports: [u16; 3], more: &[&str]) -> Voters {
+/// A group whose first server, the primary, gets the options `of_primary` too.
+fn group_at(ports: [u16; 3], more: &[&str], of_primary: &[&str]) -> Voters {
     let group = Voters(start_following(3, |number, role| {
+        let role = if number == 0 { of_primary } else { role };
         let options = [&APP.split(' ').collect::<Vec<_>>(), &RECEIPTS[..], more, role].concat();
         let mut server = Server::prepare(Product::Ours, &Voters::options(&options));
         server.port = ports[number];
@@ -140,7 +142,7 @@ fn group_at(ports: [u16; 3], more: &[&str]) -> Voters {
 }
 
 pub(super) fn group(more: &[&str]) -> Voters {
-    group_at([(); 3].map(|()| free_port()), more)
+    group_at([(); 3].map(|()| free_port()), more, &[])
 }
 
 #[test]
@@ -159,7 +161,7 @@ fn it_starts_while_the_group_is_away_and_serves_when_that_comes() {
     assert!(error.contains("list of machines may be old") && !error.contains("primary-port"), "{error}");
     assert_cut(&mut refused);
 
-    let group = group_at(ports, &[]);
+    let group = group_at(ports, &[], &[]);
     assert_eq!(waiting.reply(), Value::Int(1));
     wait_until(PATIENCE, || hasty.is_ready() && patient.is_ready());
     assert_eq!(runs_on(&mut waiting), group.0[0].port);
@@ -191,6 +193,52 @@ fn opening_requests_get_an_error_that_libraries_retry_on_either_kind_of_relay() 
         publisher.send(&["PUBLISH", "news", "1"]);
         assert_cut(&mut publisher);
     }
+}
+
+#[test]
+fn a_waiting_worker_is_closed_without_an_error_when_the_primary_loses_its_majority() {
+    const WAITS: [&str; 12] = [
+        "blmove jobs taken LEFT RIGHT 0",
+        "blmovem jobs taken LEFT RIGHT 0",
+        "blmpop 0 1 jobs LEFT",
+        "blpop jobs 600",
+        "brpop jobs 0",
+        "brpoplpush jobs taken 0",
+        "bzmove set other MIN 0",
+        "bzmpop 0 1 set MIN",
+        "bzpopmax set 0",
+        "bzpopmin set 0",
+        "xread BLOCK 0 STREAMS stream $",
+        "xreadgroup GROUP workers one block 0 STREAMS stream >",
+    ];
+
+    let one = free_port();
+    let timeout = ["--primary-port-timeout", "2000"];
+    let mut group = group_at([(); 3].map(|()| free_port()), &timeout, &["--primary-port", &one.to_string()]);
+    let proxy = Proxy::before(&group, &timeout);
+    wait_until(PATIENCE, || proxy.is_ready());
+
+    let primary = &group.0[0];
+    primary.ok(&["XGROUP", "CREATE", "stream", "workers", "$", "MKSTREAM"]);
+    for name in texts(&primary.call(&["ACL", "CAT", "blocking"])) {
+        assert!(name.starts_with("wait") || WAITS.iter().any(|line| line.starts_with(&format!("{name} "))), "{name}");
+    }
+
+    let mut workers = Vec::new();
+    for port in [proxy.port, one] {
+        for line in WAITS {
+            let mut worker = Client::tcp(port).unwrap();
+            worker.ok(&["SELECT", "0"]);
+            worker.send(&line.split(' ').collect::<Vec<_>>());
+            workers.push(worker);
+        }
+    }
+    wait_until(PATIENCE, || primary.number("blocked_clients") as usize == workers.len());
+
+    group.0[1].kill();
+    group.0[2].kill();
+    group.0[0].ok(&["CONFIG", "SET", "quorum-failover-after", "1000"]);
+    workers.iter_mut().for_each(assert_cut);
 }
 
 #[test]
@@ -287,13 +335,13 @@ fn a_proxy_does_not_start_with_a_damaged_file_of_epochs() {
 #[test]
 fn a_proxy_follows_a_group_that_was_founded_anew_but_not_old_disks() {
     let ports = [(); 3].map(|()| free_port());
-    let first = group_at(ports, &[]);
+    let first = group_at(ports, &[], &[]);
     let mut proxy = Proxy::before(&first, &["--primary-port-timeout", "600000"]);
     hand_over(&first, &first.0[1]);
     proxy.session().ok(&["SET", "k", "first"]);
 
     drop(first);
-    let second = group_at(ports, &[]);
+    let second = group_at(ports, &[], &[]);
     proxy.session().ok(&["SET", "k", "second"]);
     assert_eq!(second.0[0].text(&["GET", "k"]), "second");
 
