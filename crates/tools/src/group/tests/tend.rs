@@ -54,7 +54,7 @@ fn the_first_machine_founds_the_group_once_all_answer_and_none_has_one() {
 #[test]
 fn new_machines_turn_a_single_server_into_a_group() {
     let single = |more: &str| format!("all empty; db1 group_machine: db0:keys=5 {more}");
-    let rows: [(&str, &str); _] = [
+    let rows: [(&str, &str); 6] = [
         (&single("quorum_state:off"), "send db1: config set quorum-voters 3 masteruser  masterauth secret"),
         (&single(""), "send db2: replicaof db1 6379"),
         (&single("; db2 follows:db1 db0:keys=5"), "wait db1 is turning"),
@@ -69,7 +69,7 @@ fn new_machines_turn_a_single_server_into_a_group() {
 #[test]
 fn the_voters_follow_the_machines_and_an_old_list_undoes_nothing() {
     let five = |more: &str| format!("all voters:db1,db2,db3,db4,db5 quorum-voters:5; db4 lag:0; db5 lag:0; {more}");
-    let with_either_list: [(&str, &str); _] = [
+    let with_either_list: [(&str, &str); 6] = [
         ("db4 spare; db5 spare", "send db1: config set quorum-voters 5"),
         ("db4 spare; db5 spare replica-votes:no", "done"),
         ("db4 spare; db5 down", "done"),
@@ -81,7 +81,7 @@ fn the_voters_follow_the_machines_and_an_old_list_undoes_nothing() {
     tend("db2", FIVE, &with_either_list);
     tend("db2", FIVE, &[(&five("db4 down; db5 down"), "done")]);
 
-    let rows: [(&str, &str); _] = [
+    let rows: [(&str, &str); 4] = [
         (&five("db4 down; db5 down"), "send db1: config set quorum-voters 3"),
         ("all voters:db1,db2,db3,db4 quorum-voters:5; db4 down", "send db1: config set quorum-voters 3"),
         (&five("db5 down"), "wait the primary is completing"),
