@@ -220,6 +220,12 @@ impl Checker {
         self.told.insert((sentinel, server), told);
     }
 
+    /// Whether a server other than `server` has last told the sentinel of an offset after `end` in this history.
+    pub fn was_told_of_more(&self, sentinel: usize, server: usize, replid: &str, end: u64) -> bool {
+        let mut others = self.told.iter().filter(|((listener, other), _)| *listener == sentinel && *other != server);
+        others.any(|(_, told)| told.replid == replid && told.end > end)
+    }
+
     /// A sentinel has crashed in this epoch: it knows nothing of what it was told.
     pub fn forget(&mut self, sentinel: usize, epoch: u64) {
         if self.forgetful.remove(&sentinel) {

@@ -46,7 +46,7 @@ impl World {
         let asked_since = |at: Time| self.now > at + self.plan.info_ms * 3;
         let has_lost = |server: &Server| server.has_lost || server.regained_at.is_some_and(|at| !asked_since(at));
         if text.contains("came back with less data")
-            && !primary.is_some_and(|p| has_lost(&self.servers[p]) || self.has_loaded_less(p))
+            && !primary.is_some_and(|p| has_lost(&self.servers[p]) || self.has_loaded_less(node, p))
         {
             let what =
                 format!("sentinel {node} takes {primary:?} for one that has lost data, which it has not: {text}");
@@ -56,10 +56,16 @@ impl World {
 
     /// Whether another server is further in the very history of the file that this one has started from. That happens without a loss
     /// when a promotion never reached the disk, and the former primary took more writes. No sentinel can tell the two apart.
-    fn has_loaded_less(&self, server: usize) -> bool {
+    fn has_loaded_less(&self, sentinel: NodeId, server: usize) -> bool {
         let Some((id, end)) = self.group.servers[server].start_file.and_then(|file| file.position) else {
             return false;
         };
+
+        // The other server may have copied this one since it answered the sentinel.
+        if self.checker.was_told_of_more(sentinel, server, &id.to_string(), end) {
+            return true;
+        }
+
         let others = self.group.servers.iter().enumerate().filter(|(at, _)| *at != server);
         others
             .filter_map(|(_, other)| other.member()?.position())
@@ -102,7 +108,7 @@ impl World {
             down_after_ms: self.plan.down_after_ms,
             down_for_ms,
             // Somebody may have pointed it elsewhere meanwhile.
-            data_lost: self.servers[primary].has_lost || (has_only_led && self.has_loaded_less(primary)),
+            data_lost: self.servers[primary].has_lost || (has_only_led && self.has_loaded_less(node, primary)),
             // A server that it has not heard of may lead others.
             nobody_leads: (0..self.servers.len())
                 .filter(|s| *s == primary || as_known(*s).is_some())

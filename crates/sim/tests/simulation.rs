@@ -3,12 +3,17 @@
 use sim::explore;
 use sim::plan::Plan;
 
-/// How many seeds a plain `cargo test` runs; CI runs 20,000.
+/// How many seeds a plain `cargo test` runs. `.ci/nightly` runs more.
 const SEEDS: u64 = 40;
 
 #[test]
 fn random_worlds_hold() {
     explore::seeds_must_hold::<Plan>(SEEDS);
+}
+
+#[test]
+fn a_replica_s_report_counts_although_it_copies_the_primary_while_that_is_on_its_way() {
+    sim::phases::run(&Plan::from_seed(9738), false).unwrap();
 }
 
 /// Prints a world and what happens in it.
