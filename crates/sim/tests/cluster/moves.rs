@@ -51,7 +51,10 @@ fn prevent_claim(world: &mut World, prevents: bool) {
 
 /// A cluster in which the target has got the grant, and has not claimed yet.
 fn granted() -> Result<World, Violation> {
-    let mut world = cluster()?;
+    grant(cluster()?)
+}
+
+fn grant(mut world: World) -> Result<World, Violation> {
     prevent_claim(&mut world, true);
     begin(&mut world)?;
     within(&mut world, TIMEOUT, "the target gets the grant", |world| {
@@ -89,6 +92,40 @@ fn moves_in_all_directions_at_once_succeed() -> Verdict {
         }
     }
     Ok(())
+}
+
+/// The target dies with a claim that only its replica has heard. The source's fence then races with the replica's
+/// election and with its fence, and may choose the same epoch as either.
+fn race_for_an_epoch(seed: u64) -> Verdict {
+    let save_time = [10, 60, 120][seed as usize % 3];
+    let plan =
+        Plan { seed, has_keys: true, allows_migration: false, save_time, latency: 1, ..Plan::quiet(3, 3, TIMEOUT) };
+    let mut world = form(&plan, false)?;
+    world.run_for(200)?;
+
+    let world = &mut grant(world)?;
+    prevent_claim(world, false);
+    let until = world.now + TIMEOUT;
+    while !has_claim(world) && world.now < until {
+        world.run_for(1)?;
+    }
+    require(world, has_claim(world), "the target's replica hears the claim")?;
+
+    world.crash(TARGET, false);
+    world.run_for(3 * TIMEOUT)?;
+    rest(world)
+}
+
+/// Whether the target's replica knows that its primary claims the slot.
+fn has_claim(world: &World) -> bool {
+    world.core(TARGET_REPLICA).nodes().any(|node| node.id() == world.id(TARGET) && node.slots().contains(0))
+}
+
+#[test]
+fn a_fence_wins_or_loses_for_good_against_an_election() {
+    for seed in 1..=SEEDS {
+        race_for_an_epoch(seed).unwrap_or_else(|violation| panic!("seed {seed}: {}", violation.what));
+    }
 }
 
 pub fn a_source_that_has_granted_defeats_a_late_claim_before_it_takes_writes() -> Verdict {
