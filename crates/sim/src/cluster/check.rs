@@ -29,6 +29,8 @@ pub struct Checker {
     won: BTreeMap<u64, BTreeMap<usize, SlotSet>>,
     /// The epochs that a node took by `TAKEOVER` need no votes.
     takeovers: BTreeSet<usize>,
+    /// The machines that have run `BUMPEPOCH`, each with its epoch afterwards.
+    bumps: BTreeSet<(usize, u64)>,
 }
 
 fn common(a: &SlotSet, b: &SlotSet) -> SlotSet {
@@ -51,6 +53,10 @@ impl Checker {
 
     pub fn see_takeover(&mut self, machine: usize) {
         self.takeovers.insert(machine);
+    }
+
+    pub fn see_bump(&mut self, machine: usize, epoch: u64) {
+        self.bumps.insert((machine, epoch));
     }
 
     pub fn see_packet(&mut self, from: usize, to: usize, header: &Header, body: &Body<'_>) -> Result<(), String> {
@@ -101,10 +107,17 @@ impl Checker {
     }
 
     pub fn see_promotion(&mut self, machine: usize, core: &Cluster) -> Result<(), String> {
-        let epoch = core.myself().epoch();
+        let mut epoch = core.myself().epoch();
         if core.nodes().count() == 1 {
             return Ok(());
         }
+
+        // `BUMPEPOCH` during an election gives the candidate a greater epoch than the one that it wins.
+        if self.bumps.contains(&(machine, epoch)) && !self.takeovers.contains(&machine) {
+            let mut earlier = self.candidates.range((machine, 0)..(machine, epoch));
+            epoch = earlier.next_back().map_or(epoch, |((_, asked_in), _)| *asked_in);
+        }
+
         let Some(&needed) = self.candidates.get(&(machine, epoch)) else {
             return if self.takeovers.contains(&machine) {
                 Ok(())

@@ -280,6 +280,9 @@ impl World {
         if let Answer::Now(reply) = self.process(machine).core.command(clock, caller, &words, &NoKeys) {
             self.replies.insert(client, reply);
         }
+        if words == [b"BUMPEPOCH"] {
+            self.checker.see_bump(machine, self.core(machine).myself().epoch());
+        }
         self.carry_out(machine);
         client
     }
