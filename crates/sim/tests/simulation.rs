@@ -16,6 +16,11 @@ fn a_replica_s_report_counts_although_it_copies_the_primary_while_that_is_on_its
     sim::phases::run(&Plan::from_seed(9738), false).unwrap();
 }
 
+#[test]
+fn a_restarted_sentinel_takes_no_empty_server_for_the_successor_of_its_primary() {
+    sim::phases::run(&Plan::from_seed(15710), false).unwrap();
+}
+
 /// Prints a world and what happens in it.
 #[test]
 fn one_seed() {

@@ -46,8 +46,11 @@ impl Watched<'_> {
     pub fn successor_lost_data(self, replica: InstanceId) -> bool {
         let ours = &self.primary().reports;
         let theirs = self.cx.view.reports(replica);
+
+        // This sentinel may have been away during that restart. A server that has never been a replica got no handover.
+        let has_restarted = theirs.restarted_at >= Some(theirs.role_since) || theirs.never_replica;
         theirs.role == Role::Primary
-            && theirs.restarted_at >= Some(theirs.role_since)
+            && has_restarted
             && self.followed_replica() == Some(replica)
             && ours.replid != theirs.replid
             && ours.offset >= theirs.second_offset
