@@ -209,7 +209,8 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
             lost.len()
         ));
         cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &lost));
-    } else if !is_my_shard {
+    } else if !is_my_shard || cx.view.node(head).is_voter() {
+        // A successor that has missed an import leaves those slots to this replica's primary, and so splits the shard.
         cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &lost));
     }
 }
