@@ -40,6 +40,8 @@ struct Told {
     end: u64,
     /// Nothing where it has had no primary since it started.
     link_down_ms: Option<u64>,
+    /// It refuses a promotion meanwhile.
+    is_loading: bool,
 }
 
 impl Told {
@@ -216,6 +218,7 @@ impl Checker {
             before: (value("master_replid2").into(), value("second_repl_offset").parse().unwrap_or(0)),
             end: value("master_repl_offset").parse().unwrap_or(0),
             link_down_ms: u64::try_from(seconds).map(|s| s * 1000).ok(),
+            is_loading: value("loading") == "1",
         };
         self.told.insert((sentinel, server), told);
     }
@@ -265,7 +268,9 @@ impl Checker {
         }
         let primary = told(choice.primary);
         for other in choice.others {
-            let Some(other) = told(*other).filter(|o| o.role == "slave" && o.priority != 0) else { continue };
+            let Some(other) = told(*other).filter(|o| o.role == "slave" && o.priority != 0 && !o.is_loading) else {
+                continue;
+            };
             let fresh = at - other.at <= choice.info_age_ms && is_linked(other) && !choice.nobody_leads;
             // What a replica said before it heard of the loss does not show that it still has the data.
             if choice.data_lost && (other.replid != chosen.replid || other.at < chosen.at) {

@@ -21,6 +21,11 @@ fn a_restarted_sentinel_takes_no_empty_server_for_the_successor_of_its_primary()
     sim::phases::run(&Plan::from_seed(15710), false).unwrap();
 }
 
+#[test]
+fn a_replica_that_was_loading_at_its_last_report_is_no_better_choice() {
+    sim::phases::run(&Plan::from_seed(17601), false).unwrap();
+}
+
 /// Prints a world and what happens in it.
 #[test]
 fn one_seed() {
