@@ -130,6 +130,7 @@ impl Cluster {
             unyielded: Default::default(),
             released: None,
             late_victory: None,
+            slots_before_transaction: None,
             departed: None,
             move_actions: Vec::new(),
             held: SlotSet::default(),
@@ -167,6 +168,11 @@ impl Cluster {
     pub fn handle(&mut self, now: Millis, event: Event<'_>) {
         self.set_clock(now);
         let cx = &mut self.cx;
+        // Neither of these comes in the middle of a transaction.
+        if matches!(event, Event::Tick | Event::Packet { .. }) {
+            cx.slots_before_transaction = None;
+        }
+
         match event {
             Event::Tick => {}
             Event::Loaded { slots_with_keys, offset } => self.finish_loading(slots_with_keys, offset),
@@ -223,6 +229,12 @@ impl Cluster {
             self.advance();
             return Answer::Now(outcome.unwrap_or_else(|refusal| commands::error(&format!("{refusal}"))));
         }
+
+        let is_in_transaction = caller.client.is_none() && !caller.is_primary;
+        if is_in_transaction && ["delslots", "delslotsrange", "flushslots"].into_iter().any(is_named) {
+            self.cx.slots_before_transaction.get_or_insert_with(|| self.cx.view.myself().slots().clone().into());
+        }
+
         let (before, old_proposal) = (self.cx.view.revision(), self.cx.group.last_proposal());
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
         group::propose_changes(&mut self.cx);
@@ -517,6 +529,11 @@ impl Cluster {
     }
 
     fn save_if_due(&mut self) {
+        if self.cx.slots_before_transaction.is_some() {
+            self.cx.wake_at(self.cx.now() + 1);
+            return;
+        }
+
         let revision = self.cx.view.revision();
         if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.poll_timer(at)) {
             let view = self.view_to_save();

@@ -97,6 +97,9 @@ pub struct Context {
     /// An election took so long that the others may have gone on without this node. It serves once no claim that is on its way can
     /// beat its own.
     pub late_victory: Option<Fence>,
+    /// This node's slots before the running transaction deleted some. It may add them again, as `--cluster fix` does,
+    /// so neither the peers nor the disk learn of the deletion before its end.
+    pub slots_before_transaction: Option<Box<SlotSet>>,
     /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
     pub departed: Option<SlotSet>,
     /// What the jobs of atomic slot migration have yet to tell the driver.
@@ -212,8 +215,9 @@ impl Context {
             return (self.view.myself().epoch, self.view.myself().slots().clone());
         }
         let myself = self.view.myself();
+        let slots = self.slots_before_transaction.as_deref().unwrap_or(myself.slots());
         match self.saving.saved_state(myself.id) {
-            Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, myself.slots())),
+            Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, slots)),
             None => (0, SlotSet::default()),
         }
     }

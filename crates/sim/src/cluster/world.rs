@@ -287,6 +287,15 @@ impl World {
         client
     }
 
+    /// A client runs `CLUSTER` with each of these lines in one transaction.
+    pub fn transact(&mut self, machine: usize, lines: &[&str]) {
+        for line in lines {
+            let (words, clock) = (line.split_whitespace().map(str::as_bytes).collect::<Vec<_>>(), self.clock());
+            self.process(machine).core.command(clock, Caller::default(), &words, &NoKeys);
+            self.carry_out(machine);
+        }
+    }
+
     /// A replica reads `CLUSTER` with these words in its primary's stream.
     pub fn stream(&mut self, machine: usize, words: &str) {
         let (words, clock) = (words.split_whitespace().map(str::as_bytes).collect::<Vec<_>>(), self.clock());

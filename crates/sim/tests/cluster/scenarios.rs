@@ -317,6 +317,20 @@ fn an_importer_takes_a_released_slot_unless_a_third_node_has_it() -> Verdict {
     Ok(())
 }
 
+#[test]
+fn an_importer_hears_of_a_deleted_slot_only_if_the_transaction_leaves_it_deleted() -> Verdict {
+    for (lines, owner) in [(&["DELSLOTS 0", "ADDSLOTS 0", "BUMPEPOCH"][..], 0), (&["DELSLOTS 0"], 1)] {
+        let world = &mut cluster_with_open_slot()?;
+        world.transact(0, lines);
+        world.run_for(TIMEOUT)?;
+
+        let has_taken = world.machines[1].has_logged("Taking 1 imported slots");
+        require(world, has_taken == (owner == 1), "the importer takes only a slot that stays deleted")?;
+        require(world, has_slot(world, owner), "the slot has its owner")?;
+    }
+    Ok(())
+}
+
 fn a_failing_disk_costs_the_vote_but_not_the_service() -> Verdict {
     let world = &mut cluster(3)?;
     world.break_disk(1, 3 * TIMEOUT);
