@@ -197,18 +197,18 @@ fn retention_makes_room_in_a_full_store_that_refuses_the_merges() {
     assert_same(&archive.restored(&[]), &server);
 }
 
-/// Holds back the uploads of bases while the flag is set.
-fn stall_bases(bucket: &Bucket) -> (Arc<AtomicBool>, Arc<AtomicUsize>) {
-    let (is_stalled, uploads) = (Arc::new(AtomicBool::new(true)), Arc::new(AtomicUsize::new(0)));
-    let (flag, counted) = (is_stalled.clone(), uploads.clone());
+/// Holds each upload of a base back until the first counter has reached its number. The second one counts the uploads.
+fn stall_bases(bucket: &Bucket) -> (Arc<AtomicUsize>, Arc<AtomicUsize>) {
+    let (released, uploads) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+    let (last_released, counted) = (released.clone(), uploads.clone());
     bucket.set_rule(move |request, _| {
         if request.method != "GET" && request.key.contains("/base/") {
-            counted.fetch_add(1, Ordering::Relaxed);
-            crate::support::holds_within(PATIENCE, || !flag.load(Ordering::Relaxed));
+            let number = counted.fetch_add(1, Ordering::Relaxed) + 1;
+            crate::support::holds_within(PATIENCE, || last_released.load(Ordering::Relaxed) >= number);
         }
         Verdict::Serve
     });
-    (is_stalled, uploads)
+    (released, uploads)
 }
 
 #[test]
@@ -216,7 +216,7 @@ fn a_busy_server_gets_its_bases_although_the_store_is_slower_than_its_output_lim
     for product in crate::support::products() {
         let (bucket, server) = (Bucket::start(), Server::start(product, &["--repl-backlog-size", "16kb"]));
         server.ok(&["CONFIG", "SET", "client-output-buffer-limit", "replica 4mb 0 0", "repl-diskless-sync-delay", "0"]);
-        let (is_stalled, uploads) = stall_bases(&bucket);
+        let (released, uploads) = stall_bases(&bucket);
         let mut archive = bucket.archive();
         archive.start(&address(&server), &["--base-every", "2s"]);
         let value = "x".repeat(1 << 20);
@@ -232,12 +232,13 @@ fn a_busy_server_gets_its_bases_although_the_store_is_slower_than_its_output_lim
                 });
             }
             if product == Product::Ours && stored == 2 {
-                wait_until(PATIENCE, || server.number("archive_base_overdue_ms") > 0);
+                // The server has this field only once the archiver has told it of the first base.
+                wait_until(PATIENCE, || server.info("archive_base_overdue_ms").parse().is_ok_and(|ms: u64| ms > 0));
                 assert!(server.number("archive_base_age_ms") >= 2000);
             }
-            is_stalled.store(false, Ordering::Relaxed);
+            // The second base may be due already, and must stay held back when the first one passes.
+            released.store(if stored == 1 { 1 } else { usize::MAX }, Ordering::Relaxed);
             wait_until(PATIENCE, || bucket.keys("base").len() >= stored);
-            is_stalled.store(stored == 1, Ordering::Relaxed);
         }
         archive.stop();
         assert!(
