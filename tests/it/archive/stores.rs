@@ -199,8 +199,11 @@ fn retention_makes_room_in_a_full_store_that_refuses_the_merges() {
 
 /// Holds each upload of a base back until the first counter has reached its number. The second one counts the uploads.
 fn stall_bases(bucket: &Bucket) -> (Arc<AtomicUsize>, Arc<AtomicUsize>) {
-    let (released, uploads) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
-    let (last_released, counted) = (released.clone(), uploads.clone());
+    let released = Arc::new(AtomicUsize::new(0));
+    let uploads = Arc::new(AtomicUsize::new(0));
+
+    let last_released = released.clone();
+    let counted = uploads.clone();
     bucket.set_rule(move |request, _| {
         if request.method != "GET" && request.key.contains("/base/") {
             let number = counted.fetch_add(1, Ordering::Relaxed) + 1;

@@ -238,7 +238,9 @@ fn a_waiting_worker_is_closed_without_an_error_when_the_primary_loses_its_majori
     group.0[1].kill();
     group.0[2].kill();
     group.0[0].ok(&["CONFIG", "SET", "quorum-failover-after", "1000"]);
-    workers.iter_mut().for_each(assert_cut);
+    for worker in &mut workers {
+        assert_cut(worker);
+    }
 }
 
 #[test]

@@ -290,7 +290,8 @@ impl World {
     /// A client runs `CLUSTER` with each of these lines in one transaction.
     pub fn transact(&mut self, machine: usize, lines: &[&str]) {
         for line in lines {
-            let (words, clock) = (line.split_whitespace().map(str::as_bytes).collect::<Vec<_>>(), self.clock());
+            let words: Vec<_> = line.split_whitespace().map(str::as_bytes).collect();
+            let clock = self.clock();
             self.process(machine).core.command(clock, Caller::default(), &words, &NoKeys);
             self.carry_out(machine);
         }
