@@ -20,7 +20,7 @@
 //! | `writer/` | [`Aof`], the state machine: appends, replies, rewrites, group commit, retention |
 //!
 //! The crate owns no thread or clock, knows no keyspace, and reaches files only through [`persist::Disk`]. `docs/durability.md` lists the
-//! promises; `crates/sim/src/durability` checks them.
+//! promises; `crates/sim/src/worlds/durability` checks them.
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 

@@ -1,10 +1,10 @@
 //! The checkers can fail: for each property something is broken, and they must notice.
 
-use sim::check::{Checker, Choice};
-use sim::faults::{Fault, FaultKind};
-use sim::phases::run;
-use sim::plan::{Plan, Sabotage};
-use sim::server::Disk;
+use sim::sentinel::check::{Checker, Choice};
+use sim::sentinel::faults::{Fault, FaultKind};
+use sim::sentinel::phases::run;
+use sim::sentinel::plan::{Plan, Sabotage};
+use sim::sentinel::server::Disk;
 
 /// Runs worlds with something broken until one is found out in words that begin so.
 fn must_be_found(sabotage: Sabotage, words: &[&str], change: impl Fn(&mut Plan)) {

@@ -1,7 +1,7 @@
 //! Random worlds of sentinels with a `group-name`, whose addresses a second group reuses. `SIM_SEEDS=n` runs n of them, from `SIM_FIRST` on.
 
-use sim::phases::run;
-use sim::plan::Plan;
+use sim::sentinel::phases::run;
+use sim::sentinel::plan::Plan;
 
 /// How many seeds a plain `cargo test` runs.
 const SEEDS: u64 = 40;

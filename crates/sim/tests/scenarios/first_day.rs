@@ -2,9 +2,9 @@
 
 use super::{agreed, no_violations, settled};
 use repl::mutants::{self, Mutant};
-use sim::World;
-use sim::plan::Plan;
-use sim::server::Disk;
+use sim::sentinel::World;
+use sim::sentinel::plan::Plan;
+use sim::sentinel::server::Disk;
 
 const SEEDS: u64 = 4;
 
@@ -223,7 +223,8 @@ fn the_random_worlds_find_a_lasting_ring_and_a_role_that_is_not_recorded() {
     ] {
         let plans = (1..=2000).map(Plan::from_seed).filter(|plan| plan.watched && !plan.has_sentinel_password);
         let mut plans = plans.filter(Plan::has_operator);
-        let finds = |plan: Plan| sim::phases::run(&plan, false).is_err_and(|found| found.what.contains(violation));
+        let finds =
+            |plan: Plan| sim::sentinel::phases::run(&plan, false).is_err_and(|found| found.what.contains(violation));
         assert!(mutants::with(mutant, || plans.any(finds)), "{mutant:?} is not found");
     }
 }

@@ -6,10 +6,10 @@ mod restarts;
 mod service;
 
 use sentinel::Reply;
-use sim::plan::Plan;
 use sim::replication::{DataFile, address};
-use sim::server::Disk;
-use sim::{World, phases::agreement};
+use sim::sentinel::plan::Plan;
+use sim::sentinel::server::Disk;
+use sim::sentinel::{World, phases::agreement};
 
 /// A world that has found itself.
 fn settled(plan: Plan) -> World {

@@ -4,9 +4,9 @@ use super::{agreed, settled};
 use aof::Fsync;
 use member::StopMode;
 use repl::mutants::{self, Mutant};
-use sim::World;
-use sim::plan::Plan;
-use sim::server::Disk;
+use sim::sentinel::World;
+use sim::sentinel::plan::Plan;
+use sim::sentinel::server::Disk;
 
 const SEEDS: u64 = 8;
 

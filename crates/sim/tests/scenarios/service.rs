@@ -3,9 +3,9 @@
 use super::{agreed, ask, ok, settled, when};
 use member::StopMode;
 use sentinel::mutants::{self, Mutant};
-use sim::World;
-use sim::plan::Plan;
-use sim::server::Disk;
+use sim::sentinel::World;
+use sim::sentinel::plan::Plan;
+use sim::sentinel::server::Disk;
 
 const SEEDS: u64 = 6;
 

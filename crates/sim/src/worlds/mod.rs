@@ -1,0 +1,9 @@
+//! One folder for each world, with its plan, its faults, its driver and its checks.
+
+pub mod cluster;
+pub mod durability;
+pub mod quorum;
+pub mod replication;
+pub mod sentinel;
+pub mod shards;
+pub mod sharing;
