@@ -6,9 +6,11 @@
 //! | [`replication`] | primaries and replicas |
 //! | [`durability`] | the append-only file |
 //! | [`quorum`] | a commit quorum, with its relays |
+//! | [`relays`] | one relay among strangers |
 //! | [`mod@cluster`] | the cluster's bus, and moves of slots |
 //! | [`shards`] | whole clusters with data |
 //! | [`sharing`] | shared users and options |
+//! | [`archives`] | continuous backup and restores |
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
@@ -19,7 +21,7 @@ use kit::{agenda, aof_files};
 
 pub use kit::violation::Violation;
 pub use kit::{disk, explore, net};
-pub use worlds::{cluster, durability, quorum, replication, sentinel, shards, sharing};
+pub use worlds::{archives, cluster, durability, quorum, relays, replication, sentinel, shards, sharing};
 
 /// Simulated milliseconds since the beginning.
 pub type Time = u64;

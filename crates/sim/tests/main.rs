@@ -1,5 +1,6 @@
-//! Sentinels, replication, durability, commit quorum and cluster mode in simulated worlds.
+//! Sentinels, replication, durability, commit quorum, cluster mode and archives in simulated worlds.
 
+mod archives;
 mod checkers;
 mod cluster;
 mod cut_to_mark;

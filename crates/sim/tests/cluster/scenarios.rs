@@ -4,23 +4,12 @@ use cluster::{Event, Reply};
 use sim::Violation;
 use sim::cluster::{Plan, World, disagreement, form};
 
-pub type Verdict = Result<(), Violation>;
-
-pub const TIMEOUT: u64 = 2000;
+pub use sim::cluster::stage::{TIMEOUT, Verdict, require, takes_over, within};
 
 /// Three primaries, 0 to 2, and `replicas` more machines; machine 3 is a replica of 0, and so is machine 6.
 /// The world prints what happens, which the test runner shows for a test that fails.
 fn cluster(replicas: usize) -> Result<World, Violation> {
     form(&Plan::quiet(3, replicas, TIMEOUT), true)
-}
-
-pub fn require(world: &World, holds: bool, what: &str) -> Verdict {
-    if holds { Ok(()) } else { Err(Violation { at: world.now, what: format!("it is not so that {what}") }) }
-}
-
-pub fn within(world: &mut World, limit: u64, what: &str, holds: impl FnMut(&World) -> bool) -> Verdict {
-    let holds = world.run_until(limit, holds)?;
-    require(world, holds, what)
 }
 
 pub fn agree(world: &mut World) -> Verdict {
@@ -30,10 +19,6 @@ pub fn agree(world: &mut World) -> Verdict {
 pub fn ok(world: &mut World, machine: usize, words: &str) -> Verdict {
     let reply = world.command(machine, words)?;
     require(world, matches!(reply, Reply::Status(_)), &format!("{words} succeeds: {reply:?}"))
-}
-
-pub fn takes_over(world: &mut World, machine: usize, limit: u64) -> Verdict {
-    within(world, limit, "the replica takes writes", |world| world.machines[machine].takes_writes())
 }
 
 fn knows(world: &World, machine: usize, other: usize) -> bool {

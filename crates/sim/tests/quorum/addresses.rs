@@ -1,48 +1,12 @@
 //! Addresses that change, lead to the wrong server, or are reused (rules 25 to 27).
 
 use super::stage::{ALWAYS, Stage, Verdict};
-use base::rng::Rng;
 use member::StopMode;
 use member::quorum::State;
-use sim::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
-
-fn electing(voters: u8) -> Plan {
-    Plan { failover_after_ms: 600, ..Plan::quiet(voters, voters.into(), ALWAYS) }
-}
-
-/// The server that leads with all voters up, each of which follows it and could reach the others.
-fn whole_leader(world: &World, voters: usize) -> Option<usize> {
-    (0..voters).find(|s| {
-        let report = world.report(*s).filter(|report| report.state == State::Leading);
-        // A voter that the operator has pointed at a replica still counts as up for a moment.
-        let is_followed = (0..voters).all(|other| other == *s || world.follows(other) == Some(*s));
-        is_followed
-            && report
-                .is_some_and(|report| report.voters_up == voters && report.survives_primary_loss && report.is_settled)
-    })
-}
-
-fn stop_all(stage: &mut Stage, voters: usize) -> Verdict {
-    for s in 0..voters {
-        stage.strike(s, FaultKind::Order(Order::Stop(StopMode { now: true, ..StopMode::default() })), 1_000_000);
-    }
-    stage.wait(|world| (0..voters).all(|s| world.report(s).is_none()))?;
-    stage.run_for(100);
-    Ok(())
-}
-
-/// The group has its data and its ids, and survives its next failover at the new addresses.
-fn expect_recovery(stage: &mut Stage, voters: usize, value: u64) -> Verdict {
-    stage.expect_soon(|world| whole_leader(world, voters).is_some(), "the group does not find itself")?;
-    let leader = whole_leader(stage, voters).expect("it was waited for");
-    assert_eq!(stage.ask(leader, Command::Get(1))?, value);
-    stage.run_for(1500);
-    stage.kill(leader, Loss::Process);
-    stage.wait(|world| (0..voters).any(|s| world.is(s, State::Leading)))?;
-    let counts = stage.finish()?;
-    assert_eq!((counts.foundings, counts.list_changes), (1, 0));
-    Ok(())
-}
+use sim::quorum::staged::addresses::{
+    electing, expect_recovery, move_at_random, replace_by_stranger, stop_all, whole_leader,
+};
+use sim::quorum::{FaultKind, Loss, Order, Persistence, Plan, World};
 
 #[test]
 pub fn a_primary_and_a_replica_swap_addresses() -> Verdict {
@@ -54,8 +18,6 @@ pub fn a_primary_and_a_replica_swap_addresses() -> Verdict {
     expect_recovery(&mut stage, 3, value)
 }
 
-/// Servers get each other's addresses, or new ones. With new ones the operator points each server at a random other, as long as that
-/// joins them all. `ADDRESS_SEEDS=n` runs n seeds, and `ADDRESS_FIRST` is the first.
 #[test]
 fn a_group_finds_itself_after_any_change_of_addresses() {
     let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
@@ -64,33 +26,6 @@ fn a_group_finds_itself_after_any_change_of_addresses() {
         let verdict = std::panic::catch_unwind(|| move_at_random(seed));
         assert!(matches!(verdict, Ok(Ok(()))), "seed {seed}: {verdict:?}");
     }
-}
-
-fn move_at_random(seed: u64) -> Verdict {
-    let mut rng = Rng::new(seed);
-    let mut below = |count: usize| rng.below(count as u64) as usize;
-    let voters = [3, 3, 5][below(3)];
-    let mut plan =
-        Plan { seed, saves_role: below(2) == 0, delay_ms: (1, 1 + below(10) as u64), ..electing(voters as u8) };
-    plan.servers[voters - 1].priority = [100, 0][below(2)];
-    let mut stage = Stage::new(plan)?;
-    // One server lags.
-    stage.split(&[0], &[1 + below(voters - 1)]);
-    let value = stage.write(0, 1)?;
-    stop_all(&mut stage, voters)?;
-    stage.heal_network();
-    let places = [voters, 16][below(2)];
-    (0..voters).for_each(|s| stage.relocate(s, below(places)));
-    for s in 0..voters {
-        stage.start(s);
-        stage.run_for([0, 50, 900][below(3)]);
-    }
-    stage.run_for(100);
-    for s in (0..voters).filter(|_| places > voters) {
-        stage.order(s, Order::Follow(if s == 0 { 1 + below(voters - 1) } else { below(s) }));
-        stage.run_for([0, 50, 900][below(3)]);
-    }
-    expect_recovery(&mut stage, voters, value)
 }
 
 #[test]
@@ -115,21 +50,6 @@ pub fn a_name_that_has_led_to_a_stranger_is_looked_up_again() -> Verdict {
     stage.run_for(3000);
     stage.point_name(2, 2);
     stage.expect_soon(|world| whole_leader(world, 3) == Some(0), "the link still leads to the stranger")
-}
-
-/// Server `dead` crashes. After `pause_ms` a stranger starts at its address with `quorum-voters 3`. Returns the stranger's saved value
-/// of key 2.
-pub fn replace_by_stranger(stage: &mut Stage, dead: usize, pause_ms: u64) -> Verdict<u64> {
-    let value = stage.write(3, 2)?;
-    stage.order(3, Order::Save);
-    stage.run_for(100);
-    stage.kill(3, Loss::Process);
-    stage.kill(dead, Loss::Process);
-    stage.run_for(pause_ms);
-    stage.configure(3, None, 3);
-    stage.relocate(3, dead);
-    stage.start(3);
-    Ok(value)
 }
 
 #[test]

@@ -20,12 +20,12 @@ mod relays;
 mod scenarios;
 mod sites;
 mod slow_work;
-mod stage;
 mod twins;
 mod waking;
 mod zones;
 
 use sim::explore;
+use sim::quorum::staged::stage;
 use sim::quorum::{Counts, Plan, run};
 
 /// How many seeds a plain `cargo test` runs.

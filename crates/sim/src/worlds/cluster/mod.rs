@@ -9,6 +9,7 @@
 
 pub(crate) mod check;
 pub mod crowd;
+pub mod drills;
 mod groups;
 mod ledger;
 mod machine;
@@ -17,6 +18,7 @@ mod net;
 pub(crate) mod operator;
 mod phases;
 mod plan;
+pub mod stage;
 mod streams;
 mod world;
 

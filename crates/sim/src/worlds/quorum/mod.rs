@@ -20,6 +20,7 @@
 //! | `outages.rs` | an ill primary that then fails for good: the warning must not delay the failover |
 //! | `zones.rs` | zones with delays between them, the loss of one, and the return to a preferred server |
 //! | `sites.rs`, `standbys.rs` | a standby site behind a slow link, switches and disasters; what a standby's data must be |
+//! | `staged/` | runs that are written step by step: changes of addresses, and procedures at random moments |
 //! | `world.rs`, `wire.rs` | who is told what happens; time and connections |
 //! | `machine.rs`, `store.rs` | what outlives a process; the keys and their commands |
 //! | `driver/` | the host of a server's `node::DataNode`: its clients, links, files and local reads |
@@ -54,6 +55,7 @@ mod revocations;
 mod sentinels;
 mod sites;
 pub(crate) mod slow_work;
+pub mod staged;
 mod standbys;
 pub(crate) mod store;
 pub(crate) mod wire;

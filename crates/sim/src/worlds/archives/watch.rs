@@ -1,8 +1,8 @@
 //! An archiver's surveys of its source with the real rule of `client::group`, and its note in the store.
 
-use crate::network::Network;
-use crate::source::Source;
-use crate::store::Memory;
+use super::network::Network;
+use super::source::Source;
+use super::store::Memory;
 use archive::catalog::Catalog;
 use archive::note::{Note, Notes};
 use archive::upkeep::{NoteWriter, Policy};

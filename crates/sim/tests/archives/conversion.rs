@@ -1,12 +1,12 @@
 //! One chain that is a group's, then a shard's, and then a group's again.
 
-use crate::directed::{Directed, WRITE, time};
-use crate::store::Memory;
+use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
 use archive::restore::{Goal, Plan, Refusal, View};
 use archive::upkeep::{RetentionNeeds, Upkeep};
 use archive::{Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
+use sim::archives::Memory;
 
 const SHARD: ShardId = ShardId(0);
 

@@ -1,11 +1,11 @@
 //! `--before` a write that two archivers have received at different times.
 
-use crate::directed::{Directed, WRITE, time};
-use crate::store::Memory;
+use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
 use archive::restore::{Goal, Plan, View};
 use archive::{Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
+use sim::archives::Memory;
 use std::ops::RangeInclusive;
 
 const SHARD: ShardId = ShardId(0);

@@ -1,6 +1,6 @@
 //! A slot moves key by key, and the archiver loses sight of its source.
 
-use crate::directed::{Directed, WRITE, time};
+use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
 use archive::mutants::{self, Mutant};
 use archive::restore::{Goal, View};

@@ -1,13 +1,13 @@
 //! A shard loses all its disks, and an empty one takes its slots.
 
-use crate::directed::{Directed, WRITE, time};
-use crate::store::Memory;
+use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
 use archive::lost_shard::lost_shards;
 use archive::restore::{Goal, View};
 use archive::store::Entry;
 use archive::{Name, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
+use sim::archives::Memory;
 
 const OLD: u8 = 0;
 const OTHER: u8 = 1;

@@ -1,11 +1,11 @@
 //! One simulated minute: a source, one or two archivers and a store, with faults until shortly before the end.
 
-use crate::checker::{Broken, Checker};
-use crate::network::{Defection, Label, Network, Sites, Spare};
-use crate::operator::Operator;
-use crate::process::{Files, Process, Weather};
-use crate::source::Source;
-use crate::store::Memory;
+use super::checker::{Broken, Checker};
+use super::network::{Defection, Label, Network, Sites, Spare};
+use super::operator::Operator;
+use super::process::{Files, Process, Weather};
+use super::source::Source;
+use super::store::Memory;
 use archive::catalog::Hole;
 use archive::moments::Span;
 use archive::note::Notes;
@@ -30,10 +30,12 @@ const LATEST_END_MS: i64 = CALM_MS + 100_000;
 pub struct Seen(BTreeMap<&'static str, u64>);
 
 impl Seen {
+    /// Counts an event if it has happened.
     pub fn note(&mut self, what: &'static str, has_happened: bool) {
         *self.0.entry(what).or_default() += u64::from(has_happened);
     }
 
+    /// How often an event has happened.
     pub fn count(&self, what: &str) -> u64 {
         self.0.get(what).copied().unwrap_or(0)
     }
@@ -75,6 +77,7 @@ enum Slot {
     Down(i64, Files),
 }
 
+/// A source, its archivers and their store.
 pub struct World {
     rng: Rng,
     hazards: Hazards,
@@ -106,6 +109,7 @@ pub struct World {
 }
 
 impl World {
+    /// The world of a seed, which may have any fault.
     pub fn new(seed: u64) -> Self {
         let mut world = Self::fixed(seed);
         let mut dice = Rng::new(seed.rotate_left(16));
@@ -225,6 +229,7 @@ impl World {
         self.now_ms + self.rng.below(ms_max) as i64
     }
 
+    /// Runs the world until its end, or until the archive breaks a promise.
     pub fn run(mut self, seen: &mut Seen) -> Result<(), Broken> {
         let mut end_ms = END_MS;
         while self.now_ms < end_ms {

@@ -1,12 +1,12 @@
 //! Names and objects: what is accepted, and that no damage goes unnoticed.
 
-use crate::store::Memory;
 use archive::catalog::Catalog;
 use archive::error::{Damage, Fault};
 use archive::object::{Reader, Writer};
 use archive::restore::{Goal, Refusal, View};
 use archive::store::Entry;
 use archive::{Archiver, Name, Now, Origin, Position, ReplicationId, Scope, Settings, ShardId};
+use sim::archives::Memory;
 
 /// A name in which `A` and `B` stand for replication IDs, and `T` for the leading digits of a time.
 fn text(short: &str) -> String {

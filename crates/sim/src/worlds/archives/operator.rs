@@ -1,8 +1,8 @@
 //! An operator who converts a group to a cluster and back, and adds and removes shards as `rekindle group` does.
 
-use crate::source::{SHARDS, Source, Standing};
-use crate::store::Memory;
-use crate::world::Seen;
+use super::source::{SHARDS, Source, Standing};
+use super::store::Memory;
+use super::world::Seen;
 use archive::Name;
 use base::rng::Rng;
 

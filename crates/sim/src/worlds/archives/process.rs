@@ -1,9 +1,9 @@
 //! An archiver's process: the real core, with simulated links, spool files and uploads.
 
-use crate::source::{Primary, Source, Standing, snapshot};
-use crate::store::Memory;
-use crate::watch::{SURVEY_MS, Watch};
-use crate::world::Seen;
+use super::source::{Primary, Source, Standing, snapshot};
+use super::store::Memory;
+use super::watch::{SURVEY_MS, Watch};
+use super::world::Seen;
 use archive::catalog::Catalog;
 use archive::name::Base;
 use archive::note::Notes;

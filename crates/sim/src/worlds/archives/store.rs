@@ -1,6 +1,6 @@
 //! A store in memory that fails, loses its answers, alters what it is given, and locks its young objects.
 
-use crate::world::Seen;
+use super::world::Seen;
 use archive::error::StoreError;
 use archive::name::NoteName;
 use archive::store::{Body, Entry, Upload, forgive_repetition};
@@ -13,10 +13,13 @@ use std::rc::Rc;
 /// The text of each note, and when it was written.
 type StoredNotes = BTreeMap<NoteName, (String, i64)>;
 
+/// An object store in memory.
 pub struct Memory {
+    /// The bytes of each object.
     pub objects: RefCell<BTreeMap<Name, Rc<[u8]>>>,
     written_ms: RefCell<BTreeMap<Name, i64>>,
     notes: RefCell<StoredNotes>,
+    /// The store's clock.
     pub now_ms: Cell<i64>,
     /// Nothing younger than this can be replaced or deleted.
     pub lock_ms: Cell<i64>,
@@ -37,6 +40,7 @@ fn trace(what: &str, name: &Name) {
 }
 
 impl Memory {
+    /// An empty store that does not fail yet.
     pub fn new(seed: u64) -> Self {
         Self {
             objects: RefCell::default(),
@@ -76,6 +80,7 @@ impl Memory {
         outcome
     }
 
+    /// Stores an object, unless a fault or the lock prevents it.
     pub fn put(&self, name: &Name, mut bytes: Vec<u8>) -> Result<(), StoreError> {
         if self.is_full.get() {
             return Err(StoreError::Full("planted".into()));

@@ -1,8 +1,8 @@
 //! An archiver that a test drives step by step, and whose objects are stored at the end.
 
-use crate::store::Memory;
 use archive::object::Writer;
 use archive::{Action, Archiver, FileId, Name, Now, Origin, Position, Scope, Settings, ShardId};
+use sim::archives::Memory;
 use std::collections::BTreeMap;
 
 pub const WRITE: &[u8] = b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";

@@ -1,6 +1,6 @@
 //! A server or a cluster that writes, fails over, moves slots and changes its shards, and the truth about its data at every time.
 
-use crate::network::Network;
+use super::network::Network;
 use archive::{Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::rng::Rng;
 use base::slots::{Slot, SlotSet};

@@ -1,17 +1,20 @@
 //! What directed scenarios share. Each step panics if the group does not do what it should, unless an invariant is broken already.
 
+use crate::Violation;
+use crate::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
 use member::quorum::State;
-use sim::Violation;
-use sim::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
 
 /// A fault that lasts until the scenario ends it.
 pub const FOR_EVER: u64 = 1_000_000;
 /// How many clients a world has.
 const CLIENTS: usize = 5;
+/// `appendfsync always`.
 pub const ALWAYS: Persistence = Persistence::Aof(aof::Fsync::Always);
 
+/// The result of a step, or the first broken invariant.
 pub type Verdict<T = ()> = Result<T, Violation>;
 
+/// A world that a scenario drives.
 pub struct Stage(pub World);
 
 impl std::ops::Deref for Stage {
@@ -64,6 +67,7 @@ impl Stage {
         Ok(())
     }
 
+    /// Waits until this server leads.
     #[track_caller]
     pub fn await_leader(&mut self, s: usize) -> Verdict {
         self.wait(|world| world.is(s, State::Leading))

@@ -1,6 +1,6 @@
 //! The addresses of a group of three servers, with another group beside it and perhaps a standby site, as a survey finds them.
 
-use crate::source::Source;
+use super::source::Source;
 use archive::ReplicationId;
 use client::listing::Address;
 use client::topology::{Answer, Crawl, Question, Topology};

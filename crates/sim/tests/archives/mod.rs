@@ -2,25 +2,16 @@
 #![allow(clippy::result_large_err, reason = "an error ends the test")]
 
 mod before;
-mod checker;
 mod conversion;
 mod directed;
 mod format;
 mod locks;
 mod lost_shards;
 mod moves;
-mod network;
-mod operator;
-mod process;
-mod source;
-mod store;
-mod watch;
-mod world;
 
 use archive::mutants::{self, Mutant};
-use checker::Broken;
+use sim::archives::{Broken, Seen, World};
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use world::{Seen, World};
 
 /// How far the search for a rare fault goes.
 const SEEDS_MAX: u64 = 4000;

@@ -1,7 +1,6 @@
 //! A store that refuses to replace or delete young objects: retention, and the notes as each release reads them.
 
-use crate::directed::{Directed, WRITE, time};
-use crate::store::Memory;
+use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
 use archive::claim::{Claim, Evidence, Ruling};
 use archive::mutants::{self, Mutant};
@@ -11,6 +10,7 @@ use archive::object::Writer;
 use archive::restore::{Goal, View};
 use archive::upkeep::{NoteWriter, Policy, RetentionNeeds, Upkeep, delete_old_notes};
 use archive::{Name, Position, ReplicationId, Sample, Scope, ShardId, Slots, Store};
+use sim::archives::Memory;
 
 const SHARD: ShardId = ShardId(0);
 const STEPS: i64 = 400;

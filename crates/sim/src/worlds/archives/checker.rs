@@ -1,8 +1,8 @@
 //! Restores from the store as the tools do, and compares with the source's truth.
 
-use crate::source::{Data, Key, Source, Standing, all_keys, apply};
-use crate::store::Memory;
-use crate::world::Seen;
+use super::source::{Data, Key, Source, Standing, all_keys, apply};
+use super::store::Memory;
+use super::world::Seen;
 use archive::abandoned::{Successor, successor};
 use archive::catalog::{Catalog, Route};
 use archive::error::Fault;
@@ -17,14 +17,18 @@ use std::ops::ControlFlow;
 
 /// A promise that the archive has broken.
 #[derive(Debug)]
-#[expect(dead_code, reason = "a failed test prints the fields")]
 pub enum Broken {
+    /// A restore refuses a moment that the archive has offered.
     Refused(Goal, Refusal),
     /// The way to the moment has an object that cannot be read.
     Unreadable(Goal, Vec<Fault>),
+    /// A restore gives data that the source did not have at that moment.
     WrongData(Goal, Plan, Data),
+    /// A chain lacks bytes that it should have.
     Hole(archive::catalog::Hole),
+    /// The archiver has reported this position as stored, and the store lacks it.
     NotStored(Position),
+    /// The spool has grown to this size, beyond its limit.
     SpoolOverflow(u64),
     /// The archiver follows a server of another group.
     Stranger,
