@@ -44,7 +44,7 @@ struct Stubbed(Folder);
 impl Stubbed {
     fn new() -> Self {
         let folder = Folder::new();
-        for name in [".ci", "bin", "fuzz/fuzz_targets", "fuzz/target/release"] {
+        for name in [".ci", "bin", "fuzz/fuzz_targets", "fuzz/target/release", "target/debug"] {
             fs::create_dir_all(folder.file(name)).unwrap();
         }
         for name in ["nightly", "steps", "prepare", "tests", "fuzz", "seeds"] {
@@ -54,7 +54,8 @@ impl Stubbed {
         for name in ["glob", "resp"] {
             fs::write(folder.file(&format!("fuzz/fuzz_targets/{name}.rs")), "").unwrap();
         }
-        let tools = ".ci/install .ci/peers bin/cargo bin/rustc bin/c++ bin/python3 fuzz/target/release/glob fuzz/target/release/resp";
+        let tools = ".ci/install .ci/peers bin/cargo bin/rustc bin/c++ bin/python3 fuzz/target/release/glob fuzz/target/release/resp \
+            target/debug/seeds";
         for name in tools.split(' ') {
             symlink(format!("{ROOT}/tests/fixtures/stub"), folder.file(name)).unwrap();
         }
@@ -175,23 +176,13 @@ fn a_part_fails_unrun_if_its_build_fails() {
 }
 
 #[test]
-fn a_kind_of_world_runs_its_seeds_without_a_gap_until_its_time_is_up() {
+fn seeds_builds_the_search_and_fails_with_it() {
     let tree = Stubbed::new();
-    let (has_passed, printed) = tree.run(".ci/seeds 2 7 sentinels");
-    let calls = tree.calls();
-    let runs = calls.lines().filter(|line| !line.contains("--list"));
-    let ranges: Vec<_> = runs.filter_map(|line| Some(line.split_once(" from ")?.1)).collect();
-    let wanted: Vec<_> = (0..ranges.len()).map(|batch| format!("{} for 1000", 7 + 1000 * batch)).collect();
-    assert!(has_passed && !ranges.is_empty() && ranges == wanted, "{printed}{calls}");
-    assert!(printed.contains(&format!("seeds 7 to {}", 6 + 1000 * ranges.len())), "{printed}");
-}
+    assert!(tree.run(".ci/seeds 2 7 sentinels").0);
+    assert_eq!(tree.calls(), "cargo build --quiet --profile dev --workspace --bin seeds\nseeds 2 7 sentinels\n");
 
-#[test]
-fn the_other_kinds_of_world_still_run_after_one_has_failed() {
-    let tree = Stubbed::new();
-    let (has_passed, printed) = tree.run("FAILING=replication:: .ci/seeds 0 5 replication crashes");
-    assert!(
-        !has_passed && printed.contains(".ci/seeds 0 5 replication") && printed.contains("crashes passed"),
-        "{printed}"
-    );
+    assert!(!tree.run("FAILING=replication .ci/seeds 0 5 replication").0);
+
+    let (has_passed, printed) = tree.run("SEEDS_PROFILE=release .ci/seeds 1");
+    assert!(!has_passed && printed.contains("would not check the invariants"), "{printed}");
 }

@@ -1,4 +1,5 @@
 //! Simulated worlds, each of which runs in virtual time and depends only on its seed. `kit/` has what they share.
+//! [`kinds`] names the ways to draw a world from a seed, and [`search`] runs them for the program in `main.rs`.
 //!
 //! | folder in `worlds/` | what it tests |
 //! |---|---|
@@ -14,7 +15,9 @@
 
 #![cfg_attr(not(test), deny(clippy::wildcard_enum_match_arm))]
 
+pub mod kinds;
 mod kit;
+pub mod search;
 mod worlds;
 
 use kit::{agenda, aof_files};

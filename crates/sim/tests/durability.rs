@@ -1,22 +1,15 @@
-//! The crash simulator. `CRASH_SEEDS` sets how many seeds run, `SIM_FIRST` the first one.
+//! The crash simulator.
 
 use repl::mutants::{self, Mutant};
 use sim::durability::{Counts, run_seed};
 
-fn from_env(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
-}
-
 #[test]
 fn every_crash_recovers_what_was_promised() {
-    let first = from_env("SIM_FIRST", 1);
-    let count = from_env("CRASH_SEEDS", 200);
+    let count = 200;
     let mut counts = Counts::default();
-    for seed in first..first + count {
+    for seed in 1..=count {
         if let Err(violation) = run_seed(seed, &mut counts) {
-            panic!(
-                "{violation:?}\nTo repeat: SIM_FIRST={seed} CRASH_SEEDS=1 cargo test --workspace --test worlds durability::"
-            );
+            panic!("{violation:?}\nTo repeat: .ci/seeds --replay crashes {seed}");
         }
     }
     println!("{count} seeds: {counts:?}");

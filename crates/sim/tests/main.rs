@@ -10,6 +10,7 @@ mod quorum;
 mod relays;
 mod replication;
 mod scenarios;
+mod search;
 mod shards;
 mod sharing;
 mod simulation;

@@ -7,11 +7,7 @@ const SEEDS: u64 = 100;
 
 #[test]
 fn no_write_leaves_its_group_when_a_stranger_has_the_primarys_address() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let first: u64 = number("SIM_FIRST", 1);
-    for seed in first..first + number("SIM_SEEDS", SEEDS) {
-        assert_eq!(run(seed), Ok(()), "seed {seed}");
-    }
+    sim::kinds::must_hold("relays", 1..=SEEDS);
 }
 
 #[test]

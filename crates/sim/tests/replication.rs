@@ -1,11 +1,11 @@
-//! Many random worlds of replication. `SIM_SEEDS=n` runs n of them, from seed `SIM_FIRST` on; `SIM_SEED=s` runs one and shows it.
+//! Many random worlds of replication.
 
 use repl::mutants::{self, Mutant};
-use sim::explore;
+use sim::kinds;
 use sim::replication::{Judged, Plan, Trial, TrialOutcome, World, run};
 use std::sync::Mutex;
 
-/// How many seeds a plain `cargo test` runs; CI runs 20,000.
+/// How many seeds a plain `cargo test` runs. `.ci/nightly` runs more.
 const SEEDS: u64 = 100;
 /// A broken rule must be found within so many.
 const SEEDS_FOR_A_MUTANT: u64 = 10_000;
@@ -67,18 +67,12 @@ const LATE_SEEDS: [(Mutant, u64); 6] = [
 
 #[test]
 fn random_worlds_hold() {
-    explore::seeds_must_hold::<Plan>(SEEDS);
+    kinds::must_hold("replication", 1..=SEEDS);
 }
 
 #[test]
 fn a_stream_may_break_in_the_first_round_after_a_stall() {
     run(&Plan::from_seed(18403), false).unwrap();
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<Plan>();
 }
 
 /// The worlds can fail: whichever rule is broken, some seed shows it.

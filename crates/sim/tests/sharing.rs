@@ -38,14 +38,9 @@ fn the_world_of_quorum_finds_tables_that_differ_and_deletions_that_are_undone() 
     assert_found(Planted::ReplyBeforeCommit, UNDONE, 349, run);
 }
 
-/// `REVOCATION_SEEDS` and `REVOCATION_FIRST` choose other seeds.
 #[test]
 fn older_state_gives_no_revoked_login_back() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().expect("a number"));
-    let first = number("REVOCATION_FIRST", 0);
-    let seeds = first..first + number("REVOCATION_SEEDS", 40);
-    let violations: Vec<String> = seeds.filter_map(|seed| revocations::run(seed).err()).take(5).collect();
-    assert!(violations.is_empty(), "{}", violations.join("\n\n"));
+    sim::kinds::must_hold("revocations", 0..40);
 }
 
 #[test]

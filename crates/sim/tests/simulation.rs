@@ -1,6 +1,6 @@
-//! Many random worlds of sentinels. `SIM_SEEDS=n` runs n of them, from seed `SIM_FIRST` on; `SIM_SEED=s` runs one and shows it.
+//! Many random worlds of sentinels.
 
-use sim::explore;
+use sim::kinds;
 use sim::sentinel::plan::Plan;
 
 /// How many seeds a plain `cargo test` runs. `.ci/nightly` runs more.
@@ -8,7 +8,7 @@ const SEEDS: u64 = 40;
 
 #[test]
 fn random_worlds_hold() {
-    explore::seeds_must_hold::<Plan>(SEEDS);
+    kinds::must_hold("sentinels", 1..=SEEDS);
 }
 
 #[test]
@@ -24,10 +24,4 @@ fn a_restarted_sentinel_takes_no_empty_server_for_the_successor_of_its_primary()
 #[test]
 fn a_replica_that_was_loading_at_its_last_report_is_no_better_choice() {
     sim::sentinel::phases::run(&Plan::from_seed(17601), false).unwrap();
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<Plan>();
 }

@@ -1,4 +1,4 @@
-//! Random worlds of sentinels with a `group-name`, whose addresses a second group reuses. `SIM_SEEDS=n` runs n of them, from `SIM_FIRST` on.
+//! Random worlds of sentinels with a `group-name`, whose addresses a second group reuses.
 
 use sim::sentinel::phases::run;
 use sim::sentinel::plan::Plan;
@@ -8,13 +8,7 @@ const SEEDS: u64 = 40;
 
 #[test]
 fn named_groups_stay_apart_and_recover() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let first: u64 = number("SIM_FIRST", 1);
-    for seed in first..first + number("SIM_SEEDS", SEEDS) {
-        if let Err(violation) = run(&Plan::with_strangers(seed), false) {
-            panic!("seed {seed}: {violation:?}");
-        }
-    }
+    sim::kinds::must_hold("strangers", 1..=SEEDS);
 }
 
 #[test]

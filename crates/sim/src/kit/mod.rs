@@ -5,4 +5,5 @@ pub(crate) mod aof_files;
 pub mod disk;
 pub mod explore;
 pub mod net;
+pub(crate) mod panics;
 pub(crate) mod violation;

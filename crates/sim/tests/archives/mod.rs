@@ -34,17 +34,12 @@ const LAST_FOUND: &[(Mutant, u64)] = &[
     (Mutant::FutureBaseHidesMoments, 117),
 ];
 
-fn variable(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap())
-}
-
 #[test]
 fn random_archives_restore_every_moment_that_they_offer() {
-    let (first, count) = (variable("ARCHIVE_FIRST", 1), variable("ARCHIVE_SEEDS", 22));
     let mut seen = Seen::default();
-    for seed in first..first + count {
+    for seed in 1..=22 {
         let outcome = catch_unwind(AssertUnwindSafe(|| World::new(seed).run(&mut seen)));
-        assert!(matches!(outcome, Ok(Ok(()))), "ARCHIVE_FIRST={seed} ARCHIVE_SEEDS=1: {outcome:?}");
+        assert!(matches!(outcome, Ok(Ok(()))), ".ci/seeds --replay archives {seed}: {outcome:?}");
     }
     println!("{seen:?}");
     for what in [
@@ -76,7 +71,7 @@ fn random_archives_restore_every_moment_that_they_offer() {
         "refused deletion",
         "expired beside a lock",
     ] {
-        assert!(count < 22 || seen.count(what) > 0, "no world has had this: {what}");
+        assert!(seen.count(what) > 0, "no world has had this: {what}");
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::scenarios::{TIMEOUT, Verdict, agree, ok, require};
 use base::group_name::GroupName;
-use sim::cluster::drills::{restore_drill, with_names_for_ips};
+use sim::cluster::drills::with_names_for_ips;
 use sim::cluster::{Plan, Resolver, World, form};
 
 #[test]
@@ -33,19 +33,14 @@ fn the_last_address_of_a_name_serves_while_the_resolver_is_down() -> Verdict {
     agree(world)
 }
 
-/// `DRILL_SEEDS=n` runs n seeds, from `DRILL_FIRST` on. A single seed prints what happens.
 #[test]
 fn copies_of_a_running_cluster_never_take_the_place_of_its_nodes() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    for seed in (number("DRILL_FIRST", 1)..).take(number("DRILL_SEEDS", 30) as usize) {
-        restore_drill(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
-    }
+    sim::kinds::must_hold("drills", 1..=30);
 }
 
 #[test]
-fn a_copy_is_refused_while_the_link_of_its_newly_met_original_is_still_unbound() -> Verdict {
-    restore_drill(6299)?;
-    restore_drill(12_964)
+fn a_copy_is_refused_while_the_link_of_its_newly_met_original_is_still_unbound() {
+    sim::kinds::must_hold("drills", [6299, 12_964].into_iter());
 }
 
 #[test]

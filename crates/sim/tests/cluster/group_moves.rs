@@ -1,8 +1,8 @@
-//! Atomic slot migration between commit quorums. The variables are those of `moves.rs`, with `GROUP_` in front.
+//! Atomic slot migration between commit quorums.
 
 use super::scenarios::{Verdict, ok, require, within};
-use sim::cluster::{GroupPlan, Plan, World, await_rest, form};
-use sim::{Violation, explore};
+use sim::cluster::{Plan, World, await_rest, form};
+use sim::{Violation, kinds};
 
 /// How many seeds a plain `cargo test` runs.
 const SEEDS: u64 = 8;
@@ -13,13 +13,7 @@ const TARGET: usize = 1;
 
 #[test]
 fn random_moves_between_groups_lose_no_acknowledged_write() {
-    explore::seeds_must_hold::<GroupPlan>(SEEDS);
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<GroupPlan>();
+    kinds::must_hold("group-moves", 1..=SEEDS);
 }
 
 fn cluster() -> Result<World, Violation> {

@@ -1,4 +1,4 @@
-//! Cluster mode in simulated worlds. `CLUSTER_SEEDS=n` runs n of them, from seed `CLUSTER_FIRST` on; `CLUSTER_SEED=s` runs one and shows it.
+//! Cluster mode in simulated worlds.
 
 mod addresses;
 mod group_moves;
@@ -6,26 +6,25 @@ mod moves;
 mod mutants;
 mod scenarios;
 
-use sim::cluster::Plan;
-use sim::explore;
+use sim::kinds;
 
 /// How many seeds a plain `cargo test` runs.
 const SEEDS: u64 = 30;
 
+/// The seeds of a list that has one on each line, followed by a comment on what it found.
+fn seeds_in(list: &str) -> impl Iterator<Item = u64> {
+    let seeds = list.lines().filter_map(|line| line.split('#').next()).map(str::trim).filter(|seed| !seed.is_empty());
+    seeds.map(|seed| seed.parse().expect("a seed on each line"))
+}
+
 #[test]
 fn seeds_of_past_bugs_hold() {
-    explore::past_bugs_must_hold::<Plan>(include_str!("past_bugs.txt"));
+    kinds::must_hold("bus", seeds_in(include_str!("past_bugs.txt")));
 }
 
 #[test]
 fn random_clusters_hold() {
-    explore::seeds_must_hold::<Plan>(SEEDS);
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<Plan>();
+    kinds::must_hold("bus", 1..=SEEDS);
 }
 
 /// `CLUSTER_NODES=n` sets the size. The figures are printed, and docs/reference/cluster.md states them.

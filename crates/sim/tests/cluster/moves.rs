@@ -1,10 +1,10 @@
-//! Atomic slot migration. `MOVES_SEEDS=n` runs n random worlds, from seed `MOVES_FIRST` on; `MOVES_SEED=s` runs one and shows it.
+//! Atomic slot migration.
 
 use super::scenarios::{Verdict, ok, require, within};
 use cluster::moves::MoveEvent;
 use cluster::{Event, Reply};
-use sim::cluster::{MovingPlan, Plan, World, await_rest, form};
-use sim::{Violation, explore};
+use sim::cluster::{Plan, World, await_rest, form};
+use sim::{Violation, kinds};
 
 /// How many seeds a plain `cargo test` runs.
 const SEEDS: u64 = 30;
@@ -17,18 +17,12 @@ const TARGET_REPLICA: usize = 4;
 
 #[test]
 fn random_moves_are_all_or_nothing() {
-    explore::seeds_must_hold::<MovingPlan>(SEEDS);
+    kinds::must_hold("moves", 1..=SEEDS);
 }
 
 #[test]
 fn seeds_of_past_bugs_hold() {
-    explore::past_bugs_must_hold::<MovingPlan>(include_str!("past_move_bugs.txt"));
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<MovingPlan>();
+    kinds::must_hold("moves", super::seeds_in(include_str!("past_move_bugs.txt")));
 }
 
 fn cluster() -> Result<World, Violation> {

@@ -26,7 +26,7 @@ const BY_SEED: &[(Mutant, &str, u64)] = &[
 type Directed = (Mutant, fn() -> Verdict, &'static str);
 
 const BY_SCENARIO: &[Directed] = &[
-    (Mutant::AdmitsCopy, || sim::cluster::drills::restore_drill(2), "a copy"),
+    (Mutant::AdmitsCopy, || sim::cluster::drills::restore_drill(2, false).map(drop), "a copy"),
     (
         Mutant::IgnoresGroupName,
         addresses::a_cluster_gets_its_name_node_by_node_and_then_refuses_other_names,

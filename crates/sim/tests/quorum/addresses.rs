@@ -3,9 +3,7 @@
 use super::stage::{ALWAYS, Stage, Verdict};
 use member::StopMode;
 use member::quorum::State;
-use sim::quorum::staged::addresses::{
-    electing, expect_recovery, move_at_random, replace_by_stranger, stop_all, whole_leader,
-};
+use sim::quorum::staged::addresses::{electing, expect_recovery, replace_by_stranger, stop_all, whole_leader};
 use sim::quorum::{FaultKind, Loss, Order, Persistence, Plan, World};
 
 #[test]
@@ -20,12 +18,7 @@ pub fn a_primary_and_a_replica_swap_addresses() -> Verdict {
 
 #[test]
 fn a_group_finds_itself_after_any_change_of_addresses() {
-    let number = |name: &str, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("ADDRESS_FIRST", 1);
-    for seed in first..first + number("ADDRESS_SEEDS", 50) {
-        let verdict = std::panic::catch_unwind(|| move_at_random(seed));
-        assert!(matches!(verdict, Ok(Ok(()))), "seed {seed}: {verdict:?}");
-    }
+    sim::kinds::must_hold("addresses", 1..=50);
 }
 
 #[test]

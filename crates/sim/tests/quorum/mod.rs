@@ -1,4 +1,4 @@
-//! Many random worlds of commit quorum. `QUORUM_SEEDS=n` runs n of them, from seed `QUORUM_FIRST` on; `QUORUM_SEED=s` shows one.
+//! Many random worlds of commit quorum.
 
 mod addresses;
 mod bad_disks;
@@ -24,7 +24,7 @@ mod twins;
 mod waking;
 mod zones;
 
-use sim::explore;
+use sim::kinds;
 use sim::quorum::staged::stage;
 use sim::quorum::{Counts, Plan, run};
 
@@ -33,19 +33,13 @@ const SEEDS: u64 = 40;
 
 #[test]
 fn random_groups_hold() {
-    explore::seeds_must_hold::<Plan>(SEEDS);
+    kinds::must_hold("quorums", 1..=SEEDS);
 }
 
 /// Two voters are stopped just after a tick, when no spare has acknowledged that tick's commit offset yet.
 #[test]
 fn a_stop_waits_for_a_spare_that_lags_by_a_round_trip() {
     run(&Plan::from_seed(7193), false).unwrap();
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<Plan>();
 }
 
 /// A check that is never made proves nothing. Most runs found a group and recover, with twenty writes each and an election in every other.

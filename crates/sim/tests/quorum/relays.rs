@@ -1,10 +1,11 @@
-//! Groups whose servers relay clients. `RELAYS_SEEDS=n` runs n worlds, from seed `RELAYS_FIRST` on; `RELAYS_SEED=s` shows one.
+//! Groups whose servers relay clients.
 
 use super::stage::{ALWAYS, Stage, Verdict};
 use relay::Closure;
 use relay::mutants::{Mutant, with};
 use sim::Violation;
-use sim::explore::{self, Explored, Outcome};
+use sim::explore::Outcome;
+use sim::kinds;
 use sim::quorum::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, CALLER_IS_OUT_OF_STEP, TRANSACTION_IS_LOST};
 use sim::quorum::{BACKLOG_SUFFICES, HANDSHAKE_HANGS, JOB_GOES_TO_DEAD_SESSION, LATE_WRITE_RUNS, SUBSCRIBER_IS_LOST};
 use sim::quorum::{Clocks, Fault, FaultKind, Moment, Point, ProxyFault, Target, Way};
@@ -17,45 +18,9 @@ const SEEDS: u64 = 20;
 /// How far the search for a fault goes.
 const SEEDS_MAX: u64 = 3000;
 
-#[derive(Clone, Debug)]
-struct RelayPlan(Plan);
-
-impl Explored for RelayPlan {
-    const TEST: &'static str = "quorum::relays";
-    const VARIABLES: &'static str = "RELAYS";
-    const SIMPLER: &'static [fn(&mut Self)] = &[];
-
-    fn from_seed(seed: u64) -> Self {
-        let mut plan = Plan::from_seed(seed).with_relays();
-        plan.relaying = plan.relaying.map(|usual| Relaying { sets_up_between: seed.is_multiple_of(8), ..usual });
-        Self(plan)
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed
-    }
-
-    fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
-        Explored::run(&self.0, verbose)
-    }
-
-    fn faults(&self) -> usize {
-        self.0.faults()
-    }
-
-    fn leave_out(&mut self, fault: usize) {
-        self.0.leave_out(fault);
-    }
-}
-
 #[test]
 fn links_end_with_the_contact_of_their_servers() {
-    explore::seeds_must_hold::<RelayPlan>(SEEDS);
-}
-
-#[test]
-fn one_seed() {
-    explore::show_seed::<RelayPlan>();
+    kinds::must_hold("contacts", 1..=SEEDS);
 }
 
 /// A relay that served nobody would pass too.
@@ -64,7 +29,7 @@ fn one_seed() {
 fn relays_serve_lapse_and_bring_idle_clients_back() {
     let mut all = Counts::default();
     for seed in 1..=50 {
-        all += run(&RelayPlan::from_seed(seed).0, false).expect("it holds").1;
+        all += run(&Plan::for_contacts(seed), false).expect("it holds").1;
     }
     assert!(all.relayed_replies >= 1000 && all.lapses >= 10 && all.returned_sessions >= 2, "{all:?}");
     assert!(all.relay_channels >= 30 && all.repeated_reads >= 10, "{all:?}");

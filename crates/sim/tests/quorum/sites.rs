@@ -1,53 +1,18 @@
-//! Groups with a standby site. `SITES_SEEDS=n` runs n worlds, from seed `SITES_FIRST` on; `SITES_SEED=s` shows one.
+//! Groups with a standby site.
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{CallOff, State};
 use repl::mutants::{self, Mutant};
-use sim::Violation;
-use sim::explore::{self, Explored, Outcome};
+use sim::kinds;
 use sim::quorum::{
     Command, Cost, Counts, FaultKind, Loss, Order, PROXY_RETURNS, Persistence, Plan, SiteTrial, Way, World, run,
 };
 
 const SEEDS: u64 = 15;
 
-#[derive(Clone, Debug)]
-struct TwoSites(Plan);
-
-impl Explored for TwoSites {
-    const TEST: &'static str = "quorum::sites";
-    const VARIABLES: &'static str = "SITES";
-    const SIMPLER: &'static [fn(&mut Self)] = &[];
-
-    fn from_seed(seed: u64) -> Self {
-        Self(Plan::in_one_site(seed).with_sites().perhaps_with_proxy())
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed
-    }
-
-    fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
-        Explored::run(&self.0, verbose)
-    }
-
-    fn faults(&self) -> usize {
-        self.0.faults()
-    }
-
-    fn leave_out(&mut self, fault: usize) {
-        self.0.leave_out(fault);
-    }
-}
-
 #[test]
 fn random_groups_with_a_standby_site_hold() {
-    explore::seeds_must_hold::<TwoSites>(SEEDS);
-}
-
-#[test]
-fn one_seed() {
-    explore::show_seed::<TwoSites>();
+    kinds::must_hold("sites", 1..=SEEDS);
 }
 
 #[test]
@@ -55,7 +20,7 @@ fn one_seed() {
 fn the_worlds_switch_promote_and_resume() {
     let mut all = Counts::default();
     for seed in 1..=40 {
-        all += run(&TwoSites::from_seed(seed).0, false).expect("it holds").1;
+        all += run(&Plan::for_sites(seed), false).expect("it holds").1;
     }
     assert!(all.switches >= 3 && all.disasters >= 2 && all.resumed_sites >= 1 && all.standby_claims >= 1000, "{all:?}");
     assert!(all.second_disasters >= 1 && all.tempted_proxies >= 1, "{all:?}");
@@ -66,7 +31,7 @@ fn the_worlds_find_a_site_that_stays_outside() {
     let returns_empty =
         |plan: &Plan| plan.has_seeds && matches!(plan.site_trial, Some(SiteTrial::Disaster(_, Some(Loss::Disk))));
     let finding = |plan: Plan| mutants::with(Mutant::QuorumLeavesEmptySite, || run(&plan, false).err());
-    let plans = (1..5000).map(|seed| TwoSites::from_seed(seed).0).filter(returns_empty);
+    let plans = (1..5000).map(Plan::for_sites).filter(returns_empty);
     assert!(plans.filter_map(finding).any(|violation| violation.what.contains("stays outside")));
 }
 
@@ -79,7 +44,7 @@ fn the_worlds_find_a_proxy_that_returns_to_a_replaced_site() {
         with(Mutant::ForgetsEpochs, || run(plan, false)).is_err_and(|found| found.what.contains(PROXY_RETURNS))
     };
 
-    let plan = (1..500).map(|seed| TwoSites::from_seed(seed).0).filter(tempts).find(returns).expect("a seed finds it");
+    let plan = (1..500).map(Plan::for_sites).filter(tempts).find(returns).expect("a seed finds it");
     assert_eq!(run(&plan, false).expect("it holds otherwise").1.tempted_proxies, 1);
 }
 

@@ -1,51 +1,15 @@
-//! Groups in three zones. `ZONES_SEEDS=n` runs n worlds, from seed `ZONES_FIRST` on; `ZONES_SEED=s` shows one.
+//! Groups in three zones.
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{State, ZoneLoss};
-use sim::Violation;
-use sim::explore::{self, Explored, Outcome};
+use sim::kinds;
 use sim::quorum::{Counts, FaultKind, Loss, Order, Plan, World, ZoneTrial, run};
 
 const SEEDS: u64 = 30;
 
-#[derive(Clone, Debug)]
-struct ZonedPlan(Plan);
-
-impl Explored for ZonedPlan {
-    const TEST: &'static str = "quorum::zones";
-    const VARIABLES: &'static str = "ZONES";
-    const SIMPLER: &'static [fn(&mut Self)] = &[];
-
-    fn from_seed(seed: u64) -> Self {
-        let plan = Plan::in_one_site(seed);
-        Self(if plan.servers[0].zone.is_some() { plan } else { plan.with_zones() })
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed
-    }
-
-    fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
-        Explored::run(&self.0, verbose)
-    }
-
-    fn faults(&self) -> usize {
-        self.0.faults()
-    }
-
-    fn leave_out(&mut self, fault: usize) {
-        self.0.leave_out(fault);
-    }
-}
-
 #[test]
 fn random_groups_in_zones_hold() {
-    explore::seeds_must_hold::<ZonedPlan>(SEEDS);
-}
-
-#[test]
-fn one_seed() {
-    explore::show_seed::<ZonedPlan>();
+    kinds::must_hold("zones", 1..=SEEDS);
 }
 
 #[test]
@@ -53,7 +17,7 @@ fn one_seed() {
 fn the_worlds_lose_zones_and_restart_the_preferred_server() {
     let mut all = Counts::default();
     for seed in 1..=60 {
-        all += run(&ZonedPlan::from_seed(seed).0, false).expect("it holds").1;
+        all += run(&Plan::for_zones(seed), false).expect("it holds").1;
     }
     assert!(all.lost_zones >= 5 && all.settled_returns >= 2, "{all:?}");
 }

@@ -1,11 +1,11 @@
-//! Many random worlds of whole clusters. `SHARDS_SEEDS=n` runs n of them, from seed `SHARDS_FIRST` on; `SHARDS_SEED=s` shows one.
+//! Many random worlds of whole clusters.
 
 pub mod conversions;
 pub mod operators;
 pub mod outsiders;
 pub mod scenarios;
 
-use sim::explore;
+use sim::kinds;
 use sim::quorum::Counts;
 use sim::shards::{Plan, run};
 
@@ -14,13 +14,7 @@ const SEEDS: u64 = 40;
 
 #[test]
 fn random_clusters_with_data_hold() {
-    explore::seeds_must_hold::<Plan>(SEEDS);
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<Plan>();
+    kinds::must_hold("shards", 1..=SEEDS);
 }
 
 /// A check that is never made proves nothing.

@@ -1,9 +1,10 @@
-//! Two operators who add and remove shards. `OPERATORS_SEEDS=n` runs n worlds, from seed `OPERATORS_FIRST` on.
+//! Two operators who add and remove shards.
 
 use super::scenarios::Verdict;
 use client::mutants::Mutant as ToolFault;
 use sim::Violation;
-use sim::explore::{self, Explored};
+use sim::explore::Explored;
+use sim::kinds::{self, Kind};
 use sim::quorum::Counts;
 use sim::shards::{Effect, Errand, Mishap, Operated, Wish, run};
 
@@ -14,13 +15,7 @@ pub const LOST_VOTER: &str = "has lost its voter";
 
 #[test]
 fn random_operators_harm_no_cluster() {
-    explore::seeds_must_hold::<Operated>(SEEDS);
-}
-
-/// Prints a world and what happens in it.
-#[test]
-fn one_seed() {
-    explore::show_seed::<Operated>();
+    kinds::must_hold("operators", 1..=SEEDS);
 }
 
 fn errand(operator: usize, at: u64, wish: Wish, set: usize) -> Errand {
@@ -115,8 +110,9 @@ fn a_removal_that_stalls_at_its_end_forgets_no_server_of_the_next_shard() {
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn random_worlds_find_tools_that_store_no_intent() {
+    let operators = Kind::named("operators").unwrap();
     for what in [TRADE, LOST_VOTER] {
-        let fails = |seed| Operated::from_seed(seed).run(false).is_err_and(|found| found.what.contains(what));
+        let fails = |seed| operators.check(seed).is_err_and(|found| found.what.contains(what));
         let seed = client::mutants::with(ToolFault::StoresNoIntent, || (1..=300).find(|seed| fails(*seed)));
         eprintln!("{what}: {seed:?}");
         assert!(seed.is_some(), "{what}");

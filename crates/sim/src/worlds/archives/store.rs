@@ -30,13 +30,8 @@ pub struct Memory {
     pub alters_next: Cell<bool>,
     /// It takes no object until one is deleted.
     pub is_full: Cell<bool>,
-}
-
-/// `ARCHIVE_TRACE=1` prints the changes of the store.
-fn trace(what: &str, name: &Name) {
-    if std::env::var_os("ARCHIVE_TRACE").is_some() {
-        println!("{what} {name}");
-    }
+    /// It prints each change.
+    pub is_verbose: bool,
 }
 
 impl Memory {
@@ -52,6 +47,13 @@ impl Memory {
             failing: 0.into(),
             alters_next: false.into(),
             is_full: false.into(),
+            is_verbose: false,
+        }
+    }
+
+    fn trace(&self, what: &str, name: &Name) {
+        if self.is_verbose {
+            eprintln!("{} {what} {name}", self.now_ms.get());
         }
     }
 
@@ -90,10 +92,10 @@ impl Memory {
         if alters && !self.objects.borrow().contains_key(name) {
             let at = self.rng.borrow_mut().below(bytes.len() as u64) as usize;
             bytes[at] ^= 4;
-            trace("alter", name);
+            self.trace("alter", name);
         }
         self.request(|| {
-            trace("put", name);
+            self.trace("put", name);
             self.written_ms.borrow_mut().insert(*name, self.now_ms.get());
             self.objects.borrow_mut().insert(*name, bytes.into());
         })
@@ -170,7 +172,7 @@ impl Store for Memory {
         names.iter().try_for_each(|name| {
             self.check_lock(self.written_ms.borrow().get(name).copied())?;
             self.request(|| {
-                trace("delete", name);
+                self.trace("delete", name);
                 self.written_ms.borrow_mut().remove(name);
                 if self.objects.borrow_mut().remove(name).is_some() {
                     self.is_full.set(false);

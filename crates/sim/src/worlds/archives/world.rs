@@ -217,6 +217,11 @@ impl World {
         }
     }
 
+    /// Makes the run print each change of the store.
+    pub fn show_store(&mut self) {
+        self.store.is_verbose = true;
+    }
+
     fn once_in(&mut self, ms: i64) -> bool {
         self.rng.below((ms / STEP_MS) as u64) == 0
     }

@@ -1,7 +1,8 @@
 //! Restore drills: copies of a cluster's disks start beside it, and must leave it alone.
 
-use super::stage::{TIMEOUT, Verdict, require, takes_over, within};
+use super::stage::{TIMEOUT, require, takes_over, within};
 use super::{Plan, disagreement, form};
+use crate::Violation;
 use base::rng::Rng;
 
 /// A quiet cluster whose nodes announce names in the place of addresses.
@@ -10,15 +11,13 @@ pub fn with_names_for_ips() -> Plan {
 }
 
 /// Copies of some or all disks start at random moments beside the running cluster, and later one of its primaries crashes.
-pub fn restore_drill(seed: u64) -> Verdict {
+/// Returns the trace.
+pub fn restore_drill(seed: u64, verbose: bool) -> Result<u64, Violation> {
     let rng = &mut Rng::new(seed);
     let (tells_origins, latency) = (rng.below(3) != 0, [1, 3, 20][rng.below(3) as usize]);
     // With names, each copy announces the address of its original.
     let base = if tells_origins && rng.below(2) == 0 { with_names_for_ips() } else { Plan::quiet(3, 3, TIMEOUT) };
-    let world = &mut form(
-        &Plan { seed, tells_origins, latency, ..base },
-        std::env::var_os("DRILL_SEEDS").is_some_and(|count| count == "1"),
-    )?;
+    let world = &mut form(&Plan { seed, tells_origins, latency, ..base }, verbose)?;
     let originals: Vec<_> = (0..6).filter(|_| seed.is_multiple_of(2) || rng.below(2) == 0).collect();
     let copies: Vec<_> = originals.into_iter().map(|original| world.copy_machine(original)).collect();
     world.run_for(rng.below(TIMEOUT))?;
@@ -47,5 +46,6 @@ pub fn restore_drill(seed: u64) -> Verdict {
         world.machines[shard].ip = world.new_ip();
     }
     world.start(shard);
-    within(world, 5 * TIMEOUT, "the original returns", |world| disagreement(&world.machines[..6]).is_none())
+    within(world, 5 * TIMEOUT, "the original returns", |world| disagreement(&world.machines[..6]).is_none())?;
+    Ok(world.trace)
 }

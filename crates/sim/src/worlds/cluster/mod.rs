@@ -24,7 +24,7 @@ mod world;
 
 pub use check::disagreement;
 pub use machine::Machine;
-pub use moving::{GroupPlan, MovingPlan};
+pub use moving::{GroupPlan, MovingPlan, STORMS_FROM};
 pub use phases::{NO_AGREEMENT, await_rest, form, run};
 pub use plan::{Fault, FaultKind, Plan};
 pub use world::{Resolver, World};

@@ -8,7 +8,7 @@ use crate::explore::{Explored, Outcome};
 use base::rng::Rng;
 
 /// From this seed on each move meets an election, and a fault strikes the candidate or its primary in the middle of that.
-const STORMS_FROM: u64 = 1_000_000;
+pub const STORMS_FROM: u64 = 1_000_000;
 
 /// A plan with moves. It leaves out what may lose any data by itself: empty restarts, `TAKEOVER`, `BUMPEPOCH` and changes of the shards.
 #[derive(Clone, Debug)]
@@ -75,16 +75,10 @@ fn draw_plan(seed: u64, has_groups: bool) -> Plan {
 }
 
 impl Explored for MovingPlan {
-    const TEST: &'static str = "cluster::moves";
-    const VARIABLES: &'static str = "MOVES";
     const SIMPLER: &'static [fn(&mut Self)] = &[|plan| plan.0.latency = 1];
 
     fn from_seed(seed: u64) -> Self {
         Self(draw_plan(seed, false))
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed
     }
 
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
@@ -101,16 +95,10 @@ impl Explored for MovingPlan {
 }
 
 impl Explored for GroupPlan {
-    const TEST: &'static str = "cluster::group_moves";
-    const VARIABLES: &'static str = "GROUP_MOVES";
     const SIMPLER: &'static [fn(&mut Self)] = &[|plan| plan.0.latency = 1];
 
     fn from_seed(seed: u64) -> Self {
         Self(draw_plan(seed, true))
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed
     }
 
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {

@@ -145,8 +145,6 @@ pub(super) fn draw_fault(rng: &mut Rng, timeout: Time) -> FaultKind {
 }
 
 impl Explored for Plan {
-    const TEST: &'static str = "cluster";
-    const VARIABLES: &'static str = "CLUSTER";
     const SIMPLER: &'static [fn(&mut Self)] =
         &[|plan| plan.starts_colliding = false, |plan| plan.has_tiny_shard = false, |plan| plan.latency = 1];
 
@@ -176,10 +174,6 @@ impl Explored for Plan {
             plan.faults.push(Fault { at, target: rng.below(60) as usize, kind: draw_fault(rng, plan.node_timeout) });
         }
         plan
-    }
-
-    fn seed(&self) -> u64 {
-        self.seed
     }
 
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {

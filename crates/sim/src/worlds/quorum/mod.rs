@@ -12,7 +12,7 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `plan.rs`, `faults.rs` | what a seed means; what each fault does |
+//! | `plan.rs`, `variants.rs`, `faults.rs` | what a seed means; what each fault does |
 //! | `slow_work.rs` | big writes on slow links and slow commands, as faults and as a last trial of the healed group |
 //! | `procedures.rs` | `FORCE` with a majority that returns, and the retirement of voters |
 //! | `bad_disks.rs` | flipped bits, lost ends, slow syncs and hangs |
@@ -58,6 +58,7 @@ pub(crate) mod slow_work;
 pub mod staged;
 mod standbys;
 pub(crate) mod store;
+mod variants;
 pub(crate) mod wire;
 pub(crate) mod world;
 mod zones;

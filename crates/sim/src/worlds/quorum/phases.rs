@@ -285,8 +285,6 @@ pub fn run(plan: &Plan, verbose: bool) -> Result<(Outcome, Counts), Violation> {
 }
 
 impl Explored for Plan {
-    const TEST: &'static str = "quorum";
-    const VARIABLES: &'static str = "QUORUM";
     const SIMPLER: &'static [fn(&mut Self)] = &[
         |plan| plan.lost_per_mille = 0,
         |plan| plan.expires_one_in = 0,
@@ -309,14 +307,8 @@ impl Explored for Plan {
         Self::from_seed(seed)
     }
 
-    fn seed(&self) -> u64 {
-        self.seed
-    }
-
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
-        // A failed assertion of a member is a fault like any other, which needs its seed and its smallest plan.
-        let panicked = |_| Err(Violation { at: 0, what: "a panic, which is printed above".into() });
-        std::panic::catch_unwind(|| run(self, verbose)).unwrap_or_else(panicked).map(|(outcome, _)| outcome)
+        run(self, verbose).map(|(outcome, _)| outcome)
     }
 
     fn faults(&self) -> usize {

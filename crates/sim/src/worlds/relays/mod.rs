@@ -148,8 +148,8 @@ impl World {
     }
 }
 
-/// Runs the world of a seed. The error says which write went wrong.
-pub fn run(seed: u64) -> Result<(), String> {
+/// Runs the world of a seed. Its trace is the number of writes that have reached the group.
+pub fn run(seed: u64) -> Result<u64, String> {
     let (mut world, mut rng) = (World::default(), Rng::new(seed));
     let (user, password) = ("replicator".into(), "secret".into());
     world.relay.configure(Settings { timeout_ms: 100_000, user, password, ..Settings::default() });
@@ -184,5 +184,8 @@ pub fn run(seed: u64) -> Result<(), String> {
             world.deliver(id)?;
         }
     }
-    if world.writes_in_group == before { Err("no write reaches the healed group".into()) } else { Ok(()) }
+    if world.writes_in_group == before {
+        return Err("no write reaches the healed group".into());
+    }
+    Ok(world.writes_in_group as u64)
 }

@@ -4,39 +4,12 @@ use super::plan::Plan;
 use super::world::World;
 use crate::Violation;
 use crate::explore::{Explored, Outcome};
-use std::cell::Cell;
-use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Once;
+use crate::kit::panics::catch;
 
 /// How long clients go on after the healing.
 const WRITES_MS: u64 = 300;
 /// How often it is looked whether all agree.
 const LOOK_MS: u64 = 100;
-
-thread_local! {
-    /// A panic on this thread is a finding, which is told as such.
-    static FINDS: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Runs something; a panic is its error, and nothing else is said of it.
-fn catch<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    static HOOK: Once = Once::new();
-    HOOK.call_once(|| {
-        let usual = std::panic::take_hook();
-        std::panic::set_hook(Box::new(move |panic| {
-            if !FINDS.get() {
-                usual(panic);
-            }
-        }));
-    });
-    FINDS.set(true);
-    let result = catch_unwind(AssertUnwindSafe(run));
-    FINDS.set(false);
-    result.map_err(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
-    })
-}
 
 fn wrong(world: &World) -> Result<(), Violation> {
     world.checker.violations.first().cloned().map_or(Ok(()), Err)
@@ -107,12 +80,11 @@ fn run_to_end(plan: &Plan, verbose: bool) -> Result<(World, Outcome), Violation>
     world.verbose = verbose;
     match catch(|| drive(&mut world)) {
         Ok(result) => result.map(|outcome| (world, outcome)),
-        Err(panic) => Err(Violation { at: world.now, what: format!("a panic: {panic}") }),
+        Err(what) => Err(Violation { at: world.now, what }),
     }
 }
 
 impl Explored for Plan {
-    const TEST: &'static str = "replication";
     const SIMPLER: &'static [fn(&mut Self)] = &[
         |p| p.lost_per_mille = 0,
         |p| p.delay_ms = (1, 1),
@@ -132,10 +104,6 @@ impl Explored for Plan {
 
     fn from_seed(seed: u64) -> Self {
         Self::from_seed(seed)
-    }
-
-    fn seed(&self) -> u64 {
-        self.seed
     }
 
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {

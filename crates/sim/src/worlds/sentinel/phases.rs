@@ -133,7 +133,6 @@ fn another_is_good(world: &World, victim: usize) -> bool {
 }
 
 impl Explored for Plan {
-    const TEST: &'static str = "simulation";
     const SIMPLER: &'static [fn(&mut Self)] = &[
         |p| p.write_ms = 0,
         |p| p.kill_primary = false,
@@ -145,10 +144,6 @@ impl Explored for Plan {
 
     fn from_seed(seed: u64) -> Self {
         Self::from_seed(seed)
-    }
-
-    fn seed(&self) -> u64 {
-        self.seed
     }
 
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {

@@ -131,8 +131,6 @@ fn draw_fault(rng: &mut Rng) -> Kind {
 }
 
 impl Explored for Operated {
-    const TEST: &'static str = "shards::operators";
-    const VARIABLES: &'static str = "OPERATORS";
     const SIMPLER: &'static [fn(&mut Self)] = &[];
 
     fn from_seed(seed: u64) -> Self {
@@ -157,10 +155,6 @@ impl Explored for Operated {
         plan.delay_faults(later_ms);
         plan.operate(spare_sets, errands);
         Self(plan)
-    }
-
-    fn seed(&self) -> u64 {
-        self.0.seed()
     }
 
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {

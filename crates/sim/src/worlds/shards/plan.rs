@@ -440,8 +440,6 @@ fn draw_any(rng: &mut Rng) -> Kind {
 }
 
 impl Explored for Plan {
-    const TEST: &'static str = "shards";
-    const VARIABLES: &'static str = "SHARDS";
     const SIMPLER: &'static [fn(&mut Self)] = &[
         |plan| plan.stage.lost_per_mille = 0,
         |plan| plan.stage.delay_ms = (1, 1),
@@ -452,14 +450,8 @@ impl Explored for Plan {
         Self::from_seed(seed)
     }
 
-    fn seed(&self) -> u64 {
-        self.stage.seed
-    }
-
     fn run(&self, verbose: bool) -> Result<Outcome, Violation> {
-        // A failed assertion of a node is a fault like any other, which needs its seed and its smallest plan.
-        let panicked = |_| Err(Violation { at: 0, what: "a panic, which is printed above".into() });
-        std::panic::catch_unwind(|| run(self, verbose)).unwrap_or_else(panicked).map(|(outcome, _)| outcome)
+        run(self, verbose).map(|(outcome, _)| outcome)
     }
 
     fn faults(&self) -> usize {

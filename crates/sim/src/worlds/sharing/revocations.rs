@@ -86,8 +86,13 @@ struct World {
 /// # Errors
 /// What was violated, and the events that led to it.
 pub fn run(seed: u64) -> Result<(), String> {
+    let (result, events) = run_with_events(seed);
+    result.map_err(|what| format!("seed {seed}: {what}\n{}", events.join("\n")))
+}
+
+pub(crate) fn run_with_events(seed: u64) -> (Result<(), String>, Vec<String>) {
     let mut world = World::new(seed);
-    world.run().map_err(|what| format!("seed {seed}: {what}\n{}", world.trace.join("\n")))
+    (world.run(), world.trace)
 }
 
 impl World {

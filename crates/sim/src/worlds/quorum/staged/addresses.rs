@@ -47,15 +47,15 @@ pub fn expect_recovery(stage: &mut Stage, voters: usize, value: u64) -> Verdict 
 }
 
 /// Servers get each other's addresses, or new ones. With new ones the operator points each server at a random other, as
-/// long as that joins them all.
-pub fn move_at_random(seed: u64) -> Verdict {
+/// long as that joins them all. Returns the trace.
+pub fn move_at_random(seed: u64, verbose: bool) -> Verdict<u64> {
     let mut rng = Rng::new(seed);
     let mut below = |count: usize| rng.below(count as u64) as usize;
     let voters = [3, 3, 5][below(3)];
     let mut plan =
         Plan { seed, saves_role: below(2) == 0, delay_ms: (1, 1 + below(10) as u64), ..electing(voters as u8) };
     plan.servers[voters - 1].priority = [100, 0][below(2)];
-    let mut stage = Stage::new(plan)?;
+    let mut stage = Stage::begin(plan, verbose)?;
     // One server lags.
     stage.split(&[0], &[1 + below(voters - 1)]);
     let value = stage.write(0, 1)?;
@@ -72,7 +72,8 @@ pub fn move_at_random(seed: u64) -> Verdict {
         stage.order(s, Order::Follow(if s == 0 { 1 + below(voters - 1) } else { below(s) }));
         stage.run_for([0, 50, 900][below(3)]);
     }
-    expect_recovery(&mut stage, voters, value)
+    expect_recovery(&mut stage, voters, value)?;
+    Ok(stage.trace)
 }
 
 /// Server `dead` crashes. After `pause_ms` a stranger starts at its address with `quorum-voters 3`. Returns the stranger's saved value

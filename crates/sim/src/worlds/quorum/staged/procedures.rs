@@ -1,4 +1,4 @@
-//! The manual's procedures and a stranger's arrival, at random moments.
+//! The manual's procedures and a stranger's arrival, at random moments. Each run returns its trace.
 
 use super::addresses::replace_by_stranger;
 use super::stage::{ALWAYS, Stage, Verdict};
@@ -7,11 +7,11 @@ use base::rng::Rng;
 use member::quorum::State;
 
 /// Two voters lose their data. The operator repeats `FORCE` on one of them, while the only survivor is down, loading or back.
-pub fn force_after_a_lost_majority(seed: u64) -> Verdict {
+pub fn force_after_a_lost_majority(seed: u64, verbose: bool) -> Verdict<u64> {
     let mut rng = Rng::new(seed);
     let delay_ms = (1, 1 + rng.below(10));
-    let mut stage =
-        Stage::new(Plan { seed, delay_ms, snapshot_ms: 10 + rng.below(1500), ..Plan::quiet(3, 3, ALWAYS) })?;
+    let plan = Plan { seed, delay_ms, snapshot_ms: 10 + rng.below(1500), ..Plan::quiet(3, 3, ALWAYS) };
+    let mut stage = Stage::begin(plan, verbose)?;
     let leader = rng.below(3) as usize;
     stage.elect(leader)?;
     let value = stage.write(leader, 1)?;
@@ -41,20 +41,22 @@ pub fn force_after_a_lost_majority(seed: u64) -> Verdict {
         stage.run_for(1 + rng.below(100));
         stage.finish()?;
     }
-    stage.expect(stage.value(forced, 1) == value, "the last copy of the data is erased")
+    stage.expect(stage.value(forced, 1) == value, "the last copy of the data is erased")?;
+    Ok(stage.trace)
 }
 
 /// A server with data of its own and `quorum-voters 3` starts at a dead voter's address, before or after the group's election.
-pub fn a_stranger_takes_an_address(seed: u64) -> Verdict {
+pub fn a_stranger_takes_an_address(seed: u64, verbose: bool) -> Verdict<u64> {
     let mut rng = Rng::new(seed);
     let delay_ms = (1, 1 + rng.below(10));
     let plan = Plan { seed, delay_ms, failover_after_ms: 600, ..Plan::quiet(3, 4, Persistence::Snapshots) };
-    let mut stage = Stage::with_stranger(plan)?;
+    let mut stage = Stage::begin_with_stranger(plan, verbose)?;
     let value = stage.write(0, 1)?;
     let foreign = replace_by_stranger(&mut stage, rng.below(3) as usize, 10 + rng.below(2000))?;
     stage.run_for(5000);
     stage.finish()?;
     stage.expect(stage.value(3, 2) == foreign, "the stranger's data is erased")?;
     let leader = (0..3).find(|s| stage.is(*s, State::Leading));
-    stage.expect(leader.is_some_and(|s| stage.value(s, 1) == value), "the group has no primary with its data")
+    stage.expect(leader.is_some_and(|s| stage.value(s, 1) == value), "the group has no primary with its data")?;
+    Ok(stage.trace)
 }

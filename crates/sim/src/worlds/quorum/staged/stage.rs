@@ -39,7 +39,11 @@ impl Stage {
 
     /// A group that server 0 leads, and that has acknowledged a write of key 0.
     pub fn new(plan: Plan) -> Verdict<Self> {
-        let mut stage = Self(World::new(plan, Self::is_verbose()));
+        Self::begin(plan, Self::is_verbose())
+    }
+
+    pub(super) fn begin(plan: Plan, verbose: bool) -> Verdict<Self> {
+        let mut stage = Self(World::new(plan, verbose));
         stage.await_leader(0)?;
         stage.run_for(300);
         stage.write(0, 0)?;
@@ -47,9 +51,13 @@ impl Stage {
     }
 
     /// A group of three, beside server 3, which runs empty and without `quorum-voters`.
-    pub fn with_stranger(mut plan: Plan) -> Verdict<Self> {
+    pub fn with_stranger(plan: Plan) -> Verdict<Self> {
+        Self::begin_with_stranger(plan, Self::is_verbose())
+    }
+
+    pub(super) fn begin_with_stranger(mut plan: Plan, verbose: bool) -> Verdict<Self> {
         plan.servers[3].votes = false;
-        let mut stage = Self::new(plan)?;
+        let mut stage = Self::begin(plan, verbose)?;
         stage.kill(3, Loss::Disk);
         stage.configure(3, None, 0);
         stage.start(3);
