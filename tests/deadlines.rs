@@ -176,6 +176,18 @@ fn a_part_fails_unrun_if_its_build_fails() {
 }
 
 #[test]
+fn the_fixed_worlds_all_run_and_any_of_them_fails_the_part() {
+    let tree = Stubbed::new();
+    assert!(tree.run(".ci/nightly fixed-worlds").0);
+
+    for failing in ["quorums", "crashes", "--exact"] {
+        let tree = Stubbed::new();
+        let (has_passed, printed) = tree.run(&format!("FAILING={failing} .ci/nightly fixed-worlds"));
+        assert!(!has_passed && tree.calls().contains("news_reaches"), "{printed}");
+    }
+}
+
+#[test]
 fn seeds_builds_the_search_and_fails_with_it() {
     let tree = Stubbed::new();
     assert!(tree.run(".ci/seeds 2 7 sentinels").0);
