@@ -4,6 +4,7 @@ use super::bucket::{Bucket, Objects, Verdict};
 use super::{Archive, address};
 use crate::support::data::{Random, assert_same};
 use crate::support::faulty_disk::FaultyDisk;
+use crate::support::signals::{freeze, is_frozen, thaw};
 use crate::support::{PATIENCE, Product, Server, free_port, ours, wait_until};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -214,26 +215,46 @@ fn stall_bases(bucket: &Bucket) -> (Arc<AtomicUsize>, Arc<AtomicUsize>) {
     (released, uploads)
 }
 
+/// Writes far more than an output limit of 4 MB and the sockets' buffers, as fast as the archiver reads.
+///
+/// The archiver is frozen at first, as on a busy machine. If the writes did not wait for it, the server would cut it
+/// off, and the next base would begin a new chain in place of renewing the old one.
+fn write_far_beyond_the_output_limit(server: &Server, archive: &Archive) {
+    let value = "x".repeat(1 << 20);
+    freeze(archive.pid());
+
+    for _ in 0..24 {
+        server.ok(&["SET", "key", &value]);
+        wait_until(PATIENCE, || {
+            // `omem` of `CLIENT LIST` would not do: Rekindle leaves out what still waits in the replication log.
+            let is_behind = server.number("mem_total_replication_buffers") >= 2 << 20;
+            if is_behind && is_frozen(archive.pid()) {
+                thaw(archive.pid());
+            }
+            !is_behind
+        });
+    }
+
+    thaw(archive.pid());
+    assert!(!server.log().contains("output buffer limits"), "the server has cut the archiver off");
+}
+
 #[test]
 fn a_busy_server_gets_its_bases_although_the_store_is_slower_than_its_output_limit_allows() {
     for product in crate::support::products() {
         let (bucket, server) = (Bucket::start(), Server::start(product, &["--repl-backlog-size", "16kb"]));
         server.ok(&["CONFIG", "SET", "client-output-buffer-limit", "replica 4mb 0 0", "repl-diskless-sync-delay", "0"]);
+        if product == Product::Ours {
+            // With its log on the disk, the server would forgive a lag beyond the limit for some seconds.
+            server.ok(&["CONFIG", "SET", "repl-backlog-disk-size", "1"]);
+        }
+
         let (released, uploads) = stall_bases(&bucket);
         let mut archive = bucket.archive();
         archive.start(&address(&server), &["--base-every", "2s"]);
-        let value = "x".repeat(1 << 20);
         for stored in [1, 2] {
             wait_until(PATIENCE, || uploads.load(Ordering::Relaxed) == stored);
-            // Far more than the limit and the sockets' buffers is written while the store holds the base back.
-            for _ in 0..24 {
-                server.ok(&["SET", "key", &value]);
-                wait_until(PATIENCE, || {
-                    let readers = server.text(&["CLIENT", "LIST", "TYPE", "replica"]);
-                    let mut waiting = readers.split(' ').filter_map(|part| part.strip_prefix("omem="));
-                    !readers.is_empty() && waiting.all(|bytes| bytes.parse::<u64>().unwrap() < 2 << 20)
-                });
-            }
+            write_far_beyond_the_output_limit(&server, &archive);
             if product == Product::Ours && stored == 2 {
                 // The server has this field only once the archiver has told it of the first base.
                 wait_until(PATIENCE, || server.info("archive_base_overdue_ms").parse().is_ok_and(|ms: u64| ms > 0));
