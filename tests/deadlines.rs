@@ -1,9 +1,10 @@
 //! Nothing waits for ever: neither a test nor a step of the scripts in `.ci`. The scripts run here with stubs in place of all tools.
 
-use crate::support::{Folder, PATIENCE, wait_until};
+use crate::support::{Folder, PATIENCE, ours, wait_until};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::symlink;
+use std::path::PathBuf;
 use std::process::Command;
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
@@ -36,6 +37,34 @@ fn a_test_that_hangs_is_named_and_leaves_no_process() {
     let (has_passed, printed) = outcome(&mut command);
     assert!(!has_passed && printed.contains(&format!("Still running:\n  {NAME}, for ")), "{printed}");
     wait_for_end_of_sleep(&folder.file("pid"));
+}
+
+#[test]
+fn a_failed_test_keeps_its_logs_and_says_where() {
+    const NAME: &str = "deadlines::a_failed_test_keeps_its_logs_and_says_where";
+    if let Ok(ending) = std::env::var("END_WITH") {
+        let server = ours(&[]);
+        fs::create_dir(server.folder.file("data")).unwrap();
+        fs::write(server.folder.file("data/tool.log"), "a cause").unwrap();
+        fs::write(server.folder.file("data/dump.rdb"), "no log").unwrap();
+
+        server.expect_log("Ready to accept");
+        assert_eq!(ending, "success");
+        return;
+    }
+
+    let kept_after = |ending| {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        let (_, printed) = outcome(command.args(["--exact", NAME, "--nocapture"]).env("END_WITH", ending));
+        printed.lines().find_map(|line| line.strip_prefix("Logs are kept in ")).map(PathBuf::from)
+    };
+    assert_eq!(kept_after("success"), None);
+
+    let kept = kept_after("failure").unwrap();
+    assert!(fs::read_to_string(kept.join("log")).unwrap().contains("Ready to accept"));
+    assert_eq!(fs::read_to_string(kept.join("data/tool.log")).unwrap(), "a cause");
+    assert!(!kept.join("data/dump.rdb").exists());
+    fs::remove_dir_all(kept).unwrap();
 }
 
 /// A tree with the scripts under test. The tools that they call are `fixtures/stub`.

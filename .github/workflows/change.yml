@@ -24,3 +24,9 @@ jobs:
         with:
           cache: true
       - run: .ci/run
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: logs
+          path: target/tmp/failed
+          if-no-files-found: ignore

@@ -53,6 +53,12 @@ jobs:
           name: fuzz-findings-${{ matrix.share }}
           path: fuzz/artifacts
           if-no-files-found: ignore
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: logs-${{ matrix.share }}
+          path: target/tmp/failed
+          if-no-files-found: ignore
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30

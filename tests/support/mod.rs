@@ -81,7 +81,7 @@ pub fn wait_until(limit: Duration, condition: impl FnMut() -> bool) {
     assert!(holds_within(limit, condition), "this did not come about within {limit:?}");
 }
 
-/// A folder that is removed at the end.
+/// A folder that is removed at the end. If the test has failed, its logs are kept.
 #[derive(Debug)]
 pub struct Folder(PathBuf);
 
@@ -109,6 +109,9 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            logs::keep(&self.0);
+        }
         let _ = std::fs::remove_dir_all(&self.0);
     }
 }

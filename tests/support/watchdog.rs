@@ -76,6 +76,9 @@ fn end_when_late(limit: Duration) {
     for (test, began) in running.iter() {
         message += &format!("  {}, for {} s\n", test.name().unwrap_or_default(), began.elapsed().as_secs());
     }
+    let folders = std::env::temp_dir().join(format!("rekindle-it-{}-*", std::process::id()));
+    message += &format!("The logs of their processes, if any, stay in {}\n", folders.display());
+
     // The test harness would capture `eprintln!`, and never show it.
     let _ = std::io::stderr().write_all(message.as_bytes());
     // No destructor will stop the servers.

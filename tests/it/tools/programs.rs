@@ -42,7 +42,8 @@ impl Server {
                 "--dir",
             ])
             .arg(&dir);
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        let log = std::fs::File::create(dir.join("log")).unwrap();
+        let child = command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         let server = Server { child, port, dir };
         let deadline = Instant::now() + Duration::from_secs(20);
         while !server.answers() {
@@ -96,6 +97,9 @@ impl Drop for Server {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if std::thread::panicking() {
+            crate::support::logs::keep(&self.dir);
+        }
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

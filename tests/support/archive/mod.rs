@@ -5,6 +5,7 @@ pub mod disaster;
 use super::client::text;
 use super::groups::shop::Shop;
 use super::{Folder, Killed, PATIENCE, Product, Server, holds_within, program, wait_until};
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -104,6 +105,11 @@ impl Archive {
     /// Kills the archiver if it runs, and starts it as before, with an empty log.
     pub fn restart(&mut self) {
         self.kill();
+
+        // A failed test keeps the logs of the earlier runs too.
+        let earlier = std::fs::File::options().create(true).append(true).open(self.folder.file("earlier.log"));
+        earlier.unwrap().write_all(self.log().as_bytes()).unwrap();
+
         let log = std::fs::File::create(self.folder.file("log")).unwrap();
         self.process = Some(Killed(self.command(&[]).args(&self.arguments).stderr(log).spawn().unwrap()));
     }
