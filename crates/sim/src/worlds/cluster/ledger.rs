@@ -27,7 +27,9 @@ pub struct Ledger {
     /// The number of shards. A machine stays in the shard of its number modulo this.
     pub shards: usize,
     /// The entries of all logs, by number. A number without an entry is a write to some other slot.
-    pub entries: BTreeMap<u32, Entry>,
+    entries: BTreeMap<u32, Entry>,
+    /// The numbers of the lists and the ownership records among them. Few entries are such, and logs are long.
+    records: Vec<u32>,
     /// The writes that must survive, each with the shard that took it.
     owed: BTreeMap<Key, usize>,
     /// The last machine that was promoted in each shard.
@@ -41,6 +43,20 @@ pub struct Ledger {
 }
 
 impl Ledger {
+    /// Adds an entry. Its number is higher than all others, so each log is sorted.
+    pub fn add(&mut self, number: u32, entry: Entry) {
+        if matches!(entry, Entry::List(_) | Entry::SlotOwnership(_)) {
+            self.records.push(number);
+        }
+        self.entries.insert(number, entry);
+    }
+
+    /// The lists and the ownership records of a log, from the last to the first.
+    fn records_in(&self, log: &[u32]) -> impl Iterator<Item = (u32, &Entry)> {
+        let in_log = self.records.iter().rev().filter(|number| log.binary_search(number).is_ok());
+        in_log.map(|number| (*number, &self.entries[number]))
+    }
+
     /// The keys that a log leaves.
     pub fn keys(&self, log: &[u32]) -> BTreeSet<Key> {
         let mut keys = BTreeSet::new();
@@ -56,16 +72,16 @@ impl Ledger {
 
     /// The last list of imports in a log, with its number.
     pub fn last_list(&self, log: &[u32]) -> Option<(u32, &str)> {
-        log.iter().rev().find_map(|number| match self.entries.get(number)? {
-            Entry::List(text) => Some((*number, text.as_str())),
+        self.records_in(log).find_map(|(number, entry)| match entry {
+            Entry::List(text) => Some((number, text.as_str())),
             Entry::Put(_) | Entry::Drop(_) | Entry::SlotOwnership(_) => None,
         })
     }
 
     /// The last ownership record in a log, with its number.
     pub fn last_ownership(&self, log: &[u32]) -> Option<(u32, &str)> {
-        log.iter().rev().find_map(|number| match self.entries.get(number)? {
-            Entry::SlotOwnership(text) => Some((*number, text.as_str())),
+        self.records_in(log).find_map(|(number, entry)| match entry {
+            Entry::SlotOwnership(text) => Some((number, text.as_str())),
             Entry::Put(_) | Entry::Drop(_) | Entry::List(_) => None,
         })
     }

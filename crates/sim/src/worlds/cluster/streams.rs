@@ -41,7 +41,7 @@ fn send(world: &mut World, at: usize, job: JobId, item: Item) {
 /// Adds an entry to a primary's log.
 pub fn append(world: &mut World, at: usize, entry: impl FnOnce(u32) -> Entry) -> u32 {
     let number = world.number();
-    world.ledger.entries.insert(number, entry(number));
+    world.ledger.add(number, entry(number));
     world.machines[at].writes.push(number);
     number
 }
