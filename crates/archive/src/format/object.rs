@@ -11,8 +11,10 @@ use crate::format::cut::Cut;
 use crate::format::error::{Damage, Fault, StoreError};
 use crate::format::name::Name;
 use crate::format::{Fields, VERSION};
+use std::cell::RefCell;
 use std::io::{self, Read};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+use zstd::bulk::Decompressor;
 
 const MAGIC: &[u8; 6] = b"RKARCH";
 /// A writer ends a record at about this many bytes before compression.
@@ -271,6 +273,12 @@ impl<R: Read> Reader<R> {
 }
 
 fn decompress(stored: &[u8]) -> Option<Vec<u8>> {
+    thread_local! {
+        /// Creating a context takes longer than decompressing a small record.
+        static CONTEXT: RefCell<Decompressor<'static>> = RefCell::default();
+    }
+
     let len = zstd::zstd_safe::get_frame_content_size(stored).ok()??;
-    zstd::bulk::decompress(stored, usize::try_from(len).ok().filter(|len| *len <= RECORD_BYTES_MAX)?).ok()
+    let len = usize::try_from(len).ok().filter(|len| *len <= RECORD_BYTES_MAX)?;
+    CONTEXT.with_borrow_mut(|context| context.decompress(stored, len)).ok()
 }
