@@ -64,9 +64,18 @@ impl SlotOwners {
 }
 
 /// Whether each slot is in exactly one of these sets.
-pub fn covers_slots_once<'a>(mut sets: impl Iterator<Item = &'a SlotSet>) -> bool {
-    let mut covered = SlotSet::EMPTY;
-    sets.all(|set| set.iter().all(|slot| covered.insert(slot))) && covered.len() == SLOTS
+pub fn covers_slots_once<'a>(sets: impl Iterator<Item = &'a SlotSet>) -> bool {
+    let mut ranges: Vec<_> = sets.flat_map(SlotSet::ranges).collect();
+    ranges.sort_unstable_by_key(|range| *range.start());
+
+    let mut next_slot = 0;
+    for range in ranges {
+        if *range.start() != next_slot {
+            return false;
+        }
+        next_slot = range.end() + 1;
+    }
+    usize::from(next_slot) == SLOTS
 }
 
 /// The item that occurs most often, such as the primary that most sentinels name.
@@ -200,4 +209,26 @@ fn why_uncovered(topology: &Topology, slots: usize) -> Unsettled {
     };
     let suspect = members().find_map(|node| Some((node.asked_at.clone(), failure_of(node)?)));
     Unsettled::NoPrimary(topology.is_cluster().then_some(slots), suspect)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slots_are_covered_once_only_without_a_gap_and_an_overlap() {
+        let covers = |ranges: &[(u16, u16)]| {
+            let sets: Vec<SlotSet> = ranges.iter().map(|&(first, last)| (first..=last).collect()).collect();
+            covers_slots_once(sets.iter().chain([&SlotSet::EMPTY]))
+        };
+        assert!(covers(&[(0, 16383)]));
+        assert!(covers(&[(101, 16383), (0, 99), (100, 100)]));
+
+        assert!(!covers(&[]));
+        assert!(!covers(&[(1, 16383)]));
+        assert!(!covers(&[(0, 16382)]));
+        assert!(!covers(&[(0, 99), (101, 16383)]));
+        assert!(!covers(&[(0, 100), (100, 16383)]));
+        assert!(!covers(&[(0, 16383), (16383, 16383)]));
+    }
 }

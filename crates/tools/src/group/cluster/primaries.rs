@@ -8,7 +8,7 @@ use crate::group::decisions::words::name;
 use crate::jobs::Job;
 use base::rights::Role;
 use base::shard::ShardNumber;
-use base::slots::{SLOTS, Slot, SlotSet};
+use base::slots::{SLOTS, SlotSet};
 use base::text::as_line;
 use client::group::{Picture, ShardMap, covers_slots_once};
 use client::listing::Line;
@@ -97,7 +97,13 @@ impl<'a> Primaries<'a> {
 
     /// The slots that none of these shards owns.
     pub fn unowned(&self) -> SlotSet {
-        (0..SLOTS as Slot).filter(|slot| !self.0.iter().any(|primary| primary.line.slots.contains(*slot))).collect()
+        let mut unowned = [u8::MAX; SLOTS / 8];
+        for primary in &self.0 {
+            for (bits, owned) in unowned.iter_mut().zip(primary.line.slots.as_bytes()) {
+                *bits &= !owned;
+            }
+        }
+        SlotSet::from_bytes(&unowned)
     }
 
     /// Waits until no slots are moving.
