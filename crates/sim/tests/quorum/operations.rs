@@ -1,6 +1,6 @@
 //! What an operator does when the group cannot help itself.
 
-use super::stage::{ALWAYS, Stage, Verdict};
+use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{Reads, State};
 use sim::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
 
@@ -105,6 +105,31 @@ fn a_closed_group_answers_without_its_replicas_and_can_be_founded_again() -> Ver
     stage.kill(0, Loss::Disk);
     stage.elect(1)?;
     assert_eq!(stage.ask(1, Command::Get(1))?, value);
+    stage.end()
+}
+
+/// As in Redis, `REPLICAOF` closes no client of a primary outside a group.
+#[test]
+fn a_client_of_a_closed_group_may_read_the_older_data_that_its_primary_has_taken() -> Verdict {
+    let mut plan = Plan::quiet(3, 4, ALWAYS);
+    plan.servers[3].votes = false;
+    let mut stage = Stage::new(plan)?;
+    stage.split(&[0], &[1, 2]);
+    stage.split(&[3], &[1, 2]);
+    stage.strike(0, FaultKind::SlowRead, FOR_EVER);
+    stage.elect(1)?;
+    stage.write(1, 1)?;
+    stage.order(1, Order::SetVoters(0));
+    stage.wait(|world| world.is(1, State::Off))?;
+
+    // Server 3 still follows the primary of the first epoch.
+    stage.repair_between(&[1], &[3]);
+    stage.order(1, Order::Follow(3));
+    stage.wait(|world| world.value(1, 1) == 0)?;
+    stage.run_for(20);
+
+    let read = stage.call(1, Command::Get(1)).expect("the client is still connected");
+    stage.wait(|world| world.answer(read) == Some(0))?;
     stage.end()
 }
 

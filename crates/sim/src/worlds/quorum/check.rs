@@ -633,10 +633,15 @@ impl Checker {
         }
     }
 
+    /// Whether a majority has had this closing record.
+    pub fn has_closed(&self, record: usize) -> bool {
+        let Record { version, ref voters, .. } = self.records[record];
+        self.copies(record, version) > voters.len() / 2
+    }
+
     /// A reply leaves whose command ran after its server had appended this closing record.
     pub fn closed_reply_leaves(&mut self, server: usize, record: usize) {
-        let Record { version, ref voters, .. } = self.records[record];
-        if self.copies(record, version) <= voters.len() / 2 {
+        if !self.has_closed(record) {
             self.fail(format!("server {server} answers before a majority has its closing record"));
         }
     }

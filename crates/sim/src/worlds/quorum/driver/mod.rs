@@ -717,7 +717,11 @@ impl Host for Driver<'_> {
         }
         let is_replica = self.p.member().is_replica();
         if std::mem::replace(&mut self.p.was_replica, is_replica) != is_replica {
-            self.p.closed_with.take_if(|_| is_replica);
+            if let Some(record) = self.p.closed_with.take_if(|_| is_replica)
+                && (!self.p.has_answered || self.check.has_closed(record))
+            {
+                self.uncover_sessions();
+            }
             self.dismiss_sentinels();
         }
         self.watch_leadership();

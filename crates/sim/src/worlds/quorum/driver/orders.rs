@@ -122,7 +122,10 @@ impl Driver<'_> {
                 if self.p.member().may_set_voters(voters).is_err() {
                     return false;
                 }
-                self.p.awaits_group &= voters > 0;
+                if self.p.awaits_group && voters == 0 {
+                    self.p.awaits_group = false;
+                    self.uncover_sessions();
+                }
                 self.change(|member, now| member.set_voters(now, voters));
             }
             Order::SetFsync(fsync) => {

@@ -46,7 +46,8 @@ pub struct Session {
     pub postponed: VecDeque<Parcel>,
     /// The server has told it that it is the primary.
     is_client: bool,
-    /// The server was in a group at that time or since, so the promise covers its reads whatever becomes of the server.
+    /// The server was in a group at that time or since, so the promise covers its reads whatever becomes of the server,
+    /// until an operator ends the group there.
     is_covered: bool,
     pub listener: Option<Listener>,
     /// The keys that it has read since they last changed.
@@ -177,6 +178,13 @@ impl Driver<'_> {
         let socket = session.socket;
         self.session(slot).listener = if is_primary { self.listener_at(socket) } else { None };
         self.p.outbox.push((socket, Parcel::Role { is_primary }));
+    }
+
+    /// An operator has ended the group on this primary. As in Redis, its clients stay when it takes another's data.
+    pub(super) fn uncover_sessions(&mut self) {
+        for session in self.p.sessions.iter_mut().flatten() {
+            session.is_covered = false;
+        }
     }
 
     pub(super) fn group(&self) -> Option<usize> {
