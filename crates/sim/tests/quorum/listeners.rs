@@ -4,7 +4,8 @@ use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
 use repl::mutants::{self, Mutant};
 use sim::quorum::{
-    Command, Counts, FaultKind, HEARS_OF_LOST_WRITE, Listener, Loss, NO_TIME_LIMIT_MS, Order, Plan, Sentinels, run,
+    Command, Counts, FaultKind, HEARS_OF_LOST_WRITE, Listener, Loss, NO_TIME_LIMIT_MS, Order, Persistence, Plan,
+    Sentinels, run,
 };
 
 /// The client that listens. Client 0 writes.
@@ -124,6 +125,25 @@ fn no_listener_hears_of_a_script_that_is_lost() {
             let verdict = mutants::with(Mutant::QuorumScriptMessagesLeave, || a_script_is_lost(listener, limit_ms));
             assert!(verdict.unwrap_err().what.starts_with(HEARS_OF_LOST_WRITE));
         }
+    }
+}
+
+/// Without a group, only `appendfsync always` promises that the write survives.
+#[test]
+fn the_end_of_the_group_releases_the_messages_of_a_script_unless_each_write_is_synced() {
+    for (persistence, is_heard) in [(Persistence::Snapshots, true), (ALWAYS, false)] {
+        let mut stage = group(Listener::Subscriber, Plan::quiet(3, 3, persistence)).unwrap();
+        stage.split(&[0], &[1, 2]);
+        stage.order(0, Order::SetVoters(0));
+        begin_script(&mut stage, 5000, NO_TIME_LIMIT_MS).unwrap();
+        stage.run_for(200);
+        assert_eq!(stage.heard(LISTENER), 0);
+
+        stage.heal_network();
+        stage.wait(|world| world.is(0, State::Off)).unwrap();
+        stage.run_for(200);
+        assert_eq!(stage.heard(LISTENER) > 0, is_heard);
+        stage.end().unwrap();
     }
 }
 

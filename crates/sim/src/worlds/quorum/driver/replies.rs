@@ -2,6 +2,7 @@
 
 use super::{Driver, Note};
 use crate::quorum::listeners::Listener;
+use crate::quorum::plan::Persistence;
 use crate::quorum::store::{Command, KEYS, Version};
 use crate::quorum::wire::{Parcel, Socket};
 use crate::sharing::Planted;
@@ -475,6 +476,13 @@ impl Driver<'_> {
 
     /// Tells the checker of output that leaves.
     pub(super) fn judge_output(&mut self, parcel: &Parcel, shows: Shows) {
+        // The script's write will follow the closing record. From there on only `appendfsync always` holds its messages.
+        let syncs_each_write = self.machine.options.persistence == Persistence::Aof(aof::Fsync::Always);
+        let shows = match (shows, self.p.closed_with) {
+            (Shows::Script, Some(record)) if !syncs_each_write => Shows::Closed(record),
+            _ => shows,
+        };
+
         match shows {
             _ if self.has_crashed() => {}
             Shows::Nothing => {}
