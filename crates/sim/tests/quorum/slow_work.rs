@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
-use sim::quorum::{Clocks, Command, Cost, FaultKind, Loss, Persistence, Plan, Point, Trial};
+use sim::quorum::{Clocks, Command, Cost, Fault, FaultKind, Loss, Order, Persistence, Plan, Point, Target, Trial};
 
 /// A group of three with `quorum-failover-after 1000`.
 fn group(persistence: Persistence) -> Verdict<Stage> {
@@ -59,6 +59,24 @@ fn a_source_that_prepares_a_full_sync_makes_progress() {
 fn bytes_that_arrive_are_progress() {
     a_big_write_on_a_slow_link_is_answered().unwrap();
     a_candidate_fetches_a_big_write_over_a_slow_link().unwrap();
+}
+
+/// The replica fetches the write after its commit, when no progress could explain probes that wait in a long queue.
+#[test]
+fn a_trial_shortens_the_queue_when_a_replica_moves_to_the_primary() -> Verdict {
+    let kind = FaultKind::Order(Order::Follow(0));
+    let faults = vec![Fault { at: 4500, waits_for: None, ms: 0, target: Target::Server(3), kind }];
+    let mut plan = Plan { failover_after_ms: 800, queue_ms: 1500, faults, ..Plan::quiet(3, 4, ALWAYS) };
+    plan.servers[3].votes = false;
+    let mut stage = Stage::new(plan)?;
+    stage.order(3, Order::Follow(1));
+    stage.wait(|world| world.now() >= 3000)?;
+    assert_eq!(stage.follows(3), Some(1));
+
+    let cost = Cost { bytes: 16_000, ms: 0 };
+    stage.try_slow_work(Trial { command: Command::Set(0), cost, bytes_per_ms: 10 });
+    assert_eq!(stage.follows(3), Some(0));
+    stage.end()
 }
 
 #[test]

@@ -152,7 +152,7 @@ impl World {
     }
 
     /// Whether a server is the primary, or gets the stream directly from it.
-    fn is_in_step(&self, s: usize, primary: usize) -> bool {
+    pub(super) fn is_in_step(&self, s: usize, primary: usize) -> bool {
         let is_linked = self.servers[s].process.as_ref().is_some_and(|process| process.member().is_linked());
         s == primary || is_linked && self.follows(s) == Some(primary)
     }

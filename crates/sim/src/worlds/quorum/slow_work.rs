@@ -20,6 +20,8 @@ const SLACK_MS: u64 = 3000;
 const TIMEOUT_MS_MIN: u64 = 700;
 /// A queue in the network that is shorter than any `quorum-failover-after`, milliseconds.
 const SHORT_QUEUE_MS: u64 = 100;
+/// How often a trial looks at the world, milliseconds. A handshake takes longer.
+const LOOK_MS: u64 = 2;
 /// The client that runs trials.
 const CLIENT: usize = 0;
 
@@ -134,9 +136,18 @@ impl World {
         let Some(number) = number else { return self.check.fail(format!("{SLOW_WORK_FAILS}: no client can connect")) };
         self.check.costs.insert(number, trial.cost);
         self.wire.bandwidths[primary] = Some(trial.bytes_per_ms);
-        let is_answered = self.run_until(trial.duration_ms() + SLACK_MS, 50, |world| world.answer(number).is_some());
+
+        let elsewhere: Vec<usize> = (0..self.servers.len()).filter(|s| !self.is_in_step(*s, primary)).collect();
+        let is_answered = self.run_until(trial.duration_ms() + SLACK_MS, LOOK_MS, |world| {
+            world.excuse_late_fetch(primary, &elsewhere);
+            world.answer(number).is_some()
+        });
         // A replica may still be at work, and may take the primary for silent afterwards.
-        self.run_for(CALM_MS);
+        self.run_until(CALM_MS, LOOK_MS, |world| {
+            world.excuse_late_fetch(primary, &elsewhere);
+            false
+        });
+
         self.wire.bandwidths[primary] = None;
         if self.reign() != reign {
             self.check.fail(format!("{SLOW_WORK_FAILS}: {trial:?} has deposed the primary"));
@@ -144,5 +155,13 @@ impl World {
             self.check.fail(format!("{SLOW_WORK_FAILS}: {trial:?} gets no reply"));
         }
         self.check.counts.trials += 1;
+    }
+
+    /// One of these servers, which did not get the primary's stream when the trial began, may fetch the write later than
+    /// the voters. So the long queue ends as soon as it turns to the primary.
+    fn excuse_late_fetch(&mut self, primary: usize, elsewhere: &[usize]) {
+        if elsewhere.iter().any(|s| self.follows(*s) == Some(primary)) {
+            self.wire.queue_ms = self.wire.queue_ms.min(SHORT_QUEUE_MS);
+        }
     }
 }
