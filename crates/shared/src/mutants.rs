@@ -17,6 +17,8 @@ pub enum Mutant {
     ForgetsUnconfirmed,
     /// Forgetting a deletion does not set the horizon.
     ForgetsWithoutHorizon,
+    /// A shard takes an entry as new as the horizon for proof that it has confirmed the forgotten deletions.
+    VersionConfirms,
 }
 
 base::mutant_switch!(Mutant);

@@ -156,15 +156,15 @@ impl Table {
     /// Returns the record that merges another shard's record into this table. Unlike [`Table::newer`] alone, the merge never undoes a
     /// revocation of either side.
     ///
-    /// `was_level` says that this table's digest has matched another shard's since the table was loaded. `combine` resolves a conflict into
-    /// one value for the user.
+    /// `level_version` was this table's newest version when a sender last showed the same digest, or is 0 if none has
+    /// since the table was loaded. `combine` resolves a conflict into one value for the user.
     ///
     /// # Errors
     /// The table would no longer fit into a record.
     pub fn merge(
         &self,
         record: Record,
-        was_level: bool,
+        level_version: u64,
         combine: impl Fn(Conflict) -> Arc<[u8]>,
     ) -> Result<Record, TooLarge> {
         let sealed_horizon = record.seal().map(|seal| seal.version);
@@ -189,7 +189,9 @@ impl Table {
 
         if their_horizon > horizon {
             // A shard that has not confirmed the forgotten deletions cannot tell whether they included its initial users (version 0).
-            let has_confirmed = self.has_version(their_horizon) || (was_level && self.newest() >= their_horizon);
+            // The table's versions prove nothing, since a change can arrive without an earlier deletion.
+            let seen_version = if breaks(Mutant::VersionConfirms) { self.newest() } else { level_version };
+            let has_confirmed = seen_version >= their_horizon;
             let distrusts_own = sealed_horizon.is_some() && !has_confirmed;
             for Entry { key, version, .. } in self.iter().filter(|entry| entry.key.kind == Kind::User) {
                 let is_covered = if *version == 0 { distrusts_own } else { *version <= their_horizon };
@@ -262,7 +264,7 @@ mod tests {
 
     fn merge(table: &mut Table, record: Record) {
         let combine = |conflict: Conflict| [conflict.base, b"-", &conflict.other_lost.concat()].concat().into();
-        table.apply(table.merge(record, false, combine).unwrap());
+        table.apply(table.merge(record, 0, combine).unwrap());
     }
 
     fn push(from: &Table, to: &mut Table) {
@@ -317,6 +319,21 @@ mod tests {
         assert_eq!(value(&table, "app"), None);
         push(&table, &mut stale);
         assert_eq!(stale, table);
+    }
+
+    #[test]
+    fn only_a_shard_that_was_level_at_the_horizon_keeps_its_own_users() {
+        for (level_version, expected) in [(20, Some("own")), (10, None)] {
+            let [mut table, _] = pair();
+            set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
+            let mut other = table.clone();
+            other.apply(other.change(0, Reach::Group, [(user("kept"), Some(b"own"[..].into()))]).unwrap());
+
+            table.apply(table.forgetting(true));
+            let record = table.sealed(table.for_cluster());
+            other.apply(other.merge(record, level_version, |conflict| conflict.base.into()).unwrap());
+            assert_eq!(value(&other, "kept").as_deref(), expected);
+        }
     }
 
     #[test]

@@ -126,10 +126,6 @@ impl Table {
         self.versions.last_key_value().map_or(0, |(version, _)| *version)
     }
 
-    pub(crate) fn has_version(&self, version: u64) -> bool {
-        self.versions.contains_key(&version)
-    }
-
     /// The version for a change at this time. It is higher than every version in the table, even if other primaries' clocks are ahead.
     pub fn next_version(&self, now_ms: i64) -> u64 {
         (now_ms.max(0) as u64).max(self.newest() + 1).min(i64::MAX as u64)

@@ -1,6 +1,7 @@
 //! The checks of shared users and options can fail: a seed shows each planted fault. The random worlds themselves run those checks.
 
 use shared::mutants::{self, Mutant};
+use sim::sharing::revocations::Step::{Change, CutOff, Heal, Restart, Snapshot, Wait};
 use sim::sharing::{Planted, revocations};
 use sim::{Violation, quorum, replication};
 
@@ -48,6 +49,59 @@ fn saved_users_win_against_an_older_snapshot_that_is_equal_or_from_before_a_loss
     for seed in [2274, 2725] {
         assert_eq!(revocations::run(seed), Ok(()));
     }
+}
+
+/// Shard 1 confirms the deletion and loses it. It then agrees with shard 0, which has missed the deletion, and gets a
+/// later change before it gets the horizon.
+fn a_shard_restarts_after_its_confirmation() -> Result<(), String> {
+    // The periodic checks repair shard 1 sooner or later, depending on whose turn it is.
+    for steps_before_restart in 8..24 {
+        for steps_before_change in 1..4 {
+            revocations::play(&[
+                Wait(4),
+                Change(0, "ACL SETUSER ops reset on"),
+                Wait(1),
+                CutOff(0),
+                Change(2, "ACL DELUSER app"),
+                Wait(steps_before_restart),
+                Restart(1),
+                Heal,
+                Wait(steps_before_change),
+                Change(2, "ACL SETUSER ops reset off"),
+                Wait(40),
+            ])?;
+        }
+    }
+    Ok(())
+}
+
+/// The snapshot has the very change whose version becomes the horizon, and lacks the earlier deletion.
+fn a_shard_returns_to_a_snapshot_from_a_cut() -> Result<(), String> {
+    revocations::play(&[
+        Wait(4),
+        CutOff(0),
+        Change(1, "ACL DELUSER app"),
+        Wait(4),
+        Change(0, "ACL SETUSER ops reset on"),
+        Snapshot(0),
+        Heal,
+        Wait(40),
+        Restart(0),
+        Wait(40),
+    ])
+}
+
+#[test]
+fn a_later_change_does_not_pass_for_the_confirmation_of_a_deletion() {
+    a_shard_restarts_after_its_confirmation().unwrap();
+}
+
+#[test]
+fn a_snapshot_with_the_horizons_version_does_not_pass_for_the_confirmation_of_a_deletion() {
+    a_shard_returns_to_a_snapshot_from_a_cut().unwrap();
+
+    let verdict = mutants::with(Mutant::VersionConfirms, a_shard_returns_to_a_snapshot_from_a_cut);
+    assert!(verdict.unwrap_err().starts_with("the revoked login of app is back"));
 }
 
 #[test]

@@ -124,7 +124,7 @@ impl Saved {
             return Vec::new();
         }
         if is_cluster {
-            let merged = table.merge(copy.sealed(copy.for_cluster()), false, super::conflicts::combine);
+            let merged = table.merge(copy.sealed(copy.for_cluster()), 0, super::conflicts::combine);
             // The merged entries come last, and so win against the others.
             let mut lacking = if is_newer { unmerged_changes(copy, table) } else { Vec::new() };
             lacking.extend(merged.map_or(Vec::new(), |record| record.entries));

@@ -54,8 +54,8 @@ pub(super) struct Shards {
     has_foreign_versions: bool,
     /// Until this time of the steady clock, the table has each change that another shard has acknowledged.
     current_until_ms: i64,
-    /// The table has had another shard's digest since it was loaded.
-    was_level: bool,
+    /// The table's newest version when it last had a sender's digest, or 0 if it has had none since it was loaded.
+    level_version: u64,
     /// The keys that the running command has changed.
     pub changed: Vec<Key>,
     /// The changes that the server has not taken yet.
@@ -69,7 +69,7 @@ impl Shards {
 
     /// The table has been replaced by that of a file or a primary.
     pub fn note_new_table(&mut self) {
-        self.was_level = false;
+        self.level_version = 0;
     }
 }
 
@@ -215,7 +215,7 @@ impl Engine {
         let about_sender = Record { is_whole: false, entries: about_sender };
         self.announce()?;
         let table = &self.sharing.table;
-        let newer = table.merge(theirs, self.sharing.shards.was_level, conflicts::combine).map_err(too_large)?;
+        let newer = table.merge(theirs, self.sharing.shards.level_version, conflicts::combine).map_err(too_large)?;
         // The entries are sorted by kind.
         for same_kind in newer.entries.chunk_by(|a, b| a.key.kind == b.key.kind) {
             self.check_use(Use::Merge, &same_kind[0].key.kind, &about_sender)?;
@@ -231,7 +231,9 @@ impl Engine {
         self.publish_in_shard(newer);
         self.follow_libraries();
         let digest = self.sharing.table.cluster_digest();
-        self.sharing.shards.was_level |= digest != 0 && about_sender.senders_digest() == Some(digest);
+        if about_sender.senders_digest() == Some(digest) {
+            self.sharing.shards.level_version = self.sharing.table.newest();
+        }
         Ok(Answer { digest, forgets: about_sender.is_sealed() })
     }
 

@@ -95,6 +95,35 @@ pub(crate) fn run_with_events(seed: u64) -> (Result<(), String>, Vec<String>) {
     (world.run(), world.trace)
 }
 
+/// One step of a directed scenario. Shards are named by their numbers, from 0 to 2.
+#[derive(Clone, Copy, Debug)]
+pub enum Step {
+    /// The shard's primary runs this command.
+    Change(usize, &'static str),
+    /// The shard is cut off from the others.
+    CutOff(usize),
+    /// All shards reach each other again.
+    Heal,
+    /// The shard's primary takes a snapshot.
+    Snapshot(usize),
+    /// The shard's primary restarts from what it has saved.
+    Restart(usize),
+    /// So many quarters of a second pass.
+    Wait(usize),
+}
+
+/// Runs these steps in a cluster whose files have the user `app`.
+///
+/// # Errors
+/// What was violated, and the events that led to it.
+pub fn play(steps: &[Step]) -> Result<(), String> {
+    let mut world = World::new(1);
+    for step in steps {
+        world.play(*step).map_err(|what| format!("{what}\n{}", world.trace.join("\n")))?;
+    }
+    Ok(())
+}
+
 impl World {
     fn new(seed: u64) -> Self {
         let (mut rng, count) = (Rng::new(seed), if seed % 2 == 1 { 3 } else { 1 });
@@ -181,6 +210,23 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    fn play(&mut self, step: Step) -> Result<(), String> {
+        match step {
+            Step::Change(shard, line) => self.change(shard, line),
+            Step::CutOff(shard) => self.shards[shard].is_cut_off = true,
+            Step::Heal => self.shards.iter_mut().for_each(|shard| shard.is_cut_off = false),
+            Step::Snapshot(shard) => self.take_snapshot(self.shards[shard].primary),
+            Step::Restart(shard) => self.restart(shard, self.shards[shard].primary),
+            Step::Wait(count) => {
+                for _ in 0..count {
+                    self.pass_time();
+                    self.check()?;
+                }
+            }
+        }
+        self.check()
     }
 
     fn accepted(&self, at: usize) -> Logins {
