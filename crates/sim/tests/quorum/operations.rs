@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{Reads, State};
-use sim::quorum::{Command, FaultKind, Loss, Order, Persistence, Plan, World};
+use sim::quorum::{Command, Fault, FaultKind, Loss, Order, Persistence, Plan, Target, World, run};
 
 #[test]
 fn a_group_whose_majority_lost_its_memory_stops_until_force() -> Verdict {
@@ -131,6 +131,23 @@ fn a_client_of_a_closed_group_may_read_the_older_data_that_its_primary_has_taken
     let read = stage.call(1, Command::Get(1)).expect("the client is still connected");
     stage.wait(|world| world.answer(read) == Some(0))?;
     stage.end()
+}
+
+/// The order waits for a slow command, and so runs after the end of the faults.
+#[test]
+fn clients_find_the_group_although_an_empty_server_was_told_to_serve_alone() -> Verdict {
+    let fault = |at, ms, kind| Fault { at, waits_for: None, ms, target: Target::Server(0), kind };
+    let faults = vec![
+        fault(1000, 4000, FaultKind::Uncallable { is_silent: true }),
+        fault(1200, 100, FaultKind::Crash(Loss::Disk)),
+        fault(1400, 4000, FaultKind::SlowRead),
+        fault(1500, 0, FaultKind::Order(Order::SetVoters(0))),
+    ];
+    let plan = Plan { failover_after_ms: 1000, faults, heal_at: 1600, ..Plan::quiet(3, 3, ALWAYS) };
+    let (_, counts) = run(&Plan { clients: Plan::from_seed(1).clients, ..plan }, Stage::is_verbose())?;
+
+    assert_eq!(counts.recoveries, 1);
+    Ok(())
 }
 
 #[test]

@@ -134,8 +134,9 @@ impl World {
     }
 
     /// A primary that has missed the founding serves outside the promise, until it reads the option from its file.
-    fn restart_outsiders(&mut self) {
-        for s in self.processes().filter(|(_, process)| process.serves_outside()).map(|(s, _)| s).collect::<Vec<_>>() {
+    fn restart_outsiders(&mut self, is_excused: impl Fn(&Process) -> bool) {
+        let outsiders = self.processes().filter(|(_, process)| process.serves_outside() && is_excused(process));
+        for s in outsiders.map(|(s, _)| s).collect::<Vec<_>>() {
             self.crash(s, Loss::Process, 0);
         }
     }
@@ -144,7 +145,7 @@ impl World {
     fn recover(&mut self) -> Option<Time> {
         self.heal_network();
         self.servers.iter_mut().filter_map(|server| server.process.as_mut()).for_each(|p| p.disarm_faults());
-        self.restart_outsiders();
+        self.restart_outsiders(|_| true);
         let is_automatic = self.plan.failover_after_ms > 0;
         if self.plan.sentinels == Sentinels::Unaware && is_automatic {
             // They would undo each election, which is safe and useless.
@@ -163,9 +164,11 @@ impl World {
         let bound_ms = if self.plan.sentinels == Sentinels::None { SELF_FAILOVER_BOUND_MS } else { SENTINEL_BOUND_MS };
         let mut next_order_at = healed_at + 500;
         let serves = self.run_until(healed_at + bound_ms - self.now(), LOOK_MS, |world| {
-            // Such sentinels may promote the next server that has missed the founding, and are then content.
-            if world.plan.sentinels == Sentinels::Unaware && world.can_recover() {
-                world.restart_outsiders();
+            // Redis's sentinels may promote the next server that has missed the founding, and are then content.
+            let are_unaware = world.plan.sentinels == Sentinels::Unaware;
+            if world.can_recover() {
+                // An order from the time of the faults may have waited for a slow command.
+                world.restart_outsiders(|process| are_unaware || process.is_told_to_serve_alone);
             }
             if is_manual && world.now() >= next_order_at && world.leader().is_none() {
                 next_order_at = world.now() + PATIENCE_MS;

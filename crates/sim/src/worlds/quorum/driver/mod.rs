@@ -155,6 +155,8 @@ pub struct Process {
     forks: Vec<aof::Position>,
     /// It was started with `quorum-voters`, and has had no record yet.
     awaits_group: bool,
+    /// The operator has ended that wait with `quorum-voters 0`.
+    pub is_told_to_serve_alone: bool,
     /// A member of a group has introduced itself, since the server last had a record.
     has_met_group: bool,
     /// The operator has made it leave the group of its data.
@@ -366,6 +368,7 @@ impl Process {
             loaded,
             forks: Vec::new(),
             awaits_group: machine.voters > 0,
+            is_told_to_serve_alone: false,
             has_met_group: false,
             has_left: false,
             is_ordered: false,

@@ -124,6 +124,7 @@ impl Driver<'_> {
                 }
                 if self.p.awaits_group && voters == 0 {
                     self.p.awaits_group = false;
+                    self.p.is_told_to_serve_alone = true;
                     self.uncover_sessions();
                 }
                 self.change(|member, now| member.set_voters(now, voters));
