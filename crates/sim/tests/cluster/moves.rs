@@ -259,6 +259,26 @@ pub fn a_target_tells_all_its_replicas_of_the_claim_first() -> Verdict {
     rest(world)
 }
 
+/// One side has to lose. The winner has taken writes only until it has missed the majority, while the source could
+/// take them for as long as the cut lasts.
+pub fn a_source_that_restarts_replaces_a_winner_that_has_failed_unheard() -> Verdict {
+    let world = &mut cluster()?;
+    world.handle(SOURCE, Event::Move(MoveEvent::PreventPause(true)));
+    begin(world)?;
+    world.run_for(200)?;
+    world.crash(SOURCE, false);
+
+    within(world, 3 * TIMEOUT, "the replica wins", |world| world.machines[SOURCE_REPLICA].has_logged("election won"))?;
+    world.cut(&[SOURCE_REPLICA], &all_but(&[SOURCE_REPLICA]), 6 * TIMEOUT);
+    within(world, TIMEOUT, "the winner takes writes", |world| world.machines[SOURCE_REPLICA].takes_writes_to(1))?;
+    within(world, 2 * TIMEOUT, "the winner stops", |world| !world.machines[SOURCE_REPLICA].takes_writes())?;
+
+    world.start(SOURCE);
+    within(world, 3 * TIMEOUT, "the source takes writes", |world| world.machines[SOURCE].takes_writes_to(0))?;
+    rest(world)?;
+    require(world, has_slot(world, SOURCE), "the source keeps the slot")
+}
+
 mod hold {
     macro_rules! scenarios {
         ($($name:ident),* $(,)?) => {
@@ -272,6 +292,7 @@ mod hold {
     scenarios![
         a_source_that_has_granted_defeats_a_late_claim_before_it_takes_writes,
         a_source_that_restarts_defeats_a_late_claim_before_it_takes_writes,
+        a_source_that_restarts_replaces_a_winner_that_has_failed_unheard,
         a_source_grants_nothing_during_a_slow_election,
         a_target_takes_no_epoch_during_a_slow_election,
         a_target_defeats_a_replica_of_the_source_that_has_won_and_stalls,

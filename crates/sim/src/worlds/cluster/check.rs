@@ -51,6 +51,11 @@ impl Checker {
             .insert(machine, Synced { id: line.id, current_epoch, last_vote_epoch, config_epoch: line.epoch, slots });
     }
 
+    /// The config epoch in a machine's last synced file.
+    pub fn saved_epoch(&self, machine: usize) -> u64 {
+        self.synced[&machine].config_epoch
+    }
+
     pub fn see_takeover(&mut self, machine: usize) {
         self.takeovers.insert(machine);
     }

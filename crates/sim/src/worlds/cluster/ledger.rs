@@ -1,7 +1,8 @@
 //! The keys of a few slots, and which of them an owner must have whatever has happened to its moves.
 //!
 //! A machine's data is a log of entries. An acknowledged write may be lost only as in any failover: the promoted replica of the shard that
-//! took it lacks it, or was known to have failed when the shard imported it.
+//! took it lacks it, or was known to have failed when the shard imported it. A former primary counts as promoted when it
+//! outbids a successor that has failed.
 
 use base::slots::SlotSet;
 use std::collections::{BTreeMap, BTreeSet};
@@ -106,6 +107,11 @@ impl Ledger {
     /// A target with this log asks for slots without waiting for this machine of its shard.
     pub fn see_skipped(&mut self, machine: usize, log: &[u32]) {
         self.skipped.push((machine, self.keys(log), log.last().copied().unwrap_or(0)));
+    }
+
+    /// The machine that was promoted last in this one's shard, if that is another one.
+    pub fn successor_of(&self, machine: usize) -> Option<usize> {
+        self.promoted.get(&(machine % self.shards.max(1))).copied().filter(|promoted| *promoted != machine)
     }
 
     pub fn see_promotion(&mut self, machine: usize, log: &[u32], has_restarted: bool) {

@@ -510,11 +510,29 @@ impl World {
                 if packet.body == Body::Vote && std::mem::take(&mut machine.crashes_after_vote) {
                     self.agenda.add(self.now, Step::Crash(at, machine.starts));
                 }
+                if let Some(header) = &packet.header {
+                    self.see_claim(at, header);
+                }
                 packet.header.map_or(Ok(()), |header| self.checker.see_packet(at, to, &header, &packet.body))
             }
         };
         self.judge(at, verdict);
         self.transmit(end, Segment::Packet(if self.plan.tells_origins { bytes } else { without_origin(&bytes) }));
+    }
+
+    /// A winner can fail before anybody hears its claim. If the former primary then shows a greater epoch, it replaces
+    /// the winner, just as it could have done as that node's replica.
+    fn see_claim(&mut self, at: usize, header: &wire::Header) {
+        if self.ledger.slots.is_empty() || header.primary.is_some() || header.slots.is_empty() {
+            return;
+        }
+        let Some(winner) = self.ledger.successor_of(at) else { return };
+
+        let ip = Some(self.machines[winner].ip);
+        let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && node.is_failed());
+        if has_failed && header.config_epoch > self.checker.saved_epoch(winner) {
+            self.ledger.see_promotion(at, &self.machines[at].writes, false);
+        }
     }
 
     fn finish_save(&mut self, at: usize) {
