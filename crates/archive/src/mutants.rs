@@ -87,6 +87,8 @@ pub enum Mutant {
     RoundTripIsUnseen,
     /// The source's sample from one move of a slot is joined with the target's sample from a later move.
     TwoMovesAreOne,
+    /// A share runs up to a write, although the cuts only repeat a sample from before that write.
+    OldSampleProvesSlots,
 }
 
 impl Mutant {

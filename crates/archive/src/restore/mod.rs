@@ -536,7 +536,13 @@ impl<'a> View<'a> {
             for share in cut.shares.iter_mut().filter(|share| precedes(share.position)) {
                 let is_same =
                     |other: &Share| other.slots == share.slots && self.catalog.is_one_chain(write, other.position);
-                if between.iter().all(|(next, _)| next.shares.iter().any(is_same)) {
+                // A slot that has begun to move stays in the cuts with an old sample, which proves nothing up to the write.
+                let reaches_write =
+                    |other: &Share| self.catalog.leads(write, other.position) || breaks(Mutant::OldSampleProvesSlots);
+                let is_proven = between
+                    .last()
+                    .is_some_and(|(last, _)| last.shares.iter().any(|other| is_same(other) && reaches_write(other)));
+                if is_proven && between.iter().all(|(next, _)| next.shares.iter().any(is_same)) {
                     (share.position, share.seen_ms) = (write, known_ms);
                 }
             }
