@@ -26,6 +26,8 @@ pub enum Mutant {
     CutTransactionStays,
     /// The data still counts as known after a broken stream.
     BrokenStreamIsKnown,
+    /// A replica that is promoted after a broken stream continues its append-only file.
+    FilesOutliveBreak,
     /// The data still counts as known after it was dropped.
     DroppedIsKnown,
     /// The old data goes before the new data is there.

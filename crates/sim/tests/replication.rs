@@ -2,7 +2,7 @@
 
 use repl::mutants::{self, Mutant};
 use sim::kinds;
-use sim::replication::{Judged, Plan, Trial, TrialOutcome, World, run};
+use sim::replication::{Disk, Fault, FaultKind, Judged, Plan, Trial, TrialOutcome, World, run};
 use std::sync::Mutex;
 
 /// How many seeds a plain `cargo test` runs. `.ci/nightly` runs more.
@@ -73,6 +73,22 @@ fn random_worlds_hold() {
 #[test]
 fn a_stream_may_break_in_the_first_round_after_a_stall() {
     run(&Plan::from_seed(18403), false).unwrap();
+}
+
+#[test]
+fn a_replica_that_is_promoted_after_a_broken_stream_restarts_with_the_data_that_it_has_served() {
+    let faults = vec![
+        Fault { at: 1000, ms: 30, kind: FaultKind::BreakStream { server: 1 } },
+        Fault { at: 1100, ms: 1000, kind: FaultKind::Repoint { server: 1, follows: None } },
+        Fault { at: 2000, ms: 30, kind: FaultKind::Crash { server: 1, reset: true, disk: Disk::Kept } },
+    ];
+    let plan = Plan { aof: Some(aof::Fsync::Always), faults, ..Plan::quiet(vec![None, Some(0)]) };
+
+    let world = run(&plan, false).unwrap();
+    assert_eq!(world.checker.judged.recoveries, 1);
+
+    let violation = mutants::with(Mutant::FilesOutliveBreak, || run(&plan, false).err()).expect("the fault is found");
+    assert!(violation.what.starts_with("appendfsync always"), "{violation:?}");
 }
 
 /// The worlds can fail: whichever rule is broken, some seed shows it.

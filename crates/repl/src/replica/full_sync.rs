@@ -141,6 +141,7 @@ impl ReplicaSide {
         ));
 
         self.announce_retry(cx, now_ms, wait_ms);
+        cx.stream.note_break();
         if !breaks(Mutant::BrokenStreamIsKnown) {
             give_up_data(cx, replicas, false);
         }

@@ -167,7 +167,7 @@ impl ReplicaSide {
         self.link = None;
 
         let new = cx.stream.fresh_id();
-        match cx.stream.lineage_mut().promote(new) {
+        match cx.stream.promote(new) {
             Some(old) => cx.notice(format!(
                 "Setting secondary replication ID to {old}, valid up to offset: {}. New replication ID is {new}",
                 cx.stream.offset() + 1

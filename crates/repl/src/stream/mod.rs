@@ -7,6 +7,7 @@ pub mod lineage;
 pub mod log;
 pub mod timeline;
 
+use crate::mutants::{Mutant, breaks};
 use crate::stream::durability::AofReader;
 use crate::stream::history::ReplicationId;
 use crate::stream::ids::Ids;
@@ -22,6 +23,8 @@ pub struct Stream {
     aof: Option<(AofReader, u64)>,
     /// How often a change of the data stayed out of the log.
     unlogged_changes: u64,
+    /// [`Stream::gaps`] when the primary's stream last broke.
+    gaps_at_break: Option<u64>,
     /// Another server may know this history.
     is_shared: bool,
     /// A long change, such as a script, is under way and not yet complete in the log.
@@ -32,7 +35,7 @@ impl Stream {
     pub fn new(entropy: [u8; 20]) -> Self {
         let mut ids = Ids::new(entropy);
         let lineage = Lineage::new(ids.fresh());
-        Self { ids, lineage, aof: None, unlogged_changes: 0, is_shared: false, is_changing: false }
+        Self { ids, lineage, aof: None, unlogged_changes: 0, gaps_at_break: None, is_shared: false, is_changing: false }
     }
 
     #[inline]
@@ -79,6 +82,22 @@ impl Stream {
 
     pub fn note_unlogged_change(&mut self) {
         self.unlogged_changes += 1;
+    }
+
+    /// Notes that the primary's stream has broken, perhaps in the middle of a transaction.
+    pub fn note_break(&mut self) {
+        self.gaps_at_break = Some(self.gaps());
+    }
+
+    /// Makes the data a primary's. Returns the old replication ID if the data was known.
+    ///
+    /// The part of a transaction that ran before a break is in no log. That is no gap for a replica, whose files still
+    /// have the data at their position. But a primary's next writes build on it.
+    pub fn promote(&mut self, id: ReplicationId) -> Option<ReplicationId> {
+        if self.gaps_at_break == Some(self.gaps()) && !breaks(Mutant::FilesOutliveBreak) {
+            self.note_unlogged_change();
+        }
+        self.lineage.promote(id)
     }
 
     /// How often the data has changed in a way that the log does not show.
