@@ -21,6 +21,8 @@ pub enum Mutant {
     IgnoresEpochOfOwner,
     /// Equal epochs stay equal.
     IgnoresCollision,
+    /// A packet from before its sender's promotion makes that node a replica again.
+    BelievesLatePacket,
     /// A primary takes an epoch without confirming that it still is one.
     TakesEpochAtOnce,
     /// A primary resolves a collision while one of its replicas has failed.

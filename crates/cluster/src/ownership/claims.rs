@@ -3,6 +3,7 @@
 use crate::api::LinkId;
 use crate::context::Context;
 use crate::context::group;
+use crate::context::pings;
 use crate::context::round::Round;
 use crate::formats::sets::{difference, intersection, union};
 use crate::formats::wire::{Body, Flags, Header, NodeId};
@@ -18,7 +19,7 @@ use base::slots::SlotSet;
 pub fn read_header(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) {
     match header.primary {
         None => read_primary(cx, link, header, shard),
-        Some(primary) => read_replica(cx, header, primary),
+        Some(primary) => read_replica(cx, link, header, primary),
     }
 }
 
@@ -65,13 +66,13 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     }
 }
 
-fn read_replica(cx: &mut Context, header: &Header, primary: NodeId) {
+fn read_replica(cx: &mut Context, link: LinkId, header: &Header, primary: NodeId) {
     let (sender, epoch) = (header.sender, header.config_epoch);
     let node = cx.view.node(sender);
     if node.is_primary() {
-        let was_just_promoted = node.contact.epoch_grew_at.is_some_and(|at| cx.now() < at + cx.node_timeout());
-        if was_just_promoted && node.is_voter() && epoch < node.epoch && header.current_epoch <= node.epoch {
-            return;
+        // A packet from before the sender's promotion can arrive at any time. Only the answer to a later PING tells.
+        if node.is_voter() && epoch < node.epoch && !answers_later_ping(cx, link) {
+            return pings::ping(cx, sender);
         }
         // The successor's own claim may come later. The sender's word keeps its slots from being unassigned until then.
         let (handed_over, own_epoch) = (intersection(node.slots(), &header.slots), node.epoch);
@@ -144,10 +145,18 @@ fn unbind_disowned(cx: &mut Context, id: NodeId) {
 
 fn raise_epoch(cx: &mut Context, id: NodeId, epoch: u64) -> bool {
     let has_grown = cx.view.raise_epoch(id, epoch);
-    if has_grown {
-        cx.view.contact(id).epoch_grew_at = Some(cx.now());
+    if has_grown && let Some(link) = cx.view.node(id).contact.outbound.and_then(|link| cx.links.get_mut(link)) {
+        link.pings_before_epoch = link.pings;
     }
     has_grown
+}
+
+/// Whether the last packet on this link answers a PING that left when this node knew the sender's present epoch.
+fn answers_later_ping(cx: &Context, link: LinkId) -> bool {
+    if breaks(Mutant::BelievesLatePacket) {
+        return true;
+    }
+    cx.links.get(link).is_some_and(|link| !link.is_inbound() && link.pongs > link.pings_before_epoch)
 }
 
 /// The epoch and the slots of a primary, as this node may tell them to others.

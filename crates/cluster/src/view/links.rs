@@ -36,6 +36,8 @@ pub struct Link {
     /// How many PINGs have left on an outbound link, and how many of them have been answered.
     pub pings: u64,
     pub pongs: u64,
+    /// How many PINGs had left when this node learned the peer's present config epoch.
+    pub pings_before_epoch: u64,
 }
 
 impl Link {
@@ -68,6 +70,7 @@ impl Links {
             stranger: None,
             pings: 0,
             pongs: 0,
+            pings_before_epoch: 0,
         };
         self.links.insert(id, link);
         self.strangers.extend(node.is_none().then_some(id));

@@ -112,8 +112,6 @@ pub(crate) struct Contact {
     pub rivals: Rivals,
     /// The last packet of any type.
     pub heard_at: Option<u64>,
-    /// When the node's config epoch last grew.
-    pub epoch_grew_at: Option<u64>,
     /// When it last said that it is a replica, while this node took it for a primary.
     pub demoted_at: Option<u64>,
     /// Whether the node gets MEET in place of PING, which it does from `CLUSTER MEET` until it connects back.

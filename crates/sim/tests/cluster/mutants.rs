@@ -34,6 +34,7 @@ const BY_SCENARIO: &[Directed] = &[
     ),
     (Mutant::ForgetsVote, scenarios::a_voter_that_restarts_does_not_vote_again, "second vote"),
     (Mutant::VotesForStaleClaim, scenarios::a_candidate_gets_no_vote_for_slots_that_have_moved, "denied"),
+    (Mutant::BelievesLatePacket, scenarios::a_late_packet_does_not_demote_a_winner, "the replica takes writes"),
     (Mutant::TakesEpochAtOnce, scenarios::a_collision_does_not_undo_an_election, "the winner stays"),
     (
         Mutant::CollidesPastFailedReplica,

@@ -56,6 +56,8 @@ scenarios![
     a_failing_disk_costs_the_vote_but_not_the_service,
     a_collision_does_not_undo_an_election,
     a_collision_waits_for_a_failed_replica_that_may_have_won,
+    a_late_packet_does_not_demote_a_winner,
+    a_primary_that_gives_up_its_slots_can_follow_a_lower_epoch_at_once,
     a_primary_that_restarts_empty_stands_back,
     a_primary_that_stands_back_takes_no_slot,
     an_empty_primary_stands_back_for_a_replica_that_has_restarted_too,
@@ -368,6 +370,30 @@ pub fn a_collision_waits_for_a_failed_replica_that_may_have_won() -> Verdict {
     let is_undone = world.run_until(6 * TIMEOUT, |world| world.core(3).myself().is_replica())?;
     require(world, !is_undone, "the winner stays")?;
     agree(world)
+}
+
+pub fn a_late_packet_does_not_demote_a_winner() -> Verdict {
+    let world = &mut cluster(3)?;
+    // The replica's last PING waits on a link that it closes before its election.
+    world.freeze(0, 3 * TIMEOUT);
+    takes_over(world, 3, 2 * TIMEOUT)?;
+    let heals_at = world.now + 4 * TIMEOUT;
+    world.cut(&[0], &[3], 4 * TIMEOUT);
+    within(world, 2 * TIMEOUT, "the old primary follows", |world| world.core(0).myself().is_replica())?;
+
+    world.run_for(heals_at - world.now - 100)?;
+    world.crash(3, false);
+    takes_over(world, 0, 3 * TIMEOUT)
+}
+
+fn a_primary_that_gives_up_its_slots_can_follow_a_lower_epoch_at_once() -> Verdict {
+    let world = &mut cluster(0)?;
+    require(world, world.core(0).myself().epoch() < world.core(2).myself().epoch(), "the epoch is lower")?;
+    ok(world, 2, "FLUSHSLOTS")?;
+    ok(world, 2, &format!("REPLICATE {}", world.id(0)))?;
+
+    let knows_role = |world: &World, at| world.core(at).nodes().any(|node| node.primary() == Some(world.id(0)));
+    within(world, 50, "all know the new role", |world| (0..3).all(|at| knows_role(world, at)))
 }
 
 fn restart_empty(world: &mut World) -> Verdict {
