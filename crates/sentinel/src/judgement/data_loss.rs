@@ -28,6 +28,7 @@
 
 use crate::formats::info::{NEVER_LINKED, Role};
 use crate::judgement::Watched;
+use crate::mutants::{Mutant, breaks};
 use crate::view::instance::InstanceId;
 
 /// A replica reports its link's outage in whole seconds, and the primary last answered up to a PING before it died.
@@ -60,7 +61,7 @@ impl Watched<'_> {
             && reports.role == Role::Replica
             && reports.replid.is_some()
             && has_old_history
-            && replica.offset > end
+            && (replica.offset > end || breaks(Mutant::EveryRestartLoses))
             && replica.has_keys
     }
 

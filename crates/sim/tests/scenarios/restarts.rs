@@ -119,3 +119,42 @@ fn a_stop_without_saving_loses_no_acknowledged_write() {
         assert_eq!(lost(seed, None, stops_without_saving), 0, "seed {seed}");
     }
 }
+
+/// The first server restarts with all that it has after the `story`. The sentinel and the second server hang meanwhile.
+fn restarted_unseen(story: Story) -> World {
+    let mut world = settled(Plan::quiet(1, 3));
+    write_for(&mut world, 100);
+    world.order(2, None);
+    write_for(&mut world, 100);
+    world.run_for(50);
+
+    let until = world.now + 800;
+    world.nodes[0].hung_until = until;
+    world.group.servers[1].hung_until = until;
+    story(&mut world);
+    world.crash_server(2, true);
+    world.crash_server(0, true);
+    world.start_server(0, Disk::Whole);
+    world.run_for(3000);
+    world
+}
+
+#[test]
+fn a_primary_that_has_copied_older_data_just_before_its_restart_is_replaced() {
+    let mut world = restarted_unseen(|world| {
+        world.order(0, Some(2));
+        assert!(world.run_until_so(700, |world| world.is_linked(0)));
+    });
+
+    assert_eq!(agreed(&mut world, 30_000), 1);
+    assert_eq!(world.lost_on(1), 0);
+}
+
+#[test]
+fn a_primary_that_restarts_with_all_its_data_is_not_replaced() {
+    assert_eq!(agreed(&mut restarted_unseen(|_| {}), 30_000), 0);
+
+    let world = sentinel::mutants::with(sentinel::mutants::Mutant::EveryRestartLoses, || restarted_unseen(|_| {}));
+    let violations = &world.checker.violations;
+    assert!(violations.iter().any(|violation| violation.what.contains("has lost data")), "{violations:?}");
+}

@@ -87,6 +87,8 @@ pub struct Checker {
     leaders: BTreeMap<u64, String>,
     primaries: BTreeMap<u64, String>,
     told: BTreeMap<(usize, usize), Told>,
+    /// The history that each server had last told each sentinel of before it restarted.
+    told_before_restart: BTreeMap<(usize, usize), String>,
     durable: BTreeMap<usize, Durable>,
     /// The sentinels whose last save has failed.
     failing: BTreeSet<usize>,
@@ -211,7 +213,15 @@ impl Checker {
             link_down_ms: u64::try_from(seconds).map(|s| s * 1000).ok(),
             is_loading: value("loading") == "1",
         };
-        self.told.insert((sentinel, server), told);
+        let earlier = self.told.insert((sentinel, server), told);
+        if let Some(earlier) = earlier.filter(|earlier| earlier.run_id != value("run_id")) {
+            self.told_before_restart.insert((sentinel, server), earlier.replid);
+        }
+    }
+
+    /// The history of the server's process before the present one, as the sentinel has last heard it.
+    pub fn history_before_restart(&self, sentinel: usize, server: usize) -> Option<&str> {
+        self.told_before_restart.get(&(sentinel, server)).map(String::as_str)
     }
 
     /// Whether a server other than `server` has last told the sentinel of an offset after `end` in this history.
@@ -226,6 +236,7 @@ impl Checker {
             self.forgotten_epoch = self.forgotten_epoch.max(epoch);
         }
         self.told.retain(|(s, _), _| *s != sentinel);
+        self.told_before_restart.retain(|(s, _), _| *s != sentinel);
     }
 
     /// A sentinel has lost its file, and with it its votes and its peers. No epoch can be judged from now on.

@@ -67,6 +67,13 @@ impl World {
             return true;
         }
 
+        // A full sync may have replaced the history that the sentinel knows just before the restart. The primary then
+        // lacks that history's later writes just as if it had loaded an older file.
+        let known = self.checker.history_before_restart(sentinel, server);
+        if known.is_some_and(|known| self.checker.was_told_of_more(sentinel, server, known, end)) {
+            return true;
+        }
+
         let others = self.group.servers.iter().enumerate().filter(|(at, _)| *at != server);
         others
             .filter_map(|(_, other)| other.member()?.position())
