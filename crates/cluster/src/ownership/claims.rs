@@ -27,14 +27,13 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     let (sender, epoch) = (header.sender, header.config_epoch);
     let was_replica = cx.view.node(sender).is_replica();
     // This primary may have taken an epoch that nobody heard of before its replica was elected with the same one. The election wins.
-    // A packet from before the sender's demotion can arrive late, and is no news of an election.
+    // But no replica is elected with an epoch that it has followed: such a claim is from before the sender's demotion.
     let myself = cx.view.myself();
-    let demoted_at = cx.view.node(sender).contact.demoted_at;
-    let was_just_demoted = demoted_at.is_some_and(|at| cx.now() < at + cx.node_timeout());
+    let is_late = cx.view.node(sender).contact.yielded_to_epoch.is_some_and(|followed| epoch <= followed);
     let is_successor = cx.view.node(sender).primary() == Some(myself.id)
         && epoch == myself.epoch
         && cx.elected_epoch != Some(epoch)
-        && !was_just_demoted;
+        && !is_late;
     cx.view.make_primary(sender);
     let has_grown = raise_epoch(cx, sender, epoch);
     let node = cx.view.node(sender);
@@ -76,7 +75,7 @@ fn read_replica(cx: &mut Context, link: LinkId, header: &Header, primary: NodeId
         }
         // The successor's own claim may come later. The sender's word keeps its slots from being unassigned until then.
         let (handed_over, own_epoch) = (intersection(node.slots(), &header.slots), node.epoch);
-        cx.view.contact(sender).demoted_at = Some(cx.now());
+        cx.view.contact(sender).yielded_to_epoch = Some(epoch);
         if primary == cx.view.me() {
             take_imports(cx, &given_up(cx, sender, &SlotSet::default()));
         } else if let Some(successor) = cx.view.member(primary).filter(|_| primary != sender)

@@ -112,8 +112,8 @@ pub(crate) struct Contact {
     pub rivals: Rivals,
     /// The last packet of any type.
     pub heard_at: Option<u64>,
-    /// When it last said that it is a replica, while this node took it for a primary.
-    pub demoted_at: Option<u64>,
+    /// The epoch of its new primary when it last said that it is a replica, while this node took it for a primary.
+    pub yielded_to_epoch: Option<u64>,
     /// Whether the node gets MEET in place of PING, which it does from `CLUSTER MEET` until it connects back.
     pub needs_meet: bool,
     /// The flags with which the node tells what it understands. `EXTENSIONS` means more than the host name, the only one in Redis 7.0.

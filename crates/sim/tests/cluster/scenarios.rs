@@ -57,6 +57,7 @@ scenarios![
     a_collision_does_not_undo_an_election,
     a_collision_waits_for_a_failed_replica_that_may_have_won,
     a_late_packet_does_not_demote_a_winner,
+    a_primary_that_was_just_deposed_can_win_against_an_unheard_epoch,
     a_primary_that_gives_up_its_slots_can_follow_a_lower_epoch_at_once,
     a_primary_that_restarts_empty_stands_back,
     a_primary_that_stands_back_takes_no_slot,
@@ -394,6 +395,29 @@ fn a_primary_that_gives_up_its_slots_can_follow_a_lower_epoch_at_once() -> Verdi
 
     let knows_role = |world: &World, at| world.core(at).nodes().any(|node| node.primary() == Some(world.id(0)));
     within(world, 50, "all know the new role", |world| (0..3).all(|at| knows_role(world, at)))
+}
+
+/// A cluster in which one machine has a smaller id than another, and so resolves their collisions.
+fn cluster_with_order(smaller: usize, greater: usize) -> World {
+    let mut worlds = (0..).map(|seed| form(&Plan { seed, ..Plan::quiet(3, 3, TIMEOUT) }, true).unwrap());
+    worlds.find(|world| world.id(smaller) < world.id(greater)).unwrap()
+}
+
+fn a_primary_that_was_just_deposed_can_win_against_an_unheard_epoch() -> Verdict {
+    let world = &mut cluster_with_order(3, 0);
+    ok(world, 3, "FAILOVER")?;
+    takes_over(world, 3, TIMEOUT / 4)?;
+    ok(world, 1, "BUMPEPOCH")?;
+    agree(world)?;
+
+    world.cut(&[3], &[0, 1, 2, 4, 5], TIMEOUT / 4);
+    ok(world, 3, "BUMPEPOCH")?;
+    ok(world, 0, "FAILOVER FORCE")?;
+    takes_over(world, 0, TIMEOUT / 8)?;
+    require(world, world.core(0).myself().epoch() == world.core(3).myself().epoch(), "the epochs are equal")?;
+
+    agree(world)?;
+    require(world, world.machines[0].takes_writes(), "the winner stays")
 }
 
 fn restart_empty(world: &mut World) -> Verdict {
