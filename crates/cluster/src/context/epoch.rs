@@ -108,6 +108,6 @@ fn needs_confirmation(cx: &Context, is_disputed: bool) -> bool {
     if breaks(Mutant::TakesEpochAtOnce) {
         return false;
     }
-    let can_be_replaced = cx.view.myself().is_voter() && cx.view.replicas_of(cx.view.me()).next().is_some();
+    let can_be_replaced = cx.view.myself().is_voter() && cx.view.may_have_replica();
     is_disputed || can_be_replaced
 }

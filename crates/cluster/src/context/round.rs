@@ -40,9 +40,10 @@ impl Round {
         for (id, at) in &mut self.asked {
             at.take_if(|at| cx.view.get(*id).is_some_and(|node| node.contact.ping_sent != Some(*at)));
         }
-        let is_needed = |node: &Node| !node.is_failed() && (node.primary() == Some(me) || is_needed(node));
+        let is_needed =
+            |cx: &Context, node: &Node| !node.is_failed() && (cx.view.may_be_my_replica(node) || is_needed(node));
         let is_due = |node: &&Node| {
-            (is_needed(node) || (needs_majority && node.is_voter()))
+            (is_needed(cx, node) || (needs_majority && node.is_voter()))
                 && !self.asked.contains_key(&node.id)
                 && node.contact.ping_sent.is_none()
                 && cx.link_to(node).is_some()
@@ -52,7 +53,7 @@ impl Round {
             self.asked.insert(id, Some(now));
         }
         let has_answered = |node: &Node| node.id == me || self.asked.get(&node.id) == Some(&None);
-        cx.view.peers().all(|node| !is_needed(node) || has_answered(node))
+        cx.view.peers().all(|node| !is_needed(cx, node) || has_answered(node))
             && (!needs_majority || cx.view.voters().filter(|node| has_answered(node)).count() >= cx.view.majority())
     }
 }

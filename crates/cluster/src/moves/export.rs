@@ -243,7 +243,7 @@ impl Export {
         if breaks(Mutant::GrantsDuringElection) {
             return true;
         }
-        if cx.view.replicas_of(cx.view.me()).next().is_none() {
+        if !cx.view.may_have_replica() {
             return true;
         }
         let claimed_in = cx.view.get(self.target).map_or(0, |target| target.epoch);

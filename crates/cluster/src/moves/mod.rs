@@ -170,7 +170,7 @@ impl Moves {
         self.listed = Some(String::new());
         self.owes_list = true;
         // A replica may have asked for votes just before the restart.
-        if cx.view.replicas_of(cx.view.me()).next().is_some() {
+        if cx.view.may_have_replica() {
             epoch::see_election(cx);
         }
         self.require_fence_after_restart(ranges.slots());

@@ -231,6 +231,15 @@ impl View {
         self.all().filter(move |node| node.primary() == Some(primary))
     }
 
+    /// Whether a peer may be this node's replica. A former primary of the shard may have become one unheard.
+    pub fn may_be_my_replica(&self, node: &Node) -> bool {
+        node.primary() == Some(self.me) || node.shard == self.myself().shard
+    }
+
+    pub fn may_have_replica(&self) -> bool {
+        self.peers().any(|node| self.may_be_my_replica(node))
+    }
+
     /// This node's primary, if it is a replica.
     pub fn my_primary(&self) -> Option<&Node> {
         self.get(self.myself().primary()?)

@@ -56,6 +56,7 @@ scenarios![
     a_failing_disk_costs_the_vote_but_not_the_service,
     a_collision_does_not_undo_an_election,
     a_collision_waits_for_a_failed_replica_that_may_have_won,
+    a_collision_does_not_undo_the_election_of_a_former_primary,
     a_late_packet_does_not_demote_a_winner,
     a_primary_that_was_just_deposed_can_win_against_an_unheard_epoch,
     a_primary_that_gives_up_its_slots_can_follow_a_lower_epoch_at_once,
@@ -416,6 +417,30 @@ fn a_primary_that_was_just_deposed_can_win_against_an_unheard_epoch() -> Verdict
     takes_over(world, 0, TIMEOUT / 8)?;
     require(world, world.core(0).myself().epoch() == world.core(3).myself().epoch(), "the epochs are equal")?;
 
+    agree(world)?;
+    require(world, world.machines[0].takes_writes(), "the winner stays")
+}
+
+fn a_collision_does_not_undo_the_election_of_a_former_primary() -> Verdict {
+    let world = &mut cluster_with_order(3, 1);
+    // Only the old primary hears the new one, which never learns that it has a replica.
+    world.cut(&[3], &[4, 5], 900);
+    for (machine, heard_after) in [(0, 900), (2, 300), (1, 400)] {
+        world.cut_one_way(machine, 3, heard_after);
+    }
+    for machine in [1, 2] {
+        world.cut_one_way(3, machine, 900);
+    }
+    world.send(3, "FAILOVER TAKEOVER");
+    ok(world, 1, "BUMPEPOCH")?;
+    within(world, 100, "the old primary follows", |world| world.core(0).myself().is_replica())?;
+    require(world, world.core(1).myself().epoch() == world.core(3).myself().epoch(), "the epochs collide")?;
+
+    ok(world, 0, "FAILOVER FORCE")?;
+    takes_over(world, 0, 100)?;
+    // Machine 3 hears a later epoch first, and then of the collision.
+    ok(world, 2, "BUMPEPOCH")?;
+    world.run_for(1000)?;
     agree(world)?;
     require(world, world.machines[0].takes_writes(), "the winner stays")
 }
