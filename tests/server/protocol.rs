@@ -349,6 +349,28 @@ fn the_output_limit_ends_a_reply_without_end_and_lets_small_ones_through() {
 }
 
 #[test]
+fn no_request_runs_after_a_reply_that_the_output_limit_has_cut_short() {
+    use crate::support::client::encoded;
+
+    let reads: [&[&[u8]]; 2] = [&[b"SRANDMEMBER", b"set", b"-100000"], &[b"KEYS", b"*"]];
+    for product in crate::support::peer_products().into_iter().chain([crate::support::Product::Ours]) {
+        let server = crate::support::Server::start(product, &["--client-output-buffer-limit", "normal 100kb 0 0"]);
+        let fill = "redis.call('SADD', 'set', 'm') for i = 1, 300 do redis.call('SET', string.rep('k', 1000) .. i, 1) end return 1";
+        assert_eq!(server.int(&["EVAL", fill, "0"]), 1);
+
+        for read in reads {
+            // A subscriber has a higher limit, which the short reply would pass.
+            let pipeline = [read, &[b"INCR", b"later"], &[b"SUBSCRIBE", b"channel"]];
+            let mut client = server.direct_client();
+            client.raw(&pipeline.map(encoded).concat()).unwrap();
+
+            assert!(client.try_reply().is_err_and(|error| crate::support::client::is_closing(error.kind())));
+            assert_eq!(server.int(&["EXISTS", "later"]), 0);
+        }
+    }
+}
+
+#[test]
 fn what_a_client_sent_before_it_left_is_run() {
     use std::io::{Read, Write};
     use std::net::Shutdown;

@@ -596,11 +596,8 @@ impl EventLoop {
                 );
                 cx.close(id);
             }
-            EngineAction::CloseForInput(key) => {
-                if let Some(id) = cx.conn_of(key) {
-                    dispatch::close_for_input(cx, id);
-                }
-            }
+            EngineAction::CloseForInput(key) => cx.with_conn_of(key, dispatch::close_for_input),
+            EngineAction::CloseForOutput(key) => cx.with_conn_of(key, dispatch::close_for_output),
             EngineAction::CloseAfterReply(key) => {
                 let Some(id) = cx.conn_of(key) else { return };
                 // With I/O threads the client may have its last reply before it is closed here. `PUBLISH` must not count it then.

@@ -19,6 +19,8 @@ pub enum Action {
     StreamBroken(ClientKey, String),
     /// This client has sent more than `client-query-buffer-limit` without having it run: close it.
     CloseForInput(ClientKey),
+    /// This client's replies have passed the hard limit of `client-output-buffer-limit`: close it without sending them.
+    CloseForOutput(ClientKey),
     /// All data is gone by FLUSHALL: the file that is there is out of date.
     Flushed,
     /// A pause has ended: go on with all clients that it held back.
@@ -72,6 +74,7 @@ impl Action {
             | Self::CloseReplica(key, _)
             | Self::StreamBroken(key, _)
             | Self::CloseForInput(key)
+            | Self::CloseForOutput(key)
             | Self::ReloadAof(key)
             | Self::FeedReplica(key) => Some(*key),
             Self::Flushed | Self::ResumePostponed | Self::Warn(_) | Self::Log(..) | Self::Acknowledge => None,

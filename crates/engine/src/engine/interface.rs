@@ -3,7 +3,7 @@
 use crate::clients::action::Action;
 use crate::clients::blocking::Blocking;
 use crate::clients::memory::ClientMemory;
-use crate::clients::{ClientKey, Clients};
+use crate::clients::{ClientFlags, ClientKey, Clients};
 use crate::engine::conditions::Conditions;
 use crate::rdb::{Position, SaveOptions};
 
@@ -151,6 +151,17 @@ impl Engine {
         self.store.fx.rewrite(self.store.db, &[b"FLUSHALL"]);
         self.propagate_apart();
         self.defer(Action::Flushed);
+    }
+
+    /// Closes the running client if its output has passed its hard limit, and returns whether it did. Some commands cut their reply
+    /// short there, so no later request may run: it could lift the limit, or put that reply into a receipt.
+    pub fn close_if_over_output_limit(&mut self) -> bool {
+        let is_over = self.out.len() > self.clients.reply_cap(&self.config);
+        if is_over {
+            self.clients.actions.push_back(Action::CloseForOutput(self.clients.current));
+            self.client().flags.set(ClientFlags::CLOSING, true);
+        }
+        is_over
     }
 
     /// Where output for a client goes, whether it is the running one or another.

@@ -74,6 +74,13 @@ impl Context<'_> {
         self.connections.of_client(key.0)
     }
 
+    /// Calls `act` with the connection of a client, unless that is gone.
+    pub fn with_conn_of(&mut self, key: ClientKey, act: impl FnOnce(&mut Self, ConnId)) {
+        if let Some(id) = self.conn_of(key) {
+            act(self, id);
+        }
+    }
+
     /// The client of a connection.
     #[inline]
     pub fn key(&self, id: ConnId) -> Option<ClientKey> {

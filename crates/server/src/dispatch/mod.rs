@@ -381,12 +381,16 @@ impl Dispatcher {
             let (consumed, is_answered) = match flow {
                 Flow::Done if engine.out().len() < pacing::UNCHECKED_BYTES => continue,
                 Flow::Done => {
+                    let is_closed = engine.close_if_over_output_limit();
                     let turn = Turn { earlier_reply_bytes: self.earlier_reply_bytes, request_bytes: request.next };
-                    if pacing::may_run_next(engine, conn, turn) {
+                    if is_closed {
+                        (usize::MAX, true)
+                    } else if pacing::may_run_next(engine, conn, turn) {
                         continue;
+                    } else {
+                        self.paced.push(part.conn);
+                        (request.next, true)
                     }
-                    self.paced.push(part.conn);
-                    (request.next, true)
                 }
                 Flow::Blocked => (request.next, false),
                 Flow::Postponed => {

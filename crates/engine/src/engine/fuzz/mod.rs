@@ -179,6 +179,7 @@ impl Side {
                 Action::Close(key)
                 | Action::CloseAfterReply(key)
                 | Action::CloseForInput(key)
+                | Action::CloseForOutput(key)
                 | Action::CloseReplica(key, _) => {
                     if let Some(client) = self.clients.iter().position(|&other| other == key) {
                         self.replace(client);

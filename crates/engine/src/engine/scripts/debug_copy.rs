@@ -149,6 +149,7 @@ impl Engine {
                 | Action::CloseReplica(..)
                 | Action::StreamBroken(..)
                 | Action::CloseForInput(_)
+                | Action::CloseForOutput(_)
                 | Action::Flushed
                 | Action::ResumePostponed
                 | Action::Warn(_)
