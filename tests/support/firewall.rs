@@ -16,6 +16,8 @@ struct Flow {
     reads: AtomicUsize,
     /// By [`Direction`].
     is_dropped: [AtomicBool; 2],
+    /// Both ends are reset with the next bytes.
+    is_broken: AtomicBool,
 }
 
 impl Flow {
@@ -26,8 +28,13 @@ impl Flow {
     }
 }
 
-/// The text at which the next connection that carries it is dropped.
-type Trigger = Mutex<Option<&'static str>>;
+/// The text at which a connection that carries it is dropped.
+#[derive(Default)]
+struct Trigger {
+    /// It drops only the next one.
+    once: Mutex<Option<&'static str>>,
+    always: Mutex<Option<&'static str>>,
+}
 
 /// A proxy before one port, which tells its connections apart by their first request.
 pub struct Firewall {
@@ -40,9 +47,17 @@ fn shape(flow: Arc<Flow>, direction: Direction, trigger: Arc<Trigger>) -> Shape 
     Shape::new().filter(move |piece| {
         let text = String::from_utf8_lossy(&piece.bytes);
         flow.first_bytes.get_or_init(|| text.to_string());
-        if trigger.lock().unwrap().take_if(|trigger| text.contains(*trigger)).is_some() {
+        if flow.is_broken.load(Relaxed) {
+            return piece.reset();
+        }
+
+        // `restore_flows` must not come between the test and the drop.
+        let always = trigger.always.lock().unwrap();
+        let is_next = trigger.once.lock().unwrap().take_if(|trigger| text.contains(*trigger)).is_some();
+        if is_next || always.is_some_and(|trigger| text.contains(trigger)) {
             flow.set_dropped(true);
         }
+        drop(always);
 
         piece.hold_while(|| flow.is_dropped[direction as usize].load(Relaxed));
         flow.reads.fetch_add(usize::from(!piece.bytes.is_empty()), Relaxed);
@@ -82,6 +97,14 @@ impl Firewall {
         }
     }
 
+    /// Resets both ends of those connections, and drops new ones until [`Firewall::restore_flows`].
+    pub fn break_flows(&self, word: &'static str) {
+        *self.trigger.always.lock().unwrap() = Some(word);
+        for flow in self.flows_with(word) {
+            flow.is_broken.store(true, Relaxed);
+        }
+    }
+
     /// Drops only what the server sends on the connections whose first request has this word.
     pub fn drop_replies(&self, word: &str) {
         for flow in self.flows_with(word) {
@@ -91,6 +114,7 @@ impl Firewall {
 
     /// Delivers all that the connections with this word have sent since they were dropped, as a network does that was only slow.
     pub fn restore_flows(&self, word: &str) {
+        *self.trigger.always.lock().unwrap() = None;
         for flow in self.flows_with(word) {
             flow.set_dropped(false);
         }
@@ -98,11 +122,11 @@ impl Firewall {
 
     /// Drops the next connection that carries this text in either direction, before the text passes.
     pub fn drop_next_flow_at(&self, text: &'static str) {
-        *self.trigger.lock().unwrap() = Some(text);
+        *self.trigger.once.lock().unwrap() = Some(text);
     }
 
     /// Whether [`Firewall::drop_next_flow_at`] still waits for its text.
     pub fn awaits_text(&self) -> bool {
-        self.trigger.lock().unwrap().is_some()
+        self.trigger.once.lock().unwrap().is_some()
     }
 }

@@ -160,6 +160,14 @@ impl Piece<'_> {
     pub fn close(&self) {
         self.connection.close();
     }
+
+    /// The same with a TCP reset for each end.
+    pub fn reset(&self) {
+        for socket in [&self.connection.client, &self.connection.server] {
+            _ = rustix::net::connect_unspec(socket);
+        }
+        self.close();
+    }
 }
 
 type Filter = Box<dyn FnMut(&mut Piece) + Send>;

@@ -114,6 +114,10 @@ impl Resolution {
     }
 }
 
+/// A request of a link has ended without its reply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LostReply;
+
 /// The primary's end of a link.
 #[derive(Debug)]
 pub struct Framer {
@@ -136,6 +140,7 @@ pub struct Framer {
     replied: u64,
     /// It is there if the link's writes get receipts.
     journal: Option<Journal>,
+    is_client_gone: bool,
     settling: Option<Settling>,
     /// The last settled offset that the relay was told.
     settled: u64,
@@ -155,6 +160,7 @@ impl Framer {
             released: 0,
             replied: 0,
             journal: None,
+            is_client_gone: false,
             settling: None,
             settled: 0,
         }
@@ -244,6 +250,9 @@ impl Framer {
         if self.unframed > 0 {
             return;
         }
+
+        let is_answered = self.journal.as_ref().is_none_or(|journal| journal.is_answered_until(self.executed));
+        let is_at_rest = is_at_rest && is_answered;
         let progress = Progress { executed: self.executed, written, is_at_rest };
         let (framed_inserts, replies_len) = (inserts.split_off(start), output.len() - start);
         let kind = if is_at_rest { b'I' } else { b'R' };
@@ -389,22 +398,32 @@ impl Framer {
     }
 
     /// The request that ends after so many bytes of the connection is about to run.
+    ///
+    /// # Errors
+    /// Rule 5: if an earlier request has lost its reply. The link must then be closed. Nothing has run after that request,
+    /// so the relay can run it again on its next link.
     #[inline]
-    pub fn begin_request(&mut self, out: &Out, bytes: u64, kind: RequestKind) {
-        let replied = self.end_of(out);
-        if let Some(journal) = &mut self.journal {
-            journal.begin(out, replied, bytes.saturating_sub(self.handshake_bytes), kind);
-        }
+    pub fn begin_request(&mut self, bytes: u64, kind: RequestKind) -> Result<(), LostReply> {
+        let Some(journal) = &mut self.journal else { return Ok(()) };
+        journal.begin(bytes.saturating_sub(self.handshake_bytes), kind);
+
+        if journal.has_lost_reply() && !self.is_client_gone { Err(LostReply) } else { Ok(()) }
     }
 
-    /// The output of the running request may have more than its reply, so no receipt gets it.
+    /// The relay has closed the link, as it does when its client has left. What that client has sent runs even after a
+    /// lost reply, behind a gap in the receipts.
+    pub fn note_client_gone(&mut self) {
+        self.is_client_gone = true;
+    }
+
+    /// The output of the running request may be more or less than one reply, so no receipt gets it.
     pub fn hide_reply(&mut self) {
         if let Some(journal) = &mut self.journal {
             journal.hide();
         }
     }
 
-    /// The running request has its reply. The call does nothing after [`Framer::end_write`].
+    /// The last request has its whole reply, also after a wait. The call does nothing after [`Framer::end_write`].
     #[inline]
     pub fn end_request(&mut self, out: &Out) {
         let replied = self.end_of(out);

@@ -68,7 +68,7 @@ pub use carried::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha, S
 pub use closure::{Closure, Refusal};
 pub use codes::Code;
 pub use contact::{BEAT, BEAT_MS, BUSY_OPTION, CONTACT_OPTION, Contacts, Duty, LAPSE_MS, Lapsed, Tie, Traffic};
-pub use frames::{Framer, Note, Progress, REPLAY_BYTES_MAX};
+pub use frames::{Framer, LostReply, Note, Progress, REPLAY_BYTES_MAX};
 pub use introduction::{Answer, Introduction, Support};
 pub use links::{Carrier, Destination, Failure, LinkAction, LinkEvent, Links, Network, Room, Woken};
 pub use messages::{HELLO_CHANNEL, Heard, Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESSAGES_BYTES_MAX};

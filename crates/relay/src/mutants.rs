@@ -25,6 +25,8 @@ pub enum Mutant {
     DeadTrunkKeepsContact,
     /// After the loss of a primary, all unanswered requests run again.
     RepeatsWrites,
+    /// Rule 5: a request that ends without a reply counts as answered.
+    OverlooksLostReply,
     /// Rule 6: a primary settles an offset while the replies to earlier writes still wait.
     SettlesBeforeReplies,
     /// Rule 9: a primary answers a doubt while the lost link can still run requests.

@@ -1,6 +1,6 @@
 //! The receipts of one relayed session: whose they are, and which of its requests may be continued.
 
-use crate::clients::{Client, ClientFlags};
+use crate::clients::ClientFlags;
 use crate::table::Command;
 use acl::{UserId, Users};
 use relay::{Framer, Items, REPLAY_BYTES_MAX, RequestKind, Tag};
@@ -119,8 +119,11 @@ impl Tagged {
     }
 }
 
-/// Whether a client's output can have more than its replies.
+/// Whether the output of a client with these flags is exactly one reply for each request.
 #[inline]
-pub(crate) fn gets_messages(client: &Client) -> bool {
-    client.flags.any(ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR | ClientFlags::DEBUGGING)
+pub(crate) fn gets_only_replies(flags: ClientFlags) -> bool {
+    let listening = ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR;
+    let silent = ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP;
+    let debugging = ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
+    !flags.any(listening | silent | debugging)
 }

@@ -7,7 +7,7 @@
 use crate::clients::action::Action;
 use crate::clients::cursors::CursorForm;
 use crate::clients::moving_subscribers::MovingSubscribers;
-use crate::clients::receipts::{Tagged, gets_messages};
+use crate::clients::receipts::{Tagged, gets_only_replies};
 use crate::clients::relayed::RelayedClients;
 use crate::clients::relied_scripts::{News, ReliedScripts};
 use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients};
@@ -16,8 +16,8 @@ use crate::scripts::{Scripts, Sha};
 use crate::store::effects::{Mark, Stream};
 use acl::Users;
 use relay::{
-    Framer, Grant, Login, NO_EVICT_SWITCH, Note, Origin, Progress, REPLAY_BYTES_MAX, RequestKind, STATE_BYTES_MAX,
-    SessionToken, State, Subscription, SubscriptionKind, Tag, Transaction, Written,
+    Framer, Grant, Login, LostReply, NO_EVICT_SWITCH, Note, Origin, Progress, REPLAY_BYTES_MAX, RequestKind,
+    STATE_BYTES_MAX, SessionToken, State, Subscription, SubscriptionKind, Tag, Transaction, Written,
 };
 use resp::{Inserts, Out, Protocol};
 use std::collections::BTreeMap;
@@ -481,27 +481,28 @@ impl Client {
         }
     }
 
-    /// The link's request that ends after `bytes` of the connection is about to run. `out` is the client's output.
+    /// The link's request that ends after `bytes` of the connection is about to run, unless this fails.
     #[inline]
-    pub(crate) fn begin_linked_request(&mut self, out: &Out, bytes: u64, kind: RequestKind, users: &Users) {
-        let Some(Session { framer: Some(framer), tagged: Some(tagged), .. }) = self.session.as_deref_mut() else {
-            return;
-        };
-        tagged.follow_user(framer, self.user, users);
-        framer.begin_request(out, bytes, tagged.begin_request(self.flags, bytes, kind));
-        self.hide_messages();
-    }
+    pub(crate) fn begin_linked_request(
+        &mut self,
+        bytes: u64,
+        kind: RequestKind,
+        users: &Users,
+    ) -> Result<(), LostReply> {
+        let Some(session) = self.session.as_deref_mut() else { return Ok(()) };
+        let Session { framer: Some(framer), tagged: Some(tagged), .. } = session else { return Ok(()) };
 
-    #[inline]
-    fn hide_messages(&mut self) {
-        if (gets_messages(self) || self.session.as_ref().is_some_and(|session| session.is_pinned))
-            && let Some(framer) = self.framer_mut()
-        {
+        tagged.follow_user(framer, self.user, users);
+        framer.begin_request(bytes, tagged.begin_request(self.flags, bytes, kind))?;
+
+        // A pinned session may get another client's invalidations.
+        if !gets_only_replies(self.flags) || session.is_pinned || session.answered_requests > 0 {
             framer.hide_reply();
         }
+        Ok(())
     }
 
-    /// That request has its reply.
+    /// That request has its reply in `out`, which is the client's output.
     #[inline]
     pub(crate) fn end_linked_request(&mut self, out: &Out) {
         if let Some(Session { framer: Some(framer), tagged: Some(tagged), .. }) = self.session.as_deref_mut() {
@@ -545,6 +546,13 @@ impl Client {
     /// A frame that only shows that this server is there. Like that of [`Client::settle`], it is sent past the output.
     pub fn heartbeat(&self) -> Vec<u8> {
         self.framer().map(Framer::heartbeat).unwrap_or_default()
+    }
+
+    /// See [`Framer::note_client_gone`].
+    pub fn note_relayed_client_gone(&mut self) {
+        if let Some(framer) = self.framer_mut() {
+            framer.note_client_gone();
+        }
     }
 
     /// Replies that were waiting have been taken out of the output.

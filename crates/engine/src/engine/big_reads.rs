@@ -291,11 +291,13 @@ impl Engine {
         let failed = outcome.is_err();
         let finish = self.write_big_reply(outcome, waiting.sent_ahead);
         self.count_big_read(&waiting, waiting.admission_ns + took_ns, failed, self.out.len() - reply_start);
-        if finish == Finish::Send && !waiting.later.is_empty() {
-            self.out.append(std::mem::take(&mut waiting.later));
-            self.clients.note_output(key);
+        if finish == Finish::Send {
+            if !waiting.later.is_empty() {
+                self.out.append(std::mem::take(&mut waiting.later));
+                self.clients.note_output(key);
+            }
+            self.end_linked_request();
         }
-        self.end_linked_request();
         self.end();
         finish
     }

@@ -88,7 +88,7 @@ impl Engine {
             self.stats.command_ran(command.index, 0, false);
         }
         self.reply_late(key, write);
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+        self.end_wait(key);
     }
 
     /// Writes the reply of a client that has waited, unless it wants none.
@@ -123,7 +123,7 @@ impl Engine {
             (None, Some(counted)) => counted.reply(out),
             (None, None) => out.null_array(),
         });
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+        self.end_wait(key);
         true
     }
 
@@ -215,7 +215,7 @@ impl Engine {
         self.end();
         if served {
             self.clients.note_output(key);
-            self.blocking.unblock(&mut self.store, &mut self.clients, key);
+            self.end_wait(key);
         }
         self.step_back(outer);
     }

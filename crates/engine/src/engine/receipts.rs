@@ -10,7 +10,7 @@ use crate::commands::Handler;
 use crate::store::effects::Mark;
 use crate::table::Command;
 use crate::table::request::Request;
-use relay::{Owner, RESOLUTION_BYTES_MAX, RequestKind, State, Tag};
+use relay::{LostReply, Owner, RESOLUTION_BYTES_MAX, RequestKind, State, Tag};
 use resp::{Args, Out, Protocol};
 use spec::Unanswered;
 
@@ -26,7 +26,7 @@ pub fn kind_of_unanswered(args: &Args) -> RequestKind {
 
 impl Engine {
     /// Has `execute` run a request of a link [with receipts](crate::clients::Client::has_receipts). The request ends after
-    /// `bytes` of the connection.
+    /// `bytes` of the connection. If an earlier request has lost its reply, the link is closed instead.
     #[inline]
     pub fn execute_linked(
         &mut self,
@@ -39,7 +39,10 @@ impl Engine {
         if kind == RequestKind::Message && !self.clients.client().has_receipts_for_messages() {
             kind = RequestKind::Other;
         }
-        self.clients.client_mut().begin_linked_request(&self.out, bytes, kind, &self.acl.users);
+        if self.clients.client_mut().begin_linked_request(bytes, kind, &self.acl.users) == Err(LostReply) {
+            self.close(self.clients.current);
+            return Flow::Dropped;
+        }
 
         self.owes_receipt = kind == RequestKind::Message || command.is_some_and(may_change_data);
         let flow = execute(self);
@@ -57,6 +60,19 @@ impl Engine {
         if let Some(client) = self.clients.caller_mut() {
             client.end_linked_request(&self.out);
         }
+    }
+
+    /// A client that has waited has its reply, and continues.
+    pub(super) fn end_wait(&mut self, key: ClientKey) {
+        if key == self.clients.current {
+            self.end_linked_request();
+        } else if let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) {
+            let out = std::mem::take(&mut client.out);
+            client.end_linked_request(&out);
+            client.out = out;
+        }
+
+        self.blocking.unblock(&mut self.store, &mut self.clients, key);
     }
 
     /// Like [`Engine::call`], for a link's request that may change data. Its receipt comes before those of the clients

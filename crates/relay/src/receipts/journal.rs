@@ -1,8 +1,12 @@
 //! Rules 2 to 5: what a primary notes of one link's requests, and the receipts that it makes of that.
+//!
+//! A client matches replies to requests by their order alone. So the journal takes no reply for granted: a request
+//! that never ends, or ends without output, has *lost* its reply, and no later reply of the link may be delivered.
 
 use super::format::{Piece, Receipt};
 use super::hash::{self, Items};
 use super::tag::Owner;
+use crate::mutants::{Mutant, breaks};
 use alloc::vec::Vec;
 use resp::Out;
 
@@ -68,6 +72,8 @@ pub struct Journal {
     answered: u64,
     replied: u64,
     open: Option<Open>,
+    /// The end of the first request that has lost its reply.
+    lost: Option<u64>,
     /// The replies from `first` to `replied`, as pieces of the next receipt.
     pieces: Vec<u8>,
     first: u64,
@@ -75,21 +81,41 @@ pub struct Journal {
 
 impl Journal {
     pub fn new(owner: Owner) -> Self {
-        Self { owner, answered: 0, replied: 0, open: None, pieces: Vec::new(), first: 0 }
+        Self { owner, answered: 0, replied: 0, open: None, lost: None, pieces: Vec::new(), first: 0 }
     }
 
     pub fn set_owner(&mut self, owner: Owner) {
         self.owner = owner;
     }
 
-    /// The request that ends at `end` begins, or is tried again. `out` ends at the position `replied`.
+    /// The request that ends at `end` begins, or is tried again.
     #[inline]
-    pub fn begin(&mut self, out: &Out, replied: u64, end: u64, kind: RequestKind) {
-        // The request before it has waited, and has got its reply without running again.
-        if self.open.is_some_and(|open| open.end != end) {
-            self.end(out, replied);
+    pub fn begin(&mut self, end: u64, kind: RequestKind) {
+        if let Some(earlier) = self.open.replace(Open { end, kind })
+            && earlier.end != end
+        {
+            self.lose_reply(earlier);
         }
-        self.open = Some(Open { end, kind });
+    }
+
+    #[cold]
+    fn lose_reply(&mut self, request: Open) {
+        if !breaks(Mutant::OverlooksLostReply) {
+            self.lost.get_or_insert(request.end);
+        }
+    }
+
+    /// Whether any request has lost its reply.
+    #[inline]
+    pub fn has_lost_reply(&self) -> bool {
+        self.lost.is_some()
+    }
+
+    /// Whether each request before this position has its reply.
+    #[inline]
+    pub fn is_answered_until(&self, position: u64) -> bool {
+        let unanswered = self.lost.or(self.open.map(|open| open.end));
+        unanswered.is_none_or(|end| end > position)
     }
 
     /// The position of the open request, if nothing has been written to the link since that began.
@@ -97,7 +123,7 @@ impl Journal {
         (self.open.is_some() && replied == self.replied).then_some(self.answered)
     }
 
-    /// Keeps the open request's output out of all receipts.
+    /// The open request's output may be more or less than one reply, so no receipt gets it.
     pub fn hide(&mut self) {
         if let Some(open) = &mut self.open {
             open.kind = RequestKind::Other;
@@ -121,6 +147,12 @@ impl Journal {
         let Some(open) = self.open.take() else { return };
         self.note_reply(open, out, replied);
 
+        // A receipt has no field for a gap. One that counts a byte which nobody has is a gap to every release.
+        if self.has_lost_reply() {
+            self.forget_all();
+        }
+        let replied = replied + u64::from(self.has_lost_reply());
+
         let receipt = Receipt {
             name: self.owner.name,
             is_at_rest: written.is_at_rest && open.kind != RequestKind::Other,
@@ -141,6 +173,10 @@ impl Journal {
         if len > out.len() as u64 {
             // Some of the reply has left already.
             return self.forget_all();
+        }
+        // Redis itself answers some requests of the kind `Other` with nothing, such as `REPLCONF ACK`.
+        if len == 0 && open.kind != RequestKind::Other {
+            return self.lose_reply(open);
         }
 
         let is_cheap = len <= SHORT_BYTES || self.pieces.len() as u64 + len <= READ_COPY_BYTES_MAX;

@@ -85,7 +85,7 @@ impl Link {
 
     fn begin(&mut self, kind: RequestKind, reply: &[u8]) {
         self.executed += REQUEST.len() as u64;
-        self.journal.begin(&self.out, self.replied(), self.executed, kind);
+        self.journal.begin(self.executed, kind);
         self.out.raw(reply);
         self.replies.extend_from_slice(reply);
     }
@@ -347,9 +347,52 @@ fn a_blocked_request_is_unanswered_until_it_has_a_reply_which_the_next_receipt_h
     link.out.raw(b"*-1\r\n");
     link.replies.extend_from_slice(b"*-1\r\n");
     assert_eq!(link.journal.start_of_unanswered(link.replied()), None);
+    link.journal.end(&link.out, link.replied());
 
     link.write(b":2\r\n");
     assert_eq!(link.resolve(0, b"").unwrap().replies, b":1\r\n*-1\r\n:2\r\n");
+}
+
+#[test]
+fn a_lost_reply_is_a_gap_in_all_later_receipts_whatever_the_client_has_received() {
+    let losses: [fn(&mut Link); 6] = [
+        |link| link.begin(RequestKind::Read, b""),
+        |link| link.begin(RequestKind::Read, b"*"),
+        |link| link.begin(RequestKind::Blocking, b""),
+        |link| link.begin(RequestKind::Other, b""),
+        |link| link.run(RequestKind::Read, b""),
+        |link| _ = link.write(b""),
+    ];
+    for (case, lose) in losses.into_iter().enumerate() {
+        let mut link = Link::new();
+        link.write(b":1\r\n");
+        let answered = link.executed;
+        lose(&mut link);
+        assert!(link.journal.is_answered_until(answered) && !link.journal.is_answered_until(link.executed), "{case}");
+
+        for _ in 0..2 {
+            link.write(b":2\r\n");
+            assert!(link.journal.has_lost_reply(), "{case}");
+            for received in 0..=link.replied() {
+                assert_eq!(link.resolve(received, b""), Err(Unproven::Reply), "{case}, {received} bytes");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_request_loses_no_reply_if_it_is_tried_again_or_is_to_get_none() {
+    let mut link = Link::new();
+    link.begin(RequestKind::Read, b"");
+    link.journal.hide();
+    link.journal.end(&link.out, link.replied());
+
+    link.begin(RequestKind::Data, b"");
+    link.executed -= REQUEST.len() as u64;
+    link.write(b":1\r\n");
+
+    assert!(!link.journal.has_lost_reply());
+    assert_eq!(link.resolve(0, b"").unwrap().replies, b":1\r\n");
 }
 
 #[test]

@@ -574,6 +574,10 @@ impl Dispatcher {
     fn cancel_if_gone(&mut self, cx: &mut Context, id: ConnId, is_broken: bool) {
         let Some(key) = cx.key(id) else { return };
         if is_broken || cx.connections.net().peer_end(id) == Some(net::PeerEnd::Reset) {
+            // A relay that has only lost its trunk still has the client, and will send the same requests again.
+            if !cx.connections.net().has_lost_trunk(id) {
+                cx.engine.clients_mut()[key].note_relayed_client_gone();
+            }
             cx.engine.cancel_big_read(key);
         } else if cx.engine.begin_big_reply(key) {
             self.late_replies.note(id);

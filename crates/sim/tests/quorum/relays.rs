@@ -113,6 +113,32 @@ fn each_broken_rule_of_the_receipts_is_found() {
     }
 }
 
+/// Only the resets of the proxy's trunks befall this group. Its callers are busy throughout.
+fn reset_big_reads(seed: u64) -> Verdict<Counts> {
+    let busy = Fault { at: 1000, waits_for: None, ms: 20_000, target: Target::Other(1), kind: FaultKind::SlowSyncs(1) };
+    let relaying = Some(Relaying { has_big_reads: true, ..Relaying::USUAL });
+    let plan = Plan { seed: 4 * seed, relaying, faults: vec![busy], heal_at: 21_000, ..Plan::quiet(3, 3, ALWAYS) };
+
+    let mut stage = Stage::new(plan)?;
+    stage.run_for(21_000);
+    stage.finish()
+}
+
+#[test]
+fn no_request_gets_the_reply_that_follows_a_cancelled_read() -> Verdict {
+    let is_out_of_step = |seed: &u64| {
+        let verdict = with(Mutant::OverlooksLostReply, || reset_big_reads(*seed));
+        verdict.is_err_and(|found| found.what.contains(CALLER_IS_OUT_OF_STEP))
+    };
+    // The search begins with the seed that found it last.
+    let seed = (69..SEEDS_MAX).find(is_out_of_step).expect("the planted fault puts a caller out of step");
+    eprintln!("{CALLER_IS_OUT_OF_STEP}: seed {seed}");
+
+    let counts = reset_big_reads(seed)?;
+    assert!(counts.cancelled_reads > 0 && counts.stopped_links > 0, "{counts:?}");
+    Ok(())
+}
+
 #[test]
 fn each_broken_rule_of_state_and_transactions_is_found() {
     use sim::quorum::{STATE_IS_WRONG, TRANSACTION_IS_WRONG};

@@ -4,6 +4,7 @@ mod full_disks;
 mod full_syncs;
 mod handshakes;
 mod late_writes;
+mod lost_replies;
 mod stalls;
 
 use super::proxy::{APP, Proxy};
@@ -53,7 +54,16 @@ impl Guarded {
 
     /// A proxy that has found the primary, and has no trunk yet.
     fn proxy(&self) -> Proxy {
-        let proxy = Proxy::start(&[self.firewall.proxy.port], &["--loglevel", "verbose"]);
+        self.proxy_with(&[])
+    }
+
+    /// The same for a proxy whose sessions wait for a primary for longer than any step of a test.
+    fn patient_proxy(&self) -> Proxy {
+        self.proxy_with(&["--primary-port-timeout", "60000"])
+    }
+
+    fn proxy_with(&self, options: &[&str]) -> Proxy {
+        let proxy = Proxy::start(&[self.firewall.proxy.port], &[options, &["--loglevel", "verbose"]].concat());
         wait_until(PATIENCE, || proxy.is_ready());
         proxy
     }

@@ -176,7 +176,7 @@ impl Engine {
             self.output_of(key).raw(&reply);
         }
         if !copy.runs() {
-            self.blocking.unblock(&mut self.store, &mut self.clients, key);
+            self.end_wait(key);
         }
     }
 

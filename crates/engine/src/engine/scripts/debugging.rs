@@ -161,7 +161,7 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(key) {
             client.flags.set(ClientFlags::DEBUGGING, true);
         }
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+        self.end_wait(key);
     }
 
     /// As [`Engine::drive`], for a script that is debugged: false, too, where it stops.

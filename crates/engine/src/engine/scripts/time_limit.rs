@@ -93,6 +93,6 @@ impl Engine {
         self.clients[key].flags.set(ClientFlags::REPLY_SKIP, false);
         self.clients[key].out.append(replies);
         self.clients.note_output(key);
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+        self.end_wait(key);
     }
 }

@@ -144,6 +144,10 @@ pub struct Counts {
     pub restored_writes: u64,
     /// Large reads that a primary has run again for a doubt. Their few keys have mostly changed by then.
     pub reads_again: u64,
+    /// Big reads that a primary has cancelled, since their links had ended.
+    pub cancelled_reads: u64,
+    /// Links that have run no further request after such a read.
+    pub stopped_links: u64,
     /// Sessions with calls that a relay has closed after the loss of their primary, for each [`relay::Closure`].
     pub closures: [u64; relay::Closure::ALL.len()],
     /// Writes that ran, and whose clients never learned the outcome.
@@ -245,6 +249,8 @@ impl std::ops::AddAssign for Counts {
         self.resolutions += other.resolutions;
         self.restored_writes += other.restored_writes;
         self.reads_again += other.reads_again;
+        self.cancelled_reads += other.cancelled_reads;
+        self.stopped_links += other.stopped_links;
         for (own, others) in self.closures.iter_mut().zip(other.closures) {
             *own += others;
         }

@@ -11,7 +11,9 @@ impl Plan {
     /// A group whose servers relay clients.
     pub fn for_contacts(seed: u64) -> Self {
         let mut plan = Self::from_seed(seed).with_relays();
-        plan.relaying = plan.relaying.map(|usual| Relaying { sets_up_between: seed.is_multiple_of(8), ..usual });
+        let sets_up_between = seed.is_multiple_of(8);
+        let has_big_reads = !seed.is_multiple_of(3);
+        plan.relaying = plan.relaying.map(|usual| Relaying { sets_up_between, has_big_reads, ..usual });
         plan
     }
 

@@ -63,6 +63,8 @@ pub const CALL_IS_OUT_OF_ORDER: &str = "a call runs after a later one of its pip
 pub const ANSWERS_LOST_WRITE: &str = "a primary restores the reply to a write that it lacks";
 /// A reply is missing, doubled or torn.
 pub const CALLER_IS_OUT_OF_STEP: &str = "a caller gets the reply to another request";
+/// In these worlds only the end of a link makes a request lose its reply.
+const LIVE_LINK_IS_STOPPED: &str = "a primary stops a link whose requests all have their replies";
 /// A session has continued without the state that it had set up.
 pub const TRANSACTION_IS_LOST: &str = "the end of a transaction runs without its beginning";
 /// A session has continued with a transaction that had ended, or with other queued requests than its client has sent.
@@ -139,6 +141,9 @@ pub struct Relaying {
     pub resets_trunks: bool,
     /// Each pipeline chooses another database between its calls.
     pub sets_up_between: bool,
+    /// Some reads wait for a worker, a reset may reach both ends of a trunk, and a link that its relay has ended still
+    /// runs the requests that it has.
+    pub has_big_reads: bool,
 }
 
 impl Relaying {
@@ -152,6 +157,7 @@ impl Relaying {
         keeps_links: true,
         resets_trunks: true,
         sets_up_between: false,
+        has_big_reads: false,
     };
 }
 

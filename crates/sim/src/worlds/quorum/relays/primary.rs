@@ -124,6 +124,9 @@ impl Primary {
         parcel: Parcel,
     ) -> Option<String> {
         let Parcel::Relay(bytes) = parcel else {
+            if around.relaying().has_big_reads {
+                self.begin_leaving(around, socket);
+            }
             self.lose(around, socket);
             return None;
         };
@@ -161,12 +164,29 @@ impl Primary {
         }
     }
 
-    /// A connection has ended, and with a trunk its channels.
-    fn lose(&mut self, around: &mut Surroundings, socket: Socket) {
-        self.links.remove(&socket.number());
-        for channel in self.take_links(|link| around.wire.trunk_of(link.socket) == Some(socket)) {
-            around.wire.abandon(channel.socket);
+    /// The peer has ended a connection. The sessions that it has carried run the requests that they have.
+    fn begin_leaving(&mut self, around: &mut Surroundings, socket: Socket) {
+        for link in self.links.values_mut() {
+            let is_channel = around.wire.trunk_of(link.socket) == Some(socket) && around.wire.is_open(link.socket);
+            if let Some(session) = link.session.as_mut().filter(|_| is_channel || link.socket == socket) {
+                session.is_leaving = true;
+                if !is_channel {
+                    session.framer.note_client_gone();
+                }
+            }
         }
+    }
+
+    /// A connection has ended, and with a trunk its channels. A session that is leaving stays while it has requests to run.
+    fn lose(&mut self, around: &mut Surroundings, socket: Socket) {
+        self.links.retain(|_, link| {
+            if link.socket != socket && around.wire.trunk_of(link.socket) != Some(socket) {
+                return true;
+            }
+
+            around.wire.abandon(link.socket);
+            link.session.as_mut().is_some_and(|session| session.is_leaving && session.outlast_link(around))
+        });
     }
 
     fn run(&mut self, around: &mut Surroundings, hearing: &Hearing, socket: Socket, bytes: &[u8]) -> Option<String> {
@@ -292,7 +312,8 @@ impl Primary {
     /// Begins the next request of any link that belongs to a caller.
     pub(super) fn next_request(&mut self, around: &mut Surroundings, hearing: &Hearing) -> Option<(Socket, Request)> {
         let (socket, request, was_popping) = self.links.values_mut().find_map(|link| {
-            let session = link.session.as_mut().filter(|_| around.wire.is_open(link.socket))?;
+            let session =
+                link.session.as_mut().filter(|session| session.is_leaving || around.wire.is_open(link.socket))?;
             let was_popping = session.is_popping();
             Some((link.socket, session.next_request(around)?, was_popping))
         })?;
@@ -507,8 +528,8 @@ impl Primary {
             return self.hand_sessions_back(around);
         }
 
-        let sockets: Vec<Socket> =
-            self.links.values().filter(|link| link.session.is_some()).map(|link| link.socket).collect();
+        let is_served = |link: &&Link| link.session.as_ref().is_some_and(|session| !session.is_leaving);
+        let sockets: Vec<Socket> = self.links.values().filter(is_served).map(|link| link.socket).collect();
         for socket in sockets {
             self.judge_link(around, hearing, socket);
             if !self.session(socket).is_unheard {

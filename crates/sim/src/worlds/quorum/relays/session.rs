@@ -1,7 +1,7 @@
 //! The session of one link on a primary: its requests that wait, and its replies that the commit gate holds.
 
 use super::calls::{Reply, Request, kind_of, number_in};
-use super::{STATE_IS_WRONG, Surroundings, TRANSACTION_IS_LOST, TRANSACTION_IS_WRONG};
+use super::{LIVE_LINK_IS_STOPPED, STATE_IS_WRONG, Surroundings, TRANSACTION_IS_LOST, TRANSACTION_IS_WRONG};
 use crate::Time;
 use crate::quorum::store::{CHANNELS, Parser, Value};
 use relay::{
@@ -11,8 +11,19 @@ use relay::{
 use resp::Out;
 use std::collections::VecDeque;
 
-/// A blocked `POP` is served in one of this many rounds.
+/// A request that waits is served in one of this many rounds.
 const SERVED_ONE_IN: u64 = 8;
+/// In a world with big reads, one of this many reads waits for a worker.
+const BIG_READ_ONE_IN: u64 = 3;
+
+/// A `POP` that waits for an element, or a big read that waits for its worker.
+#[derive(Debug)]
+struct Blocked {
+    request: Vec<u8>,
+    is_read: bool,
+    /// The time of the last round that has not served it.
+    tried_at: Time,
+}
 
 #[derive(Debug)]
 pub struct Session {
@@ -28,6 +39,8 @@ pub struct Session {
     pub is_covered: bool,
     /// Its proxy is silent.
     pub is_unheard: bool,
+    /// Its link has ended, and the requests that came before the end still run.
+    pub is_leaving: bool,
     /// It has subscribed or tracks keys, so it cannot move.
     is_bound: bool,
     /// Its messages get receipts.
@@ -40,8 +53,7 @@ pub struct Session {
     pub executed: u64,
     /// The calls that have not begun, each with its end among those bytes.
     waiting: VecDeque<(Vec<u8>, u64)>,
-    /// The `POP` in which it is blocked, and the time of the last round that has not served it.
-    pop: Option<(Vec<u8>, Time)>,
+    blocked: Option<Blocked>,
     state: State,
     /// The state's transaction can move after a crash.
     rests_in_transactions: bool,
@@ -84,13 +96,14 @@ impl Session {
             job_at: None,
             is_covered: false,
             is_unheard: false,
+            is_leaving: false,
             is_bound: false,
             has_messages: false,
             channels: [false; CHANNELS],
             replay: Vec::new(),
             executed,
             waiting: VecDeque::new(),
-            pop: None,
+            blocked: None,
             call: 0,
             out: Out::default(),
             lengths: VecDeque::new(),
@@ -146,7 +159,18 @@ impl Session {
 
     /// Whether it is blocked in a `POP`.
     pub fn is_popping(&self) -> bool {
-        self.pop.is_some()
+        self.blocked.as_ref().is_some_and(|blocked| !blocked.is_read)
+    }
+
+    /// It is leaving. As on a real server, that cancels a big read, and nothing tells the journal of it.
+    /// Returns whether further requests are to run.
+    pub fn outlast_link(&mut self, around: &mut Surroundings) -> bool {
+        if self.blocked.take_if(|blocked| blocked.is_read).is_some() {
+            around.wire.tell(|| format!("server {}: cancels a big read", around.s));
+            around.check.counts.cancelled_reads += 1;
+        }
+
+        !self.waiting.is_empty() && self.blocked.is_none() && !self.is_unheard && !around.member().is_replica()
     }
 
     pub fn has_unsent_replies(&self) -> bool {
@@ -161,21 +185,29 @@ impl Session {
 
         let now = around.wire.now;
         let mut parser = Parser::default();
-        let request = match &mut self.pop {
-            Some((_, tried_at)) => {
+        let request = match &mut self.blocked {
+            Some(Blocked { tried_at, .. }) => {
                 if std::mem::replace(tried_at, now) == now || around.wire.rng.below(SERVED_ONE_IN) > 0 {
                     return None;
                 }
-                self.pop.take()?.0
+                self.blocked.take()?.request
             }
             None => {
                 let (request, end) = self.waiting.pop_front()?;
                 let args = parser.first(&request).expect("the request is whole");
                 self.executed = end;
                 let closes = kind_of(&args) == RequestKind::Message && !self.has_messages;
-                self.framer.begin_request(&self.out, end, if closes { RequestKind::Other } else { kind_of(&args) });
-                if &args[0] == b"POP" {
-                    self.pop = Some((request, now));
+                let kind = if closes { RequestKind::Other } else { kind_of(&args) };
+                if self.framer.begin_request(end, kind).is_err() {
+                    self.stop(around);
+                    return None;
+                }
+
+                let is_read = kind.is_read();
+                let is_big_read =
+                    is_read && around.relaying().has_big_reads && around.wire.rng.below(BIG_READ_ONE_IN) == 0;
+                if is_big_read || kind == RequestKind::Blocking {
+                    self.blocked = Some(Blocked { request, is_read, tried_at: now });
                     return None;
                 }
                 request
@@ -187,7 +219,9 @@ impl Session {
             self.run_plain(around, &args);
             let is_answered = self.answered_requests > 0;
             self.answered_requests -= usize::from(is_answered);
-            if !is_answered {
+            if is_answered {
+                self.framer.hide_reply();
+            } else {
                 self.reply(around, Out::ok);
             }
             self.framer.end_request(&self.out);
@@ -214,6 +248,15 @@ impl Session {
             number: around.try_call(self.call),
             padding: number_in(&args[2]).expect("it is a number"),
         })
+    }
+
+    /// An earlier request has lost its reply, so no further one runs.
+    fn stop(&mut self, around: &mut Surroundings) {
+        self.waiting.clear();
+        around.check.counts.stopped_links += 1;
+        if !self.is_leaving {
+            around.find(LIVE_LINK_IS_STOPPED);
+        }
     }
 
     fn run_plain(&mut self, around: &mut Surroundings, args: &resp::Args) {
@@ -303,8 +346,8 @@ impl Session {
     /// The report for its relay. `None` if the session cannot move, since this world's reports have no transaction.
     pub fn finish(mut self) -> Option<Vec<u8>> {
         let can_move = self.queued.is_none() && !self.is_bound && !self.has_unreported_subscriptions();
-        let blocked = self.job_at.map(|_| super::request(&["BRPOP"]));
-        let replay = blocked.or(self.pop.map(|(request, _)| request)).unwrap_or_default();
+        let worker = self.job_at.map(|_| super::request(&["BRPOP"]));
+        let replay = worker.or(self.blocked.map(|blocked| blocked.request)).unwrap_or_default();
 
         let channels = (0..CHANNELS).filter(|channel| self.channels[*channel]);
         let subscriptions = channels

@@ -94,9 +94,13 @@ impl Sockets {
         }
     }
 
-    /// A router resets this end of a trunk, and the server's end hears nothing. Returns the trunk, if there is one.
+    /// A router resets this end of a trunk, and the server's end may hear nothing. Returns the trunk, if there is one.
     pub fn abandon_trunk(&mut self, around: &mut Surroundings) -> Option<Socket> {
         let trunk = self.conns.values().find_map(|conn| conn.trunk)?;
+        if around.relaying().has_big_reads && around.wire.rng.below(2) == 0 {
+            around.wire.abort(trunk);
+        }
+
         for conn in self.conns.values().filter(|conn| conn.socket == trunk || conn.trunk == Some(trunk)) {
             around.wire.abandon(conn.socket);
         }
