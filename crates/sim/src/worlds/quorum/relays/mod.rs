@@ -181,6 +181,8 @@ pub struct RelayChecker {
     published: BTreeMap<u32, Version>,
     calls: calls::Calls,
     fates: fates::Fates,
+    /// How many elections there have been, and when a relay first saw that number.
+    elections: (u64, Time),
     reigns: reigns::Reigns,
     /// The rules that were broken. A run continues after one, so that it can show the consequences too.
     pub findings: BTreeSet<&'static str>,
@@ -266,6 +268,21 @@ impl<'a> Surroundings<'a> {
     fn is_long_dead(&self, link: Socket) -> bool {
         self.wire.dropped_at(link).is_some_and(|at| self.wire.now - at > TRUNK_PROMISE_MS)
             && self.plan.only_drops_trunks()
+    }
+
+    /// Whether the group may have been without a primary at any time in the last `ms`, if its plan only drops trunks.
+    fn may_have_lacked_primary(&mut self, ms: Time) -> bool {
+        let counts = &self.check.counts;
+        let (elections, elected_at) = &mut self.check.relays.elections;
+        if std::mem::replace(elections, counts.elections) != counts.elections {
+            *elected_at = self.wire.now;
+        }
+
+        // An illness can be an endless script, a site can be lost for long, and slow disks can delay an election. Each of
+        // these trials lasts from when it sets `heal_at` until the end of its world.
+        let tries_sites = self.plan.site_trial.is_some() && self.plan.heal_at == Time::MAX;
+        let is_on_trial = counts.illness_trials > 0 || counts.disk_trials > 0 || tries_sites;
+        is_on_trial || *elections > 0 && self.wire.now - *elected_at <= ms
     }
 
     /// For how long a session that a server's relay has closed may still get an element. A trunk that dies alone is

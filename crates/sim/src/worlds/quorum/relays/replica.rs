@@ -7,6 +7,7 @@ use super::sockets::Sockets;
 use super::stayers::{HASTY, LISTENER, PATIENCE_MS, SUBSCRIBER, Stayers, TRACKER};
 use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, PROXY_RETURNS, STALL_MS, SUBSCRIBER_CONTINUES};
 use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
+use crate::Time;
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
 use relay::{Action, Arrival, Event, Origin, Place, Relay, SessionId, SessionToken, Settings, State, View};
@@ -28,6 +29,8 @@ const HABITS: [Habit; 3] = [Habit::Pipelines, Habit::Pops, Habit::Transactions];
 const LEAVE_MS: i64 = 1300;
 /// The pause between two writes, and between two rounds of new connections.
 const PAUSE_MS: i64 = 300;
+/// `primary-port-timeout`.
+const TIMEOUT_MS: i64 = 10_000;
 
 #[derive(Debug)]
 pub struct Replica {
@@ -52,6 +55,7 @@ pub struct Replica {
     has_clients: bool,
     /// The relay's closures, as far as the world has counted them.
     closed: [u64; relay::Closure::ALL.len()],
+    timed_out: u64,
     next_ms: i64,
     next_second_ms: i64,
 }
@@ -62,7 +66,7 @@ impl Replica {
         let stayers = host.is_none().then(Stayers::default);
         let mut core = Relay::default();
         core.configure(Settings {
-            timeout_ms: 10_000,
+            timeout_ms: TIMEOUT_MS,
             run_id,
             is_proxy: host.is_none(),
             address: (host.unwrap_or_default(), PORT),
@@ -87,6 +91,7 @@ impl Replica {
             questions: VecDeque::new(),
             has_clients: false,
             closed: Default::default(),
+            timed_out: 0,
             next_ms: 0,
             next_second_ms: 0,
         }
@@ -274,11 +279,9 @@ impl Replica {
         }
 
         let Counts { closed, timed_out, .. } = self.core.counts();
-        // An illness can be an endless script, a site can be lost for long, and slow disks can delay the first election.
-        let has_slow_disks = around.check.counts.disk_trials > 0;
-        let has_outage = around.plan.illness_trial.is_some() || around.plan.site_trial.is_some() || has_slow_disks;
-        let has_only_lost_trunks = around.plan.only_drops_trunks() && !has_outage;
-        if timed_out > 0 && has_only_lost_trunks && around.check.counts.elections == 0 {
+        let may_lack_primary = around.may_have_lacked_primary(TIMEOUT_MS as Time);
+        let has_timed_out = timed_out > std::mem::replace(&mut self.timed_out, timed_out);
+        if has_timed_out && !may_lack_primary && around.plan.only_drops_trunks() {
             around.find(HANDSHAKE_HANGS);
         }
         for (at, before) in std::mem::replace(&mut self.closed, closed).into_iter().enumerate() {
