@@ -129,6 +129,20 @@ impl Net {
         flows
     }
 
+    /// The kernel of `host` ends its connections with `other`, and sends a reset for each.
+    pub fn reset_flows(&self, host: usize, other: usize) {
+        let before = self.flows(host, &[other]);
+        assert!(!before.is_empty(), "the host {host} has no such connection");
+
+        let mut command = Command::new("ss");
+        command.args(["-N", &self.namespace(host), "-KHtn4", "state", "established", "dst", &ip(other).to_string()]);
+        let output = command.output().unwrap();
+
+        // `ss` succeeds also on a kernel that cannot end sockets.
+        let after = self.flows(host, &[other]);
+        assert!(before.iter().all(|flow| !after.contains(flow)), "connections outlast the reset: {output:?}");
+    }
+
     /// The connections that `host` has with `others` now carry nothing any more, also after [`Net::heal`], as when a NAT has
     /// forgotten them. New connections work. The old ones get a route of their own, to a gateway that does not exist.
     pub fn forget_flows(&self, host: usize, others: &[usize]) {

@@ -15,6 +15,7 @@ mod once;
 mod probes;
 mod proxy;
 mod proxy_names;
+mod replies;
 mod site;
 
 use super::net::ip;

@@ -59,8 +59,11 @@ impl<'a> Proxy<'a> {
 
     /// An application's connection, which has its link to the primary.
     pub fn session(&self) -> Client {
-        let client = Client::over(self.connect(PROXY_PORT).unwrap());
-        client.logged_in("app", &self.site.secret("app.password")).unwrap()
+        self.try_session().unwrap()
+    }
+
+    pub fn try_session(&self) -> io::Result<Client> {
+        Client::over(self.connect(PROXY_PORT)?).logged_in("app", &self.site.secret("app.password"))
     }
 
     /// A session that waits in `BRPOP` on the primary. It has the name of its queue.
