@@ -170,7 +170,7 @@ impl World {
         world
     }
 
-    /// A world without [`Hazards`].
+    /// A world without `Hazards`.
     pub fn plain(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let source = Source::new(rng.below(5) < 2, &mut rng);

@@ -10,8 +10,8 @@ pub fn with_names_for_ips() -> Plan {
     Plan { has_names: true, has_names_for_ips: true, ..Plan::quiet(3, 3, TIMEOUT) }
 }
 
-/// Copies of some or all disks start at random moments beside the running cluster, and later one of its primaries crashes.
-/// Returns the trace.
+/// Copies of some or all disks start at random moments beside the running cluster, and later one of its primaries
+/// crashes. Returns the trace.
 pub fn restore_drill(seed: u64, verbose: bool) -> Result<u64, Violation> {
     let rng = &mut Rng::new(seed);
     let (tells_origins, latency) = (rng.below(3) != 0, [1, 3, 20][rng.below(3) as usize]);

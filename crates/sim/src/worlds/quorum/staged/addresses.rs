@@ -76,8 +76,8 @@ pub fn move_at_random(seed: u64, verbose: bool) -> Verdict<u64> {
     Ok(stage.trace)
 }
 
-/// Server `dead` crashes. After `pause_ms` a stranger starts at its address with `quorum-voters 3`. Returns the stranger's saved value
-/// of key 2.
+/// Server `dead` crashes. After `pause_ms` a stranger starts at its address with `quorum-voters 3`. Returns the
+/// stranger's saved value of key 2.
 pub fn replace_by_stranger(stage: &mut Stage, dead: usize, pause_ms: u64) -> Verdict<u64> {
     let value = stage.write(3, 2)?;
     stage.order(3, Order::Save);

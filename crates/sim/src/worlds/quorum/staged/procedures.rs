@@ -6,7 +6,8 @@ use crate::quorum::{Loss, Order, Persistence, Plan};
 use base::rng::Rng;
 use member::quorum::State;
 
-/// Two voters lose their data. The operator repeats `FORCE` on one of them, while the only survivor is down, loading or back.
+/// Two voters lose their data. The operator repeats `FORCE` on one of them, while the only survivor is down, loading or
+/// back.
 pub fn force_after_a_lost_majority(seed: u64, verbose: bool) -> Verdict<u64> {
     let mut rng = Rng::new(seed);
     let delay_ms = (1, 1 + rng.below(10));
@@ -45,7 +46,8 @@ pub fn force_after_a_lost_majority(seed: u64, verbose: bool) -> Verdict<u64> {
     Ok(stage.trace)
 }
 
-/// A server with data of its own and `quorum-voters 3` starts at a dead voter's address, before or after the group's election.
+/// A server with data of its own and `quorum-voters 3` starts at a dead voter's address, before or after the group's
+/// election.
 pub fn a_stranger_takes_an_address(seed: u64, verbose: bool) -> Verdict<u64> {
     let mut rng = Rng::new(seed);
     let delay_ms = (1, 1 + rng.below(10));
