@@ -187,7 +187,7 @@ fn a_deletion_is_forgotten_by_confirmation_and_never_by_age() {
             let (exchange, _) = pair.sent.take().unwrap();
             let actions = pair.handle(Event::Answered { from: 1, exchange, answer: Ok(answer) });
             assert_eq!(actions.ends_with(&forget), is_recent && is_caught_up && forgets);
-            pair.wait(200);
+            pair.wait(2000);
         }
     }
 }
