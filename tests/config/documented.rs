@@ -39,9 +39,14 @@ fn words_in(path: &Path) -> usize {
 }
 
 #[test]
-fn the_manual_has_at_most_100000_words() {
-    let total = words_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
-    assert!(total <= 100_000, "{total} words: state each fact once, and link to it from the other pages");
+fn the_users_pages_have_at_most_80000_words_and_the_developers_24000() {
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+    let for_developers = words_in(&docs.join("developers"));
+    let for_users = words_in(&docs) - for_developers;
+
+    for (words, most) in [(for_users, 80_000), (for_developers, 24_000)] {
+        assert!(words <= most, "{words} words, for {most}: state each fact once, and link to it from the other pages");
+    }
 }
 
 #[test]
