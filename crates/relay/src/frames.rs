@@ -423,12 +423,19 @@ impl Framer {
         }
     }
 
-    /// The last request has its whole reply, also after a wait. The call does nothing after [`Framer::end_write`].
+    /// The running request has its whole reply. The call does nothing after [`Framer::end_write`].
     #[inline]
     pub fn end_request(&mut self, out: &Out) {
         let replied = self.end_of(out);
         if let Some(journal) = &mut self.journal {
             journal.end(out, replied);
+        }
+    }
+
+    /// The request that has just ended had to wait for its reply.
+    pub fn note_awaited_reply(&mut self) {
+        if let Some(journal) = &mut self.journal {
+            journal.note_awaited();
         }
     }
 

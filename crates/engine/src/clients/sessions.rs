@@ -511,6 +511,14 @@ impl Client {
         }
     }
 
+    /// The same for a request that has waited.
+    pub(crate) fn end_linked_wait(&mut self, out: &Out) {
+        self.end_linked_request(out);
+        if let Some(framer) = self.framer_mut() {
+            framer.note_awaited_reply();
+        }
+    }
+
     /// Rule 2: that request has its reply, and gets a receipt if the stream has grown since `mark`.
     #[inline]
     pub(crate) fn write_receipt(&mut self, out: &Out, stream: &mut Stream, mark: Mark) {

@@ -296,7 +296,7 @@ impl Engine {
                 self.out.append(std::mem::take(&mut waiting.later));
                 self.clients.note_output(key);
             }
-            self.end_linked_request();
+            self.end_linked_wait(key);
         }
         self.end();
         finish

@@ -56,7 +56,7 @@ impl Engine {
 
     /// The running client's request has its reply.
     #[inline]
-    pub(super) fn end_linked_request(&mut self) {
+    fn end_linked_request(&mut self) {
         if let Some(client) = self.clients.caller_mut() {
             client.end_linked_request(&self.out);
         }
@@ -64,15 +64,22 @@ impl Engine {
 
     /// A client that has waited has its reply, and continues.
     pub(super) fn end_wait(&mut self, key: ClientKey) {
-        if key == self.clients.current {
-            self.end_linked_request();
-        } else if let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) {
+        self.end_linked_wait(key);
+        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+    }
+
+    /// Tells a link's journal of that reply.
+    pub(super) fn end_linked_wait(&mut self, key: ClientKey) {
+        let is_running = key == self.clients.current;
+        let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) else { return };
+
+        if is_running {
+            client.end_linked_wait(&self.out);
+        } else {
             let out = std::mem::take(&mut client.out);
-            client.end_linked_request(&out);
+            client.end_linked_wait(&out);
             client.out = out;
         }
-
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
     }
 
     /// Like [`Engine::call`], for a link's request that may change data. Its receipt comes before those of the clients
@@ -103,7 +110,7 @@ impl Engine {
         if let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) {
             let out = std::mem::take(&mut client.out);
             client.write_receipt(&out, &mut self.store.propagation, mark);
-            client.end_linked_request(&out);
+            client.end_linked_wait(&out);
             client.out = out;
         }
     }

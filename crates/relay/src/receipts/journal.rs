@@ -74,6 +74,8 @@ pub struct Journal {
     open: Option<Open>,
     /// The end of the first request that has lost its reply.
     lost: Option<u64>,
+    /// The end of the last reply that a request has waited for.
+    awaited: u64,
     /// The replies from `first` to `replied`, as pieces of the next receipt.
     pieces: Vec<u8>,
     first: u64,
@@ -81,7 +83,7 @@ pub struct Journal {
 
 impl Journal {
     pub fn new(owner: Owner) -> Self {
-        Self { owner, answered: 0, replied: 0, open: None, lost: None, pieces: Vec::new(), first: 0 }
+        Self { owner, answered: 0, replied: 0, open: None, lost: None, awaited: 0, pieces: Vec::new(), first: 0 }
     }
 
     pub fn set_owner(&mut self, owner: Owner) {
@@ -139,6 +141,11 @@ impl Journal {
         if self.pieces.len() as u64 > COPY_BYTES_MAX {
             self.forget_all();
         }
+    }
+
+    /// The last reply has ended a wait. The requests behind it run right after it has left, so it may still be on its way.
+    pub fn note_awaited(&mut self) {
+        self.awaited = self.replied;
     }
 
     /// The open request has its reply, and has changed data. Appends its receipt to `stream`.
@@ -207,7 +214,8 @@ impl Journal {
     /// The replies from `start` to `end` leave, so a later receipt need not have them.
     #[inline]
     pub fn note_sent(&mut self, start: u64, end: u64) {
-        let delivered = if end - start > SLOW_SEND_BYTES { start } else { end };
+        let may_be_overtaken = end - start > SLOW_SEND_BYTES || start < self.awaited;
+        let delivered = if may_be_overtaken { start } else { end };
         if delivered >= self.replied {
             return self.forget_all();
         }

@@ -354,6 +354,22 @@ fn a_blocked_request_is_unanswered_until_it_has_a_reply_which_the_next_receipt_h
 }
 
 #[test]
+fn the_next_receipt_has_a_reply_that_has_ended_a_wait_although_it_has_left() {
+    for is_awaited in [true, false] {
+        let mut link = Link::new();
+        link.run(RequestKind::Read, b":25000\r\n");
+        if is_awaited {
+            link.journal.note_awaited();
+        }
+        link.send();
+        link.write(b":1\r\n");
+
+        let expected = if is_awaited { Ok(link.replies.clone()) } else { Err(Unproven::Reply) };
+        assert_eq!(link.resolve(0, b"").map(|found| found.replies), expected);
+    }
+}
+
+#[test]
 fn a_lost_reply_is_a_gap_in_all_later_receipts_whatever_the_client_has_received() {
     let losses: [fn(&mut Link); 6] = [
         |link| link.begin(RequestKind::Read, b""),
