@@ -9,6 +9,7 @@ pub mod headroom;
 pub mod last_save;
 pub mod leftovers;
 mod linked_copies;
+pub mod mounted;
 #[cfg(test)]
 mod quorum_tests;
 pub mod replay;

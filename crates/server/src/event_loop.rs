@@ -394,6 +394,7 @@ impl EventLoop {
         self.renew_logins();
         self.services.migration.targets.close_idle(self.engine.steady_ms());
         self.hang_guard.update(self.engine.config());
+        datafiles::mounted::watch();
         process::reap_orphans();
     }
 

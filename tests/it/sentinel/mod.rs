@@ -12,6 +12,7 @@ mod restart_guards;
 mod rolling_restarts;
 mod servers;
 mod service;
+mod shared_files;
 mod stopping;
 mod successors;
 pub mod upgrades;

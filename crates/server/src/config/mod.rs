@@ -28,6 +28,7 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     let has_local_file = !engine.config().group_secrets.get().is_empty();
     let advice = if has_local_file { ". Put the options of this machine into local.conf instead" } else { "" };
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}{advice}"));
+    datafiles::mounted::check_own().map_err(failed)?;
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
     datafiles::files::replace(path.as_ref(), &engine.rewritten_config(&old, purpose)?).map_err(failed)?;
     engine.note_config_rewritten(purpose);

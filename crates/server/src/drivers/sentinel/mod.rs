@@ -23,6 +23,7 @@ use crate::os::dialer;
 use crate::os::log::{self, Level, log};
 use crate::os::worker::{self, LoopHandle};
 use ::sentinel::{Action, ClientId, Event, LogLevel, Millis, Reply, SaveId, ScriptId, Sentinel};
+use datafiles::mounted;
 use engine::clients::ClientKey;
 use engine::engine::Engine;
 use engine::error::Result;
@@ -58,7 +59,7 @@ pub struct Driver {
 
 /// Writes the configuration file, and returns the result as an event.
 fn saved(save: SaveId, file: &Path, dir: &Path, text: &[u8]) -> Event {
-    let error = datafiles::files::replace_or_overwrite(file, text, dir).err();
+    let error = mounted::check_own().and_then(|()| datafiles::files::replace_or_overwrite(file, text, dir)).err();
     let error = error.map(|e| format!("{}: {e}.{}", file.display(), datafiles::files::cure(dir, &e)));
     Event::Saved { save, error }
 }

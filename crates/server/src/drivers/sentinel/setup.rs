@@ -6,6 +6,7 @@ use ::sentinel::{IncludedLine, LogLevel, Sentinel, Setup};
 use base::config_file::{Comment, Line, Text};
 use datafiles::disk::RealDisk;
 use datafiles::files;
+use datafiles::mounted;
 use options::{Config, SentinelLine, Source, values};
 use persist::Disk;
 use std::path::Path;
@@ -21,7 +22,10 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
             .into());
     };
     let shown = file.display();
-    let text = RealDisk.read(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
+    let mut text = RealDisk.read(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
+    if mounted::is_shared() {
+        text = without_id(&text);
+    }
     RealDisk.open(file, persist::disk::Mode::Write).map_err(|e| {
         let cure = files::cure(file, &e);
         format!("Sentinel config file {shown} is not writable: {e}. Sentinel keeps its state there.{cure}")
@@ -45,6 +49,17 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
         format!("In {shown}:\nReading the configuration file, at line {}\n>>> '{}'\n{}", e.line, e.text, e.reason)
     })?;
     Ok(Box::new(Driver::new(machine, file, dir)))
+}
+
+/// The sentinel that has started first may have saved its ID. The line stays, but empty, so that errors name the right lines.
+fn without_id(file: &[u8]) -> Vec<u8> {
+    let text = Text::new(file);
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        let is_id = line.keyword(0) == b"sentinel" && line.keyword(1) == b"myid";
+        lines.push(if is_id { &b""[..] } else { line.bytes });
+    }
+    text.with_lines(lines)
 }
 
 fn included_line(SentinelLine { place, bytes, included_by }: &SentinelLine) -> Option<IncludedLine> {
