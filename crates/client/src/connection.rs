@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 /// [`Connection::write_while_it_moves`] restarts its idle timer after this many bytes.
@@ -14,6 +15,31 @@ const WATCHED_BYTES: usize = 64 << 10;
 
 /// The first bytes of a TLS alert.
 const TLS_ALERT: &[u8] = b"\x15\x03";
+
+/// Opens a TCP connection within a time, or else within the system's.
+pub type Dial = fn(SocketAddr, Option<Duration>) -> io::Result<TcpStream>;
+
+static DIAL: OnceLock<Dial> = OnceLock::new();
+
+/// From now on this function opens the connections of this process, as a server needs for its source address.
+pub fn set_dial(dial: Dial) {
+    DIAL.get_or_init(|| dial);
+}
+
+/// The [`Dial`] that lets the kernel choose the source address.
+///
+/// # Errors
+/// The operating system's error.
+pub fn dial_from_any_address(address: SocketAddr, timeout: Option<Duration>) -> io::Result<TcpStream> {
+    match timeout {
+        Some(timeout) => TcpStream::connect_timeout(&address, timeout),
+        None => TcpStream::connect(address),
+    }
+}
+
+fn process_dial() -> Dial {
+    DIAL.get().copied().unwrap_or(dial_from_any_address)
+}
 
 /// The socket: TCP, with or without encryption, or Unix.
 #[derive(Debug)]
@@ -118,12 +144,22 @@ impl Connection {
     /// Connects over TCP, trying each address of the host in turn. Without a timeout the system decides how long to
     /// try.
     pub fn tcp_with(host: &str, port: u16, timeout: Option<Duration>, prefer: Prefer) -> io::Result<Self> {
+        Self::tcp_by(process_dial(), (host, port), timeout, prefer)
+    }
+
+    /// The same with another function than that of [`set_dial`].
+    pub fn tcp_by(
+        dial: Dial,
+        (host, port): (&str, u16),
+        timeout: Option<Duration>,
+        prefer: Prefer,
+    ) -> io::Result<Self> {
         let unresolved = |why: Unreached| why.into_io(io::ErrorKind::NotFound);
         let mut last = unresolved(Unreached::new(Cause::Unresolved, format!("{host} has no address")));
         let mut addresses = crate::names::look_up(host, port).map_err(unresolved)?;
         prefer.sort(&mut addresses);
         for addr in addresses {
-            match Self::to_address(addr, timeout) {
+            match dial(addr, timeout).and_then(Self::over) {
                 Ok(connection) => return Ok(connection),
                 Err(error) => last = error,
             }
@@ -133,9 +169,7 @@ impl Connection {
 
     /// Connects over TCP to one address.
     pub fn to_address(addr: SocketAddr, timeout: Option<Duration>) -> io::Result<Self> {
-        let stream =
-            timeout.map_or_else(|| TcpStream::connect(addr), |timeout| TcpStream::connect_timeout(&addr, timeout))?;
-        Self::over(stream)
+        Self::over(process_dial()(addr, timeout)?)
     }
 
     /// Takes over a connected socket.

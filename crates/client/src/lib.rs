@@ -34,7 +34,7 @@ pub mod waiting;
 
 pub use access_error::AccessError;
 pub use admin_folder::AdminFolder;
-pub use connection::{Connection, Pipeline, Prefer};
+pub use connection::{Connection, Dial, Pipeline, Prefer, dial_from_any_address, set_dial};
 pub use info::Info;
 pub use known_group::{Entrance, KnownGroup, has_group};
 pub use link::{Endpoint, Link};

@@ -227,8 +227,8 @@ options! {
     /// The title that `ps` shows. It can use `{title}`, `{listen-addr}`, `{server-mode}`, `{port}`, `{tls-port}`, `{unixsocket}` and
     /// `{config-file}`.
     proc_title_template: TitleTemplate = TitleTemplate("{title} {listen-addr} {server-mode}".into()), "proc-title-template", Live, Works(Process), hook Title, marks [Sentinel];
-    /// The local address from which a replica connects to its primary; empty lets the kernel choose.
-    bind_source_addr: SourceAddress = SourceAddress(None), "bind-source-addr", Live, Works(Replication);
+    /// The local address from which a server or a sentinel connects to others, except for `MIGRATE`. Empty lets the kernel choose.
+    bind_source_addr: SourceAddress = SourceAddress(None), "bind-source-addr", Live, Works(Replication), marks [Sentinel];
     /// The log file; empty for the standard output. It is opened for each line, so it can be rotated without a signal.
     logfile: Text = "".into(), "logfile", Fixed, Works(Logging), marks [Sentinel];
     /// The password of the default user; empty for none. A `user default` line overrides it.

@@ -18,7 +18,7 @@ use crate::os::launch::Launch;
 use crate::os::log::{self, log};
 use crate::os::process::{self, Syslog};
 use crate::os::worker::LoopHandle;
-use crate::os::{clock, descriptors, fill_random, signals};
+use crate::os::{clock, descriptors, dialer, fill_random, signals};
 use crate::services::{Facts, Mode, Services};
 use datafiles::disk::{self, RealDisk};
 use datafiles::files;
@@ -192,6 +192,7 @@ fn start(
     next_start: Option<NextStart>,
 ) -> Result<(EventLoop, quorum::Start), String> {
     let launch = Launch::record(&config);
+    dialer::set_source(config.bind_source_addr.0);
     if let Some(letter) = config.kind().log_letter() {
         log::set_role(letter);
     }

@@ -13,6 +13,7 @@ mod rolling_restarts;
 mod servers;
 mod service;
 mod shared_files;
+mod source_addresses;
 mod stopping;
 mod successors;
 pub mod upgrades;

@@ -108,6 +108,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         applied.push(option);
     }
     e.set_options(&options, &next, shared);
+    crate::os::dialer::set_source(next.bind_source_addr.0);
     if chosen.iter().any(|(option, _)| option.hook == Hook::Voters) {
         let voters = next.quorum_voters.get() as u8;
         services.membership.change(e, |member, now| member.set_voters(now, voters));

@@ -14,11 +14,8 @@ use crate::os::{clock, process, worker};
 use client::Connection;
 use member::HostPort;
 use member::quorum::BusyNotice;
-use rustix::net::sockopt::{self, Timeout};
-use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, TrySendError, channel, sync_channel};
@@ -43,7 +40,6 @@ struct Delivery {
     greeting: Vec<Vec<u8>>,
     request: Vec<u8>,
     connector: Option<tls::Connector>,
-    source: Option<IpAddr>,
 }
 
 /// The event loop's end of a thread `rk-busy`, which runs while there is a notice. The commit quorum has one, and `primary-port` another.
@@ -196,7 +192,6 @@ impl Delivery {
             greeting,
             request: encode(&words.iter().map(String::as_bytes).collect::<Vec<_>>()),
             connector: cx.encryption.connector(config),
-            source: config.bind_source_addr.0,
         }
     }
 
@@ -217,15 +212,7 @@ impl Delivery {
 
     fn connect(&self, voter: &HostPort) -> io::Result<Connection> {
         let address = *dialer::look_up(voter, Age::Any)?.first().ok_or(io::ErrorKind::NotFound)?;
-        let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-        let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
-        // Linux applies this limit to connecting too.
-        sockopt::set_socket_timeout(&socket, Timeout::Send, Some(STEP))?;
-        if let Some(source) = self.source {
-            rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
-        }
-        rustix::net::connect(&socket, &address)?;
-        let connection = Connection::over(socket.into())?;
+        let connection = Connection::to_address(address, Some(STEP))?;
         connection.set_timeout(STEP)?;
         match &self.connector {
             Some(connector) => connection.secure(&connector.clone().for_host(&voter.0)),

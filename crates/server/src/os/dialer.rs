@@ -1,13 +1,16 @@
-//! Finds the addresses to connect to, for every link to another process.
+//! Finds the addresses to connect to, for every link to another process, and gives the threads' links their source address.
 //!
 //! Each attempt resolves the name again. An address that did not answer, or led to the wrong process, goes behind the name's other
 //! addresses, so successive attempts try them all. The last good addresses can stand in while the resolver is down or hangs.
 
 use super::worker::{self, LoopHandle};
 use base::HostPort;
+use rustix::io::Errno;
+use rustix::net::sockopt::{self, Timeout};
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
 
@@ -143,6 +146,34 @@ pub fn avoid(target: &HostPort, address: SocketAddr) {
         name.avoided.retain(|avoided| *avoided != address);
         name.avoided.push(address);
     }
+}
+
+/// `bind-source-addr`.
+static SOURCE: Mutex<Option<IpAddr>> = Mutex::new(None);
+
+/// From now on each [`client::Connection`] of this process comes from this address.
+pub fn set_source(source: Option<IpAddr>) {
+    *SOURCE.lock().unwrap_or_else(PoisonError::into_inner) = source;
+    client::set_dial(dial);
+}
+
+fn dial(address: SocketAddr, timeout: Option<Duration>) -> io::Result<TcpStream> {
+    let Some(source) = *SOURCE.lock().unwrap_or_else(PoisonError::into_inner) else {
+        return client::dial_from_any_address(address, timeout);
+    };
+
+    let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let socket = rustix::net::socket_with(family, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
+
+    // Linux applies this limit to connecting too.
+    sockopt::set_socket_timeout(&socket, Timeout::Send, timeout)?;
+    match rustix::io::retry_on_intr(|| rustix::net::connect(&socket, &address)) {
+        Err(Errno::INPROGRESS | Errno::ALREADY) => return Err(io::ErrorKind::TimedOut.into()),
+        connected => connected?,
+    }
+    sockopt::set_socket_timeout(&socket, Timeout::Send, None)?;
+    Ok(socket.into())
 }
 
 /// Whether an address currently belongs to this machine. Binding to it proves nothing under `ip_nonlocal_bind`, and a

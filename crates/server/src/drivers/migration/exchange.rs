@@ -173,7 +173,10 @@ impl Exchange {
         let Destination { host, port, .. } = &self.destination;
         let port = base::num::parse_i64(port).and_then(|port| u16::try_from(port).ok());
         let port = port.ok_or(io::ErrorKind::InvalidInput)?;
-        let connection = Connection::tcp(&String::from_utf8_lossy(host), port, self.timeout)?;
+        // As in Redis, `bind-source-addr` does not apply: the target may be in any network.
+        let target = (&*String::from_utf8_lossy(host), port);
+        let connection =
+            Connection::tcp_by(client::dial_from_any_address, target, Some(self.timeout), client::Prefer::default())?;
         connection.set_timeout(self.timeout)?;
         match &self.connector {
             Some(connector) => connection.secure(connector),

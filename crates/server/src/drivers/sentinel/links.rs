@@ -37,7 +37,8 @@ impl Links {
     /// Starts to connect.
     pub fn open(&mut self, cx: &mut Context, link: LinkId, host: &str, address: SocketAddr) -> Option<Event> {
         let connector = cx.encryption.connector(cx.engine.config()).map(|connector| connector.for_host(host));
-        match cx.connections.connect(Peer::Watched, address, None, connector.as_ref()) {
+        let source = cx.engine.config().bind_source_addr.0;
+        match cx.connections.connect(Peer::Watched, address, source, connector.as_ref()) {
             Ok(conn) => {
                 self.by_id.insert(link, Link { conn, input: Vec::new(), output: Vec::new() });
                 self.by_conn.insert(conn, link);
