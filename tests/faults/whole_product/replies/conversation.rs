@@ -1,11 +1,13 @@
 //! Random pipelines whose replies are known before they are sent. Each conversation has keys of its own.
 
-use crate::support::client::{bulk, encoded};
+use crate::support::client::{bulk, encoded, is_closing};
+use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, Product, Server, peer_products};
 use base::rng::Rng;
 use resp::Value;
 use std::io;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// More than the default of `big-read-threshold`.
 const BIG_LEN: i64 = 21_000;
@@ -107,7 +109,7 @@ impl Conversation {
 
     /// Whether the connection ends without a further reply.
     pub fn is_over(&mut self) -> bool {
-        self.client.try_reply().is_err_and(|error| crate::support::client::is_closing(error.kind()))
+        self.client.try_reply().is_err_and(|error| is_closing(error.kind()))
     }
 
     fn send(&mut self, name: &str, arguments: &[&str]) {
@@ -199,9 +201,6 @@ impl Conversation {
 /// The expected replies are those of a real Redis.
 #[test]
 fn redis_gives_the_replies_that_a_conversation_expects() {
-    use crate::support::waiting::StopAtEnd;
-    use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-
     // Valkey 9.1 hangs if a request is completed while an earlier one blocks.
     for product in peer_products().into_iter().filter(|product| *product != Product::Newest("valkey-server")) {
         let server = Server::start(product, &[]);

@@ -8,6 +8,7 @@ use super::proxy::Proxy;
 use super::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
 use crate::faults::net::ip;
 use crate::support::Client;
+use crate::support::client::{bulk, is_closing};
 use crate::support::waiting::{SILENCE_LIMIT, StopAtEnd};
 use base::rng::Rng;
 use conversation::{Conversation, End};
@@ -96,7 +97,7 @@ impl Run<'_> {
                     self.tally.replies.fetch_add(count, Relaxed);
                     continue;
                 }
-                Err(End::Closed(error)) if crate::support::client::is_closing(error.kind()) => return,
+                Err(End::Closed(error)) if is_closing(error.kind()) => return,
                 Err(End::Closed(error)) => format!("no reply: {error}"),
                 // A relay that finds no primary says so, and closes the connection.
                 Err(End::Wrong(_, _, Value::Error(error)))
@@ -206,10 +207,7 @@ fn check_replies(io_threads: usize) {
 
     let site = &site.start();
     let mut admin = site.admin(site.settle());
-    assert_eq!(
-        admin.call(&["CONFIG", "GET", "io-threads"]).elements()[1],
-        crate::support::client::bulk(&io_threads.to_string())
-    );
+    assert_eq!(admin.call(&["CONFIG", "GET", "io-threads"]).elements()[1], bulk(&io_threads.to_string()));
     conversation::fill(&mut admin);
 
     let run = &Run { site, proxy: Proxy::start(site, PROXY_HOST), tally: Tally::default(), is_over: false.into() };
@@ -239,21 +237,17 @@ fn check_replies(io_threads: usize) {
         });
     });
 
-    let metrics = run.proxy.get("/metrics").unwrap();
-    let metric = |line: &&str| line.starts_with("rekindle_relay_c") && line.contains("_clients_total");
-    let sessions: Vec<&str> = metrics.lines().filter(metric).collect();
-    println!(
-        "{:.0?}, {faults} faults, {cancelled_reads} big reads reset, {:?}, {sessions:#?}",
-        began.elapsed(),
-        run.tally
-    );
+    let Tally { replies, conversations, wrong } = &run.tally;
+    assert_eq!(*wrong.lock().unwrap(), [""; 0]);
 
-    assert!(run.tally.wrong.lock().unwrap().is_empty());
+    let metrics = run.proxy.get("/metrics").unwrap();
+    let is_of_sessions = |line: &&str| line.starts_with("rekindle_relay_c") && line.contains("_clients_total");
+    let counters: Vec<&str> = metrics.lines().filter(is_of_sessions).filter(|line| !line.ends_with(" 0")).collect();
+    println!("{replies:?} replies in {:.0?} and {conversations:?} conversations", began.elapsed());
+    println!("{faults} faults, which have reset {cancelled_reads} big reads; the proxy counts {counters:#?}");
+
     // Closing every session would pass all other checks.
-    assert!(
-        !sessions.contains(&"rekindle_relay_continued_clients_total 0")
-            && sessions.iter().any(|line| line.contains("continued"))
-    );
+    assert!(counters.iter().any(|line| line.starts_with("rekindle_relay_continued_clients_total")));
 }
 
 #[test]
