@@ -154,6 +154,7 @@ impl Member {
                     identity.node_id = quorum.role_state.local.roster.own_id();
                 }
                 cx.node.handle(now.ms, event);
+                restart.note_link(cx);
                 quorum.judge_source(now, cx);
             }
             Event::Quorum(event) => quorum.handle(now, event, cx),

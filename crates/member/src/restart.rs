@@ -373,6 +373,13 @@ _ if cx.node.is_replica() => None,
         self.empty_start = None;
     }
 
+    /// The same once it follows a primary's stream. A former primary resumes without a full sync.
+    pub fn note_link(&mut self, cx: &Context) {
+        if cx.node.is_linked() && !breaks(Mutant::EmptyDespiteStream) {
+            self.empty_start = None;
+        }
+    }
+
     fn has_just_started_empty(&self, now_ms: i64, cx: &Context) -> bool {
         let timer = if cx.node.is_watched() { Timer::StartedEmptyWatched } else { Timer::StartedEmpty };
         !cx.node.is_replica() && self.empty_start.is_some_and(|start| now_ms - start.since_ms < timer.ms())

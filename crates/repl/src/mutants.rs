@@ -158,6 +158,8 @@ pub enum Mutant {
     RoleIsNotRecorded,
     /// A replica forgets its sentinels' primary along with its own former replicas.
     ForgetsWhomToFollow,
+    /// A server counts as having started empty although it has followed a primary's stream since.
+    EmptyDespiteStream,
     /// A restarted primary takes writes at once.
     NoFenceAfterRestart,
     /// A primary takes writes at once after a stall.

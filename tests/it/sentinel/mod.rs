@@ -6,6 +6,7 @@ mod failover;
 mod first_files;
 mod group_names;
 mod ipv6;
+mod operators;
 mod options;
 mod replies;
 mod restart_guards;
