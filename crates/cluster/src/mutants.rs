@@ -45,6 +45,10 @@ pub enum Mutant {
     ServesEmpty,
     /// A primary that has restarted does not stand back for a replica with more data.
     ServesOldData,
+    /// An empty primary waits the node timeout for a replica that is known to have failed.
+    AwaitsFailedReplica,
+    /// An empty primary gives a replica that was marked as failed no time to speak.
+    TrustsOldFailure,
     /// A process is taken for the node with its id, although that node still answers.
     AdmitsCopy,
     /// The bus does not compare group names.

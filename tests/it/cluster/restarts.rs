@@ -1,8 +1,8 @@
 //! A primary restarts with less data than its replica has.
 
-use super::nodes::{Nodes, ok, run, wait_for};
+use super::nodes::{Nodes, ok, run, start, view, wait_for};
 use crate::it::replication::kept_copies::{copies, open_first_copy};
-use crate::support::Product;
+use crate::support::{BUS_OFFSET, PATIENCE, Product, newest, wait_until};
 use std::fs;
 
 /// A cluster of one shard: the primary 0 and its replica 1, which has these further options.
@@ -54,6 +54,49 @@ fn an_empty_primary_that_has_taken_no_write_stands_back_for_a_replica_that_comes
     nodes.wait_for_primary(1);
     nodes.wait_for_replica(0, 1);
     assert_eq!([0, 1].map(|at| run(&nodes[at], "DBSIZE")), ["3", "3"]);
+}
+
+/// Kills the replica of the primary 0, and restarts that primary empty, with a node timeout that outlasts the test.
+fn serves_without_its_failed_replica(product: Product, dies_with_it: bool) {
+    let options = ["--cluster-node-timeout", "2000", "--save", ""];
+    let mut nodes = Nodes::apart(0, product, &options);
+    for _ in 0..4 {
+        let server = start(product, &options);
+        nodes.ids.push(run(&server, "CLUSTER MYID"));
+        nodes.all.push(server);
+    }
+    nodes.join(&[0], |server| server.port + BUS_OFFSET);
+    ok(&nodes[0], "CLUSTER SAVECONFIG");
+
+    nodes.all[3].kill();
+    if dies_with_it {
+        nodes.all[0].kill();
+    }
+    for server in nodes.running() {
+        wait_until(PATIENCE, || view(server, &nodes.ids[3])[2] == "slave,fail");
+    }
+    if !dies_with_it {
+        nodes.all[0].shutdown(&["NOSAVE"]);
+    }
+
+    _ = fs::remove_file(nodes[0].folder.file("dump.rdb"));
+    nodes.all[0].options.extend(["--cluster-node-timeout".into(), "600000".into()]);
+    nodes.all[0].restart();
+    wait_for(&nodes[0], "SET b 1", "OK");
+}
+
+#[test]
+fn an_empty_primary_does_not_wait_for_a_replica_that_all_have_marked_as_failed() {
+    serves_without_its_failed_replica(Product::Ours, false);
+    serves_without_its_failed_replica(Product::Ours, true);
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn an_empty_primary_of_valkey_does_not_wait_for_its_failed_replica_either() {
+    let Some(valkey) = newest("valkey-server") else { return };
+    serves_without_its_failed_replica(valkey, false);
+    serves_without_its_failed_replica(valkey, true);
 }
 
 #[test]

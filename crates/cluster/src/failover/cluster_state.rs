@@ -9,7 +9,7 @@ use base::slots::SLOTS;
 use core::fmt;
 
 /// A primary waits this long after its start, so that it hears of a successor before it takes a write.
-const START_DELAY_MS: u64 = 2000;
+pub(super) const START_DELAY_MS: u64 = 2000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outage {

@@ -4,10 +4,14 @@
 //! shows a greater offset than the primary has loaded, the primary sends FAIL about itself. That starts an ordinary election, also among
 //! Redis and Valkey nodes.
 //!
-//! An empty primary serves nobody until it has heard from its replicas or finds them unreachable. One with data serves as usual. Both
-//! still stand back for a replica that comes later, until they have taken a write: after that, each side has data that the other lacks.
+//! An empty primary serves nobody until it has heard from its replicas or finds them unreachable. For a replica that
+//! is marked as failed already, it waits only as long as every primary does at its start. One with data serves as
+//! usual. Both still stand back for a replica that comes later, until they have taken a write: after that, each side
+//! has data that the other lacks.
 
+use crate::bus::failure::count_reports;
 use crate::context::Context;
+use crate::failover::cluster_state::START_DELAY_MS;
 use crate::formats::sets::{difference, union};
 use crate::formats::wire::{Body, NodeId};
 use crate::mutants::{Mutant, breaks};
@@ -123,12 +127,20 @@ impl Restart {
         }
     }
 
-    fn serve_if_all_are_heard(&mut self, cx: &Context) {
+    fn serve_if_all_are_heard(&mut self, cx: &mut Context) {
         // The file of a winner that has ended soon after its election names the old primary as a primary, or as its siblings' primary.
         let may_follow = |node: &&Node| node.primary() == Some(cx.view.me()) || node.shard == cx.view.myself().shard;
         let unheard = || cx.view.peers().filter(may_follow).filter(|node| node.contact.heard_at.is_none());
-        if !unheard().any(Node::is_reachable) {
-            self.phase = Phase::Watching(unheard().map(Node::id).collect());
+        let awaited = || unheard().filter(|node| node.is_reachable());
+        if awaited().any(|node| !is_marked_as_failed(cx, node)) {
+            return;
+        }
+
+        // The mark may be out of date, so the replica gets time to speak.
+        let ends_at = awaited().map(|node| node.contact.known_since + START_DELAY_MS).max();
+        let unheard = unheard().map(Node::id).collect();
+        if breaks(Mutant::TrustsOldFailure) || ends_at.is_none_or(|at| cx.poll_timer(at)) {
+            self.phase = Phase::Watching(unheard);
         }
     }
 
@@ -201,6 +213,16 @@ impl Restart {
         let resumes_at = *self.resumes_at.get_or_insert(cx.now() + WARN_MS + 2 * cx.node_timeout());
         cx.poll_timer(resumes_at)
     }
+}
+
+/// Whether a node had failed when this one stopped, or the other primaries need only this one's voice to fail it.
+fn is_marked_as_failed(cx: &Context, node: &Node) -> bool {
+    if breaks(Mutant::AwaitsFailedReplica) {
+        return false;
+    }
+
+    let reports = count_reports(cx, node);
+    node.contact.was_failed || (reports > 0 && reports + 1 >= cx.view.majority())
 }
 
 /// A primary takes the unassigned slots in which it has keys, and deletes its keys in the slots of other nodes.

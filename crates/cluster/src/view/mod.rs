@@ -49,13 +49,15 @@ impl View {
         Self { me, my_place: 0, nodes, open, moving, current_epoch: 0, last_vote_epoch: 0, revision: 1, topology: 1 }
     }
 
-    /// The view that a file holds, or `None` if the file has no line for this node. Failures in the file are out of date, and are ignored.
+    /// The view that a file holds, or `None` if the file has no line for this node. Failures in the file are out of date, so each node
+    /// begins as reachable.
     pub fn from_file(file: &NodesFile, now: u64, mut new_id: impl FnMut() -> NodeId) -> Option<Self> {
         let mine = file.nodes.iter().find(|line| line.flags.has(Flags::MYSELF))?;
         let mut node = |line: &NodeLine| {
             let shard = line.shard.unwrap_or_else(&mut new_id);
             let mut node = Node::new(line.id, shard, line.endpoint.clone(), Role::Primary, now);
             node.no_failover = line.flags.has(Flags::NO_FAILOVER);
+            node.contact.was_failed = line.flags.has(Flags::FAIL);
             node
         };
         let mut view = Self::new(node(mine));
@@ -93,9 +95,12 @@ impl View {
     }
 
     pub fn to_file(&self, forgotten: Vec<(NodeId, u64)>) -> NodesFile {
-        let line = |node| {
+        let line = |node: &Node| {
             let line = self.line(node);
-            NodeLine { flags: line.flags.without(Flags::PFAIL).without(Flags::FAIL), ..line }
+            let flags = line.flags.without(Flags::PFAIL);
+            // After an empty start, this node need not wait long for a replica of its own that had failed.
+            let is_mine = node.primary() == Some(self.me);
+            NodeLine { flags: if is_mine { flags } else { flags.without(Flags::FAIL) }, ..line }
         };
         let nodes = self.members().map(line).collect();
         NodesFile {
@@ -187,6 +192,16 @@ impl View {
                 if let Ok(at) = places.binary_search(&place) {
                     places.remove(at);
                 }
+            }
+        }
+
+        // A primary that has restarted empty waits for its replicas, and gossip rarely tells of a failed one.
+        let empty = receiver.filter(|id| self.node(*id).is_voter() && self.node(*id).offset == 0);
+        for replica in empty.into_iter().flat_map(|id| self.replicas_of(id)).filter(|node| node.is_failed()) {
+            let place = self.place_of(replica.id);
+            topics.ordinary.retain(|other| *other != place);
+            if let Err(at) = topics.urgent.binary_search(&place) {
+                topics.urgent.insert(at, place);
             }
         }
         topics
@@ -311,6 +326,11 @@ impl View {
     pub fn set_health(&mut self, id: NodeId, health: Health) {
         let before = core::mem::replace(&mut self.node_mut(id).health, health);
         self.topology += u64::from(core::mem::discriminant(&before) != core::mem::discriminant(&health));
+
+        let node = self.node(id);
+        if node.primary() == Some(self.me) && node.is_failed() != matches!(before, Health::Failed(_)) {
+            self.touch();
+        }
     }
 
     /// Returns whether the offset has changed.

@@ -120,6 +120,8 @@ pub(crate) struct Contact {
     pub abilities: Flags,
     /// Whether the node's present failure is one that it has declared itself, after a restart without data.
     pub has_resigned: bool,
+    /// Whether `nodes.conf` marked the node as failed at this node's start.
+    pub was_failed: bool,
     /// The primaries that report the node as unreachable, and when each last did.
     pub reports: BTreeMap<NodeId, u64>,
     /// The replica of this node that last got this node's vote, and when.

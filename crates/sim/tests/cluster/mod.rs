@@ -1,6 +1,7 @@
 //! Cluster mode in simulated worlds.
 
 mod addresses;
+mod empty_starts;
 mod group_moves;
 mod moves;
 mod mutants;

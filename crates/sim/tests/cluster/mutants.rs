@@ -1,7 +1,7 @@
 //! The worlds can fail: whichever rule of the core is broken, a seed or a scenario shows it.
 
 use super::scenarios::{self, Verdict};
-use super::{addresses, group_moves, moves};
+use super::{addresses, empty_starts, group_moves, moves};
 use crate::shards::{conversions, operators, outsiders, scenarios as whole};
 use cluster::mutants::{self, Mutant};
 use sim::cluster::{NO_AGREEMENT, Plan, run};
@@ -45,6 +45,9 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
     (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),
+    (Mutant::AwaitsFailedReplica, empty_starts::after_its_replica_has_failed, "serves soon"),
+    (Mutant::AwaitsFailedReplica, empty_starts::after_both_have_failed, "serves soon"),
+    (Mutant::TrustsOldFailure, empty_starts::after_a_failed_replica_has_returned, "the replica takes writes"),
     (Mutant::ForgetsBans, scenarios::a_node_that_missed_the_ban_does_not_bring_a_dead_node_back, "stays away"),
     (Mutant::IgnoresBlacklist, scenarios::a_forgotten_node_stays_away_until_it_is_added_again, "bring the node back"),
     (
