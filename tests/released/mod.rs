@@ -331,14 +331,17 @@ fn remembered_sentinels_are_asked() {
     for fixture in ["dump.rdb.sentinels", "dump.rdb.127.0.0.1-@PORT-primary@.sentinels"].into_iter().flat_map(fixtures)
     {
         let successor = Group(vec![ours(&[])]);
-        let [first, second] = [(); 2].map(|()| Sentinel::start(Product::Ours, &successor.watched(2, 4000, "")));
         let mut server = Server::prepare(Product::Ours, &["--replica-announce-ip", "127.0.0.1"]);
+        // Sentinels list the primary that they have replaced.
+        let listed = format!("sentinel known-replica {NAME} 127.0.0.1 {}\n", server.port);
+        let [first, second] = [(); 2].map(|()| Sentinel::start(Product::Ours, &successor.watched(2, 4000, &listed)));
         let replica = successor.0[0].port;
         let ports = [("primary", server.port), ("replica", replica), ("sentinel", first.port), ("other", second.port)];
         install(&fixture, &server, &ports);
         server.restart();
         server.wait_for_link();
         server.expect_log(&format!("the primary of '{NAME}' is 127.0.0.1:{replica} now"));
+        server.expect_log("becoming its replica");
     }
 }
 

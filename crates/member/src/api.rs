@@ -133,6 +133,11 @@ pub enum Event {
     Start(Box<Start>),
     /// A sentinel has answered [`Action::AskSentinels`], or the driver has given up on it.
     SentinelAnswered(HostPort, Answer),
+    /// Follows each such answer that names another server. It comes apart, so that it never makes the answer late.
+    SentinelListed {
+        /// The sentinel may know this server. It is false only if the sentinel has shown that it does not.
+        is_listed: bool,
+    },
     /// The time limit of [`Action::AskSentinels`] has passed. The driver measures the limit, and queues this event behind the answers that
     /// came in time. If the member used its own clock, it would discard those answers whenever the driver is late.
     SentinelsTimedOut,

@@ -8,6 +8,9 @@
 //! | the sentinels that `sentinel-hint` names | a majority of the sentinels that answer | [`Timer::AskNamedSentinels`] |
 //! | otherwise, its earlier sentinels | a majority of *all* of them, if that primary was its replica | [`Timer::AskKnownSentinels`] |
 //!
+//! A server follows no earlier sentinels if most of them show that they have forgotten it, and none lists it. An
+//! operator has removed it with `SENTINEL RESET`, so no sentinel would demote it.
+//!
 //! The server asks while it loads its files. A failover can happen during a long load, so a server that was confirmed early asks again.
 //!
 //! Without a decision the server serves as configured, because a start must never need a sentinel. But a sentinel that refuses to answer
@@ -18,6 +21,7 @@ use crate::context::Context;
 use crate::provisional::Provisional;
 use crate::sentinels::KnownSentinels;
 use base::restart_timers::Timer;
+use repl::mutants::{Mutant, breaks};
 
 /// What came of asking one sentinel.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +60,8 @@ pub(crate) enum Verdict {
     Unconfirmed,
     /// The sentinels name a server that this server does not know.
     Stranger,
+    /// The sentinels name another server, and no longer know this one.
+    Removed,
     /// The sentinels name this server's successor.
     Follow(HostPort),
 }
@@ -74,6 +80,8 @@ pub(crate) struct Discovery {
     /// The file that names the remembered sentinels.
     file: String,
     answers: Vec<Answer>,
+    /// For each sentinel that names another server, whether it may know this one.
+    listings: Vec<bool>,
     /// The primary that a majority of the sentinels has named.
     /// It is kept here while the driver resolves host names to compare it with `replicas`.
     matching: Option<HostPort>,
@@ -106,6 +114,7 @@ impl Discovery {
             replicas,
             file,
             answers: Vec::new(),
+            listings: Vec::new(),
             matching: None,
         };
         this.ask(cx);
@@ -121,6 +130,7 @@ impl Discovery {
     /// Asks the same sentinels again, and forgets their earlier answers.
     pub fn repeat(&mut self, now_ms: i64, cx: &mut Context) {
         self.answers.clear();
+        self.listings.clear();
         self.is_timed_out = false;
         self.repeated_ms = Some(now_ms);
         self.ask(cx);
@@ -143,6 +153,24 @@ impl Discovery {
         self.answers.push(answer);
     }
 
+    pub fn hear_listing(&mut self, is_listed: bool) {
+        self.listings.push(is_listed);
+    }
+
+    /// Whether the remembered sentinels have forgotten this server, or `None` while one may yet list it.
+    fn is_removed(&self) -> Option<bool> {
+        let is_known = self.listings.contains(&true) || self.answers.contains(&Answer::Ours);
+        let is_hint = self.replicas.is_none();
+        if is_hint || (is_known && !breaks(Mutant::LeavesDespiteListing)) || breaks(Mutant::RejoinsAfterRemoval) {
+            return Some(false);
+        }
+
+        let expected = self.answers.iter().filter(|answer| matches!(answer, Answer::Other(_))).count();
+        let is_complete = self.answers.len() >= self.sentinels.len() && self.listings.len() >= expected;
+        let unlisted = self.listings.iter().filter(|is_listed| !**is_listed).count();
+        (is_complete || self.is_timed_out).then_some(unlisted > self.sentinels.len() / 2)
+    }
+
     /// The verdict, once a majority agrees or no further answer can come.
     pub fn decide(&mut self, cx: &mut Context) -> Option<Verdict> {
         let agreed = majority(&self.answers, self.sentinels.len());
@@ -154,6 +182,12 @@ impl Discovery {
         let (source, name, of, named) = (self.source(), &self.name, self.turnout(), self.named());
         let is_unasked = self.answers.iter().any(|answer| matches!(answer, Answer::Refused(_) | Answer::Unasked(_)));
         Some(match agreed.or_else(|| majority(&self.answers, named).filter(|_| self.replicas.is_none())) {
+            Some(Answer::Other((host, port))) if self.is_removed()? => {
+                cx.warn(format!(
+                    "{source}: the primary of '{name}' is {host}:{port} now ({of}), and no sentinel lists this server: serving as a primary outside that group. To rejoin, run REPLICAOF {host} {port}"
+                ));
+                Verdict::Removed
+            }
             Some(Answer::Other(primary)) => match self.replicas.clone().filter(|known| !known.contains(&primary)) {
                 Some(replicas) => {
                     self.matching = Some(primary.clone());

@@ -88,6 +88,10 @@ impl Member {
                 discovery.hear(cx, &sentinel, answer);
                 discovery.decide(cx)
             }),
+            Event::SentinelListed { is_listed } => self.discover(now, |discovery, cx| {
+                discovery.hear_listing(is_listed);
+                discovery.decide(cx)
+            }),
             Event::SentinelsTimedOut => self.discover(now, |discovery, cx| {
                 discovery.time_out(now.ms);
                 discovery.decide(cx)
@@ -870,6 +874,9 @@ impl Member {
         }
 
         let stopped_at = sentinels.begin_to_serve(now.ms, cx);
+        if self.restart.is_removed() {
+            sentinels.forget();
+        }
         cx.node.begin_to_serve(now.ms);
         self.start_file.take_if(|file| stopped_at.is_some() && file.offset == stopped_at);
 

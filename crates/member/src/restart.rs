@@ -236,6 +236,11 @@ impl Restart {
         !cx.node.is_replica() || matches!(self.state, State::Installing(Some(_)))
     }
 
+    /// Whether the starting server has found that its sentinels no longer know it.
+    pub fn is_removed(&self) -> bool {
+        matches!(self.state, State::Installing(Some(Verdict::Removed)))
+    }
+
     /// The data is installed: the server serves, behind a fence unless it is sure of its data and its role.
     pub fn serve(&mut self, now_ms: i64, cx: &mut Context, is_empty: bool, last: LastRun) {
         let State::Installing(verdict) = std::mem::replace(&mut self.state, State::Serving) else {
@@ -246,6 +251,7 @@ impl Restart {
         self.set_fence(match verdict {
             _ if breaks(Mutant::NoFenceAfterRestart) => None,
 _ if cx.node.is_replica() => None,
+            Some(Verdict::Removed) => None,
             Some(Verdict::Unconfirmed) => {
                 cx.warn(format!(
                     "Writes are refused until the replicas are back or a sentinel confirms or demotes this server, for {} s at most",

@@ -136,7 +136,7 @@ impl Sentinels {
         }
     }
 
-    /// Forgets all sentinels and replicas. Called when an operator promotes this server, which thereby leaves its old group.
+    /// Forgets all sentinels and replicas. Called when an operator has promoted this server, or removed it from its group.
     pub fn forget(&mut self) {
         self.known = KnownSentinels::default();
         self.is_changed = true;

@@ -35,6 +35,9 @@ fn started(start: Start, offset: Option<u64>, answers: &[Answer]) -> Member {
     );
     for answer in answers {
         member.handle(at(0), Event::SentinelAnswered(host(100), answer.clone()));
+        if matches!(answer, Answer::Other(_)) {
+            member.handle(at(0), Event::SentinelListed { is_listed: true });
+        }
     }
     while let Some(action) = member.poll() {
         match action {

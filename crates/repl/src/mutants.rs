@@ -160,6 +160,10 @@ pub enum Mutant {
     ForgetsWhomToFollow,
     /// A server counts as having started empty although it has followed a primary's stream since.
     EmptyDespiteStream,
+    /// A server follows its former sentinels' choice although they no longer list it.
+    RejoinsAfterRemoval,
+    /// A server stays out of its group although one sentinel still lists it.
+    LeavesDespiteListing,
     /// A restarted primary takes writes at once.
     NoFenceAfterRestart,
     /// A primary takes writes at once after a stall.

@@ -25,6 +25,8 @@ const NEEDS_TLS: &str =
     "it closed the connection without a reply, as a TLS port does for plain text or a missing certificate";
 /// A longer answer is rejected.
 const ANSWER_BYTES_MAX: usize = 16 << 10;
+/// The same for a list of replicas, each of which takes about 700 bytes.
+const LIST_BYTES_MAX: usize = 1 << 20;
 
 /// What to ask, how, and until when.
 pub struct Question {
@@ -36,6 +38,8 @@ pub struct Question {
     login: Option<Login>,
     own: Own,
     group_name: GroupName,
+    /// `replica-announced`. Without it, no sentinel shows this server in its list.
+    is_announced: bool,
 }
 
 /// Whether a server is one of `servers`, under any of its names.
@@ -108,6 +112,7 @@ impl Question {
             login: crate::config::sentinel_login(config),
             own,
             group_name: config.group_name,
+            is_announced: config.replica_announced,
         }
     }
 
@@ -134,9 +139,50 @@ impl Question {
         }
     }
 
+    /// Whether a sentinel that has named `primary` may know this server. Any doubt counts as yes.
+    pub fn may_be_listed(&self, sentinel: &HostPort, primary: &HostPort) -> bool {
+        if !self.is_announced {
+            return true;
+        }
+
+        let Some(replicas) = self.ask_for_replicas(sentinel, primary) else { return true };
+        if replicas.iter().any(|(host, port)| self.own.is_named_by(host, *port)) {
+            return true;
+        }
+
+        // A silent address may be a former one of this server, or one that only other machines can reach.
+        !replicas.iter().all(|replica| self.caller.is_another(replica, self.time_left().min(SELF_TEST_MAX)))
+    }
+
+    /// The replicas that a sentinel lists for `primary`.
+    fn ask_for_replicas(&self, sentinel: &HostPort, primary: &HostPort) -> Option<Vec<HostPort>> {
+        let (watched, replicas) = self.caller.call(sentinel, self.time_left(), |connection, deadline| {
+            if let Some(login) = &self.login {
+                connection.send(&login.words())?;
+                connection.reply_by(deadline, ANSWER_BYTES_MAX)?;
+            }
+
+            connection.send(&["SENTINEL", "master", &self.name])?;
+            let watched = connection.reply_by(deadline, ANSWER_BYTES_MAX)?;
+            connection.send(&["SENTINEL", "replicas", &self.name])?;
+            Ok((watched, connection.reply_by(deadline, LIST_BYTES_MAX)?))
+        })?;
+
+        // The leader of a failover names the new primary while it still lists the old one's replicas.
+        if read_address(&watched)? != *primary {
+            return None;
+        }
+        let Value::Array(replicas) = replicas else { return None };
+        replicas.iter().map(read_address).collect()
+    }
+
+    fn time_left(&self) -> Duration {
+        self.until.saturating_duration_since(Instant::now())
+    }
+
     /// Whether an address that this server does not know leads to it. A silent address must not use up the time limit.
     fn leads_here(&self, primary: &HostPort) -> bool {
-        let limit = (self.until.saturating_duration_since(Instant::now()) / 3).min(SELF_TEST_MAX);
+        let limit = (self.time_left() / 3).min(SELF_TEST_MAX);
         self.caller.is_itself(primary, limit)
     }
 
@@ -205,6 +251,15 @@ impl Question {
             }
         }
     }
+}
+
+/// The address in a sentinel's description of a server.
+fn read_address(fields: &Value) -> Option<HostPort> {
+    let field = |name: &str| {
+        let pair = fields.elements().chunks_exact(2).find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?;
+        std::str::from_utf8(pair[1].as_bytes()?).ok()
+    };
+    Some((field("ip")?.to_owned(), field("port")?.parse().ok()?))
 }
 
 fn read_answer(value: &Value, own: &Own) -> Answer {

@@ -43,6 +43,17 @@ pub fn recall(engine: &Engine) -> Start {
     }
 }
 
+fn report_recheck(_: &Question, _: HostPort, answer: Answer, handle: &LoopHandle<Event>) {
+    handle.send(Event::SentinelRechecked(answer));
+}
+
+fn report_with_listing(question: &Question, sentinel: HostPort, answer: Answer, handle: &LoopHandle<Event>) {
+    handle.send(Event::SentinelAnswered(sentinel.clone(), answer.clone()));
+    if let Answer::Other(primary) = answer {
+        handle.send(Event::SentinelListed { is_listed: question.may_be_listed(&sentinel, &primary) });
+    }
+}
+
 impl Discovery {
     /// A driver whose threads report through `threads`.
     pub fn new(threads: LoopHandle<Event>) -> Self {
@@ -54,14 +65,15 @@ impl Discovery {
         Caller { connector: cx.encryption.connector(cx.engine.config()), self_test }
     }
 
-    /// Asks all sentinels at once, each on a thread of its own. `event` makes the report of one answer.
+    /// Asks all sentinels at once, each on a thread of its own. `report` passes one answer on.
     fn ask_each(
         &mut self,
         cx: &mut Context,
         name: &str,
         sentinels: Vec<HostPort>,
         limit: Duration,
-        event: fn(HostPort, Answer) -> Event,
+        report: fn(&Question, HostPort, Answer, &LoopHandle<Event>),
+        failure: fn(HostPort, Answer) -> Event,
     ) {
         let caller = self.caller(cx);
         let question = Arc::new(Question::new(cx.engine.config(), caller, name, limit));
@@ -70,9 +82,9 @@ impl Discovery {
             let unasked = sentinel.clone();
             let work = move |handle: &LoopHandle<_>| {
                 let answer = question.ask(&sentinel);
-                handle.send(event(sentinel, answer));
+                report(&question, sentinel, answer, handle);
             };
-            let failed = move |why: &str| vec![event(unasked, Answer::Unasked(why.to_owned()))];
+            let failed = move |why: &str| vec![failure(unasked, Answer::Unasked(why.to_owned()))];
             worker::start("rk-hint", self.threads.clone(), work, failed);
         }
     }
@@ -80,7 +92,7 @@ impl Discovery {
     /// Asks the sentinels again for a provisional replica.
     pub fn recheck(&mut self, cx: &mut Context, name: &str, sentinels: Vec<HostPort>) {
         let limit = Duration::from_millis(Timer::AskKnownSentinels.ms() as u64);
-        self.ask_each(cx, name, sentinels, limit, |_, answer| Event::SentinelRechecked(answer));
+        self.ask_each(cx, name, sentinels, limit, report_recheck, |_, answer| Event::SentinelRechecked(answer));
     }
 
     /// Asks a server whom it follows, with the login that this server has for its primary.
@@ -96,7 +108,7 @@ impl Discovery {
     /// Asks the sentinels at the start.
     pub fn ask(&mut self, cx: &mut Context, name: &str, sentinels: Vec<HostPort>, limit_ms: i64) {
         let limit = Duration::from_millis(limit_ms as u64);
-        self.ask_each(cx, name, sentinels, limit, Event::SentinelAnswered);
+        self.ask_each(cx, name, sentinels, limit, report_with_listing, Event::SentinelAnswered);
 
         // Each asking thread keeps to the limit by itself, unless it hangs while resolving a name. So it is tolerable if this timer thread
         // fails to start.

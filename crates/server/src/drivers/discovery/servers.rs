@@ -56,7 +56,7 @@ impl Caller {
     }
 
     /// Returns the first reply that `call` gets from one of a server's addresses. They share the `limit`.
-    fn call<T>(
+    pub fn call<T>(
         &self,
         server: &HostPort,
         limit: Duration,
@@ -72,11 +72,21 @@ impl Caller {
 
     /// Whether a server is this one. It gets no password, since anybody may have its address.
     pub fn is_itself(&self, server: &HostPort, limit: Duration) -> bool {
+        self.run_self_test(server, limit) == Some(true)
+    }
+
+    /// Whether a server answers, and is not this one.
+    pub fn is_another(&self, server: &HostPort, limit: Duration) -> bool {
+        self.run_self_test(server, limit) == Some(false)
+    }
+
+    fn run_self_test(&self, server: &HostPort, limit: Duration) -> Option<bool> {
         let reply = self.call(server, limit, |connection, deadline| {
             connection.send(&["QUIT", &self.self_test.question])?;
             connection.reply_by(deadline, REPLY_BYTES_MAX)
         });
-        matches!(reply, Some(Value::Simple(text)) if text == self.self_test.proof.as_bytes())
+        let Some(Value::Simple(text)) = reply else { return None };
+        Some(text == self.self_test.proof.as_bytes())
     }
 
     /// Asks a server that this one follows, directly or through others, for its role.

@@ -304,13 +304,29 @@ impl World {
         } else {
             Answer::Other((host, PORT))
         };
+        let tells_listing = !question.is_recheck && matches!(answer, Answer::Other(_));
         let event = if question.is_recheck {
             Event::SentinelRechecked(answer)
         } else {
             Event::SentinelAnswered(question.sentinel, answer)
         };
         self.group.handle(server, event);
+        if tells_listing {
+            self.group.handle(server, Event::SentinelListed { is_listed: self.may_list(node, server) });
+        }
         self.look_at_servers(None);
+    }
+
+    /// Whether a sentinel is failing over, or lists an address that does not answer as another server.
+    fn may_list(&self, node: NodeId, server: usize) -> bool {
+        let view = self.view(node).expect("it has just answered");
+        let is_another = |name: &str| {
+            let listed = name.split(':').next().and_then(server_at);
+            listed.is_some_and(|other| {
+                other != server && self.server_runs(other) && self.group.net.reaches(server, other)
+            })
+        };
+        view.failover_epoch.is_some() || !view.replicas.iter().all(|(name, _)| is_another(name))
     }
 
     fn drop_sentinels(&mut self, server: usize, knows: Option<ConnId>) {
