@@ -225,6 +225,8 @@ pub enum Event {
         address: HostPort,
         /// The primary that it names.
         primary: HostPort,
+        /// The epoch of the failover that has promoted that primary, or 0.
+        config_epoch: u64,
     },
     /// A sentinel says that this server is the primary of this name.
     SentinelConfirms(String),

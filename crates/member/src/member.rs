@@ -88,10 +88,15 @@ impl Member {
                 discovery.hear(cx, &sentinel, answer);
                 discovery.decide(cx)
             }),
-            Event::SentinelListed { is_listed } => self.discover(now, |discovery, cx| {
-                discovery.hear_listing(is_listed);
-                discovery.decide(cx)
-            }),
+            Event::SentinelListed { is_listed } => {
+                if !is_listed {
+                    sentinels.note_unlisted();
+                }
+                self.discover(now, |discovery, cx| {
+                    discovery.hear_listing(is_listed);
+                    discovery.decide(cx)
+                });
+            }
             Event::SentinelsTimedOut => self.discover(now, |discovery, cx| {
                 discovery.time_out(now.ms);
                 discovery.decide(cx)
@@ -147,6 +152,7 @@ impl Member {
             Event::OperatorChosePrimary if quorum.role_state.is_bound() => {}
             Event::OperatorChosePrimary => {
                 restart.provisional = None;
+                sentinels.note_operators_choice();
                 cx.node.consent_to_replacement();
             }
             Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.role_state, &order) => {}
@@ -192,9 +198,9 @@ impl Member {
             Event::NewerFeature(feature) => cx.node.warn_of_old_replicas(feature),
             Event::StartFileKept => self.start_file = None,
 
-            Event::SentinelHello { name, run_id, address, primary } => {
+            Event::SentinelHello { name, run_id, address, primary, config_epoch } => {
                 sentinels.hear(now.ms, cx, &name, &run_id, address);
-                sentinels.note_primary(cx, &name, primary);
+                sentinels.note_primary(cx, &name, primary, config_epoch);
             }
             Event::SentinelConfirms(name) if sentinels.known().is_for(&name) => restart.confirm(now.ms, cx),
             Event::SentinelConfirms(_) => {}
@@ -357,7 +363,8 @@ impl Member {
         ReplicationReport::of(&self.cx.node, now_ms, self.restart.awaits_sentinels())
     }
 
-    /// The sentinels' name for the server that this one follows, if they have ever called that server their primary.
+    /// The sentinels' name for the server that this one follows, if a failover has demoted this one and they have
+    /// called that server their primary.
     pub fn sentinels_name_of_primary(&self) -> Option<&str> {
         let known = self.sentinels.known();
         known.has_named(self.cx.node.primary()?).then(|| known.name())

@@ -57,6 +57,10 @@ pub(crate) struct Sentinels {
     expected_until_ms: i64,
     /// The configuration made the server a primary at its start, and may do so again at the next one.
     started_as_primary: bool,
+    /// The server has been its group's primary, and no operator has given it a role since.
+    has_led: bool,
+    /// In this run, a sentinel has told of a primary that a failover has promoted.
+    knows_of_failover: bool,
 }
 
 impl Sentinels {
@@ -66,6 +70,10 @@ impl Sentinels {
 
     /// Continues with what the last run stored. A replica may be promoted before its sentinels have introduced themselves again.
     pub fn recall(&mut self, known: KnownSentinels, is_replica: bool) {
+        // A server that has lost its folder can go only by its configuration.
+        let was_primary = !is_replica && (known.is_empty() || known.replicas_at_once() > 0);
+        self.has_led = was_primary || known.primary.is_some();
+
         self.known = known;
         self.started_as_primary = !is_replica;
         if is_replica {
@@ -93,7 +101,9 @@ impl Sentinels {
     }
 
     pub fn hear(&mut self, now_ms: i64, cx: &Context, name: &str, run_id: &str, address: HostPort) {
-        self.is_changed |= self.known.hear(name, run_id, address, connected_replicas(cx), now_ms);
+        let replicas = connected_replicas(cx);
+        self.has_led |= !replicas.is_empty();
+        self.is_changed |= self.known.hear(name, run_id, address, replicas, now_ms);
 
         // The file of a demoted primary may be read-only. Its next start must then ask again, and may follow this server.
         if let Some(primary) = cx.node.primary()
@@ -104,20 +114,40 @@ impl Sentinels {
         }
     }
 
-    /// A sentinel with this `name` for the primary has said where that is.
+    /// A sentinel with this `name` for the primary has said where that is. `config_epoch` is 0 until a failover.
     ///
-    /// Sentinels that have lost their files may later name this server. What it notes here leads them to the primary.
-    pub fn note_primary(&mut self, cx: &Context, name: &str, named: HostPort) {
+    /// Sentinels that have lost their files may later name a former primary. What it notes here leads them to its
+    /// successor. Any other replica notes nothing: files that name it mean that an operator is about to promote it.
+    pub fn note_primary(&mut self, cx: &Context, name: &str, named: HostPort, config_epoch: u64) {
         if self.known.name != name {
             return;
         }
 
-        let followed = cx.node.primary().filter(|primary| is_plain(primary));
-        let confirmed = followed.filter(|primary| **primary == named || self.known.has_named(primary));
+        self.knows_of_failover |= config_epoch > 0;
+        let is_successor = |primary: &HostPort| {
+            if *primary == named {
+                (self.has_led && self.knows_of_failover) || breaks(Mutant::StandbyRedirectsSentinels)
+            } else {
+                self.known.has_named(primary)
+            }
+        };
+        let confirmed = cx.node.primary().filter(|primary| is_plain(primary) && is_successor(primary));
         if self.known.primary.as_ref() != confirmed {
             self.known.primary = confirmed.cloned();
             self.is_changed = true;
         }
+    }
+
+    /// An operator has told the server whom to follow, so it is a replica by choice and not by a failover.
+    pub fn note_operators_choice(&mut self) {
+        self.has_led = false;
+        self.is_changed |= self.known.primary.take().is_some();
+    }
+
+    /// A sentinel has shown that it does not know this server. If the server remembers no sentinel either, it is new
+    /// to the group, and not a former primary that has lost its folder.
+    pub fn note_unlisted(&mut self) {
+        self.has_led &= !self.known.is_empty();
     }
 
     pub fn add_replica(&mut self, now_ms: i64, cx: &Context, replica: HostPort) {
@@ -130,6 +160,7 @@ impl Sentinels {
     /// This server takes over from `old_primary`. The file lists the old primary as a replica before the first write is acknowledged,
     /// because after a crash the server has to ask its sentinels and wait for its replicas.
     pub fn take_over_from(&mut self, now_ms: i64, cx: &mut Context, old_primary: HostPort) {
+        self.has_led = true;
         self.add_replica(now_ms, cx, old_primary);
         if self.is_changed && !self.known.is_empty() && !self.is_storing {
             self.store(cx, true);
@@ -139,6 +170,8 @@ impl Sentinels {
     /// Forgets all sentinels and replicas. Called when an operator has promoted this server, or removed it from its group.
     pub fn forget(&mut self) {
         self.known = KnownSentinels::default();
+        self.has_led = false;
+        self.knows_of_failover = false;
         self.is_changed = true;
     }
 
@@ -209,7 +242,7 @@ pub struct KnownSentinels {
     /// When each replica was last connected. A server that started as a primary also lists the primary that it follows.
     replicas: BTreeMap<HostPort, i64>,
     at_once: AtOnce,
-    /// The server that this one follows, if a sentinel has named it as the primary.
+    /// The server that this one follows, if a failover has demoted this one and a sentinel has named that one.
     primary: Option<HostPort>,
     /// The server stopped cleanly, and saved its data up to this offset. The value is 0 in files of earlier releases, which lack the
     /// offset.
@@ -263,7 +296,7 @@ impl KnownSentinels {
         self.replicas.keys().cloned().collect()
     }
 
-    /// Whether a sentinel has named this address as the primary while the server followed it.
+    /// Whether a sentinel has named this address as the primary while the server, a demoted primary, followed it.
     pub(crate) fn has_named(&self, primary: &HostPort) -> bool {
         self.primary.as_ref() == Some(primary)
     }

@@ -164,6 +164,8 @@ pub enum Mutant {
     RejoinsAfterRemoval,
     /// A server stays out of its group although one sentinel still lists it.
     LeavesDespiteListing,
+    /// A replica that no failover has demoted leads new sentinels to its primary.
+    StandbyRedirectsSentinels,
     /// A restarted primary takes writes at once.
     NoFenceAfterRestart,
     /// A primary takes writes at once after a stall.

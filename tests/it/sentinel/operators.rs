@@ -135,3 +135,59 @@ fn a_former_primary_rejoins_unless_its_sentinel_shows_that_it_has_forgotten_it()
         assert!(old.text(&["SET", "k", "lost"]).starts_with("READONLY"), "{doubt}: {}", old.log());
     }
 }
+
+/// Starts a sentinel whose file names the standby, and promotes that server once the sentinel has had a good look.
+fn move_to(standby: &Server, old: &Server) {
+    let product = standby.product;
+    let sentinel = watch(product, standby.port);
+    wait_until(PATIENCE, || sentinel.primary("role-reported") == "slave");
+    assert_eq!(sentinel.list("REPLICAS").len(), 0, "{product:?}: {}", sentinel.log());
+
+    standby.ok(&["REPLICAOF", "NO", "ONE"]);
+    standby.ok(&["SET", "k", "after the move"]);
+    wait_until(PATIENCE, || sentinel.primary("role-reported") == "master");
+    assert_eq!(sentinel.primary_port(), standby.port, "{product:?}: {}", sentinel.log());
+    assert_eq!([standby, old].map(|server| server.info("role")), ["master", "master"]);
+}
+
+fn wait_until_greeted(server: &Server) {
+    wait_until(PATIENCE, || server.product != Product::Ours || remembered(server, "sentinel ") == 1);
+}
+
+#[test]
+fn new_sentinels_do_not_undo_a_planned_move_to_a_standby() {
+    for product in products() {
+        let old = server(product, &[]);
+        let standby = server(product, &["--replicaof", "127.0.0.1", &old.port.to_string()]);
+        let sentinel = watch(product, old.port);
+        sentinel.wait_to_know(1, 0);
+        wait_until_greeted(&standby);
+
+        drop(sentinel);
+        move_to(&standby, &old);
+    }
+}
+
+#[test]
+fn a_standby_that_has_joined_after_a_failover_is_no_former_primary() {
+    for joins_by_hint in [false, true] {
+        let mut first = ours(&[]);
+        let replicas = [ours(&[])];
+        let port = first.port;
+        let sentinel = replace(&mut first, port, &replicas);
+        sentinel.int(&["SENTINEL", "RESET", NAME]);
+
+        // The sentinel of the hint learns of no replica and greets nobody, so its list does not depend on timing.
+        let blind = ["INFO", "PUBLISH"].map(|command| format!("sentinel rename-command {NAME} {command} nothing\n"));
+        let monitor = format!("sentinel monitor {NAME} 127.0.0.1 {} 2\n", replicas[0].port);
+        let hinted = Sentinel::start(Product::Ours, &format!("{monitor}{}", blind.concat()));
+        let hint = format!("{NAME} 127.0.0.1:{}", hinted.port);
+        let standby = if joins_by_hint { ours(&["--sentinel-hint", &hint]) } else { ours(&[]) };
+        standby.follow(&replicas[0]);
+        sentinel.wait_to_know(1, 0);
+        wait_until_greeted(&standby);
+
+        drop((sentinel, hinted));
+        move_to(&standby, &replicas[0]);
+    }
+}

@@ -38,7 +38,8 @@ pub struct InfoReport {
     pub primary_host: Option<String>,
     /// `master_port`.
     pub primary_port: Option<u16>,
-    /// `master_sentinel_name`: sentinels with this name for their primary have named the server that it follows.
+    /// `master_sentinel_name`: a failover has demoted it, and sentinels with this name for their primary have named
+    /// the server that it follows.
     pub primary_name: Option<String>,
     /// `master_link_status`: whether it is up.
     pub link_up: Option<bool>,

@@ -135,8 +135,9 @@ impl Intake<'_> {
     /// A sentinel that starts from an outdated file may watch a former primary. If that server follows the choice of
     /// earlier sentinels, this one watches their choice too, and then fails over to it as after a handover.
     ///
-    /// It does not follow to any other server. That may be another group's primary, which a repair would later wipe.
-    /// An operator who names a replica by a command may be about to promote it.
+    /// Only a server that a failover has demoted reports that choice. Files that name a standby announce a planned move.
+    /// The sentinel does not follow to any other server. That may be another group's primary, which a repair would
+    /// later wipe. An operator who names a replica by a command may be about to promote it.
     fn learn_successor(&mut self, report: &InfoReport) {
         let instance = &self.cx.view[self.id];
         let is_chosen = report.primary_name.as_ref() == Some(&instance.name);

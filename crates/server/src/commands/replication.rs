@@ -427,9 +427,9 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
         return Err(Error::fixed(NO_SENTINEL));
     }
     e.client().flags.set(ClientFlags::SENTINEL, true);
-    let sentinel::Hello { name, run_id, host, port, primary_host, primary_port, .. } = hello;
+    let sentinel::Hello { name, run_id, host, port, primary_host, primary_port, config_epoch, .. } = hello;
     let primary = (primary_host, primary_port);
-    services.membership.handle(e, Event::SentinelHello { name, run_id, address: (host, port), primary });
+    services.membership.handle(e, Event::SentinelHello { name, run_id, address: (host, port), primary, config_epoch });
     Ok(())
 }
 

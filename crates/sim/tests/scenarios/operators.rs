@@ -2,6 +2,7 @@
 
 use super::{agreed, no_violations, settled};
 use repl::mutants::{self, Mutant};
+use sim::replication::address;
 use sim::sentinel::World;
 use sim::sentinel::plan::Plan;
 use sim::sentinel::server::Disk;
@@ -117,4 +118,92 @@ fn a_former_primary_takes_no_write_while_one_sentinel_lists_it() {
 
     let world = mutants::with(Mutant::LeavesDespiteListing, || restarted_after_reset(1, &[0, 1], &[]));
     assert!(world.group.accepts_writes(0));
+}
+
+/// Replaces the sentinels with new ones whose files name `standby`, and promotes that server a while later. Returns
+/// whether it keeps its role, its write and the sentinels.
+fn move_holds(world: &mut World, standby: usize) -> bool {
+    for node in 0..3 {
+        world.restore_sentinel(node, 100);
+        let file = &mut world.nodes[node].durable;
+        *file = file.replace(&address(0), &address(standby));
+    }
+    world.run_for(5000);
+
+    world.order(standby, None);
+    let Some(Some(write)) = world.write(standby) else { return false };
+    world.run_for(30_000);
+
+    let is_named = (0..3).all(|node| world.view(node).is_some_and(|view| view.host == address(standby)));
+    is_named && world.group.accepts_writes(standby) && world.writes_of(standby).any(|number| number == write)
+}
+
+#[test]
+fn new_sentinels_keep_to_a_standby_that_their_files_name() {
+    for seed in 1..=SEEDS {
+        assert!(move_holds(&mut written(seed), 2), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_random_worlds_find_a_standby_that_turns_sentinels_away() {
+    let mut plans = (1..=20).map(Plan::from_seed).filter(|plan| plan.watched);
+    let finds = |plan| sim::sentinel::phases::run(&plan, false).is_err_and(|found| found.what.contains("never been"));
+    assert!(mutants::with(Mutant::StandbyRedirectsSentinels, || plans.any(finds)));
+}
+
+#[test]
+fn a_failover_between_other_servers_makes_no_standby_a_former_primary() {
+    for seed in 1..=SEEDS {
+        for restarts in [false, true] {
+            let mut world = written(seed);
+            let standby = 3 - replace_first(&mut world);
+            if restarts {
+                world.crash_server(standby, true);
+                world.start_server(standby, Disk::Whole);
+                world.run_for(3000);
+            }
+            assert!(move_holds(&mut world, standby), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_former_primary_that_an_operator_has_repointed_is_a_standby() {
+    for seed in 1..=SEEDS {
+        let mut world = written(seed);
+        let successor = replace_first(&mut world);
+        world.order(0, Some(3 - successor));
+        world.order(0, Some(successor));
+        world.run_for(3000);
+        assert!(move_holds(&mut world, 0), "seed {seed}");
+    }
+}
+
+#[test]
+fn the_first_days_files_still_lead_on_after_a_lost_folder_or_a_second_failover() {
+    for seed in 1..=SEEDS {
+        for loses_folder in [false, true] {
+            let mut world = written(seed);
+            let mut primary = replace_first(&mut world);
+            if loses_folder {
+                world.crash_server(0, true);
+                world.group.servers[0].follows = None;
+                world.start_server(0, Disk::Lost);
+            } else {
+                world.servers[0].priority = 0;
+                world.run_for(2000);
+                world.command(0, &["SENTINEL", "FAILOVER", "mymaster"]);
+                primary = 3 - primary;
+            }
+            world.run_for(10_000);
+            assert_eq!(agreed(&mut world, 15_000), primary, "seed {seed}");
+
+            for node in 0..3 {
+                world.restore_sentinel(node, 100);
+            }
+            world.run_for(200);
+            assert_eq!(agreed(&mut world, 15_000), primary, "seed {seed}");
+        }
+    }
 }

@@ -1,10 +1,11 @@
 //! Operators who put the first day's files back on any machines, and restart them in any order, as Ansible does.
 //!
-//! Such files can leave Redis without a primary too, so these worlds need not agree in the end. Three things must hold:
+//! Such files can leave Redis without a primary too, so these worlds need not agree in the end. Four things must hold:
 //!
 //! - Some server is a primary in the end, if some server's file has no `replicaof`. If the sentinels all name such a
 //!   server, it is a primary or is linked to one.
 //! - The sentinels do not all name a server that is linked to the choice of earlier sentinels.
+//! - A server that has never been a primary leads no sentinel to another server.
 //! - A server that has followed a primary for a while does not start as a primary, unless its file was put back.
 
 use super::faults::{Fault, FaultKind};
@@ -134,6 +135,19 @@ impl World {
         following.since = if follows_primary { following.since.or(Some(self.now)) } else { None };
         following.is_settled |= following.since.is_some_and(|since| self.now > since + RECORDING_MS);
         following.is_settled &= is_replica;
+    }
+
+    /// Called after each step. An operator may be about to promote a standby that new sentinels are to watch.
+    pub(crate) fn check_redirection(&mut self, server: usize) {
+        let group = &self.group.servers[server];
+        let Some(member) = group.member() else { return };
+
+        let process = &mut self.servers[server];
+        process.has_been_primary |= !member.is_replica();
+        if !process.has_been_primary && member.sentinels_name_of_primary().is_some() {
+            let what = format!("server {server} has never been a primary, and would turn new sentinels away");
+            self.checker.violations.push(Violation { at: self.now, what });
+        }
     }
 
     /// Whether a replica can talk to the server that it follows, and that one is a primary.

@@ -89,10 +89,13 @@ impl World {
                 }
             },
             ["REPLCONF", "sentinel-hello", hello] if self.plan.watched => {
-                let Hello { name, run_id, host, port, primary_host, primary_port, .. } =
+                let Hello { name, run_id, host, port, primary_host, primary_port, config_epoch, .. } =
                     Hello::parse(hello.as_bytes()).expect("a sentinel wrote it");
                 let primary = (primary_host, primary_port);
-                self.group.handle(server, Event::SentinelHello { name, run_id, address: (host, port), primary });
+                self.group.handle(
+                    server,
+                    Event::SentinelHello { name, run_id, address: (host, port), primary, config_epoch },
+                );
                 ok()
             }
             ["REPLCONF", "sentinel-confirms", name] => {
@@ -254,6 +257,7 @@ impl World {
     pub(crate) fn look_at_servers(&mut self, knows: Option<ConnId>) {
         for server in 0..self.servers.len() {
             self.note_following(server);
+            self.check_redirection(server);
             let holds = self.member_holds_writes(server);
             let Some(member) = self.group.servers[server].member() else { continue };
             let (is_replica, is_linked) = (member.is_replica(), member.is_linked());

@@ -23,6 +23,8 @@ pub struct Server {
     pub held: bool,
     /// It was a replica when it was last looked at.
     pub was_replica: bool,
+    /// It has been a primary at some time, in any run.
+    pub has_been_primary: bool,
     /// What it had when it died.
     pub had: DataFile,
     /// The data that it has loaded at its start.
@@ -58,6 +60,7 @@ impl Server {
             paused_until: 0,
             held: false,
             was_replica: plan.follows[server].is_some(),
+            has_been_primary: plan.follows[server].is_none(),
             had: DataFile { data: Data::EMPTY, table: TableId::EMPTY, position: None },
             loaded: Data::EMPTY,
             has_lost: false,

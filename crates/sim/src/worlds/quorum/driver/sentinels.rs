@@ -73,10 +73,10 @@ impl Driver<'_> {
                 return Reply::Int(1);
             }
             ["REPLCONF", "sentinel-hello", hello] => {
-                let Hello { name, run_id, host, port, primary_host, primary_port, .. } =
+                let Hello { name, run_id, host, port, primary_host, primary_port, config_epoch, .. } =
                     Hello::parse(hello.as_bytes()).expect("a sentinel's hello");
                 let primary = (primary_host, primary_port);
-                self.handle(Event::SentinelHello { name, run_id, address: (host, port), primary });
+                self.handle(Event::SentinelHello { name, run_id, address: (host, port), primary, config_epoch });
                 return status("OK");
             }
             ["CLIENT", "PAUSE", ms, "WRITE"] => {
