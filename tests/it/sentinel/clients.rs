@@ -115,6 +115,13 @@ async fn redis_rs_async(sentinels: &[String], stop: &AtomicBool) {
 fn fail_over(group: &mut Group, sentinels: &[Sentinel], kill: bool) -> usize {
     let old = group.number_of(sentinels[0].primary_port());
     let port = group.0[old].port;
+
+    // A handover is given up after half of this time, and a busy machine can need longer than 150 ms.
+    let down_after = if kill { "300" } else { "10000" };
+    for sentinel in sentinels {
+        sentinel.ok(&["SENTINEL", "SET", NAME, "down-after-milliseconds", down_after]);
+    }
+
     if kill {
         group.0[old].kill();
     } else {
