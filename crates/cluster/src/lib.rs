@@ -5,7 +5,8 @@
 //!
 //! 1. [`Cluster::handle`], [`Cluster::accept`] or [`Cluster::command`] for everything that happens, with the time;
 //! 2. [`Cluster::poll`] after each of them, until no action is left;
-//! 3. [`Cluster::next_deadline`], and sends [`Event::Tick`] at that moment.
+//! 3. [`Cluster::look_at_keys`], if [`Cluster::awaits_keys`] says so;
+//! 4. [`Cluster::next_deadline`], and sends [`Event::Tick`] at that moment.
 //!
 //! Begin with `api/`, and then `cluster/`. Each part imports only those above it, which `tests/tidy.rs` checks.
 //!
@@ -16,7 +17,7 @@
 //! | `api/` | events, actions and settings |
 //! | `view/` | what this node knows: nodes, links, slots, epochs, and how much of that is saved. It sends nothing |
 //! | `context/` | `Context`, and the steps that later parts share: pings, new epochs, the records of a commit quorum |
-//! | `ownership/` | claims, collisions of epochs, open slots, imported slots that their source has not yielded |
+//! | `ownership/` | claims, collisions of epochs, open slots and their kept keys, imported slots that their source has not yielded |
 //! | `bus/` | joining, gossip, failure detection, lookups, rivals |
 //! | `failover/` | elections, votes, pauses, restarts, replica migration, and whether the cluster is down |
 //! | `moves/` | atomic slot migration |
@@ -31,6 +32,7 @@
 //! - A primary that restarts empty stands back for a replica that has data (`failover/restart.rs`).
 //! - A move of slots ends with a fence where Valkey's ends with a timeout, so that no write is lost in it (`moves/`).
 //! - The target of a move key by key keeps the slot if the source takes a greater epoch before it yields (`ownership/unyielded.rs`).
+//! - A node that loses an open slot keeps its keys for `--cluster fix` (`ownership/kept.rs`).
 //! - A shard can be a commit quorum, which then decides its primary and its slots (`context/group/`).
 //! - Only `CLUSTER MEET` joins nodes, so neither a reused address nor a forgotten node merges anything (`bus/joining.rs`).
 //! - A node gets a new address only when its old one is silent, so a copy of its files cannot take its place (`bus/rivals.rs`).

@@ -33,6 +33,10 @@ pub enum Mutant {
     KeepsDisownedSlots,
     /// The target of a move key by key yields the slot to a later epoch of the source.
     ReturnsImportedSlot,
+    /// The claim of `--cluster fix` is announced at once, and a node deletes the keys of an open slot that it loses.
+    DropsHalfMovedSlot,
+    /// The keys that a node has kept stay when their slot is closed.
+    KeepsKeysOfClosedSlot,
     /// A manual failover does not wait for the primary's offset.
     FailsOverBehind,
     /// The pause of a failed manual failover does not end.

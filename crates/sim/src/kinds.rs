@@ -1,6 +1,6 @@
 //! The kinds of world: a name, and a function from a seed to a result. The search and the tests both use this table.
 
-use crate::cluster::{GroupPlan, MovingPlan, STORMS_FROM, drills};
+use crate::cluster::{GroupPlan, MovingPlan, ReshardPlan, STORMS_FROM, drills};
 use crate::explore::{Explored, Mode, explore};
 use crate::kit::panics::catch;
 use crate::quorum::staged::{addresses, procedures};
@@ -39,6 +39,7 @@ pub const KINDS: &[Kind] = &[
     Kind { name: "shards", run: planned::<shards::Plan> },
     Kind { name: "operators", run: planned::<Operated> },
     Kind { name: "moves", run: planned::<MovingPlan> },
+    Kind { name: "reshards", run: planned::<ReshardPlan> },
     Kind { name: "group-moves", run: planned::<GroupPlan> },
     Kind { name: "storms", run: |seed, mode| planned::<GroupPlan>(STORMS_FROM.wrapping_add(seed), mode) },
     Kind { name: "revocations", run: revocations },

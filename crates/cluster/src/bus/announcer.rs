@@ -1,8 +1,8 @@
 //! What the driver and the other nodes were last told about this node, so that each change is passed on once, and in a safe order.
 
 use crate::api::Action;
-use crate::context::Context;
 use crate::context::pings;
+use crate::context::{Context, Unbound};
 use crate::formats::wire::NodeId;
 use alloc::boxed::Box;
 use base::host::Host;
@@ -106,9 +106,20 @@ impl Announcer {
         } else {
             Announcement::Replica { primary: myself.primary(), has_data: myself.offset != 0 }
         };
+
+        // A target of Valkey would take a slot that is missing only between `DELSLOTS` and `ADDSLOTS`.
+        let is_primary = myself.is_primary();
+        if is_primary && cx.unbound.is_some() && !cx.saving.has(cx.view.revision()) {
+            return;
+        }
+
+        // `--cluster fix` tells the former owner only after the new one, and a claim that came first would delete its keys. So this claim
+        // goes with the next pings, as in Redis.
+        let is_disputed = cx.unbound.take() == Some(Unbound::Disputed) && is_primary;
         if self.announcement.as_ref() != Some(&announcement) {
             self.announcement = Some(announcement);
-            pings::announce(cx, |_| true);
+            let me = cx.view.me();
+            pings::announce(cx, |node| !is_disputed || node.primary() == Some(me));
         }
     }
 }

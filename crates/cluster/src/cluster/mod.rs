@@ -32,6 +32,7 @@ use crate::formats::wire::{self, Body, Flags, Header, NodeId, Packet, Rumors};
 use crate::moves::{JobId, Moves, Refusal};
 use crate::ownership::claims;
 use crate::ownership::collision::Collision;
+use crate::ownership::kept;
 use crate::ownership::open_slots::PendingOpenSlots;
 use crate::ownership::unyielded;
 use crate::view::View;
@@ -128,9 +129,12 @@ impl Cluster {
             elected_epoch: None,
             epochs: Default::default(),
             unyielded: Default::default(),
-            released: None,
+            handed_over: Default::default(),
+            taken: Default::default(),
+            closing: Default::default(),
+            last_winner: None,
             late_victory: None,
-            slots_before_transaction: None,
+            unbound: None,
             departed: None,
             move_actions: Vec::new(),
             held: SlotSet::default(),
@@ -168,11 +172,6 @@ impl Cluster {
     pub fn handle(&mut self, now: Millis, event: Event<'_>) {
         self.set_clock(now);
         let cx = &mut self.cx;
-        // Neither of these comes in the middle of a transaction.
-        if matches!(event, Event::Tick | Event::Packet { .. }) {
-            cx.slots_before_transaction = None;
-        }
-
         match event {
             Event::Tick => {}
             Event::Loaded { slots_with_keys, offset } => self.finish_loading(slots_with_keys, offset),
@@ -230,11 +229,6 @@ impl Cluster {
             return Answer::Now(outcome.unwrap_or_else(|refusal| commands::error(&format!("{refusal}"))));
         }
 
-        let is_in_transaction = caller.client.is_none() && !caller.is_primary;
-        if is_in_transaction && ["delslots", "delslotsrange", "flushslots"].into_iter().any(is_named) {
-            self.cx.slots_before_transaction.get_or_insert_with(|| self.cx.view.myself().slots().clone().into());
-        }
-
         let (before, old_proposal) = (self.cx.view.revision(), self.cx.group.last_proposal());
         let reply = commands::run(&mut self.cx, &mut self.election, caller, words, facts);
         group::propose_changes(&mut self.cx);
@@ -254,6 +248,22 @@ impl Cluster {
         };
         self.advance();
         answer
+    }
+
+    /// Whether the driver has to call [`Cluster::look_at_keys`], after each event and each batch of commands.
+    pub fn awaits_keys(&self) -> bool {
+        !self.restart.is_loading() && (self.cx.last_winner.is_some() || kept::slots(&self.cx).next().is_some())
+    }
+
+    /// Closes the open slots that this shard has lost, unless they have keys.
+    pub fn look_at_keys(&mut self, now: Millis, facts: &dyn Facts) {
+        self.set_clock(now);
+        let revision = self.cx.view.revision();
+        kept::close_empty(&mut self.cx, facts);
+        claims::follow_last_winner(&mut self.cx, facts);
+        if self.cx.view.revision() != revision {
+            self.advance();
+        }
     }
 
     /// Tells whether a subcommand of `CLUSTER` is a valid `SETSLOT` that the replicas are to get before it runs.
@@ -476,10 +486,10 @@ impl Cluster {
             self.election.advance(cx);
             self.voter.send_saved_votes(cx);
             let is_passive = !self.restart.serves() || (cx.group.is_passive() && cx.view.myself().is_primary());
-            claims::finish_imports(cx);
             claims::drop_departed(cx);
             epoch::reset_if_replica(cx);
             self.moves.advance(cx, is_passive || self.pause.is_on());
+            kept::drop_closed(cx);
             let keeps_epoch = is_passive || self.pause.is_on() || self.moves.fixes_epoch();
             self.collision.resolve(cx, keeps_epoch);
             unyielded::defend(cx, keeps_epoch);
@@ -529,11 +539,6 @@ impl Cluster {
     }
 
     fn save_if_due(&mut self) {
-        if self.cx.slots_before_transaction.is_some() {
-            self.cx.wake_at(self.cx.now() + 1);
-            return;
-        }
-
         let revision = self.cx.view.revision();
         if self.cx.saving.due_at(revision).is_some_and(|at| self.cx.poll_timer(at)) {
             let view = self.view_to_save();
@@ -791,6 +796,7 @@ impl Cluster {
                 }
             }
             Body::Vote => self.election.read_vote(header),
+            Body::Update { id, slots, .. } if *id == cx.view.me() => claims::read_handover(cx, header, slots),
             Body::Update { epoch, id, slots } => claims::read_update(cx, *id, *epoch, slots),
             Body::StartFailover if is_my_replica && cx.group.is_member() => quorum::hand_over(cx, sender),
             Body::StartFailover if is_my_replica => self.pause.start(cx, sender),

@@ -7,16 +7,18 @@ pub mod replicated_setslot;
 use crate::api::{Caller, Facts, Reply, bulk};
 use crate::bus::failure;
 use crate::bus::joining::{self, Address};
-use crate::context::Context;
 use crate::context::group;
 use crate::context::pings;
+use crate::context::{Context, Unbound};
 use crate::failover::election::{Election, Mode};
 use crate::failover::quorum;
 use crate::formats::file::BUS_PORT_OFFSET;
+use crate::formats::sets::{intersection, union};
 use crate::formats::wire::{Flags, NodeId};
 use crate::formats::words::{parse_slot, shown};
 use crate::mutants::{Mutant, breaks};
 use crate::ownership::claims;
+use crate::ownership::kept;
 use crate::ownership::unyielded;
 use crate::view::Open;
 use crate::view::node::Node;
@@ -93,13 +95,13 @@ fn dispatch(cx: &mut Context, election: &mut Election, caller: Caller, words: &[
         ("intent", [id, from, to]) => intent::change(cx, id, from, to),
         (name @ ("addslots" | "delslots"), [_, ..]) => {
             let slots = arguments.iter().map(|word| slot(word)).collect::<Outcome<Vec<_>>>()?;
-            change_slots(cx, name == "addslots", slots.into_iter().map(|slot| Ok((slot, slot))))
+            change_slots(cx, name == "addslots", slots.into_iter().map(|slot| Ok((slot, slot))), facts)
         }
         (name @ ("addslotsrange" | "delslotsrange"), [_, ..]) => {
             if arguments.len() % 2 == 1 {
                 return Err(format!("wrong number of arguments for 'cluster|{name}' command"));
             }
-            change_slots(cx, name == "addslotsrange", arguments.chunks(2).map(|pair| range(pair[0], pair[1])))
+            change_slots(cx, name == "addslotsrange", arguments.chunks(2).map(|pair| range(pair[0], pair[1])), facts)
         }
         ("flushslots", []) if facts.has_keys() => Err("DB must be empty to perform CLUSTER FLUSHSLOTS.".into()),
         ("flushslots", []) => {
@@ -247,9 +249,13 @@ fn reset(cx: &mut Context, mode: Option<&[u8]>, facts: &dyn Facts) -> Outcome {
     ok()
 }
 
-fn change_slots(cx: &mut Context, adds: bool, ranges: impl Iterator<Item = Outcome<(u16, u16)>>) -> Outcome {
-    let assigned =
-        cx.view.voters().fold(SlotSet::default(), |all, node| crate::formats::sets::union(&all, node.slots()));
+fn change_slots(
+    cx: &mut Context,
+    adds: bool,
+    ranges: impl Iterator<Item = Outcome<(u16, u16)>>,
+    facts: &dyn Facts,
+) -> Outcome {
+    let assigned = cx.view.voters().fold(SlotSet::default(), |all, node| union(&all, node.slots()));
     let mut slots = SlotSet::default();
     for range in ranges {
         let (first, last) = range?;
@@ -268,12 +274,31 @@ fn change_slots(cx: &mut Context, adds: bool, ranges: impl Iterator<Item = Outco
     if adds {
         intent::check_takes_slots(cx)?;
     }
+
+    let with_keys = if adds || cx.group.is_member() {
+        SlotSet::default()
+    } else {
+        slots.iter().filter(|slot| facts.has_keys_in(*slot)).collect()
+    };
+    note_unbound(cx, &with_keys);
+
+    // An import that has keys stays open, or a restart would delete them.
     let imported: Vec<_> = cx.view.importing().filter(|(slot, _)| slots.contains(*slot)).collect();
-    for (slot, _) in imported {
+    for (slot, _) in imported.into_iter().filter(|(slot, _)| !with_keys.contains(*slot)) {
         cx.view.set_open(slot, None);
     }
     cx.view.assign(&slots, adds.then_some(cx.view.me()));
     ok()
+}
+
+/// Tells the announcer whose slots with keys `DELSLOTS` is about to unbind.
+fn note_unbound(cx: &mut Context, slots: &SlotSet) {
+    if slots.is_empty() || breaks(Mutant::DropsHalfMovedSlot) {
+        return;
+    }
+    let claimants = cx.view.voters().filter(|node| !intersection(&node.owned.claimed(), slots).is_empty());
+    let unbound = claimants.map(|node| if node.id == cx.view.me() { Unbound::Own } else { Unbound::Disputed }).max();
+    cx.unbound = cx.unbound.max(unbound);
 }
 
 /// The action of `SETSLOT`.
@@ -295,9 +320,12 @@ fn set_slot(
         return Err("Please use SETSLOT only with masters.".into());
     }
     let parsed = slot(word).and_then(|slot| Ok((slot, parse_slot_change(cx, slot, action, rest, facts)?)));
+    if let Ok((slot, _)) = &parsed {
+        cx.taken.remove(slot);
+    }
     match parsed {
         Ok((slot, SlotChange::Open(open))) => cx.view.set_open(slot, Some(open)),
-        Ok((slot, SlotChange::Stable)) => cx.view.set_open(slot, None),
+        Ok((slot, SlotChange::Stable)) => kept::close(cx, slot),
         Ok((slot, SlotChange::Assign(id))) => assign_slot(cx, slot, id, facts),
         // This node's view may lag behind the primary's, and gossip catches it up.
         Err(text) if caller.is_primary => cx.notice(format!("Skipped CLUSTER SETSLOT from the primary: {text}")),
@@ -381,7 +409,10 @@ fn assign_slot(cx: &mut Context, slot: u16, owner: NodeId, facts: &dyn Facts) {
         }
         Some(Open::MigratingTo(_) | Open::ImportingFrom(_)) | None => {}
     }
-    if was_ours && !cx.view.node(head).is_voter() {
+    if was_ours && owner != head && !cx.group.is_member() {
+        cx.handed_over.insert(slot);
+    }
+    if was_ours && !cx.view.node(head).is_voter() && !kept::has_open_keys(cx, facts) {
         claims::lose_last_slot(cx, owner, false);
     }
 }

@@ -13,7 +13,6 @@ use crate::api::{Action, Class, Contents, Counters, LinkId, LogLevel, Millis, Pr
 use crate::context::epoch::Epochs;
 use crate::context::fence::Fence;
 use crate::context::group::Group;
-use crate::context::round::Round;
 use crate::formats::sets::{difference, intersection};
 use crate::formats::wire::{self, Body, Flags, Header, NodeId, Origin, RunId};
 use crate::mutants::{Mutant, breaks};
@@ -23,8 +22,7 @@ use crate::view::links::{Direction, Link, Links};
 use crate::view::node::{Node, order_ports};
 use crate::view::saving::Saving;
 use crate::view::unyielded::Unyielded;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -62,6 +60,14 @@ impl Random {
     }
 }
 
+/// Whose slot `DELSLOTS` has unbound on a node that has keys in it. `--cluster fix` does that before `ADDSLOTS` and `BUMPEPOCH`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unbound {
+    Own,
+    /// Another node still claims it.
+    Disputed,
+}
+
 #[derive(Debug)]
 pub struct Context {
     pub clock: Millis,
@@ -92,14 +98,19 @@ pub struct Context {
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
     pub unyielded: Unyielded,
-    /// Slots that this node imports and their source has given up, and the round that shows whether a third node has them.
-    pub released: Option<(Box<SlotSet>, Round)>,
+    /// Slots that `SETSLOT … NODE` has taken from this shard, and that their new owner has not claimed yet.
+    pub handed_over: BTreeSet<u16>,
+    /// Imported slots that this node has taken on their source's word. To the operator they are still open.
+    pub taken: BTreeSet<u16>,
+    /// When the kept keys of each closed slot are deleted.
+    pub closing: BTreeMap<u16, u64>,
+    /// The node that has taken this shard's last slot. This node follows it unless an open slot turns out to have keys.
+    pub last_winner: Option<NodeId>,
     /// An election took so long that the others may have gone on without this node. It serves once no claim that is on its way can
     /// beat its own.
     pub late_victory: Option<Fence>,
-    /// This node's slots before the running transaction deleted some. It may add them again, as `--cluster fix` does,
-    /// so neither the peers nor the disk learn of the deletion before its end.
-    pub slots_before_transaction: Option<Box<SlotSet>>,
+    /// Whose slot with keys `DELSLOTS` has unbound, until that is saved.
+    pub unbound: Option<Unbound>,
     /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
     pub departed: Option<SlotSet>,
     /// What the jobs of atomic slot migration have yet to tell the driver.
@@ -215,9 +226,8 @@ impl Context {
             return (self.view.myself().epoch, self.view.myself().slots().clone());
         }
         let myself = self.view.myself();
-        let slots = self.slots_before_transaction.as_deref().unwrap_or(myself.slots());
         match self.saving.saved_state(myself.id) {
-            Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, slots)),
+            Some(saved) => (saved.config_epoch.min(myself.epoch), intersection(&saved.slots, myself.slots())),
             None => (0, SlotSet::default()),
         }
     }

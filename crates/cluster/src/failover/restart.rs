@@ -15,6 +15,7 @@ use crate::failover::cluster_state::START_DELAY_MS;
 use crate::formats::sets::{difference, union};
 use crate::formats::wire::{Body, NodeId};
 use crate::mutants::{Mutant, breaks};
+use crate::ownership::kept;
 use crate::view::node::Node;
 use alloc::format;
 use alloc::vec::Vec;
@@ -225,12 +226,12 @@ fn is_marked_as_failed(cx: &Context, node: &Node) -> bool {
     node.contact.was_failed || (reports > 0 && reports + 1 >= cx.view.majority())
 }
 
-/// A primary takes the unassigned slots in which it has keys, and deletes its keys in the slots of other nodes.
+/// A primary takes the unassigned slots in which it has keys, and deletes its keys in the closed slots of other nodes.
 fn reconcile(cx: &mut Context, slots_with_keys: &SlotSet) {
     let importing: SlotSet = cx.view.importing().map(|(slot, _)| slot).collect();
     let stray = difference(slots_with_keys, &union(cx.view.myself().slots(), &importing));
     let unassigned = cx.view.voters().fold(stray.clone(), |rest, node| difference(&rest, node.slots()));
-    let foreign = difference(&stray, &unassigned);
+    let foreign = difference(&stray, &union(&unassigned, &kept::slots(cx).collect()));
     if let Some(first) = unassigned.iter().next() {
         let count = unassigned.len();
         cx.notice(format!(

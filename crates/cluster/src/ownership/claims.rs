@@ -1,17 +1,15 @@
 //! Roles and the owners of slots: a claim with a greater config epoch wins, and a shard that loses its last slot follows the winner.
 
-use crate::api::LinkId;
+use crate::api::{Facts, LinkId};
 use crate::context::Context;
 use crate::context::group;
 use crate::context::pings;
-use crate::context::round::Round;
 use crate::formats::sets::{difference, intersection, union};
 use crate::formats::wire::{Body, Flags, Header, NodeId};
 use crate::mutants::{Mutant, breaks};
-use crate::ownership::unyielded;
+use crate::ownership::{kept, unyielded};
 use crate::view::Open;
 use crate::view::node::Node;
-use alloc::boxed::Box;
 use alloc::format;
 use base::slots::SlotSet;
 
@@ -41,11 +39,14 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     // A packet can be overtaken on the sender's other link. An older claim says nothing about the slots that it lacks.
     let is_latest = epoch == node.epoch;
     if !node.owned.is_exactly(&header.slots) {
+        let is_new_release =
+            is_latest && !intersection(&node.owned.claimed(), &given_up(cx, sender, &header.slots)).is_empty();
         cx.view.confirm(sender, &header.slots, is_latest);
         claim(cx, sender, epoch + u64::from(is_successor), &header.slots, is_my_shard);
         correct(cx, link, header);
-        if is_latest {
-            see_release(cx, sender, &header.slots);
+        if is_new_release {
+            // The answer tells whether the source has handed the slots over.
+            pings::ping(cx, sender);
         }
         if has_grown {
             unbind_disowned(cx, sender);
@@ -53,6 +54,7 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     }
     if is_latest {
         unyielded::read_header(cx, header);
+        tell_of_handover(cx, link, header);
     }
     if was_replica {
         redirect_migrations(cx, sender);
@@ -104,9 +106,9 @@ fn read_replica(cx: &mut Context, link: LinkId, header: &Header, primary: NodeId
     }
 }
 
-/// Takes in an UPDATE: another node's word on the slots of a primary.
+/// Takes in an UPDATE: another node's word on the slots of a primary other than this node.
 pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
-    let Some(node) = cx.view.member(id).filter(|node| node.id != cx.view.me()) else { return };
+    let Some(node) = cx.view.member(id) else { return };
     if epoch < node.epoch || (epoch == node.epoch && node.is_replica()) {
         return;
     }
@@ -131,7 +133,7 @@ fn unbind_disowned(cx: &mut Context, id: NodeId) {
         return;
     }
     let node = cx.view.node(id);
-    let awaited = cx.view.importing().map(|(slot, _)| slot).collect();
+    let awaited = cx.view.importing().map(|(slot, _)| slot).chain(kept::slots(cx)).collect();
     let disowned = difference(node.slots(), &union(&node.owned.claimed(), &awaited));
     if disowned.is_empty() {
         return;
@@ -200,33 +202,59 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
     let head = cx.view.head_of(cx.view.myself());
     let (head, lost) = (head.id, intersection(head.slots(), &won));
     cx.view.assign(&won, Some(claimant));
-    for (slot, open) in cx.view.open_slots().into_iter().filter(|(slot, _)| won.contains(*slot)) {
-        let open = match open {
-            Open::MigratingTo(_) => Some(open).filter(|_| is_my_shard),
-            Open::ImportingFrom(source) if cx.view.node(source).shard == cx.view.node(claimant).shard => {
-                Some(Open::ImportingFrom(claimant))
-            }
-            Open::ImportingFrom(_) => None,
-        };
-        cx.view.set_open(slot, open);
-    }
+    let kept = redirect_open_slots(cx, claimant, &won, is_my_shard);
     if lost.is_empty() {
         return;
     }
+
     if !cx.view.node(head).is_voter() {
-        lose_last_slot(cx, claimant, is_my_shard);
+        if kept::applies(cx, is_my_shard) && !cx.view.open_slots().is_empty() {
+            cx.last_winner = Some(claimant);
+        } else {
+            lose_last_slot(cx, claimant, is_my_shard);
+        }
     }
+
+    let count = lost.len();
+    let lost = difference(&lost, &kept);
     if cx.view.myself().is_primary() {
-        cx.notice(format!(
-            "Node {} has taken {} slots of this node; their keys are deleted.",
-            cx.name(claimant),
-            lost.len()
-        ));
+        let outcome =
+            if lost.len() == count { "their keys are deleted" } else { "those that are open keep their keys" };
+        cx.notice(format!("Node {} has taken {count} slots of this node; {outcome}.", cx.name(claimant)));
         cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &lost));
     } else if !is_my_shard || cx.view.node(head).is_voter() {
         // A successor that has missed an import leaves those slots to this replica's primary, and so splits the shard.
         cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &lost));
     }
+}
+
+/// Points the open slots that `claimant` has won at that node, or closes them. Returns those whose keys are kept.
+fn redirect_open_slots(cx: &mut Context, claimant: NodeId, won: &SlotSet, is_my_shard: bool) -> SlotSet {
+    let keeps_keys = kept::applies(cx, is_my_shard);
+    let taken: SlotSet = cx.taken.iter().copied().filter(|slot| won.contains(*slot)).collect();
+    cx.taken.retain(|slot| !won.contains(*slot));
+    if keeps_keys {
+        for slot in difference(&taken, cx.view.moving()).iter() {
+            cx.view.set_open(slot, Some(Open::MigratingTo(claimant)));
+        }
+    }
+
+    let mut kept = SlotSet::default();
+    for (slot, open) in cx.view.open_slots().into_iter().filter(|(slot, _)| won.contains(*slot)) {
+        let open = match open {
+            Open::MigratingTo(_) if is_my_shard => Some(open),
+            Open::ImportingFrom(source) if cx.view.node(source).shard == cx.view.node(claimant).shard => {
+                Some(Open::ImportingFrom(claimant))
+            }
+            Open::MigratingTo(_) | Open::ImportingFrom(_) if keeps_keys => {
+                kept.insert(slot);
+                Some(Open::MigratingTo(claimant))
+            }
+            Open::MigratingTo(_) | Open::ImportingFrom(_) => None,
+        };
+        cx.view.set_open(slot, open);
+    }
+    kept
 }
 
 /// A promoted replica finishes the deletion of the slots that its shard has lost.
@@ -235,7 +263,8 @@ pub fn drop_departed(cx: &mut Context) {
     let is_unsure = |primary: &Node| !primary.contact.abilities.has(Flags::LIGHT_MODULE);
     cx.departed.take_if(|_| cx.view.my_primary().is_some_and(is_unsure));
     if let Some(departed) = cx.departed.take_if(|_| cx.view.myself().is_primary()) {
-        let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
+        let open = cx.view.importing().map(|(slot, _)| slot).chain(kept::slots(cx)).collect();
+        let kept = union(cx.view.myself().slots(), &open);
         cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &difference(&departed, &kept)));
     }
 }
@@ -248,6 +277,15 @@ pub fn lose_last_slot(cx: &mut Context, winner: NodeId, is_my_shard: bool) {
         follow(cx, winner, is_my_shard);
     } else if cx.view.myself().is_primary() {
         cx.notice(format!("My last slot was migrated to node {name}. I am now an empty primary."));
+    }
+}
+
+/// Does what a claim to this shard's last slot has left until the keys of the open slots are known.
+pub fn follow_last_winner(cx: &mut Context, facts: &dyn Facts) {
+    let Some(winner) = cx.last_winner.take() else { return };
+    let is_empty = !cx.view.head_of(cx.view.myself()).is_voter() && !kept::has_open_keys(cx, facts);
+    if is_empty && cx.view.member(winner).is_some_and(Node::is_primary) {
+        lose_last_slot(cx, winner, false);
     }
 }
 
@@ -294,24 +332,25 @@ fn given_up(cx: &Context, source: NodeId, claimed: &SlotSet) -> SlotSet {
     cx.view.importing().filter(is_given_up).map(|(slot, _)| slot).collect()
 }
 
-/// The source may have moved the slots and their keys to a third node, whose claim is on its way. So the primaries are asked first.
-fn see_release(cx: &mut Context, source: NodeId, claimed: &SlotSet) {
-    let (slots, known) =
-        (given_up(cx, source, claimed), cx.released.as_ref().map_or(&SlotSet::EMPTY, |(slots, _)| slots));
-    if !difference(&slots, known).is_empty() {
-        cx.released = Some((Box::new(union(known, &slots)), Round::default()));
+/// Tells a primary of the slots that `SETSLOT … NODE` has given it here. A header that lacks a slot cannot say that: it looks the same after
+/// `DELSLOTS`, or after a move to a third node. Redis and Valkey ignore this UPDATE, since its epoch is not new.
+fn tell_of_handover(cx: &mut Context, link: LinkId, header: &Header) {
+    if cx.handed_over.is_empty() {
+        return;
+    }
+    cx.handed_over.retain(|slot| !header.slots.contains(*slot));
+
+    let bound = cx.view.node(header.sender).slots();
+    let slots: SlotSet = cx.handed_over.iter().copied().filter(|slot| bound.contains(*slot)).collect();
+    if !slots.is_empty() && cx.view.myself().is_primary() {
+        cx.send(&[link], &Body::Update { epoch: header.config_epoch, id: header.sender, slots });
     }
 }
 
-/// Takes the released slots that no primary has claimed in its answer.
-pub fn finish_imports(cx: &mut Context) {
-    let Some((slots, mut round)) = cx.released.take() else { return };
-    if !round.poll_reached(cx, |node| node.is_primary() && node.is_reachable()) {
-        return cx.released = Some((slots, round));
-    }
-    let unclaimed = cx.view.voters().map(|node| given_up(cx, node.id, &node.owned.claimed()));
-    let unclaimed = unclaimed.fold(SlotSet::default(), |all, slots| union(&all, &slots));
-    take_imports(cx, &intersection(&slots, &unclaimed));
+/// Takes in an UPDATE about this node.
+pub fn read_handover(cx: &mut Context, header: &Header, slots: &SlotSet) {
+    let slots = intersection(slots, &given_up(cx, header.sender, &header.slots));
+    take_imports(cx, &slots);
 }
 
 fn take_imports(cx: &mut Context, slots: &SlotSet) {
@@ -321,6 +360,7 @@ fn take_imports(cx: &mut Context, slots: &SlotSet) {
     cx.notice(format!("Taking {} imported slots that their source no longer claims.", slots.len()));
     for slot in slots.iter() {
         cx.view.set_open(slot, None);
+        cx.taken.insert(slot);
     }
     cx.view.assign(slots, Some(cx.view.me()));
     cx.view.bump_epoch();

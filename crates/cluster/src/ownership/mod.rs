@@ -2,5 +2,6 @@
 
 pub mod claims;
 pub mod collision;
+pub mod kept;
 pub mod open_slots;
 pub mod unyielded;

@@ -78,6 +78,10 @@ pub(crate) fn decide(
         if wish.is_migrate {
             return Ok(());
         }
+        // The keys that a node has kept of a lost slot are only for `MIGRATE`.
+        if target.is_some() && !routes.is_of_shard(slot) {
+            return Err(Detour::Moved(slot, owner));
+        }
         if wish.writes && target.is_some() && routes.is_frozen(slot) {
             return Err(Detour::Frozen(slot));
         }

@@ -102,6 +102,17 @@ pub fn moment(steady_ms: i64) -> u64 {
 pub fn handle(host: &mut impl ClusterHost, event: Event<'_>) {
     report_data(host);
     call(host, |host, now| host.node_mut().cluster_mut().handle(now, event));
+    report_keys(host);
+}
+
+/// Lets the core look at the keys of the open slots that this shard has lost.
+fn report_keys(host: &mut impl ClusterHost) {
+    if state(host).core().awaits_keys() {
+        call(host, |host, now| {
+            let (node, facts) = host.node_with_facts();
+            node.cluster_mut().look_at_keys(now, &facts);
+        });
+    }
 }
 
 /// Runs `call`, which may use [`DataNode::cluster_mut`], and then carries out the core's actions.
@@ -220,6 +231,7 @@ pub fn end_batch<H: ClusterHost>(host: &mut H, flush_streams: impl FnOnce(&mut H
     run_actions(host);
     report_data(host);
     setslot::finish(host);
+    report_keys(host);
     // A script or a MIGRATE that began before the pause still writes.
     if state(host).owes_offset && !host.is_script_suspended() && !host.has_migrating_keys() {
         state(host).owes_offset = false;

@@ -5,6 +5,7 @@ mod empty_starts;
 mod group_moves;
 mod moves;
 mod mutants;
+mod reshards;
 mod scenarios;
 
 use sim::kinds;

@@ -1,10 +1,10 @@
 //! The worlds can fail: whichever rule of the core is broken, a seed or a scenario shows it.
 
 use super::scenarios::{self, Verdict};
-use super::{addresses, empty_starts, group_moves, moves};
+use super::{addresses, empty_starts, group_moves, moves, reshards};
 use crate::shards::{conversions, operators, outsiders, scenarios as whole};
 use cluster::mutants::{self, Mutant};
-use sim::cluster::{NO_AGREEMENT, Plan, run};
+use sim::cluster::{LOST_KEY, NO_AGREEMENT, Plan, REVIVED_KEY, run};
 use sim::explore::Explored;
 
 /// How far the search for a rule goes.
@@ -42,6 +42,8 @@ const BY_SCENARIO: &[Directed] = &[
         "the winner stays",
     ),
     (Mutant::ReturnsImportedSlot, scenarios::a_new_epoch_of_the_source_takes_no_imported_slot_back, "keeps the slot"),
+    (Mutant::DropsHalfMovedSlot, reshards::tools_lose_no_key, LOST_KEY),
+    (Mutant::KeepsKeysOfClosedSlot, reshards::operators_revive_no_key, REVIVED_KEY),
     (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
     (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),

@@ -307,15 +307,23 @@ fn an_importer_takes_a_released_slot_unless_a_third_node_has_it() -> Verdict {
 }
 
 #[test]
-fn an_importer_hears_of_a_deleted_slot_only_if_the_transaction_leaves_it_deleted() -> Verdict {
-    for (lines, owner) in [(&["DELSLOTS 0", "ADDSLOTS 0", "BUMPEPOCH"][..], 0), (&["DELSLOTS 0"], 1)] {
+fn an_importer_takes_only_a_slot_that_its_source_has_left_to_it() -> Verdict {
+    let cases = [
+        (&["DELSLOTS 0", "ADDSLOTS 0", "BUMPEPOCH"][..], false),
+        (&["DELSLOTS 0"], false),
+        (&["SETSLOT 0 NODE <target>", "SETSLOT 0 NODE <source>", "BUMPEPOCH"], false),
+        (&["SETSLOT 0 NODE <target>"], true),
+    ];
+    for (lines, is_taken) in cases {
         let world = &mut cluster_with_open_slot()?;
-        world.transact(0, lines);
+        for line in lines {
+            let line = line.replace("<source>", world.id(0).as_str()).replace("<target>", world.id(1).as_str());
+            world.transact(0, &[&line]);
+        }
         world.run_for(TIMEOUT)?;
 
-        let has_taken = world.machines[1].has_logged("Taking 1 imported slots");
-        require(world, has_taken == (owner == 1), "the importer takes only a slot that stays deleted")?;
-        require(world, has_slot(world, owner), "the slot has its owner")?;
+        require(world, has_slot(world, 1) == is_taken, "the importer takes only a slot that is handed over")?;
+        require(world, (world.core(1).importing().count() == 0) == is_taken, "any other import stays open")?;
     }
     Ok(())
 }

@@ -14,7 +14,11 @@ pub type Key = (u16, u32);
 pub enum Entry {
     /// A client's write, or a part of an import.
     Put(Vec<Key>),
+    /// A client or `MIGRATE` deletes keys.
+    Delete(Vec<Key>),
     Drop(Box<SlotSet>),
+    /// The primary streams `CLUSTER` with these words.
+    SetSlot(String),
     /// The primary lists its imports.
     List(String),
     /// The primary of a commit quorum writes an ownership record.
@@ -37,8 +41,8 @@ pub struct Ledger {
     promoted: BTreeMap<usize, usize>,
     /// The machines whose last process ended as a replica. One that has saved a victory is promoted by its start.
     pub ended_as_replica: BTreeSet<usize>,
-    /// Shards with a primary that has restarted as a replica, and so may not know which slots have left.
-    forgetful: BTreeSet<usize>,
+    /// Keys of other shards' slots that a restarted replica had at its promotion, each with its shard. It cannot know that they have left.
+    forgotten: BTreeSet<(usize, Key)>,
     /// The imports that did not wait for a machine: the keys, and the last entry of the log that had them.
     skipped: Vec<(usize, BTreeSet<Key>, u32)>,
 }
@@ -64,18 +68,33 @@ impl Ledger {
         for entry in log.iter().filter_map(|number| self.entries.get(number)) {
             match entry {
                 Entry::Put(new) => keys.extend(new),
+                Entry::Delete(old) => {
+                    for key in old {
+                        keys.remove(key);
+                    }
+                }
                 Entry::Drop(slots) => keys.retain(|(slot, _): &Key| !slots.contains(*slot)),
-                Entry::List(_) | Entry::SlotOwnership(_) => {}
+                Entry::SetSlot(_) | Entry::List(_) | Entry::SlotOwnership(_) => {}
             }
         }
         keys
+    }
+
+    /// The slots in which a log leaves keys.
+    pub fn slots_with_keys(&self, log: &[u32]) -> SlotSet {
+        self.keys(log).into_iter().map(|(slot, _)| slot).collect()
+    }
+
+    /// The words of an entry that is a `SETSLOT`.
+    pub fn setslot(&self, number: u32) -> Option<&str> {
+        if let Entry::SetSlot(words) = self.entries.get(&number)? { Some(words) } else { None }
     }
 
     /// The last list of imports in a log, with its number.
     pub fn last_list(&self, log: &[u32]) -> Option<(u32, &str)> {
         self.records_in(log).find_map(|(number, entry)| match entry {
             Entry::List(text) => Some((number, text.as_str())),
-            Entry::Put(_) | Entry::Drop(_) | Entry::SlotOwnership(_) => None,
+            Entry::Put(_) | Entry::Delete(_) | Entry::Drop(_) | Entry::SetSlot(_) | Entry::SlotOwnership(_) => None,
         })
     }
 
@@ -83,7 +102,7 @@ impl Ledger {
     pub fn last_ownership(&self, log: &[u32]) -> Option<(u32, &str)> {
         self.records_in(log).find_map(|(number, entry)| match entry {
             Entry::SlotOwnership(text) => Some((number, text.as_str())),
-            Entry::Put(_) | Entry::Drop(_) | Entry::List(_) => None,
+            Entry::Put(_) | Entry::Delete(_) | Entry::Drop(_) | Entry::SetSlot(_) | Entry::List(_) => None,
         })
     }
 
@@ -114,10 +133,16 @@ impl Ledger {
         self.promoted.get(&(machine % self.shards.max(1))).copied().filter(|promoted| *promoted != machine)
     }
 
-    pub fn see_promotion(&mut self, machine: usize, log: &[u32], has_restarted: bool) {
+    /// A machine that has restarted as a replica is promoted with these slots.
+    pub fn see_forgetful_promotion(&mut self, machine: usize, log: &[u32], slots: &SlotSet) {
+        let shard = machine % self.shards.max(1);
+        let foreign = self.keys(log).into_iter().filter(|(slot, _)| !slots.contains(*slot));
+        self.forgotten.extend(foreign.map(|key| (shard, key)));
+    }
+
+    pub fn see_promotion(&mut self, machine: usize, log: &[u32]) {
         let (shard, has) = (machine % self.shards.max(1), log.iter().collect::<BTreeSet<_>>());
         self.promoted.insert(shard, machine);
-        self.forgetful.extend(has_restarted.then_some(shard));
         self.owed.retain(|(_, number), taken_by| *taken_by != shard || has.contains(number));
         for (_, keys, _) in self.skipped.iter().filter(|(skipped, _, last)| *skipped == machine && !has.contains(last))
         {
@@ -133,7 +158,7 @@ impl Ledger {
 
     /// A key that a machine should have deleted, if its shard has these slots.
     pub fn stray_key(&self, machine: usize, log: &[u32], slots: &SlotSet) -> Option<Key> {
-        let is_excused = self.forgetful.contains(&(machine % self.shards));
-        self.keys(log).into_iter().find(|(slot, _)| !slots.contains(*slot) && !is_excused)
+        let is_excused = |key: &Key| self.forgotten.contains(&(machine % self.shards, *key));
+        self.keys(log).into_iter().find(|key| !slots.contains(key.0) && !is_excused(key))
     }
 }

@@ -5,6 +5,7 @@ use super::net::End;
 use super::streams::Streams;
 use crate::Time;
 use base::host::Host;
+use base::slots::SlotSet;
 use cluster::{Cluster, Data, Facts, LinkId, PrimaryLink, SaveId};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -137,7 +138,24 @@ impl Machine {
     }
 }
 
-/// The model has no keys, so no command finds any.
+/// The slots in which a machine has keys.
+pub struct KeysIn(pub SlotSet);
+
+impl Facts for KeysIn {
+    fn has_keys(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    fn has_keys_in(&self, slot: u16) -> bool {
+        self.0.contains(slot)
+    }
+
+    fn send_buffer(&self, _: LinkId) -> (usize, usize) {
+        (0, 0)
+    }
+}
+
+/// The facts of a node without data.
 pub struct NoKeys;
 
 impl Facts for NoKeys {

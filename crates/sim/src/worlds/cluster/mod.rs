@@ -4,7 +4,7 @@
 //! (`check.rs`) compares the packets with the files. Then everything heals, and all views must agree within a bound.
 //!
 //! Limits: the data is a model, a list of writes for each node that replicas copy; only the worlds of `moving.rs` have keys, in a
-//! few slots (`ledger.rs`), and only an atomic move moves them.
+//! few slots (`ledger.rs`), and only an atomic move moves them. The worlds of `reshards/` move the keys of one slot by `MIGRATE`.
 //! All nodes are ours, and their clocks agree.
 
 pub(crate) mod check;
@@ -18,6 +18,7 @@ mod net;
 pub(crate) mod operator;
 mod phases;
 mod plan;
+mod reshards;
 pub mod stage;
 mod streams;
 mod world;
@@ -27,4 +28,5 @@ pub use machine::Machine;
 pub use moving::{GroupPlan, MovingPlan, STORMS_FROM};
 pub use phases::{NO_AGREEMENT, await_rest, form, run};
 pub use plan::{Fault, FaultKind, Plan};
+pub use reshards::{LOST_KEY, REVIVED_KEY, ReshardPlan};
 pub use world::{Resolver, World};

@@ -88,6 +88,11 @@ pub fn form(plan: &Plan, verbose: bool) -> Result<World, Violation> {
     Ok(world)
 }
 
+/// Injects a fault that needs no operator.
+pub(super) fn strike(world: &mut World, target: usize, kind: FaultKind) {
+    inject(world, &mut Operator::default(), Fault { at: 0, target, kind });
+}
+
 /// Returns when the fault is over.
 fn inject(world: &mut World, operator: &mut Operator, fault: Fault) -> Time {
     let (now, at) = (world.now, fault.target % world.machines.len());

@@ -2,7 +2,7 @@
 
 use super::check::Checker;
 use super::ledger::{Entry, Ledger};
-use super::machine::{Machine, NoKeys, Process};
+use super::machine::{KeysIn, Machine, Process};
 use super::net::{End, Net, Segment};
 use super::operator::Site;
 use super::plan::Plan;
@@ -68,6 +68,8 @@ pub struct World {
     pub resolver: Resolver,
     /// The published messages that have arrived, each with its machine.
     pub delivered: Vec<(usize, Vec<u8>)>,
+    /// Whether the logs have `SETSLOT`. Otherwise a scenario tells the replicas.
+    pub(super) streams_setslot: bool,
     pub(super) rng: Rng,
     pub(super) net: Net,
     pub(super) ledger: Ledger,
@@ -108,6 +110,7 @@ impl World {
             replicates: true,
             resolver: Resolver::Right,
             delivered: Vec::new(),
+            streams_setslot: false,
             rng: Rng::new(!plan.seed),
             net: Net::default(),
             ledger: Ledger::default(),
@@ -204,10 +207,22 @@ impl World {
         (machine.process, machine.starts) = (Some(Process::new(core)), machine.starts + 1);
         self.process(at).streams.listed = self.ledger.last_list(&self.machines[at].writes).map(|(number, _)| number);
         if self.ledger.ended_as_replica.remove(&at) && !self.core(at).myself().is_replica() && !self.plan.has_groups {
-            self.ledger.see_promotion(at, &self.machines[at].writes, true);
+            self.see_promotion(at);
         }
         groups::restart(self, at);
         self.handle(at, Event::Loaded { slots_with_keys: &slots_with_keys, offset });
+    }
+
+    fn see_promotion(&mut self, at: usize) {
+        let machine = &self.machines[at];
+        self.ledger.see_promotion(at, &machine.writes);
+        if let Some(core) = machine.core().filter(|_| machine.starts > 1) {
+            self.ledger.see_forgetful_promotion(at, &machine.writes, core.myself().slots());
+        }
+    }
+
+    pub(super) fn facts(&self, machine: usize) -> KeysIn {
+        KeysIn(self.ledger.slots_with_keys(&self.machines[machine].writes))
     }
 
     pub(super) fn start_later(&mut self, machine: usize, delay: Time) {
@@ -277,7 +292,8 @@ impl World {
         }
         let words: Vec<_> = words.split_whitespace().map(str::as_bytes).collect();
         let caller = Caller { client: Some(client), ..Caller::default() };
-        if let Answer::Now(reply) = self.process(machine).core.command(clock, caller, &words, &NoKeys) {
+        let facts = self.facts(machine);
+        if let Answer::Now(reply) = self.process(machine).core.command(clock, caller, &words, &facts) {
             self.replies.insert(client, reply);
         }
         if words == [b"BUMPEPOCH"] {
@@ -292,7 +308,8 @@ impl World {
         for line in lines {
             let words: Vec<_> = line.split_whitespace().map(str::as_bytes).collect();
             let clock = self.clock();
-            self.process(machine).core.command(clock, Caller::default(), &words, &NoKeys);
+            let facts = self.facts(machine);
+            self.process(machine).core.command(clock, Caller::default(), &words, &facts);
             self.carry_out(machine);
         }
     }
@@ -300,7 +317,8 @@ impl World {
     /// A replica reads `CLUSTER` with these words in its primary's stream.
     pub fn stream(&mut self, machine: usize, words: &str) {
         let (words, clock) = (words.split_whitespace().map(str::as_bytes).collect::<Vec<_>>(), self.clock());
-        self.process(machine).core.command(clock, Caller { is_primary: true, ..Caller::default() }, &words, &NoKeys);
+        let facts = self.facts(machine);
+        self.process(machine).core.command(clock, Caller { is_primary: true, ..Caller::default() }, &words, &facts);
         self.carry_out(machine);
     }
 
@@ -413,6 +431,15 @@ impl World {
         while let Some(action) = self.process(at).core.poll() {
             self.act(at, action);
         }
+        if self.core(at).awaits_keys() {
+            let clock = self.clock();
+            let facts = self.facts(at);
+            self.process(at).core.look_at_keys(clock, &facts);
+            while let Some(action) = self.process(at).core.poll() {
+                self.act(at, action);
+            }
+        }
+
         let (start, now) = (self.machines[at].starts, self.now);
         let process = self.process(at);
         if let Some(due) = process.core.next_deadline().filter(|&due| process.tick_at.is_none_or(|at| due < at)) {
@@ -467,7 +494,7 @@ impl World {
             Action::Promote if self.plan.has_groups => self.process(at).follows = None,
             Action::Promote => {
                 self.process(at).follows = None;
-                self.ledger.see_promotion(at, &self.machines[at].writes, self.machines[at].starts > 1);
+                self.see_promotion(at);
                 let verdict = self.checker.see_promotion(at, self.machines[at].core().expect("the process runs"));
                 self.judge(at, verdict);
             }
@@ -487,9 +514,7 @@ impl World {
                 self.say(at, &text);
                 self.machines[at].log.push(text);
             }
-            Action::DropSlots(slots) if !self.ledger.slots.is_empty() => {
-                _ = streams::append(self, at, |_| Entry::Drop(slots))
-            }
+            Action::DropSlots(slots) if self.plan.has_keys => _ = streams::append(self, at, |_| Entry::Drop(slots)),
             Action::Group(order) => groups::obey(self, at, order),
             Action::Move(action) => streams::act(self, at, action),
             Action::Changed | Action::DropSlots(_) => {}
@@ -531,7 +556,7 @@ impl World {
         let ip = Some(self.machines[winner].ip);
         let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && node.is_failed());
         if has_failed && header.config_epoch > self.checker.saved_epoch(winner) {
-            self.ledger.see_promotion(at, &self.machines[at].writes, false);
+            self.ledger.see_promotion(at, &self.machines[at].writes);
         }
     }
 
@@ -602,6 +627,31 @@ impl World {
         }
     }
 
+    /// A replica copies its primary's log. It runs each `SETSLOT` in it, or gets the open slots of a full sync if its link `is_new`.
+    fn copy_log(&mut self, at: usize, source: usize, is_new: bool) {
+        let log = self.machines[source].writes.clone();
+        let copied = self.machines[at].writes.len();
+        if !self.streams_setslot {
+            self.machines[at].writes = log;
+        } else if is_new || !log.starts_with(&self.machines[at].writes) {
+            self.machines[at].writes = log;
+            let list = self.core(source).open_slots();
+            self.handle(at, Event::Synced(list.as_bytes()));
+        } else {
+            let primary = self.process(at).follows;
+            for &number in &log[copied..] {
+                // A `SETSLOT` can send the replica to another shard.
+                if self.process(at).follows != primary {
+                    return;
+                }
+                self.machines[at].writes.push(number);
+                if let Some(words) = self.ledger.setslot(number).map(str::to_owned) {
+                    self.stream(at, &words);
+                }
+            }
+        }
+    }
+
     /// A primary takes a write; a replica copies its primary's writes, or notices that it cannot.
     fn work(&mut self, at: usize) {
         if !self.is_awake(at) {
@@ -623,8 +673,8 @@ impl World {
                 .position(|machine| machine.host() == host || Host::Ip(machine.ip) == host)
                 .filter(is_source);
             if let Some(source) = source.filter(|_| self.replicates && self.rng.below(4) != 0) {
-                self.machines[at].writes = self.machines[source].writes.clone();
                 let before = std::mem::replace(&mut self.process(at).primary_link, PrimaryLink::Up);
+                self.copy_log(at, source, before != PrimaryLink::Up);
                 streams::follow(self, at, source, before != PrimaryLink::Up);
             } else if source.is_none() && self.process(at).primary_link == PrimaryLink::Up {
                 self.process(at).primary_link = PrimaryLink::DownSince(now);

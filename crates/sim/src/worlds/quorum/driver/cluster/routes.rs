@@ -77,7 +77,7 @@ impl Routes {
         match (owner, migrating_to) {
             (Owner::Nobody, _) => Some(Detour::Down),
             _ if self.is_down => Some(Detour::Down),
-            (_, Some(target)) if !self.is_replica && !is_present => Some(Detour::Ask(target)),
+            (Owner::Myself, Some(target)) if !self.is_replica && !is_present => Some(Detour::Ask(target)),
             (_, None) if !self.is_replica && is_importing && is_asking => None,
             (Owner::Myself, _) => None,
             (Owner::Other(ip), _) => Some(Detour::Moved(ip)),
