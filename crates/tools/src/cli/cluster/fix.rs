@@ -7,6 +7,7 @@ use super::group::Group;
 use super::moving::{Progress, move_keys, move_slot, set_slot};
 use super::{Failure, Result, check, confirm, joined};
 use base::slots::{Slot, SlotSet};
+use client::listing::Line;
 use resp::Value;
 use std::collections::BTreeMap;
 
@@ -50,6 +51,7 @@ pub fn fix(group: &mut Group) -> Result {
     }
     let owners = choose_owners(group, &slots, &keys)?;
     assign(group, &owners, &keys)?;
+    tell_importers(group, &owners)?;
     let has_strays = |slot: &Slot| keys.holders(*slot).iter().any(|at| *at != owners[slot]);
     let unsettled: SlotSet = slots.iter().filter(has_strays).chain(problems.open.iter()).collect();
     if !unsettled.is_empty() && has_changed_until_up(group)? {
@@ -149,6 +151,20 @@ fn assign(group: &mut Group, owners: &BTreeMap<Slot, usize>, keys: &Keys) -> Res
     group.nodes.iter_mut().try_for_each(|node| node.refresh())
 }
 
+/// Redis 7.0 ignores the claims to a slot that it imports. So after a failover of the source it knows no owner, and stays down.
+fn tell_importers(group: &mut Group, owners: &BTreeMap<Slot, usize>) -> Result {
+    for at in group.primaries() {
+        for (&slot, &owner) in owners {
+            let node = &group.nodes[at];
+            let is_owner = |line: &Line| line.id == group.nodes[owner].own.id && line.slots.contains(slot);
+            if at != owner && node.own.importing.contains_key(&slot) && !node.others.iter().any(is_owner) {
+                set_slot(group, at, slot, "NODE", owner)?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Brings all keys of a slot to one node, and closes the slot everywhere.
 fn close_slot(group: &mut Group, slot: Slot, owner: usize, keys: &Keys) -> Result {
     let target = group.nodes[owner].own.migrating.get(&slot).and_then(|id| group.find(id));
@@ -169,14 +185,27 @@ fn gather(group: &mut Group, slot: Slot, owner: usize, keys: &Keys, done: &[usiz
         if keys.of(at, slot) == 0 && !group.nodes[at].own.is_open(slot) {
             continue;
         }
-        close(group, at, slot)?;
-        // MIGRATE runs on another node than the owner only while the slot is open there.
-        set_slot(group, at, slot, "IMPORTING", owner)?;
-        move_keys(group, slot, at, owner, Progress::Keys)?;
+        move_strays(group, slot, at, owner)?;
         println!(">>> Setting {slot} as STABLE in {}", group.nodes[at].address());
         close(group, at, slot)?;
     }
     Ok(())
+}
+
+/// `MIGRATE` runs on another node than the owner only while the slot is open there.
+fn move_strays(group: &mut Group, slot: Slot, holder: usize, owner: usize) -> Result {
+    // A node that has kept the keys of a lost slot deletes them when the slot is closed, which is how an operator settles a conflict.
+    // It sends them as they are, but never with `REPLACE`.
+    let has_kept = group.nodes[holder].own.migrating.contains_key(&slot);
+    if has_kept && !group.options.manager.replaces {
+        match move_keys(group, slot, holder, owner, Progress::Keys) {
+            Err(Failure::Refused { error, .. }) if error.starts_with("MOVED") => {}
+            outcome => return outcome,
+        }
+    }
+
+    set_slot(group, holder, slot, "IMPORTING", owner)?;
+    move_keys(group, slot, holder, owner, Progress::Keys)
 }
 
 fn close(group: &mut Group, at: usize, slot: Slot) -> Result {
