@@ -169,8 +169,11 @@ fn give_to_fullest(session: &mut Session, survey: &Survey) -> Step<usize> {
     let slot = session.keys.slot;
     session.transact(owner, &[&format!("DELSLOTS {slot}"), &format!("ADDSLOTS {slot}"), "BUMPEPOCH"])?;
 
+    // An owner that has crashed meanwhile starts with the open slots that the tool has seen.
     let world = &session.world;
-    let rivals = session.keys.owners(world).into_iter().filter(|at| *at != owner && !Keys::is_open(world, *at));
+    let crashed = survey.owners.iter().copied().filter(|at| world.machines[*at].core().is_none());
+    let mut rivals: Vec<_> = crashed.filter(|at| !survey.migrating.contains(at)).collect();
+    rivals.extend(session.keys.owners(world).into_iter().filter(|at| *at != owner && !Keys::is_open(world, *at)));
     session.keys.exposed.extend(rivals);
     Ok(owner)
 }
