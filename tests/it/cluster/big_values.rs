@@ -116,6 +116,7 @@ fn a_big_value_that_is_on_its_way_arrives_when_the_source_loses_the_slot() {
     }
     assert!(run(target, "EXEC").starts_with("[OK OK BUMPED "));
     wait_for(source, "STRLEN {b}1", &moved);
+    ok(source, "CLUSTER SETSLOT 3300 STABLE TIMEOUT 0");
     wait_for(source, "DBSIZE", "0");
     ok(target, "CLIENT UNPAUSE");
     assert_eq!([flat(&mover.reply()), flat(&writer.reply())], ["OK", &moved]);

@@ -43,6 +43,7 @@ mod copies;
 mod failover;
 mod file;
 mod full_targets;
+mod half_moved;
 mod imports;
 mod maintenance;
 mod messages;

@@ -328,6 +328,28 @@ fn an_importer_takes_only_a_slot_that_its_source_has_left_to_it() -> Verdict {
     Ok(())
 }
 
+/// `--cluster fix` of Redis tells the owner only after this transaction.
+#[test]
+fn a_slot_with_keys_that_is_taken_by_hand_is_claimed_only_with_the_pings() -> Verdict {
+    for has_key in [false, true] {
+        let world = &mut cluster(3)?;
+        if has_key {
+            world.add_key(1, 0);
+        }
+        world.transact(1, &["DELSLOTS 0", "ADDSLOTS 0", "BUMPEPOCH"]);
+
+        let knows = |world: &World, at: usize| {
+            world.core(at).nodes().any(|node| node.id() == world.id(1) && node.slots().contains(0))
+        };
+        within(world, 50, "the replica is told at once", |world| knows(world, 4))?;
+        world.run_for(5)?;
+        let all_know = (0..6).all(|at| knows(world, at));
+        require(world, all_know != has_key, "only a slot without keys is announced to all")?;
+        within(world, TIMEOUT, "the owner yields", |world| !has_slot(world, 0))?;
+    }
+    Ok(())
+}
+
 fn a_failing_disk_costs_the_vote_but_not_the_service() -> Verdict {
     let world = &mut cluster(3)?;
     world.break_disk(1, 3 * TIMEOUT);

@@ -221,6 +221,11 @@ impl World {
         }
     }
 
+    /// Gives a primary a key in this slot.
+    pub fn add_key(&mut self, machine: usize, slot: u16) {
+        streams::append(self, machine, |number| Entry::Put(vec![(slot, number)]));
+    }
+
     pub(super) fn facts(&self, machine: usize) -> KeysIn {
         KeysIn(self.ledger.slots_with_keys(&self.machines[machine].writes))
     }
