@@ -9,6 +9,8 @@ pub enum Mutant {
     LoadUsesOwnRequirepass,
     /// A snapshot wins over the users that were saved after it.
     OldSnapshotWins,
+    /// After a start without data, another shard's older entries win over the saved users.
+    OldShardWins,
     /// The entries from before sharing was turned off win when it is turned on again.
     LeftoverEntriesWin,
     /// Of two concurrent changes of a user the later one wins as a whole.

@@ -80,6 +80,11 @@ impl Record {
     pub fn senders_digest(&self) -> Option<u64> {
         u64::from_str_radix(str::from_utf8(self.seal()?.value.as_deref()?).ok()?, 16).ok()
     }
+
+    /// The horizon of a sealed record's sender, or 0.
+    pub fn senders_horizon(&self) -> u64 {
+        self.seal().map_or(0, |seal| seal.version)
+    }
 }
 
 /// Two conflicting values of one user, where `base` has missed a revocation.

@@ -1,7 +1,7 @@
 //! The checks of shared users and options can fail: a seed shows each planted fault. The random worlds themselves run those checks.
 
 use shared::mutants::{self, Mutant};
-use sim::sharing::revocations::Step::{Change, CutOff, Heal, Restart, Snapshot, Wait};
+use sim::sharing::revocations::Step::{Change, CutOff, Heal, Restart, Save, Snapshot, Wait};
 use sim::sharing::{Planted, revocations};
 use sim::{Violation, quorum, replication};
 
@@ -102,6 +102,55 @@ fn a_snapshot_with_the_horizons_version_does_not_pass_for_the_confirmation_of_a_
 
     let verdict = mutants::with(Mutant::VersionConfirms, a_shard_returns_to_a_snapshot_from_a_cut);
     assert!(verdict.unwrap_err().starts_with("the revoked login of app is back"));
+}
+
+/// Shard 1 saves a revocation and restarts without data. Shard 0 has missed the revocation, and is the first to send.
+fn a_shard_restarts_with_saved_users_and_without_data(revoker: usize, cut_off: usize) -> Result<(), String> {
+    for revocation in ["ACL DELUSER app", "ACL SETUSER app reset on"] {
+        revocations::play(&[
+            Wait(4),
+            Change(0, "ACL SETUSER app +set"),
+            Wait(40),
+            CutOff(cut_off),
+            Change(revoker, revocation),
+            Wait(1),
+            Save(1),
+            Restart(1),
+            Heal,
+            Wait(40),
+        ])?;
+    }
+    Ok(())
+}
+
+#[test]
+fn saved_users_win_against_the_older_entries_of_another_shard_after_a_start_without_data() {
+    // In the second case, no other shard has the revocation.
+    for (revoker, cut_off) in [(2, 0), (1, 1)] {
+        let scenario = || a_shard_restarts_with_saved_users_and_without_data(revoker, cut_off);
+        scenario().unwrap();
+
+        let verdict = mutants::with(Mutant::OldShardWins, scenario);
+        assert!(verdict.unwrap_err().starts_with("the revoked login of app is back"));
+    }
+}
+
+/// After its restart, shard 1 first gets an edit of the user without the notes, and then all entries.
+#[test]
+fn saved_users_from_before_the_horizon_undo_no_later_revocation() {
+    revocations::play(&[
+        Wait(4),
+        Change(0, "ACL SETUSER ops reset on"),
+        Change(0, "ACL SETUSER app reset on >first"),
+        Wait(1),
+        Save(1),
+        Change(0, "ACL SETUSER app reset on"),
+        Wait(40),
+        Restart(1),
+        Change(0, "ACL SETUSER app +set"),
+        Wait(40),
+    ])
+    .unwrap();
 }
 
 #[test]

@@ -8,6 +8,9 @@
 //!                                                        └─ a replica drops them when its primary's stream has caught up
 //! ```
 //! A copy without the marker of users says that sharing has ended since, so the users of older data do not count.
+//!
+//! Without data the files count, since an operator may have edited them. But in a cluster the other shards' entries win
+//! against the files. So if another shard still has entries from the copy's time, the copy is merged before them.
 
 use super::{Engine, Sharing};
 use crate::clients::action::Action;
@@ -46,6 +49,8 @@ pub(super) struct Saved {
     on_disk: Option<Stamp>,
     /// The copy of the start, until the table has caught up with it.
     ahead: Option<Table>,
+    /// The copy of a primary that has started without data, until another shard sends entries of the copy's time.
+    unused: Option<Table>,
     /// The entries that would bring the table up to `ahead`.
     missing: BTreeMap<Key, Entry>,
     /// The highest version of the copy, and of any table with users. `None` if there has been neither.
@@ -56,6 +61,11 @@ pub(super) struct Saved {
 
 fn is_cluster_user(entry: &Entry) -> bool {
     entry.key.is_user() && entry.version > 0
+}
+
+/// The record that merges a copy into a cluster's table, as if another shard had sent it.
+fn merge_copy(copy: &Table, table: &Table) -> Record {
+    table.merge(copy.sealed(copy.for_cluster()), 0, super::conflicts::combine).unwrap_or_default()
 }
 
 fn has_users(table: &Table) -> bool {
@@ -104,11 +114,13 @@ impl Saved {
     /// The table begins another history, whose versions cannot be compared with those of the copy.
     pub fn outdate(&mut self) {
         self.is_due |= self.on_disk.is_some();
+        self.unused = None;
     }
 
     /// This primary has stopped sharing users. Its snapshot may still say that it does.
     pub fn note_withdrawal(&mut self) {
         self.is_due = true;
+        self.unused = None;
     }
 
     fn lacking_in(&self, table: &Table, is_cluster: bool) -> Vec<Entry> {
@@ -124,10 +136,9 @@ impl Saved {
             return Vec::new();
         }
         if is_cluster {
-            let merged = table.merge(copy.sealed(copy.for_cluster()), 0, super::conflicts::combine);
             // The merged entries come last, and so win against the others.
             let mut lacking = if is_newer { unmerged_changes(copy, table) } else { Vec::new() };
-            lacking.extend(merged.map_or(Vec::new(), |record| record.entries));
+            lacking.extend(merge_copy(copy, table).entries);
             return lacking;
         }
         let changed = copy.iter().filter(|entry| table.get(&entry.key) != Some(entry)).cloned();
@@ -251,9 +262,36 @@ impl Engine {
     /// A primary that takes writes makes what was saved the group's.
     pub(super) fn publish_saved_users(&mut self) {
         let missing = std::mem::take(&mut self.sharing.saved.missing);
-        self.sharing.saved.give_up();
+        let lacks_data = self.is_cluster() && self.shares_users() && !has_users(&self.sharing.table);
+        let saved = &mut self.sharing.saved;
+        if let Some(copy) = saved.ahead.take() {
+            saved.outdate();
+            saved.unused = lacks_data.then_some(copy);
+        }
+
         if self.shares_users() {
             self.publish_in_shard(Record { is_whole: false, entries: missing.into_values().collect() });
+        }
+    }
+
+    /// Merges the copy of a start without data, if this record of another shard could undo what the copy has.
+    pub(super) fn merge_saved_users_before(&mut self, theirs: &Record) {
+        let Sharing { table, saved, .. } = &mut self.sharing;
+        // Every shard has had such a copy's revocations. Its notes are forgotten, and would now pass for missed ones.
+        saved.unused.take_if(|copy| copy.newest() < theirs.senders_horizon());
+
+        let has_entries = theirs.entries.iter().any(|entry| entry.key.kind != Kind::Sharing);
+        if !has_entries || breaks(Mutant::OldShardWins) {
+            return;
+        }
+
+        // The seal counts too: its version is the sender's horizon.
+        let Some(oldest) = theirs.entries.iter().map(|entry| entry.version).filter(|version| *version > 0).min() else {
+            return;
+        };
+        if let Some(copy) = saved.unused.take_if(|copy| oldest <= copy.newest()) {
+            let record = merge_copy(&copy, table);
+            self.publish_in_shard(record);
         }
     }
 

@@ -214,6 +214,8 @@ impl Engine {
         let about_sender = theirs.entries.iter().filter(|entry| entry.key.kind == Kind::Sharing).cloned().collect();
         let about_sender = Record { is_whole: false, entries: about_sender };
         self.announce()?;
+        self.merge_saved_users_before(&theirs);
+
         let table = &self.sharing.table;
         let newer = table.merge(theirs, self.sharing.shards.level_version, conflicts::combine).map_err(too_large)?;
         // The entries are sorted by kind.

@@ -106,6 +106,8 @@ pub enum Step {
     Heal,
     /// The shard's primary takes a snapshot.
     Snapshot(usize),
+    /// The shard's primary runs `CONFIG REWRITE` and `ACL SAVE`.
+    Save(usize),
     /// The shard's primary restarts from what it has saved.
     Restart(usize),
     /// So many quarters of a second pass.
@@ -218,6 +220,11 @@ impl World {
             Step::CutOff(shard) => self.shards[shard].is_cut_off = true,
             Step::Heal => self.shards.iter_mut().for_each(|shard| shard.is_cut_off = false),
             Step::Snapshot(shard) => self.take_snapshot(self.shards[shard].primary),
+            Step::Save(shard) => {
+                for line in ["CONFIG REWRITE", "ACL SAVE"] {
+                    self.save(self.shards[shard].primary, line);
+                }
+            }
             Step::Restart(shard) => self.restart(shard, self.shards[shard].primary),
             Step::Wait(count) => {
                 for _ in 0..count {
