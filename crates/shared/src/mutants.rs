@@ -19,7 +19,7 @@ pub enum Mutant {
     ForgetsUnconfirmed,
     /// Forgetting a deletion does not set the horizon.
     ForgetsWithoutHorizon,
-    /// A shard takes an entry as new as the horizon for proof that it has confirmed the forgotten deletions.
+    /// A shard takes any entry as new as the horizon for proof that it has confirmed the forgotten deletions.
     VersionConfirms,
 }
 

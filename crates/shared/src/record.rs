@@ -185,7 +185,7 @@ pub fn fuzz_record(data: &[u8]) {
         copy.apply(Record::parse(&table.whole().encode()).expect("a table's own record is read"));
         assert_eq!(table, copy);
         for mut receiver in [crate::Table::default(), table] {
-            if let Ok(merged) = receiver.merge(record.clone(), 0, |conflict| conflict.base.into()) {
+            if let Ok(merged) = receiver.merge(record.clone(), |conflict| conflict.base.into()) {
                 receiver.apply(Record::parse(&merged.encode()).expect("the record of a merge is read"));
             }
         }

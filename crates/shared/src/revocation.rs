@@ -8,9 +8,13 @@
 //! | ` lost USER RIGHT` | when a change took that right from the user. `USER` is a hash of the name |
 //! | ` lost USER all` | when the user was created, replaced or deleted |
 //! | ` forgotten` | the *horizon*: the table has every user up to this version, so one that it lacks was deleted |
+//! | ` proposed` | the *proposal*: the next horizon. The table has every deletion up to this version |
 //! | ` clock` | outside a cluster, when users last changed |
 //!
 //! A user's entry always travels with its notes. So if one side of a merge lacks a note, that side's entry has missed the revocation.
+//!
+//! A proposal travels only with all entries, and is stored and lost together with them. So a shard that has it when
+//! that horizon arrives has applied each forgotten deletion. No other shard may keep the users that it has for itself.
 
 use crate::mutants::{Mutant, breaks};
 use crate::record::{Entry, Key, Kind, Record};
@@ -25,6 +29,8 @@ const DEFAULT_USER: &[u8] = b"default";
 /// The name of the *seal*, the entry by which a sender announces that it supports notes. The seal's version is the sender's horizon, and
 /// its value is the sender's cluster digest. Its kind is `sharing`, which no release merges.
 const SEAL: &[u8] = b"notes";
+/// The name of the entry beside the seal by which a sender announces that it proposes each horizon first.
+const PROPOSES: &[u8] = b"proposes";
 
 impl Key {
     /// The note that a user has lost a right.
@@ -36,6 +42,10 @@ impl Key {
     /// The key of the horizon's note. If a table loses a user other than by a deletion, it must drop this note too.
     pub fn horizon() -> Self {
         Self::new(Kind::User, b" forgotten")
+    }
+
+    fn proposal() -> Self {
+        Self::new(Kind::User, b" proposed")
     }
 
     /// The note of the last change of users outside a cluster.
@@ -69,16 +79,6 @@ impl Entry {
 impl Record {
     fn seal(&self) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.key.kind == Kind::Sharing && *entry.key.name == *SEAL)
-    }
-
-    /// Whether the record comes from [`Table::sealed`], which shows that its sender supports notes.
-    pub fn is_sealed(&self) -> bool {
-        self.seal().is_some()
-    }
-
-    /// The cluster digest of a sealed record's sender.
-    pub fn senders_digest(&self) -> Option<u64> {
-        u64::from_str_radix(str::from_utf8(self.seal()?.value.as_deref()?).ok()?, 16).ok()
     }
 
     /// The horizon of a sealed record's sender, or 0.
@@ -143,35 +143,49 @@ impl Table {
         }
         let value = Some(format!("{:016x}", self.cluster_digest()).as_bytes().into());
         record.entries.push(Entry { key: Key::new(Kind::Sharing, SEAL), version: self.horizon(), value });
+        record.entries.push(Entry { key: Key::new(Kind::Sharing, PROPOSES), version: 0, value: Some([].into()) });
         record
     }
 
-    /// The record that forgets the deleted users and the notes. Every shard must first have confirmed this table's cluster digest.
+    /// The record of the next step in forgetting the deleted users and the notes. Every shard must first have confirmed
+    /// this table's cluster digest. The first step proposes a horizon, and the second forgets up to it.
     ///
     /// A cluster's only shard sets no horizon. If it joined others later, their older users would count as deleted.
     pub fn forgetting(&self, has_other_shards: bool) -> Record {
-        let forgettable = self.iter().filter(|entry| entry.is_forgettable());
-        let mut entries: Vec<Entry> = forgettable.map(|entry| Entry::removal(entry.key.clone())).collect();
-        if has_other_shards && !entries.is_empty() && !breaks(Mutant::ForgetsWithoutHorizon) {
-            entries.push(Entry { key: Key::horizon(), version: self.newest(), value: None });
+        if self.forgettable_bytes() == 0 {
+            return Record::default();
+        }
+
+        let proposal = self.version_of(&Key::proposal());
+        if has_other_shards && proposal == 0 {
+            let entry = Entry { key: Key::proposal(), version: self.newest(), value: None };
+            return Record { is_whole: false, entries: vec![entry] };
+        }
+
+        let is_due = |entry: &&Entry| entry.is_forgettable() && (entry.version <= proposal || !has_other_shards);
+        let mut entries: Vec<Entry> = self.iter().filter(is_due).map(|due| Entry::removal(due.key.clone())).collect();
+        if has_other_shards && !breaks(Mutant::ForgetsWithoutHorizon) {
+            entries.push(Entry { key: Key::horizon(), version: proposal.max(self.horizon()), value: None });
         }
         Record { is_whole: false, entries }
+    }
+
+    /// Whether the sender of this record may take this table's digest for a confirmation.
+    ///
+    /// Releases up to 0.11 forget in one step, up to their newest version. So that version must be the proposal.
+    pub fn lets_forget(&self, sender: &Record) -> bool {
+        let proposes = sender.entries.iter().any(|entry| entry.key == Key::new(Kind::Sharing, PROPOSES));
+        sender.seal().is_some() && (proposes || self.version_of(&Key::proposal()) == self.newest())
     }
 
     /// Returns the record that merges another shard's record into this table. Unlike [`Table::newer`] alone, the merge never undoes a
     /// revocation of either side.
     ///
-    /// `level_version` was this table's newest version when a sender last showed the same digest, or is 0 if none has
-    /// since the table was loaded. `combine` resolves a conflict into one value for the user.
+    /// `combine` resolves a conflict into one value for the user.
     ///
     /// # Errors
     /// The table would no longer fit into a record.
-    pub fn merge(
-        &self,
-        record: Record,
-        level_version: u64,
-        combine: impl Fn(Conflict) -> Arc<[u8]>,
-    ) -> Result<Record, TooLarge> {
+    pub fn merge(&self, record: Record, combine: impl Fn(Conflict) -> Arc<[u8]>) -> Result<Record, TooLarge> {
         let sealed_horizon = record.seal().map(|seal| seal.version);
         let mut theirs = Table::default();
         let users = record.entries.iter().filter(|entry| entry.key.kind == Kind::User).cloned().collect();
@@ -194,9 +208,9 @@ impl Table {
 
         if their_horizon > horizon {
             // A shard that has not confirmed the forgotten deletions cannot tell whether they included its initial users (version 0).
-            // The table's versions prove nothing, since a change can arrive without an earlier deletion.
-            let seen_version = if breaks(Mutant::VersionConfirms) { self.newest() } else { level_version };
-            let has_confirmed = seen_version >= their_horizon;
+            // Other versions prove nothing, since a change can arrive without an earlier deletion.
+            let has_confirmed = self.version_of(&Key::proposal()) == their_horizon
+                || (breaks(Mutant::VersionConfirms) && self.newest() >= their_horizon);
             let distrusts_own = sealed_horizon.is_some() && !has_confirmed;
             for Entry { key, version, .. } in self.iter().filter(|entry| entry.key.kind == Kind::User) {
                 let is_covered = if *version == 0 { distrusts_own } else { *version <= their_horizon };
@@ -269,11 +283,17 @@ mod tests {
 
     fn merge(table: &mut Table, record: Record) {
         let combine = |conflict: Conflict| [conflict.base, b"-", &conflict.other_lost.concat()].concat().into();
-        table.apply(table.merge(record, 0, combine).unwrap());
+        table.apply(table.merge(record, combine).unwrap());
     }
 
     fn push(from: &Table, to: &mut Table) {
         merge(to, from.sealed(from.for_cluster()));
+    }
+
+    fn forget(table: &mut Table) {
+        for _ in 0..2 {
+            table.apply(table.forgetting(true));
+        }
     }
 
     fn value(table: &Table, name: &str) -> Option<String> {
@@ -318,7 +338,7 @@ mod tests {
         for name in ["app", "from-file"] {
             set(&mut table, 20, name, None, &[ALL_RIGHTS]);
         }
-        table.apply(table.forgetting(true));
+        forget(&mut table);
         assert_eq!(table.forgettable_bytes(), 0);
         push(&stale, &mut table);
         assert_eq!(value(&table, "app"), None);
@@ -327,25 +347,58 @@ mod tests {
     }
 
     #[test]
-    fn only_a_shard_that_was_level_at_the_horizon_keeps_its_own_users() {
-        for (level_version, expected) in [(20, Some("own")), (10, None)] {
-            let [mut table, _] = pair();
-            set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
-            let mut other = table.clone();
+    fn only_a_shard_that_has_the_proposal_keeps_its_own_users() {
+        for (has_proposal, expected) in [(true, Some("own")), (false, None)] {
+            let [mut table, mut other] = pair();
             other.apply(other.change(0, Reach::Group, [(user("kept"), Some(b"own"[..].into()))]).unwrap());
+            set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
+            push(&table, &mut other);
 
             table.apply(table.forgetting(true));
-            let record = table.sealed(table.for_cluster());
-            other.apply(other.merge(record, level_version, |conflict| conflict.base.into()).unwrap());
+            if has_proposal {
+                push(&table, &mut other);
+            }
+
+            table.apply(table.forgetting(true));
+            push(&table, &mut other);
             assert_eq!(value(&other, "kept").as_deref(), expected);
+            assert_eq!((other.forgettable_bytes(), other.cluster_digest()), (0, table.cluster_digest()));
         }
+    }
+
+    #[test]
+    fn a_deletion_after_the_proposal_waits_for_the_next_one() {
+        let [mut table, _] = pair();
+        table.apply(table.forgetting(true));
+        set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
+
+        table.apply(table.forgetting(true));
+        assert_eq!((table.horizon(), table.version_of(&user("app"))), (10, 20));
+
+        forget(&mut table);
+        assert_eq!((table.horizon(), table.forgettable_bytes()), (20, 0));
+    }
+
+    #[test]
+    fn a_release_that_forgets_in_one_step_may_do_so_only_at_the_proposal() {
+        let [mut table, _] = pair();
+        let sealed = table.sealed(Record::default());
+        let earlier = Record { is_whole: false, entries: sealed.seal().into_iter().cloned().collect() };
+        let verdicts = |table: &Table| [&sealed, &earlier, &Record::default()].map(|sender| table.lets_forget(sender));
+        assert_eq!(verdicts(&table), [true, false, false]);
+
+        table.apply(table.forgetting(true));
+        assert_eq!(verdicts(&table), [true, true, false]);
+
+        set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
+        assert_eq!(verdicts(&table), [true, false, false]);
     }
 
     #[test]
     fn an_earlier_release_ends_with_the_same_table_after_the_others_have_forgotten() {
         let [mut table, mut earlier] = pair();
         set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
-        table.apply(table.forgetting(true));
+        forget(&mut table);
         for _ in 0..2 {
             merge(&mut table, earlier.for_cluster());
             earlier.apply(earlier.newer(table.sealed(table.for_cluster())).unwrap());

@@ -10,9 +10,7 @@
 //! No reply waits for a failing primary. So a primary that has just started, stalled or been cut off may lack changes, until each reachable
 //! primary has answered with a matching digest.
 //!
-//! A primary forgets the deleted users when all other shards have *vouched* for its digest: each was sent that digest
-//! after the deletions were collected, and has answered with the same. Only a shard that remembers such an exchange
-//! keeps the users that it has for itself, so an older answer, from before a restart perhaps, does not count.
+//! A primary takes each of the two steps of [`Table::forgetting`] when all other shards have answered with its digest.
 
 use crate::mutants::{Mutant, breaks, is_any_broken};
 use crate::record::{Key, Record};
@@ -164,8 +162,6 @@ struct Exchange {
     content: Content,
     /// The number of the last change that the record covers.
     through: u64,
-    /// The digest that the record was sent with, if the deletions were due to be forgotten by then.
-    proposed: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -182,8 +178,6 @@ struct Peer {
     digest: Option<u64>,
     /// See [`Answer::forgets`].
     forgets: bool,
-    /// The digest that the peer has vouched for in the last exchange.
-    vouched: Option<u64>,
     /// The peer has no change that this node missed while it was away, or will never send one.
     is_caught_up: bool,
     /// What to send to the peer when no change waits for it, and the earliest time to send it.
@@ -207,7 +201,6 @@ impl Peer {
             differs: false,
             digest: None,
             forgets: false,
-            vouched: None,
             is_caught_up: false,
             repair: Some((Content::Nothing, now_ms)),
             exchange: None,
@@ -388,33 +381,20 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
             self.forget_ms = None;
             return None;
         }
-        self.forget_ms.get_or_insert(now_ms + COLLECT_MS);
-        let digest = Some(self.digest_to_propose(now_ms, table)?);
-
-        let mut is_confirmed = true;
-        for peer in self.peers.values_mut().filter(|peer| peer.must_confirm() && peer.vouched != digest) {
-            is_confirmed = false;
-            if peer.forgets && peer.digest == digest && peer.exchange.is_none() {
-                peer.repair.get_or_insert((Content::Nothing, now_ms));
-            }
-        }
-        if !is_confirmed && !breaks(Mutant::ForgetsUnconfirmed) {
+        let due_ms = *self.forget_ms.get_or_insert(now_ms + COLLECT_MS);
+        let has_confirmed = |peer: &Peer| peer.forgets && peer.digest == Some(table.cluster_digest());
+        if (now_ms < due_ms && table.forgettable_bytes() < COLLECTED_BYTES_MAX)
+            || !(self.peers.values().filter(|peer| peer.must_confirm()).all(has_confirmed)
+                || breaks(Mutant::ForgetsUnconfirmed))
+        {
             return None;
         }
-
         self.forget_ms = None;
         for peer in self.peers.values_mut() {
             peer.digest = None;
-            peer.vouched = None;
             peer.repair.get_or_insert((Content::Nothing, now_ms));
         }
         Some(Action::Forget { has_other_shards: !self.peers.is_empty() })
-    }
-
-    /// The table's digest, if its deletions have been collected for long enough.
-    fn digest_to_propose(&self, now_ms: i64, table: &Table) -> Option<u64> {
-        let has_waited = self.forget_ms.is_some_and(|due_ms| now_ms >= due_ms);
-        (has_waited || table.forgettable_bytes() >= COLLECTED_BYTES_MAX).then(|| table.cluster_digest())
     }
 
     /// Whether this node has each change that the other shards have acknowledged. An edit of an older entry would undo such a change.
@@ -477,13 +457,9 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
     ) -> Option<Action<Id, Waiter>> {
         let peer = self.peers.get_mut(&from)?;
         let exchange = peer.exchange.take_if(|exchange| exchange.number == number)?;
-        peer.vouched = None;
         match answer {
             Ok(Answer { digest, forgets }) => {
                 (peer.digest, peer.forgets) = (Some(digest), forgets);
-                if forgets && exchange.proposed == Some(digest) {
-                    peer.vouched = Some(digest);
-                }
                 peer.merged(now_ms, exchange, digest != table.cluster_digest());
                 peer.reported.take().map(|_| Action::Report(from, None))
             }
@@ -546,7 +522,6 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         // Sort by failures, so that primaries that keep failing cannot occupy all concurrent exchanges.
         awaited.sort_by_key(|(failures, ..)| *failures);
         repairs.sort_by_key(|(failures, ..)| *failures);
-        let proposed = self.digest_to_propose(now_ms, table);
         for (_, to, content) in awaited.into_iter().chain(repairs).take(EXCHANGES_MAX - running) {
             let Some(peer) = self.peers.get_mut(&to) else { continue };
             let (record, through) = match content {
@@ -555,7 +530,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
                 Content::Everything => (table.for_cluster(), self.last_change),
             };
             self.last_exchange += 1;
-            peer.exchange = Some(Exchange { number: self.last_exchange, content, through, proposed });
+            peer.exchange = Some(Exchange { number: self.last_exchange, content, through });
             actions.push(Action::Send { to, exchange: self.last_exchange, record });
         }
     }

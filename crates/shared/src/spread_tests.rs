@@ -180,15 +180,10 @@ fn a_deletion_is_forgotten_by_confirmation_and_never_by_age() {
         let keys = vec![change(&mut pair.table, 1, 1, None).key];
         pair.handle(Event::Changed { keys, waiter: (), patience_ms: i64::MAX });
         assert_eq!(pair.wait(1 << 40), []);
-        let answer = Answer { digest: pair.table.cluster_digest() + u64::from(!is_caught_up), forgets };
-
-        // The first exchange began before the deletion was due, and the peer may have restarted since.
-        for is_recent in [false, true] {
-            let (exchange, _) = pair.sent.take().unwrap();
-            let actions = pair.handle(Event::Answered { from: 1, exchange, answer: Ok(answer) });
-            assert_eq!(actions.ends_with(&forget), is_recent && is_caught_up && forgets);
-            pair.wait(2000);
-        }
+        let (exchange, _) = pair.sent.take().unwrap();
+        let answer = Ok(Answer { digest: pair.table.cluster_digest() + u64::from(!is_caught_up), forgets });
+        let actions = pair.handle(Event::Answered { from: 1, exchange, answer });
+        assert_eq!(actions.ends_with(&forget), is_caught_up && forgets);
     }
 }
 

@@ -1,7 +1,7 @@
 //! The checks of shared users and options can fail: a seed shows each planted fault. The random worlds themselves run those checks.
 
 use shared::mutants::{self, Mutant};
-use sim::sharing::revocations::Step::{Change, CutOff, Heal, Restart, Save, Snapshot, Wait};
+use sim::sharing::revocations::Step::{Change, CutOff, Heal, OneSidedCuts, Restart, Save, Snapshot, Wait};
 use sim::sharing::{Planted, revocations};
 use sim::{Violation, quorum, replication};
 
@@ -89,6 +89,34 @@ fn a_shard_returns_to_a_snapshot_from_a_cut() -> Result<(), String> {
         Restart(0),
         Wait(40),
     ])
+}
+
+/// Shard 1 confirms the deletion and loses it. It then agrees with shard 0, which has made the newest change and has
+/// missed the deletion. Shard 0 confirms before shard 1 is checked again.
+fn a_shard_agrees_with_one_that_lacks_only_the_deletion() -> Result<(), String> {
+    for steps_before_restart in 16..32 {
+        for steps_before_healing in 1..4 {
+            revocations::play(&[
+                Wait(4),
+                OneSidedCuts,
+                CutOff(0),
+                Change(2, "ACL DELUSER app"),
+                Wait(1),
+                Change(0, "ACL SETUSER ops reset on"),
+                Wait(steps_before_restart),
+                Restart(1),
+                Wait(steps_before_healing),
+                Heal,
+                Wait(40),
+            ])?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn agreement_with_a_third_shard_does_not_pass_for_the_confirmation_of_a_deletion() {
+    a_shard_agrees_with_one_that_lacks_only_the_deletion().unwrap();
 }
 
 #[test]

@@ -409,7 +409,6 @@ impl Engine {
         // The table does not show that a user was removed and made again.
         self.acl.removals += 1;
         self.sharing.may_have_leftovers = true;
-        self.sharing.shards.note_new_table();
         if table.is_empty() {
             self.sharing.table.detach();
             self.follow(Record::default());

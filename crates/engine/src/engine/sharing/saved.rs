@@ -65,7 +65,7 @@ fn is_cluster_user(entry: &Entry) -> bool {
 
 /// The record that merges a copy into a cluster's table, as if another shard had sent it.
 fn merge_copy(copy: &Table, table: &Table) -> Record {
-    table.merge(copy.sealed(copy.for_cluster()), 0, super::conflicts::combine).unwrap_or_default()
+    table.merge(copy.sealed(copy.for_cluster()), super::conflicts::combine).unwrap_or_default()
 }
 
 fn has_users(table: &Table) -> bool {

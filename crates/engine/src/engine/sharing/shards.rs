@@ -54,8 +54,6 @@ pub(super) struct Shards {
     has_foreign_versions: bool,
     /// Until this time of the steady clock, the table has each change that another shard has acknowledged.
     current_until_ms: i64,
-    /// The table's newest version when it last had a sender's digest, or 0 if it has had none since it was loaded.
-    level_version: u64,
     /// The keys that the running command has changed.
     pub changed: Vec<Key>,
     /// The changes that the server has not taken yet.
@@ -65,11 +63,6 @@ pub(super) struct Shards {
 impl Shards {
     pub fn place(&self) -> Option<Place> {
         self.node.as_ref().map(|(_, place)| *place)
-    }
-
-    /// The table has been replaced by that of a file or a primary.
-    pub fn note_new_table(&mut self) {
-        self.level_version = 0;
     }
 }
 
@@ -121,7 +114,6 @@ impl Engine {
             return;
         }
         self.sharing.saved.outdate();
-        self.sharing.shards.note_new_table();
         let mut record = self.sharing.table.for_cluster();
         for Entry { key, version, value } in &mut record.entries {
             *version = 0;
@@ -217,7 +209,7 @@ impl Engine {
         self.merge_saved_users_before(&theirs);
 
         let table = &self.sharing.table;
-        let newer = table.merge(theirs, self.sharing.shards.level_version, conflicts::combine).map_err(too_large)?;
+        let newer = table.merge(theirs, conflicts::combine).map_err(too_large)?;
         // The entries are sorted by kind.
         for same_kind in newer.entries.chunk_by(|a, b| a.key.kind == b.key.kind) {
             self.check_use(Use::Merge, &same_kind[0].key.kind, &about_sender)?;
@@ -232,11 +224,9 @@ impl Engine {
         self.sharing.libraries_may_differ |= newer.entries.iter().any(|entry| entry.key.kind == Kind::Library);
         self.publish_in_shard(newer);
         self.follow_libraries();
-        let digest = self.sharing.table.cluster_digest();
-        if about_sender.senders_digest() == Some(digest) {
-            self.sharing.shards.level_version = self.sharing.table.newest();
-        }
-        Ok(Answer { digest, forgets: about_sender.is_sealed() })
+
+        let table = &self.sharing.table;
+        Ok(Answer { digest: table.cluster_digest(), forgets: table.lets_forget(&about_sender) })
     }
 
     /// A record of this node's entries, as another primary's `SHARED MERGE` needs it.
@@ -247,7 +237,7 @@ impl Engine {
         record
     }
 
-    /// Every shard has confirmed this table, so its deleted users can go.
+    /// Every shard has confirmed this table, so it takes the next step in forgetting its deleted users.
     pub fn forget_deleted_users(&mut self, has_other_shards: bool) {
         if self.may_write_by_itself() && !self.sharing.saved.is_ahead() {
             // Without a horizon, an older copy of the users would bring the deleted ones back.

@@ -75,6 +75,8 @@ struct World {
     shards: Vec<Shard>,
     /// `replicate-acl`, which all servers have alike.
     shares: bool,
+    /// A shard that is cut off still reaches the others.
+    are_cuts_one_sided: bool,
     granted: Vec<Login>,
     /// A shard has gone back to older data, and the shards have not agreed since.
     has_stale_shard: bool,
@@ -102,6 +104,8 @@ pub enum Step {
     Change(usize, &'static str),
     /// The shard is cut off from the others.
     CutOff(usize),
+    /// From now on, a shard that is cut off still reaches the others.
+    OneSidedCuts,
     /// All shards reach each other again.
     Heal,
     /// The shard's primary takes a snapshot.
@@ -161,6 +165,7 @@ impl World {
             nodes: (0..2 * count).map(node).collect(),
             shards: (0..count).map(shard).collect(),
             shares: true,
+            are_cuts_one_sided: seed % 4 == 3,
             // Only a default user without a password accepts `any`.
             granted: vec![("default", "any".into()), ("default", "first".into()), ("app", "first".into())],
             has_stale_shard: false,
@@ -218,6 +223,7 @@ impl World {
         match step {
             Step::Change(shard, line) => self.change(shard, line),
             Step::CutOff(shard) => self.shards[shard].is_cut_off = true,
+            Step::OneSidedCuts => self.are_cuts_one_sided = true,
             Step::Heal => self.shards.iter_mut().for_each(|shard| shard.is_cut_off = false),
             Step::Snapshot(shard) => self.take_snapshot(self.shards[shard].primary),
             Step::Save(shard) => {
@@ -476,7 +482,8 @@ impl World {
 
     /// Runs a primary's spreader until it has nothing more to do at this time.
     fn spread(&mut self, shard: usize) {
-        let (own, is_cut_off) = (self.shards[shard].primary, self.shards[shard].is_cut_off);
+        let own = self.shards[shard].primary;
+        let is_cut_off = self.shards[shard].is_cut_off && !self.are_cuts_one_sided;
         let seen =
             |other: &Shard| Primary { id: other.primary, is_failing: is_cut_off || other.is_cut_off, has_slots: true };
         let others: Vec<_> = self.shards.iter().filter(|other| other.primary != own).map(seen).collect();
