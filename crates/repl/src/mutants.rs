@@ -384,6 +384,8 @@ pub enum Mutant {
     QuorumIgnoresLastMark,
     /// A voter acknowledges in an epoch that its voter file lacks.
     QuorumAcksUnstoredEpoch,
+    /// A server that leaves its group removes its voter file before its padding.
+    QuorumLeavesPaddingBehind,
     /// No timer grows on slow disks.
     QuorumFixedTimers,
     /// A voter whose sync never ends counts as storing.

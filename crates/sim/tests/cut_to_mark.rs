@@ -569,15 +569,16 @@ fn a_disk_without_room_for_padding_takes_writes_and_gets_it_later() {
 }
 
 #[test]
-fn each_append_is_synced_until_a_lazier_policy_has_removed_the_padding() {
+fn a_lazier_policy_appends_only_after_the_removal_of_the_padding_is_synced() {
     let mut voter = Voter::padded();
     voter.configure(Fsync::No);
     voter.write(1);
-    voter.sync_all();
-    assert!(!voter.has_padding());
-
-    voter.write(1);
     voter.round(false);
+    assert!(!voter.has_padding());
+    assert!(voter.aof.written_offset_in(&voter.node) < Some(voter.node.offset()));
+
+    voter.round(false);
+    assert_eq!(voter.aof.written_offset_in(&voter.node), Some(voter.node.offset()));
     assert!(voter.aof.synced_offset() < Some(voter.node.offset()));
 }
 

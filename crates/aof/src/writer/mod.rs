@@ -202,12 +202,13 @@ impl Aof {
             self.progress.skip_to_end();
         }
 
+        // This comes first: a power loss that tears an overwrite and stores the cut could leave a hole without a sign.
+        self.remove_unwanted_padding(node, context);
         let gathers = context.expects_writers && !self.is_flushing;
         let waits_for_group = (self.jobs.is_busy(Lane::Commit) || gathers) && self.syncs_first(context);
         if !waits_for_group && !self.rewrites.is_preparing() {
             self.append(node, context, false);
         }
-        self.remove_unwanted_padding(node, context);
 
         if self.state != State::Off
             && !self.settings.enabled
@@ -562,8 +563,9 @@ impl Aof {
         self.increment.as_mut().expect("a complete append-only file has an open incremental file")
     }
 
+    /// Whether the open file has padding, or a power loss could bring some back.
     #[inline]
-    fn uses_padding(&self) -> bool {
+    pub fn uses_padding(&self) -> bool {
         self.increment.as_ref().is_some_and(|increment| increment.room().is_in_use())
     }
 

@@ -428,6 +428,10 @@ impl Quorum {
                 let must_remove_file = self.role_state.local.identity.end_store(now_ms, is_stored);
                 if must_remove_file && self.life == Life::Running {
                     self.role_state.local.store(cx, None);
+                    // Outside a group, no acknowledgement waits for a store.
+                    if !self.role_state.is_bound() {
+                        cx.push(api::Action::Quorum(Action::AwaitStores));
+                    }
                 }
             }
         }
@@ -661,6 +665,7 @@ impl Quorum {
             local.silence.note_own_stall(now_ms);
         }
 
+        local.identity.observe_padding(aof);
         local.affiliation.raise_floor(&cx.node);
         let has_position = local.position(cx).is_some();
         let is_stale = has_position && local.identity.is_file_stale(aof, &cx.settings.aof);

@@ -352,3 +352,25 @@ fn a_member_has_no_padding_until_its_voter_file_is_back() -> Verdict {
     }
     Ok(())
 }
+
+/// The power fails during a slow sync: the first after the closing record, or that of a write before it.
+#[test]
+pub fn a_server_starts_after_a_power_loss_at_the_end_of_its_group() -> Verdict {
+    for seed in 0..24 {
+        let mut stage = Stage::new(Plan { seed, ..plan(3) })?;
+        stage.strike(1, FaultKind::SlowSyncs(600), 2000);
+        if seed >= 12 {
+            stage.send(0, Command::Set(1))?;
+        }
+
+        let as_voter = stage.voter_file(1);
+        stage.order(0, Order::SetVoters(0));
+        stage.wait(|world| world.voter_file(1) != as_voter)?;
+        stage.run_for(50);
+
+        stage.restart(1, Loss::Power);
+        stage.expect_soon(|world| world.voter_file(2).is_none(), "a voter file outlasts its group")?;
+        stage.end()?;
+    }
+    Ok(())
+}

@@ -237,6 +237,11 @@ const BY_SCENARIO: &[Directed] = &[
         "without what was answered",
     ),
     (
+        Mutant::QuorumLeavesPaddingBehind,
+        bad_disks::a_server_starts_after_a_power_loss_at_the_end_of_its_group,
+        "do not load",
+    ),
+    (
         Mutant::QuorumAcksUnstoredEpoch,
         bad_disks::the_last_mark_of_damaged_files_counts_in_the_epoch_that_the_voter_has_followed,
         "earlier epoch",

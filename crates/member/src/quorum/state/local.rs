@@ -358,7 +358,9 @@ impl LocalVoter {
         } else {
             Durability::Nothing
         };
-        let file = self.file(durability);
+
+        self.identity.observe_padding(aof);
+        let file = self.file(durability).or_else(|| self.identity.remnant());
         if self.identity.must_store(now_ms, &file) {
             self.store(cx, file);
         }
