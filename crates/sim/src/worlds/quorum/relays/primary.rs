@@ -510,7 +510,7 @@ impl Primary {
         for socket in ended.collect::<Vec<_>>() {
             self.lose(around, socket);
         }
-        for link in self.links.values_mut().filter(|link| !link.has_heartbeats) {
+        for link in self.links.values_mut().filter(|link| !link.has_heartbeats && link.heard_ms != around.now_ms) {
             if around.wire.acknowledges(link.socket) {
                 link.heard_ms = around.now_ms;
             }
@@ -528,10 +528,17 @@ impl Primary {
             return self.hand_sessions_back(around);
         }
 
-        let is_served = |link: &&Link| link.session.as_ref().is_some_and(|session| !session.is_leaving);
-        let sockets: Vec<Socket> = self.links.values().filter(is_served).map(|link| link.socket).collect();
-        for socket in sockets {
-            self.judge_link(around, hearing, socket);
+        // Most links are idle in a round, and those cost no lookup.
+        let mut with_work = Vec::new();
+        for link in self.links.values() {
+            let Some(session) = link.session.as_ref().filter(|session| !session.is_leaving) else { continue };
+            self.judge_link(around, hearing, link.socket, session);
+            if !link.postponed.is_empty() || session.job_at.is_some_and(|at| at <= around.wire.now) {
+                with_work.push(link.socket);
+            }
+        }
+
+        for socket in with_work {
             if !self.session(socket).is_unheard {
                 self.serve(around, hearing, socket);
             }
@@ -539,9 +546,9 @@ impl Primary {
     }
 
     /// Checks that a link does not outlast its relay.
-    fn judge_link(&mut self, around: &mut Surroundings, hearing: &Hearing, socket: Socket) {
+    fn judge_link(&self, around: &mut Surroundings, hearing: &Hearing, socket: Socket, session: &Session) {
         let now_ms = around.now_ms;
-        let Session { is_covered: true, address, .. } = self.session(socket) else { return };
+        let Session { is_covered: true, address, .. } = session else { return };
 
         if address.is_none() {
             if now_ms - self.heard_ms_of_carrier(around, socket) > ABANDON_MS && now_ms - hearing.woke.0 > STALL_MS {
