@@ -171,3 +171,19 @@ pub fn writes_that_force_has_abandoned_are_kept_in_a_copy() -> Verdict {
     assert_eq!(rejoin(&mut stage)?, [0, 0, 1]);
     Ok(())
 }
+
+#[test]
+fn a_restarted_primary_drops_a_closing_record_that_only_it_has() -> Verdict {
+    let mut stage = Stage::new(Plan { snapshot_ms: 200, ..plan() })?;
+    stage.run_for(500);
+    stage.split(&[0], &[1, 2]);
+    stage.order(0, Order::SetVoters(0));
+    stage.run_for(150);
+    stage.kill(0, Loss::Process);
+    stage.elect(1)?;
+
+    stage.heal_network();
+    stage.start(0);
+    assert_eq!(rejoin(&mut stage)?, [0, 1, 0]);
+    Ok(())
+}

@@ -88,6 +88,18 @@ impl Checker {
         }
     }
 
+    /// This data without a closing record that no majority has had. Its group goes on, and may drop that record.
+    pub fn without_failed_closing(&self, store: &Store) -> Store {
+        let Some(number) = store.record else { return *store };
+        let last = &self.records[number];
+        if last.size > 0 || self.copies(number, last.version) > last.voters.len() / 2 {
+            return *store;
+        }
+
+        let mut earlier = self.records[..number].iter();
+        Store { record: earlier.rposition(|record| (record.group, record.epoch) == (last.group, last.epoch)), ..*store }
+    }
+
     /// A server is about to drop its data after `offset`. Returns the epoch that it then has.
     pub fn judge_rollback(&mut self, server: usize, store: &Store, end: u64, offset: u64) -> u64 {
         let rules_out_tail = |number: usize| {

@@ -70,8 +70,9 @@ impl Driver<'_> {
     }
 
     fn judge_rollback(&mut self, old: &Store, end: u64, offset: u64) {
-        let epoch = self.check.judge_rollback(self.s, old, end, offset);
-        self.check.roll_back(self.s, old, (epoch, offset));
+        let old = self.check.without_failed_closing(old);
+        let epoch = self.check.judge_rollback(self.s, &old, end, offset);
+        self.check.roll_back(self.s, &old, (epoch, offset));
     }
 
     /// A crash that waits for the server's next store strikes after any step of the cut.
@@ -92,12 +93,8 @@ impl Driver<'_> {
         let (store, files) = result?;
         match &files.aof.as_ref().expect("the files were replayed").rollback {
             Rollback::Done { .. } => {
-                self.check.judge_full_sync(
-                    self.s,
-                    Replaced::by_rollback(old.version),
-                    self.check.group_of(old),
-                    &store,
-                );
+                let group = self.check.group_of(&self.check.without_failed_closing(old));
+                self.check.judge_full_sync(self.s, Replaced::by_rollback(old.version), group, &store);
                 self.note_synced(String::new());
             }
             Rollback::Failed(AofError::Disk { .. }) => self.machine.has_failed_rollback = true,
