@@ -79,6 +79,12 @@ impl Network {
         address(1)
     }
 
+    /// The address that the operator gives for a new archive. Only that address tells which group is meant.
+    pub fn given_at_first(&self) -> Address {
+        let has_left = |(port, defection)| port == MAIN && defection != Defection::Retired;
+        if self.defector.is_some_and(has_left) { address(self.primary) } else { Self::given() }
+    }
+
     pub fn is_primary(&self, address: &Address) -> bool {
         address.port == self.primary
     }

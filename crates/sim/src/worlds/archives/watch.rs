@@ -10,7 +10,7 @@ use archive::{Archiver, Now, ReplicationId};
 use base::slots::{SLOTS, Slot};
 use client::group::Identity;
 use client::listing::Address;
-use client::topology::{Node, Question};
+use client::topology::{Node, Question, Standing};
 
 pub const SURVEY_MS: i64 = 400;
 
@@ -47,8 +47,18 @@ impl Watch {
         for earlier in notes.intact.iter().filter(|note| note.place == place) {
             note.inherit(earlier);
         }
+
+        let mut seeds = identity.places().to_vec();
+        let given = match source.network {
+            Some(network) if identity.is_blank() => network.given_at_first(),
+            Some(_) | None => Network::given(),
+        };
+        if given != Network::given() {
+            seeds.push(Question { address: given.clone(), standing: Standing::Member });
+        }
+
         let mut watch = Self {
-            seeds: identity.places().to_vec(),
+            seeds,
             identity,
             chosen: None,
             survey_ms: now_ms,
@@ -58,7 +68,7 @@ impl Watch {
             stored: None,
             own_runs: predecessors.chain([run]).collect(),
         };
-        watch.survey(now_ms, source, Some(&Network::given()));
+        watch.survey(now_ms, source, Some(&given));
         (source.network.is_none() || watch.chosen.is_some()).then_some(watch)
     }
 
