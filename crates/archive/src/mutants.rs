@@ -59,6 +59,8 @@ pub enum Mutant {
     NotesAreIgnored,
     /// The latest data is that of the chain which was written last, although another one overlaps it.
     NewestChainWins,
+    /// A restore asks which of two misdated chains is meant, although one of them has become a shard's since.
+    QuestionHidesConversion,
     /// The last moment of a chain that nothing continues expires like any other.
     EndedChainExpires,
     /// A restore to just before a write replays the other shards up to the next cut.

@@ -255,7 +255,16 @@ impl<'a> View<'a> {
     }
 
     fn plan_latest(&self, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
-        let plan = self.plan_newest(chain, i64::MAX)?;
+        let newest = self.plan_newest(chain, i64::MAX);
+        // No answer to the question of the chain would lead past a conversion, so look for one first.
+        let plan = match &newest {
+            Ok(plan) => plan.clone(),
+            Err(Refusal::Ambiguous(ends)) if !breaks(Mutant::QuestionHidesConversion) => {
+                let Ok(plan) = self.plan_newest(Some(ends[0].id), i64::MAX) else { return newest };
+                plan
+            }
+            Err(_) => return newest,
+        };
         let newest_ms = self.ends(chain).map(|(name, _)| name.period().last_ms).max().unwrap_or(plan.at_ms);
         let by_ms = newest_ms - MISDATED_MS;
 
@@ -270,12 +279,12 @@ impl<'a> View<'a> {
             segment.period.last_ms < by_ms && plan.parts.iter().any(is_passed)
         };
         let Some(converted) = self.catalog.segments().filter(|_| chain.is_none()).find(is_after_conversion) else {
-            return Ok(plan);
+            return newest;
         };
         match self.plan_newest(None, by_ms) {
             Ok(later) if later.at_ms >= converted.period.first_ms => Ok(later),
             // The cluster has no cut yet.
-            Ok(_) | Err(Refusal::Empty) => Ok(plan),
+            Ok(_) | Err(Refusal::Empty) => newest,
             Err(refusal) => Err(refusal),
         }
     }

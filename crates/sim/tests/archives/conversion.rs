@@ -2,9 +2,12 @@
 
 use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
+use archive::mutants::{self, Mutant};
+use archive::name::Base;
+use archive::object::Writer;
 use archive::restore::{Goal, Plan, Refusal, View};
 use archive::upkeep::{RetentionNeeds, Upkeep};
-use archive::{Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
+use archive::{Name, Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
 use sim::archives::Memory;
 
@@ -19,7 +22,7 @@ fn scope(step: i64) -> Scope {
 }
 
 /// An archive with one write in each of 60 steps.
-fn record() -> Memory {
+fn record(scope: fn(i64) -> Scope) -> Memory {
     let mut archiver = Directed::new(Scope::Server);
     archiver.add_shard(time(0), SHARD, position(0));
 
@@ -44,7 +47,7 @@ fn record() -> Memory {
 
 #[test]
 fn each_moment_keeps_its_data_and_its_scope_through_merges_and_retention() {
-    let store = record();
+    let store = record(scope);
 
     for first_kept in [1, 30, 50] {
         let needs = RetentionNeeds { horizon_ms: time(first_kept).ms, ..RetentionNeeds::default() };
@@ -58,6 +61,23 @@ fn each_moment_keeps_its_data_and_its_scope_through_merges_and_retention() {
             assert_eq!(plan.parts[0].slots.is_some(), scope(step) == Scope::Shard, "{step}");
         }
     }
+}
+
+/// A run whose clock was two hours ahead has left bases of two unconnected histories, from before the conversion.
+#[test]
+fn the_latest_data_is_the_clusters_although_misdated_chains_of_the_group_overlap() {
+    let store = record(|step| if step < 22 { Scope::Server } else { Scope::Shard });
+    let former = Position { id: ReplicationId::parse(&[b'b'; 40]).unwrap(), offset: 0 };
+    for (step, position) in [(0, former), (20, position(1))] {
+        let at_ms = time(step).ms + 7_200_000;
+        let name = Name::Base(Base { at_ms, scope: Scope::Server, position, is_timely: true });
+        let mut writer = Writer::default();
+        store.put(&name, [writer.snapshot(b"REDIS"), writer.finish(&name)].concat()).unwrap();
+    }
+
+    let latest = || View::new(&store, Catalog::load(&store).unwrap()).plan(Goal::Latest, None);
+    assert_eq!(latest().unwrap().ends(), [position(60)]);
+    assert!(matches!(mutants::with(Mutant::QuestionHidesConversion, latest), Err(Refusal::Ambiguous(_))));
 }
 
 #[test]
