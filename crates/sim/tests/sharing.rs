@@ -1,7 +1,10 @@
 //! The checks of shared users and options can fail: a seed shows each planted fault. The random worlds themselves run those checks.
 
 use shared::mutants::{self, Mutant};
-use sim::sharing::revocations::Step::{Change, CutOff, Heal, OneSidedCuts, Restart, Save, Snapshot, Wait};
+use sim::sharing::revocations::Step::{
+    self, Change, CutOff, Follow, Heal, OneSidedCuts, Restart, RestartReplica, Save, SaveReplica, Snapshot,
+    SnapshotReplica, Wait,
+};
 use sim::sharing::{Planted, revocations};
 use sim::{Violation, quorum, replication};
 
@@ -179,6 +182,45 @@ fn saved_users_from_before_the_horizon_undo_no_later_revocation() {
         Wait(40),
     ])
     .unwrap();
+}
+
+/// A replica has a snapshot from before a revocation, and has saved its users after it. Its primary restarts without
+/// data, and gives it a full sync after the step `meanwhile`. Then the replica restarts from that snapshot.
+fn a_replica_restarts_after_a_sync_from_an_empty_primary(meanwhile: Step) -> Result<(), String> {
+    revocations::play(&[
+        Wait(4),
+        Change(1, "ACL SETUSER app reset on >first ~* +get"),
+        Wait(1),
+        Follow(0),
+        SnapshotReplica(0),
+        Change(1, "ACL SETUSER app reset on >second ~* +get"),
+        Wait(40),
+        Follow(0),
+        Save(0),
+        SaveReplica(0),
+        // A later horizon keeps the primary from merging its own copy.
+        Change(1, "ACL SETUSER ops on"),
+        Change(1, "ACL DELUSER ops"),
+        Wait(40),
+        Restart(0),
+        meanwhile,
+        Wait(1),
+        Follow(0),
+        CutOff(0),
+        Wait(1),
+        RestartReplica(0),
+    ])
+}
+
+#[test]
+fn saved_users_without_versions_win_against_the_snapshot_from_before_a_full_sync() {
+    assert_eq!(a_replica_restarts_after_a_sync_from_an_empty_primary(CutOff(0)), Ok(()));
+}
+
+#[test]
+fn a_saved_user_whose_notes_are_forgotten_wins_against_an_older_snapshot() {
+    let one_change_arrives = Change(1, "ACL SETUSER app resetkeys ~a");
+    assert_eq!(a_replica_restarts_after_a_sync_from_an_empty_primary(one_change_arrives), Ok(()));
 }
 
 #[test]

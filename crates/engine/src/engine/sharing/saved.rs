@@ -65,7 +65,10 @@ fn is_cluster_user(entry: &Entry) -> bool {
 
 /// The record that merges a copy into a cluster's table, as if another shard had sent it.
 fn merge_copy(copy: &Table, table: &Table) -> Record {
-    table.merge(copy.sealed(copy.for_cluster()), super::conflicts::combine).unwrap_or_default()
+    let mut record = copy.for_cluster();
+    // The clock only dates the copy. In a table, it would say that the server has left its cluster.
+    record.entries.retain(|entry| entry.key != Key::clock());
+    table.merge(copy.sealed(record), super::conflicts::combine).unwrap_or_default()
 }
 
 fn has_users(table: &Table) -> bool {
@@ -75,24 +78,6 @@ fn has_users(table: &Table) -> bool {
 /// Whether a primary outside a cluster has changed users after this version. Its deletions leave no entry.
 fn has_left_cluster_since(table: &Table, version: u64) -> bool {
     table.get(&Key::clock()).is_some_and(|clock| clock.version > version)
-}
-
-/// The changes from a cluster's table to a newer copy that a merge does not make. They concern the users that have no version in the copy:
-/// those that stay within the shard, and all users of a shard that has lost its data since.
-fn unmerged_changes(copy: &Table, table: &Table) -> Vec<Entry> {
-    let (mut changes, mut drops_version) = (Vec::new(), false);
-    for own in table.iter().filter(|own| own.key.is_user() && own.value.is_some()) {
-        let saved = copy.get(&own.key).cloned().unwrap_or_else(|| Entry::removal(own.key.clone()));
-        if saved.version == 0 && saved != *own {
-            drops_version |= own.version > 0;
-            changes.push(saved);
-        }
-    }
-    if drops_version && copy.get(&Key::horizon()).is_none() && table.get(&Key::horizon()).is_some() {
-        // With a horizon, the table would refuse the other shards' entries of these users as forgotten.
-        changes.push(Entry::removal(Key::horizon()));
-    }
-    changes
 }
 
 impl Saved {
@@ -135,14 +120,16 @@ impl Saved {
         if !copy.shares(&Kind::User) || !(is_cluster || is_newer) || has_left_cluster_since(table, copy.newest()) {
             return Vec::new();
         }
-        if is_cluster {
-            // The merged entries come last, and so win against the others.
-            let mut lacking = if is_newer { unmerged_changes(copy, table) } else { Vec::new() };
-            lacking.extend(merge_copy(copy, table).entries);
-            return lacking;
+
+        // A cluster's table can gain an entry without gaining a newer version, so either side may be the later one.
+        if !is_newer {
+            return merge_copy(copy, table).entries;
         }
+
+        // A newer copy is a later state of this table. A merge would take its forgotten notes for missed revocations.
         let changed = copy.iter().filter(|entry| table.get(&entry.key) != Some(entry)).cloned();
-        users.filter(|entry| copy.get(&entry.key).is_none()).map(removal).chain(changed).collect()
+        let dropped = users.filter(|entry| copy.get(&entry.key).is_none()).map(removal);
+        dropped.chain(changed).filter(|entry| !is_cluster || entry.key != Key::clock()).collect()
     }
 
     /// The table has changed. Returns the users whose saved entries begin or cease to count.
@@ -217,14 +204,13 @@ impl Engine {
     }
 
     fn copy_of_users(&mut self) -> Record {
-        let is_cluster = self.is_cluster();
         let Sharing { table, saved, files, .. } = &mut self.sharing;
         let (shares_users, marker) = (table.shares(&Kind::User), Key::marker(&Kind::User));
         let is_copied = |entry: &&Entry| shares_users && (entry.key.kind == Kind::User || entry.key == marker);
         let mut entries: Vec<Entry> = table.iter().filter(is_copied).cloned().collect();
         let is_behind = saved.newest > Some(table.newest());
         // After a full sync the snapshot may be of another history, with a later clock than the table's. The copy must still win.
-        if !shares_users || (is_behind && !is_cluster) {
+        if !shares_users || is_behind {
             let version = saved.next_version().max(table.next_version(0)).min(i64::MAX as u64);
             entries.push(Entry { key: Key::clock(), version, value: None });
         }

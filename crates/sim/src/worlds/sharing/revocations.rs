@@ -114,6 +114,14 @@ pub enum Step {
     Save(usize),
     /// The shard's primary restarts from what it has saved.
     Restart(usize),
+    /// The shard's replica gets all that its primary has, by a full sync if it needs one.
+    Follow(usize),
+    /// The shard's replica takes a snapshot.
+    SnapshotReplica(usize),
+    /// The shard's replica runs `CONFIG REWRITE` and `ACL SAVE`.
+    SaveReplica(usize),
+    /// The shard's replica restarts from what it has saved.
+    RestartReplica(usize),
     /// So many quarters of a second pass.
     Wait(usize),
 }
@@ -226,12 +234,12 @@ impl World {
             Step::OneSidedCuts => self.are_cuts_one_sided = true,
             Step::Heal => self.shards.iter_mut().for_each(|shard| shard.is_cut_off = false),
             Step::Snapshot(shard) => self.take_snapshot(self.shards[shard].primary),
-            Step::Save(shard) => {
-                for line in ["CONFIG REWRITE", "ACL SAVE"] {
-                    self.save(self.shards[shard].primary, line);
-                }
-            }
+            Step::Save(shard) => self.save_both_files(self.shards[shard].primary),
             Step::Restart(shard) => self.restart(shard, self.shards[shard].primary),
+            Step::Follow(shard) => while self.replicate(shard) {},
+            Step::SnapshotReplica(shard) => self.take_snapshot(self.shards[shard].replica),
+            Step::SaveReplica(shard) => self.save_both_files(self.shards[shard].replica),
+            Step::RestartReplica(shard) => self.restart(shard, self.shards[shard].replica),
             Step::Wait(count) => {
                 for _ in 0..count {
                     self.pass_time();
@@ -349,6 +357,12 @@ impl World {
         knows.in_files.retain(|(user, _)| !is_saved(user));
         knows.in_files.extend(knows.now.iter().filter(|(user, _)| is_saved(user)).cloned());
         self.note_saved_with_data(at);
+    }
+
+    fn save_both_files(&mut self, at: usize) {
+        for line in ["CONFIG REWRITE", "ACL SAVE"] {
+            self.save(at, line);
+        }
     }
 
     fn note_saved_with_data(&mut self, at: usize) {
