@@ -66,8 +66,12 @@ fn assert_sentinels_of_one_file_fail_over(product: Product) {
     // The second start finds whatever the first has left in the file.
     for is_restarted in [false, true] {
         if is_restarted {
-            sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
-            sentinels.iter_mut().for_each(|sentinel| sentinel.restart());
+            for sentinel in &mut sentinels {
+                sentinel.kill();
+            }
+            for sentinel in &mut sentinels {
+                sentinel.restart();
+            }
         }
 
         let ids: BTreeSet<String> = sentinels.iter().map(|sentinel| sentinel.text(&["SENTINEL", "MYID"])).collect();
@@ -149,7 +153,9 @@ fn assert_group_returns_after_down_and_up(sentinels_share: bool) {
     assert_eq!(replica_file.text(), replica_lines);
 
     // Without volumes, only the mounted files outlast the containers.
-    sentinels.iter_mut().for_each(|sentinel| sentinel.kill());
+    for sentinel in &mut sentinels {
+        sentinel.kill();
+    }
     for server in &mut servers {
         server.kill();
         for entry in std::fs::read_dir(server.folder.path()).unwrap().flatten() {
@@ -159,7 +165,9 @@ fn assert_group_returns_after_down_and_up(sentinels_share: bool) {
         }
     }
     servers.iter_mut().for_each(Server::restart);
-    sentinels.iter_mut().for_each(|sentinel| sentinel.restart());
+    for sentinel in &mut sentinels {
+        sentinel.restart();
+    }
 
     let serves = || {
         sole_primary(&servers).is_some_and(|primary| {

@@ -14,7 +14,8 @@ pub fn with_names_for_ips() -> Plan {
 /// crashes. Returns the trace.
 pub fn restore_drill(seed: u64, verbose: bool) -> Result<u64, Violation> {
     let rng = &mut Rng::new(seed);
-    let (tells_origins, latency) = (rng.below(3) != 0, [1, 3, 20][rng.below(3) as usize]);
+    let tells_origins = rng.below(3) != 0;
+    let latency = [1, 3, 20][rng.below(3) as usize];
     // With names, each copy announces the address of its original.
     let base = if tells_origins && rng.below(2) == 0 { with_names_for_ips() } else { Plan::quiet(3, 3, TIMEOUT) };
     let world = &mut form(&Plan { seed, tells_origins, latency, ..base }, verbose)?;

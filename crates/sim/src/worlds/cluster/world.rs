@@ -216,7 +216,9 @@ impl World {
     fn see_promotion(&mut self, at: usize) {
         let machine = &self.machines[at];
         self.ledger.see_promotion(at, &machine.writes);
-        if let Some(core) = machine.core().filter(|_| machine.starts > 1) {
+        if machine.starts > 1
+            && let Some(core) = machine.core()
+        {
             self.ledger.see_forgetful_promotion(at, &machine.writes, core.myself().slots());
         }
     }

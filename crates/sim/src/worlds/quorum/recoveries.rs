@@ -88,7 +88,7 @@ impl Checker {
         }
     }
 
-    /// This data without a closing record that no majority has had. Its group goes on, and may drop that record.
+    /// This data without a closing record that no majority has had. Its group continues, and may drop that record.
     pub fn without_failed_closing(&self, store: &Store) -> Store {
         let Some(number) = store.record else { return *store };
         let last = &self.records[number];

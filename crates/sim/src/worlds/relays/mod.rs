@@ -34,7 +34,7 @@ struct World {
     relay: Relay,
     now_ms: i64,
     epoch: u64,
-    /// Who listens on each port.
+    /// The listener of each port.
     servers: BTreeMap<u16, Server>,
     /// The port of each session's link, and whether the handshake has been answered.
     links: BTreeMap<SessionId, (u16, bool)>,
@@ -150,8 +150,10 @@ impl World {
 
 /// Runs the world of a seed. Its trace is the number of writes that have reached the group.
 pub fn run(seed: u64) -> Result<u64, String> {
-    let (mut world, mut rng) = (World::default(), Rng::new(seed));
-    let (user, password) = ("replicator".into(), "secret".into());
+    let mut world = World::default();
+    let mut rng = Rng::new(seed);
+    let user = "replicator".into();
+    let password = "secret".into();
     world.relay.configure(Settings { timeout_ms: 100_000, user, password, ..Settings::default() });
     world.elect(0);
     world.learn_primary();

@@ -232,7 +232,11 @@ impl World {
             Step::Change(shard, line) => self.change(shard, line),
             Step::CutOff(shard) => self.shards[shard].is_cut_off = true,
             Step::OneSidedCuts => self.are_cuts_one_sided = true,
-            Step::Heal => self.shards.iter_mut().for_each(|shard| shard.is_cut_off = false),
+            Step::Heal => {
+                for shard in &mut self.shards {
+                    shard.is_cut_off = false;
+                }
+            }
             Step::Snapshot(shard) => self.take_snapshot(self.shards[shard].primary),
             Step::Save(shard) => self.save_both_files(self.shards[shard].primary),
             Step::Restart(shard) => self.restart(shard, self.shards[shard].primary),

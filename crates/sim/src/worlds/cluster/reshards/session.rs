@@ -11,7 +11,7 @@ use cluster::Reply;
 
 /// How often the clients use the slot.
 const CLIENTS_MS: Time = 100;
-/// How often a waiting command looks whether it can go on.
+/// How often a waiting command checks whether it can continue.
 const POLL_MS: Time = 2;
 /// How long a command waits for replicas, or for a reply.
 const PATIENCE_MS: Time = 2000;

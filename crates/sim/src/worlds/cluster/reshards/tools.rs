@@ -11,7 +11,7 @@ pub enum Tool {
     Redis6,
     /// It tells the target, the source and the others, and stops at an error unless the source has become a replica.
     Redis7,
-    /// It also goes on if the source's replicas do not answer.
+    /// It also continues if the source's replicas do not answer.
     Valkey,
 }
 

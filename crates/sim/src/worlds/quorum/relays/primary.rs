@@ -168,7 +168,9 @@ impl Primary {
     fn begin_leaving(&mut self, around: &mut Surroundings, socket: Socket) {
         for link in self.links.values_mut() {
             let is_channel = around.wire.trunk_of(link.socket) == Some(socket) && around.wire.is_open(link.socket);
-            if let Some(session) = link.session.as_mut().filter(|_| is_channel || link.socket == socket) {
+            if (is_channel || link.socket == socket)
+                && let Some(session) = &mut link.session
+            {
                 session.is_leaving = true;
                 if !is_channel {
                     session.framer.note_client_gone();

@@ -62,7 +62,9 @@ pub fn move_at_random(seed: u64, verbose: bool) -> Verdict<u64> {
     stop_all(&mut stage, voters)?;
     stage.heal_network();
     let places = [voters, 16][below(2)];
-    (0..voters).for_each(|s| stage.relocate(s, below(places)));
+    for s in 0..voters {
+        stage.relocate(s, below(places));
+    }
     for s in 0..voters {
         stage.start(s);
         stage.run_for([0, 50, 900][below(3)]);
