@@ -49,6 +49,8 @@ pub enum Mutant {
     ResumesAtFirstByte,
     /// Rule 23: a proxy gives its links up after three silent seconds.
     DropsSilentLinks,
+    /// Rule 24: a session leaves a silent link although only a receipt could let it continue.
+    MovesOutsideRest,
     /// Rule 25: a proxy does not tell the primary which links it has given up.
     ForgetsFences,
     /// Rule 26: a new link forwards requests before the fences of earlier ones are confirmed.

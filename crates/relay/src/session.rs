@@ -565,6 +565,11 @@ impl Session {
             && matches!(&self.phase, Phase::Framed(link) if link.progress.is_at_rest && link.reader.is_between_frames())
     }
 
+    /// Whether the session could move from where the bytes of its link end.
+    pub fn was_left_at_rest(&self) -> bool {
+        matches!(&self.phase, Phase::Framed(link) if link.ends_at_rest())
+    }
+
     /// Appends what is to be sent over the link.
     pub fn forward(&mut self, out: &mut Vec<u8>) {
         match &mut self.phase {
@@ -805,7 +810,7 @@ impl Session {
         let Phase::Framed(link) = &self.phase else { return Err(Closure::NoReceipts) };
         let executed = link.progress.executed;
         let unanswered = self.requests.in_flight(executed).ok_or(Closure::Size)?;
-        let is_at_rest = link.progress.is_at_rest && link.reader.can_end_here();
+        let is_at_rest = link.ends_at_rest();
 
         // Rule 38: no receipt tells which messages a subscriber has got.
         let heard = link.listening.heard(&link.history);
@@ -855,6 +860,11 @@ impl Link {
         self.hearing.as_ref().is_some_and(Hearing::is_held)
     }
 
+    /// Whether the last whole frame was `I`, and the client has got nothing of a later one.
+    fn ends_at_rest(&self) -> bool {
+        self.progress.is_at_rest && self.reader.can_end_here()
+    }
+
     /// Whether these requests change nothing, or only state that the last frame of the link does not have yet.
     fn may_repeat(&self, settings: &Settings, requests: &[u8]) -> bool {
         let Some(is_repeatable) = settings.is_repeatable else { return false };
@@ -893,7 +903,7 @@ impl Link {
             settled,
             received: self.reader.delivered(),
             executed: self.progress.executed,
-            is_at_rest: self.progress.is_at_rest && self.reader.can_end_here() && !self.has_moved_transaction,
+            is_at_rest: self.ends_at_rest() && !self.has_moved_transaction,
             requests: unanswered[..survey.reads_end].into(),
         })
     }

@@ -383,6 +383,8 @@ fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Setting
 }
 
 /// A move could lose a pop's reply, and would fail the `EXEC` after a `WATCH`. A subscriber resumes only on a successor.
+/// A session that the link has not left at rest continues only by a receipt, which may not exist.
 fn loses_by_move(session: &mut Session, settings: &Settings) -> bool {
-    session.is_popping(settings) || session.has_watched() || session.is_subscribed()
+    let needs_receipt = !session.was_left_at_rest() && !breaks(Mutant::MovesOutsideRest);
+    needs_receipt || session.is_popping(settings) || session.has_watched() || session.is_subscribed()
 }

@@ -80,7 +80,7 @@ fn each_broken_rule_of_silent_proxies_is_found() {
     let faults = [
         (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 85),
         (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 8),
-        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 550),
+        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 1239),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -100,12 +100,12 @@ fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
         (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 8),
         (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 208),
-        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 369),
-        (Mutant::AnswersBeforeCommit, "with data that no majority has", 96),
+        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 578),
+        (Mutant::AnswersBeforeCommit, "with data that no majority has", 106),
         (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
         (Mutant::TrustsShortBacklog, CALL_IS_OUT_OF_ORDER, 1),
         (Mutant::CountsCutReceipt, ANSWERS_LOST_WRITE, 77),
-        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 41),
+        (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 47),
         (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 11),
     ];
     for (fault, finding, first) in faults {
@@ -158,7 +158,7 @@ fn each_broken_rule_of_messages_is_found() {
     use sim::quorum::MESSAGE_IS_MISSED;
 
     for (fault, first) in
-        [(Mutant::HeardOvertakesMessages, 25), (Mutant::ResumesBeyondHistory, 255), (Mutant::ReplaysOnlyInherited, 20)]
+        [(Mutant::HeardOvertakesMessages, 25), (Mutant::ResumesBeyondHistory, 276), (Mutant::ReplaysOnlyInherited, 20)]
     {
         assert_found(MESSAGE_IS_MISSED, first, |plan| with(fault, || run(&plan, false)));
     }
@@ -291,6 +291,13 @@ fn a_session_that_its_proxy_has_closed_ends_at_the_primary_although_its_trunk_is
     assert!(lose_flows()?.fenced_links > 0);
     assert_eq!(with(Mutant::ForgetsFences, lose_flows)?.fenced_links, 0);
     Ok(())
+}
+
+#[test]
+fn a_subscriber_that_checks_its_health_keeps_its_silent_trunk() -> Verdict {
+    assert_met(Mutant::MovesOutsideRest, SUBSCRIBER_IS_LOST, 8000, |ms| {
+        meet(FaultKind::Proxy(ProxyFault::LosesFlows), ms)
+    })
 }
 
 #[test]

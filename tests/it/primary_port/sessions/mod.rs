@@ -5,6 +5,7 @@ mod full_syncs;
 mod handshakes;
 mod late_writes;
 mod lost_replies;
+mod silent_trunks;
 mod stalls;
 
 use super::proxy::{APP, Proxy};

@@ -395,6 +395,10 @@ impl Replica {
 
     fn let_stayers_act(&mut self, around: &mut Surroundings) {
         let Some(stayers) = &mut self.stayers else { return };
+        if let Some(socket) = self.links.conn(LinkId::Session(SUBSCRIBER)) {
+            stayers.check_health(around.now_ms, self.sockets.silent_ms(around.now_ms, socket), &mut self.core);
+        }
+
         let mut hasty = stayers.hasty.filter(|id| self.core.sessions().has(*id));
         if let Some(id) = hasty
             && stayers.hurry(around, id, &mut self.core)

@@ -24,6 +24,8 @@ const SILENT_MS: i64 = 3 * CHECK_MS;
 pub struct Stayers {
     /// The subscriber has its subscription, and nothing has happened that may close it.
     is_subscribed: bool,
+    /// The subscriber waits for the reply to a health check.
+    is_checking: bool,
     is_tracking: bool,
     /// The connection that the hasty client uses now.
     pub hasty: Option<SessionId>,
@@ -38,6 +40,7 @@ impl Stayers {
             SUBSCRIBER => {
                 // Its last connection may have got its confirmation after it was closed.
                 self.is_subscribed = false;
+                self.is_checking = false;
                 request(&["SUBSCRIBE"])
             }
             TRACKER => {
@@ -66,10 +69,19 @@ impl Stayers {
         around.now_ms - asked_ms >= PATIENCE_MS
     }
 
+    /// The subscriber sends a health check, as redis-py does. It picks the worst time: while its link is silent.
+    pub fn check_health(&mut self, now_ms: i64, silent_ms: i64, relay: &mut Relay) {
+        if self.is_subscribed && !self.is_checking && silent_ms >= SILENT_MS {
+            self.is_checking = true;
+            relay.handle(now_ms, SUBSCRIBER, Event::FromClient(&request(&["READ", "0"])));
+        }
+    }
+
     /// A client has got replies. `is_kept` says that the proxy and its primary both know how to keep links.
     pub fn receive(&mut self, id: SessionId, replies: &[u8], is_kept: bool) {
         let is_confirmed = replies == b"+OK\r\n" && is_kept;
         match id {
+            SUBSCRIBER if self.is_checking => self.is_checking = false,
             SUBSCRIBER => self.is_subscribed = is_confirmed,
             TRACKER => self.is_tracking = is_confirmed,
             _ if self.hasty == Some(id) => self.asked_ms = None,
