@@ -389,9 +389,22 @@ impl Server {
 
     /// Starts the process; whether it came to answer.
     pub fn launch(&mut self) -> bool {
+        if self.product != Product::Ours {
+            self.await_free_ports();
+        }
+
         self.child = Some(self.command().spawn().unwrap());
         let up = holds_within(PATIENCE, || self.has_ended() || self.connect().is_ok_and(|mut c| c.answers()));
         up && !self.has_ended()
+    }
+
+    /// The kernel closes the sockets of a killed process with io_uring late. Only our own server waits for that by itself.
+    fn await_free_ports(&self) {
+        let is_node = self.options.iter().any(|option| option == "--cluster-enabled");
+        let bus_port = if is_node { self.port.checked_add(BUS_OFFSET) } else { None };
+        for port in [self.port].into_iter().chain(bus_port) {
+            holds_within(PATIENCE, || ports::has_no_listener(port));
+        }
     }
 
     /// Starts it again, with the same options.

@@ -85,7 +85,7 @@ fn lock(first: u16) -> Option<File> {
 }
 
 /// The probe never listens: a process that another thread is spawning holds a copy of it for a moment, which would keep the server out.
-fn has_no_listener(port: u16) -> bool {
+pub(super) fn has_no_listener(port: u16) -> bool {
     let probe = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
     sockopt::set_socket_reuseaddr(&probe, true).unwrap();
     bind(&probe, &SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, port)).is_ok()
