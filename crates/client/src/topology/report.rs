@@ -244,7 +244,8 @@ impl Peer {
         reply.elements().iter().filter_map(Self::parse).collect()
     }
 
-    fn parse(entry: &Value) -> Option<Self> {
+    /// One of those nodes, or the reply to `SENTINEL MASTER`.
+    pub fn parse(entry: &Value) -> Option<Self> {
         let is_down = field(entry, "flags").split(',').any(|flag| flag == "s_down");
         Some(Self { address: address(&field(entry, "ip"), &field(entry, "port"))?, is_down })
     }

@@ -5,6 +5,7 @@ use crate::config::Login;
 use crate::os::dialer::{self, Age, is_local};
 use base::group_name::{self, GroupName};
 use client::Connection;
+use client::topology::Peer;
 use member::{Answer, HostPort};
 use options::Config;
 use resp::Value;
@@ -255,11 +256,8 @@ impl Question {
 
 /// The address in a sentinel's description of a server.
 fn read_address(fields: &Value) -> Option<HostPort> {
-    let field = |name: &str| {
-        let pair = fields.elements().chunks_exact(2).find(|pair| pair[0].as_bytes() == Some(name.as_bytes()))?;
-        std::str::from_utf8(pair[1].as_bytes()?).ok()
-    };
-    Some((field("ip")?.to_owned(), field("port")?.parse().ok()?))
+    let address = Peer::parse(fields)?.address;
+    Some((address.host, address.port))
 }
 
 fn read_answer(value: &Value, own: &Own) -> Answer {
