@@ -16,6 +16,8 @@ pub enum Mutant {
     ConfirmsAnyPrimary,
     /// A sentinel that cannot save its file does not vote.
     VotesNeedDisk,
+    /// A stranded primary that has restarted yields to any replica, even to one with older data.
+    RestartedPrimaryIsUnfit,
 }
 
 base::mutant_switch!(Mutant);

@@ -40,7 +40,7 @@ impl Leader<'_> {
 
         // All servers may have been away at once, and one is back before the others.
         let has_one_now = self.attempts.found_none()
-            && (select_replica(self.cx, self.links, self.id).is_some() || self.watched().can_be_reinstated());
+            && (select_replica(self.cx, self.links, self.id).is_some() || self.watched().can_be_reinstated(None));
         let not_before = self.attempts.not_before();
         if self.cx.now < not_before && !self.other_leader_has_died() && !has_one_now {
             self.log_delay();

@@ -158,7 +158,7 @@ impl Leader<'_> {
             let best = view.replica(best);
             best.reports.role == Role::Primary || Some(best.offset) > view.reports(self.id).offset
         };
-        self.watched().can_be_reinstated() && self.failover().manual.is_none() && !best.is_some_and(is_better)
+        self.watched().can_be_reinstated(best) && self.failover().manual.is_none() && !best.is_some_and(is_better)
     }
 
     /// Makes a stranded primary a primary again, and ends the failover.

@@ -13,6 +13,7 @@
 
 use crate::formats::info::{NEVER_LINKED, Role};
 use crate::judgement::{RECENT_PINGS, Watched};
+use crate::mutants::{Mutant, breaks};
 use crate::view::instance::InstanceId;
 
 impl Watched<'_> {
@@ -67,11 +68,24 @@ impl Watched<'_> {
         answers && !primary.link_up && !primary.reports.hands_over && cannot_lead
     }
 
-    /// Whether the primary is stranded, and fit to lead again. Without a link since its start it has only what it had
-    /// saved, unless it is a member of a commit quorum, which fetches what it lacks.
-    pub fn can_be_reinstated(self) -> bool {
+    /// Whether the primary is stranded, and fit to lead again in place of the `best` replica.
+    ///
+    /// Without a link since its start it has only what it had saved. That is enough if the same is true of the replica,
+    /// and for a member of a commit quorum, which fetches what it lacks.
+    pub fn can_be_reinstated(self, best: Option<InstanceId>) -> bool {
         let primary = self.primary();
-        let has_data = primary.link_down_ms != NEVER_LINKED || primary.reports.quorum.can_stand;
+        let has_data = primary.link_down_ms != NEVER_LINKED
+            || primary.reports.quorum.can_stand
+            || best.is_some_and(|best| self.has_only_saved_data(best) && !breaks(Mutant::RestartedPrimaryIsUnfit));
+
         self.is_stranded() && has_data && !primary.reports.is_loading
+    }
+
+    /// Whether a replica has had no link since its start, and does not show a later history than the primary's.
+    fn has_only_saved_data(self, replica: InstanceId) -> bool {
+        let replica = self.cx.view.replica(replica);
+        let replid = &self.primary().reports.replid;
+        let is_later = replid.is_some() && replica.reports.second_replid == *replid;
+        replica.link_down_ms == NEVER_LINKED && !is_later
     }
 }

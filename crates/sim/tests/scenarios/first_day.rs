@@ -2,6 +2,7 @@
 
 use super::{agreed, no_violations, settled};
 use repl::mutants::{self, Mutant};
+use sim::replication::address;
 use sim::sentinel::World;
 use sim::sentinel::plan::Plan;
 use sim::sentinel::server::Disk;
@@ -111,6 +112,47 @@ fn a_server_with_old_data_leaves_a_ring_to_the_sentinels_that_know_better_data()
         assert_ne!(primary, 0, "seed {seed}");
         assert_eq!(world.lost_on(primary), 0, "seed {seed}");
     }
+}
+
+/// All stop, and only the first server's file keeps the failover. Its successor starts late, and the third server has
+/// missed writes. Returns how many writes the next primary lacks.
+fn lost_after_a_restart_without_the_successor(seed: u64) -> usize {
+    let (mut world, successor) = returned(seed);
+    let stale = 3 - successor;
+    world.run_for(2500);
+    world.crash_server(stale, true);
+    world.run_for(1000);
+
+    crash_sentinels(&mut world);
+    world.crash_server(successor, true);
+    world.run_for(100);
+    let kept: Vec<u32> = world.writes_of(0).collect();
+    world.crash_server(0, true);
+
+    world.start_server(0, Disk::Whole);
+    world.restore_server(stale, false, 100);
+    world.run_for(200);
+
+    // The first sentinel has saved its replicas before the others mounted its file.
+    restore_sentinels(&mut world);
+    for node in &mut world.nodes {
+        node.durable += &format!("sentinel known-replica mymaster {} 6379\n", address(stale));
+    }
+
+    let leads = |world: &World| [0, stale].into_iter().find(|server| world.group.accepts_writes(*server));
+    assert!(world.run_until_so(15_000, |world| leads(world).is_some()), "seed {seed}");
+    let present: Vec<u32> = world.writes_of(leads(&world).unwrap()).collect();
+    kept.iter().filter(|write| !present.contains(write)).count()
+}
+
+#[test]
+fn a_restarted_former_primary_is_preferred_to_a_restarted_replica_with_older_data() {
+    use sentinel::mutants::{Mutant, with};
+
+    for seed in 1..=SEEDS {
+        assert_eq!(lost_after_a_restart_without_the_successor(seed), 0, "seed {seed}");
+    }
+    assert!(with(Mutant::RestartedPrimaryIsUnfit, || lost_after_a_restart_without_the_successor(1)) > 0);
 }
 
 #[test]
