@@ -110,6 +110,11 @@ pub enum FaultKind {
         /// Which.
         sentinel: usize,
     },
+    /// An operator calls `SENTINEL RESET`, so the sentinel forgets the servers that are down.
+    ResetSentinel {
+        /// Which.
+        sentinel: usize,
+    },
     /// Somebody points a server at another by hand, or makes it a primary.
     Meddle {
         /// Which server.

@@ -1,4 +1,5 @@
 //! Operators who put the first day's files back on any machines, and restart them in any order, as Ansible does.
+//! Some also reset the sentinels.
 //!
 //! Such files can leave Redis without a primary too, so these worlds need not agree in the end. Four things must hold:
 //!
@@ -65,15 +66,26 @@ impl Plan {
             self.faults.push(Fault { at, ms: 50 + rng.below(1000), kind: steps.remove(next) });
         }
 
+        if rng.below(4) == 0 {
+            let first_at = begin + rng.below(at - begin);
+            for sentinel in 0..self.sentinels {
+                let kind = FaultKind::ResetSentinel { sentinel };
+                self.faults.push(Fault { at: first_at + rng.below(2000), ms: 0, kind });
+            }
+        }
+
         self.faults.sort_by_key(|fault| fault.at);
         self.heal_at = self.heal_at.max(at + STOP_MS + 2000);
     }
 
-    /// Whether an operator restores a file in this world.
+    /// Whether an operator restores a file or resets a sentinel in this world.
     pub fn has_operator(&self) -> bool {
-        let is_restore =
-            |kind: &FaultKind| matches!(kind, FaultKind::RestoreServer { .. } | FaultKind::RestoreSentinel { .. });
-        self.faults.iter().any(|fault| is_restore(&fault.kind))
+        self.faults.iter().any(|fault| {
+            matches!(
+                fault.kind,
+                FaultKind::RestoreServer { .. } | FaultKind::RestoreSentinel { .. } | FaultKind::ResetSentinel { .. }
+            )
+        })
     }
 }
 
@@ -108,6 +120,14 @@ impl World {
         self.nodes[node].durable = Node::first_file(&self.plan);
         self.checker.file_is_lost();
         self.plan_at(self.now + ms, Happening::StartSentinel { node });
+    }
+
+    /// A sentinel that is reset forgets its peers, so it needs fewer votes, as one with its first day's file does.
+    pub(crate) fn reset_sentinel(&mut self, node: usize) {
+        if self.nodes[node].runs(self.now) {
+            self.checker.file_is_lost();
+            self.command(node, &["SENTINEL", "RESET", "mymaster"]);
+        }
     }
 
     /// An operator sends a server `REPLICAOF`.

@@ -496,6 +496,7 @@ impl World {
             }
             FaultKind::RestoreServer { server, is_clean } => self.restore_server(server, is_clean, ms),
             FaultKind::RestoreSentinel { sentinel } => self.restore_sentinel(sentinel, ms),
+            FaultKind::ResetSentinel { sentinel } => self.reset_sentinel(sentinel),
             FaultKind::ResetLinks { sentinel } => self.reset_links(sentinel),
             FaultKind::Failover { sentinel, coordinated } => {
                 let words: &[&str] = if coordinated {
