@@ -47,6 +47,11 @@ fn is_replaceable(path: &Path) -> bool {
     !is_mount_point && rustix::fs::access(parent(path), Access::WRITE_OK).is_ok()
 }
 
+/// Whether no rename can replace the configuration file.
+pub fn is_mounted() -> bool {
+    MOUNTED.get().is_some()
+}
+
 /// Looks for other processes that use the file. Call it each second.
 pub fn watch() {
     if let Some(Mounted { file: Ok(file), was_shared }) = MOUNTED.get()

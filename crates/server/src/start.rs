@@ -137,10 +137,11 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         }
     }
     let settings = crate::config::read::read(args, if sentinel { Config::of_sentinel() } else { Config::default() });
-    let settings = settings.and_then(|config| {
+    let settings = settings.and_then(|mut config| {
         if let Some(file) = &config.file {
             datafiles::mounted::announce(file.as_ref());
         }
+        crate::config::first_role::restore(&mut config)?;
         let driver = if sentinel { Some(crate::drivers::sentinel::read_setup(&config)?) } else { None };
         Ok((config, driver))
     });

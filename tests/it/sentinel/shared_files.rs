@@ -122,6 +122,47 @@ fn no_server_rewrites_a_mounted_file_that_it_has_shared() {
     assert_eq!(file.text(), own_text);
 }
 
+#[test]
+fn a_second_container_does_not_take_the_promotion_of_the_first_from_their_file() {
+    admit(3);
+    let primary = ours(&[]);
+    let lines = format!("save ''\nreplicaof 127.0.0.1 {}\n", primary.port);
+    let Some(file) = MountedFile::with(&lines) else { return };
+
+    // Alone with the file, the replica keeps its promotion through a restart.
+    let mut first = file.start_server(Product::Ours);
+    first.ok(&["REPLICAOF", "NO", "ONE"]);
+    first.ok(&["CONFIG", "REWRITE"]);
+    first.kill();
+    first.restart();
+    assert_eq!(first.info("role"), "master");
+    first.ok(&["CONFIG", "REWRITE"]);
+
+    let mut second = file.start_server(Product::Ours);
+    assert_eq!(second.info("master_port"), primary.port.to_string());
+    assert!(second.text(&["SET", "k", "v"]).starts_with("READONLY"));
+
+    // That holds even if it is the first to start after a stop of both.
+    first.kill();
+    second.kill();
+    second.restart();
+    assert_eq!(second.info("master_port"), primary.port.to_string());
+}
+
+#[test]
+fn a_container_that_overlaps_with_the_one_that_it_replaces_stays_the_primary() {
+    admit(3);
+    let other = ours(&[]);
+    let Some(file) = MountedFile::with("save ''\n") else { return };
+
+    let old = file.start_server(Product::Ours);
+    for [host, port] in [["127.0.0.1", &other.port.to_string()], ["NO", "ONE"]] {
+        old.ok(&["REPLICAOF", host, port]);
+        old.ok(&["CONFIG", "REWRITE"]);
+    }
+    assert_eq!(file.start_server(Product::Ours).info("role"), "master");
+}
+
 /// The one server that leads, if the others have a link to it.
 fn sole_primary(servers: &[Server]) -> Option<&Server> {
     let primary = servers.iter().find(|server| server.info("role") == "master")?;

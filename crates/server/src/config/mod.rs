@@ -1,6 +1,7 @@
 //! The options: reading them at the start, writing them back, and translating them for the member and the cluster.
 
 pub mod cluster;
+pub mod first_role;
 pub mod group;
 mod logins;
 pub mod member;
@@ -30,7 +31,8 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}{advice}"));
     datafiles::mounted::check_own().map_err(failed)?;
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
-    datafiles::files::replace(path.as_ref(), &engine.rewritten_config(&old, purpose)?).map_err(failed)?;
+    let new = first_role::keep(engine.rewritten_config(&old, purpose)?, engine.config());
+    datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
     engine.note_config_rewritten(purpose);
     if purpose != Rewrite::Role {
         saved_users::save(engine).map_err(|why| Error::new(format!("ERR The config file is rewritten. {why}")))?;
