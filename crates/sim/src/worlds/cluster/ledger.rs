@@ -2,7 +2,7 @@
 //!
 //! A machine's data is a log of entries. An acknowledged write may be lost only as in any failover: the promoted replica of the shard that
 //! took it lacks it, or was known to have failed when the shard imported it. A former primary counts as promoted when it
-//! outbids a successor that has failed.
+//! outbids a successor that has failed. The target of its move replaces that successor too, but only for the moved slots.
 
 use base::slots::SlotSet;
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,8 +35,10 @@ pub struct Ledger {
     entries: BTreeMap<u32, Entry>,
     /// The numbers of the lists and the ownership records among them. Few entries are such, and logs are long.
     records: Vec<u32>,
-    /// The writes that must survive, each with the shard that took it.
+    /// The writes that must survive, each with the machine that took it.
     owed: BTreeMap<Key, usize>,
+    /// The machine that has last granted each slot to the target of a move, and the keys that it had then.
+    grants: BTreeMap<u16, (usize, BTreeSet<Key>)>,
     /// The last machine that was promoted in each shard.
     promoted: BTreeMap<usize, usize>,
     /// The machines whose last process ended as a replica. One that has saved a victory is promoted by its start.
@@ -110,7 +112,7 @@ impl Ledger {
     pub fn see_commit(&mut self, machine: usize, entries: &[u32]) {
         for number in entries {
             if let Some(Entry::Put(keys)) = self.entries.get(number) {
-                self.owed.extend(keys.iter().filter(|key| key.1 == *number).map(|key| (*key, machine % self.shards)));
+                self.owed.extend(keys.iter().filter(|key| key.1 == *number).map(|key| (*key, machine)));
             }
         }
     }
@@ -119,13 +121,33 @@ impl Ledger {
     pub fn see_write(&mut self, machine: usize, key: Key) {
         let shard = machine % self.shards;
         if self.promoted.get(&shard).is_none_or(|primary| *primary == machine) {
-            self.owed.insert(key, shard);
+            self.owed.insert(key, machine);
         }
     }
 
     /// A target with this log asks for slots without waiting for this machine of its shard.
     pub fn see_skipped(&mut self, machine: usize, log: &[u32]) {
         self.skipped.push((machine, self.keys(log), log.last().copied().unwrap_or(0)));
+    }
+
+    /// A source with this log grants these slots.
+    pub fn see_grant(&mut self, machine: usize, log: &[u32], slots: &SlotSet) {
+        let keys = self.keys(log);
+        for slot in self.slots.iter().filter(|slot| slots.contains(**slot)) {
+            self.grants.insert(*slot, (machine, keys.clone()));
+        }
+    }
+
+    /// Those of these slots whose last source has been replaced, each with that source's successor.
+    pub fn granted_by_replaced(&self, slots: &SlotSet) -> Vec<(u16, usize)> {
+        let granted = self.grants.iter().filter(|(slot, _)| slots.contains(**slot));
+        granted.filter_map(|(slot, (source, _))| Some((*slot, self.successor_of(*source)?))).collect()
+    }
+
+    /// The target of a move has outbid its source's failed `successor`, whose own writes to the slot are lost.
+    pub fn see_outbid(&mut self, slot: u16, successor: usize) {
+        let (_, granted) = &self.grants[&slot];
+        self.owed.retain(|key, taken_by| key.0 != slot || *taken_by != successor || granted.contains(key));
     }
 
     /// The machine that was promoted last in this one's shard, if that is another one.
@@ -143,7 +165,7 @@ impl Ledger {
     pub fn see_promotion(&mut self, machine: usize, log: &[u32]) {
         let (shard, has) = (machine % self.shards.max(1), log.iter().collect::<BTreeSet<_>>());
         self.promoted.insert(shard, machine);
-        self.owed.retain(|(_, number), taken_by| *taken_by != shard || has.contains(number));
+        self.owed.retain(|(_, number), taken_by| *taken_by % self.shards != shard || has.contains(number));
         for (_, keys, _) in self.skipped.iter().filter(|(skipped, _, last)| *skipped == machine && !has.contains(last))
         {
             self.owed.retain(|key, _| !keys.contains(key));

@@ -66,6 +66,11 @@ pub fn act(world: &mut World, at: usize, action: MoveAction) {
             if message == Message::RequestFailover {
                 note_skipped_replicas(world, at);
             }
+            if message == Message::FailoverGranted
+                && let Some(slots) = world.process(at).streams.exported.get(&job).cloned()
+            {
+                world.ledger.see_grant(at, &world.machines[at].writes, &slots);
+            }
             send(world, at, job, Item::Message(message));
         }
         MoveAction::Close(job) => {

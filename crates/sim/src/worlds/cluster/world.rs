@@ -553,18 +553,26 @@ impl World {
     }
 
     /// A winner can fail before anybody hears its claim. If the former primary then shows a greater epoch, it replaces
-    /// the winner, just as it could have done as that node's replica.
+    /// the winner, just as it could have done as that node's replica. So does the target of its move.
     fn see_claim(&mut self, at: usize, header: &wire::Header) {
         if self.ledger.slots.is_empty() || header.primary.is_some() || header.slots.is_empty() {
             return;
         }
-        let Some(winner) = self.ledger.successor_of(at) else { return };
 
-        let ip = Some(self.machines[winner].ip);
-        let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && node.is_failed());
-        if has_failed && header.config_epoch > self.checker.saved_epoch(winner) {
+        if self.ledger.successor_of(at).is_some_and(|winner| self.outbids_failed(at, header, winner)) {
             self.ledger.see_promotion(at, &self.machines[at].writes);
         }
+        for (slot, winner) in self.ledger.granted_by_replaced(&header.slots) {
+            if !self.plan.has_groups && self.outbids_failed(at, header, winner) {
+                self.ledger.see_outbid(slot, winner);
+            }
+        }
+    }
+
+    fn outbids_failed(&self, at: usize, header: &wire::Header, winner: usize) -> bool {
+        let ip = Some(self.machines[winner].ip);
+        let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && node.is_failed());
+        has_failed && header.config_epoch > self.checker.saved_epoch(winner)
     }
 
     fn finish_save(&mut self, at: usize) {
