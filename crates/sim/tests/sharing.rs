@@ -166,6 +166,33 @@ fn saved_users_win_against_the_older_entries_of_another_shard_after_a_start_with
     }
 }
 
+#[test]
+fn a_saved_revocation_outlasts_further_restarts_of_a_shard_that_is_cut_off() {
+    let revoke = [Wait(4), Change(0, "ACL SETUSER app +set"), Wait(40), CutOff(1), Change(1, "ACL DELUSER app")];
+    let restart = [Wait(1), Save(1), Restart(1), Wait(2)];
+
+    for meanwhile in [&[][..], &[Snapshot(1)], &[Save(1)], &[Change(1, "ACL SETUSER ops reset on"), Save(1)]] {
+        let end = [Restart(1), Wait(2), Restart(1), Heal, Wait(40)];
+        assert_eq!(revocations::play(&[&revoke, &restart[..], meanwhile, &end].concat()), Ok(()), "{meanwhile:?}");
+    }
+}
+
+#[test]
+fn a_password_that_a_shard_has_not_heard_of_is_not_revoked_when_it_sets_its_first() {
+    revocations::play(&[
+        Wait(4),
+        Change(0, "ACL SETUSER default nopass"),
+        Wait(40),
+        CutOff(0),
+        Change(1, "ACL SETUSER default reset on >first"),
+        Wait(1),
+        Change(0, "CONFIG SET requirepass second"),
+        Heal,
+        Wait(40),
+    ])
+    .unwrap();
+}
+
 /// After its restart, shard 1 first gets an edit of the user without the notes, and then all entries.
 #[test]
 fn saved_users_from_before_the_horizon_undo_no_later_revocation() {

@@ -11,12 +11,18 @@
 //!
 //! Without data the files count, since an operator may have edited them. But in a cluster the other shards' entries win
 //! against the files. So if another shard still has entries from the copy's time, the copy is merged before them.
+//! Until then it is *unused*, and each later copy carries it along, since the server may restart again.
 
 use super::{Engine, Sharing};
 use crate::clients::action::Action;
 use shared::mutants::{Mutant, breaks};
 use shared::{Entry, Key, Kind, Record, Table, Value};
 use std::collections::BTreeMap;
+
+/// The name of an entry whose value is an unused copy, followed by its number. Earlier releases skip that entry.
+const UNUSED: &str = "unused-copy ";
+/// Only a start without data after a saved change adds an unused copy. The oldest ones make room.
+const UNUSED_MAX: usize = 8;
 
 /// What the copy on the disk says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,8 +55,8 @@ pub(super) struct Saved {
     on_disk: Option<Stamp>,
     /// The copy of the start, until the table has caught up with it.
     ahead: Option<Table>,
-    /// The copy of a primary that has started without data, until another shard sends entries of the copy's time.
-    unused: Option<Table>,
+    /// The copies of a primary's starts without data, oldest first. Each waits until another shard sends entries of its time.
+    unused: Vec<Table>,
     /// The entries that would bring the table up to `ahead`.
     missing: BTreeMap<Key, Entry>,
     /// The highest version of the copy, and of any table with users. `None` if there has been neither.
@@ -69,6 +75,12 @@ fn merge_copy(copy: &Table, table: &Table) -> Record {
     // The clock only dates the copy. In a table, it would say that the server has left its cluster.
     record.entries.retain(|entry| entry.key != Key::clock());
     table.merge(copy.sealed(record), super::conflicts::combine).unwrap_or_default()
+}
+
+fn table_of(record: Record) -> Table {
+    let mut table = Table::default();
+    table.apply(record);
+    table
 }
 
 fn has_users(table: &Table) -> bool {
@@ -99,13 +111,37 @@ impl Saved {
     /// The table begins another history, whose versions cannot be compared with those of the copy.
     pub fn outdate(&mut self) {
         self.is_due |= self.on_disk.is_some();
-        self.unused = None;
+        self.unused.clear();
     }
 
     /// This primary has stopped sharing users. Its snapshot may still say that it does.
     pub fn note_withdrawal(&mut self) {
         self.is_due = true;
-        self.unused = None;
+        self.unused.clear();
+    }
+
+    /// A primary begins its own history, in place of that of the copy with which it has started.
+    fn set_aside(&mut self, copy: Table, lacks_data: bool) {
+        self.is_due |= self.on_disk.is_some();
+        if lacks_data && copy.iter().any(is_cluster_user) {
+            self.unused.push(copy);
+        }
+        self.unused.drain(..self.unused.len().saturating_sub(UNUSED_MAX));
+    }
+
+    /// Takes the unused copies that meet a condition. The copy on the disk must lose them too.
+    fn take_unused(&mut self, is_taken: impl Fn(&Table) -> bool) -> Vec<Table> {
+        let taken: Vec<Table> = self.unused.extract_if(.., |copy| is_taken(copy)).collect();
+        self.is_due |= !taken.is_empty();
+        taken
+    }
+
+    fn unused_as_entries(&self) -> impl Iterator<Item = Entry> {
+        self.unused.iter().enumerate().map(|(number, copy)| Entry {
+            key: Key::new(Kind::Option, format!("{UNUSED}{number}").as_bytes()),
+            version: 0,
+            value: Some(copy.whole().encode().into()),
+        })
     }
 
     fn lacking_in(&self, table: &Table, is_cluster: bool) -> Vec<Entry> {
@@ -173,10 +209,16 @@ impl Engine {
     /// Takes the copy that the server has found at its start, before the data and after the ACL file.
     pub fn start_with_saved_users(&mut self, mut record: Record) {
         for note in record.entries.extract_if(.., |entry| entry.key.kind == Kind::Option) {
-            self.follow_password_note(note);
+            if !note.key.name.starts_with(UNUSED.as_bytes()) {
+                self.follow_password_note(note);
+            } else if let Some(Ok(unused)) = note.value.as_deref().map(Record::parse)
+                && self.config.cluster_enabled
+            {
+                self.sharing.saved.unused.push(table_of(unused));
+            }
         }
-        let mut copy = Table::default();
-        copy.apply(record);
+
+        let copy = table_of(record);
         let saved = &mut self.sharing.saved;
         let is_of_cluster = copy.iter().any(is_cluster_user);
         saved.on_disk = Some(Stamp { is_of_cluster, ..Stamp::of(&copy) });
@@ -220,6 +262,7 @@ impl Engine {
         saved.is_due = false;
         saved.newest = saved.newest.max(Some(version));
         entries.extend(files.password_note().cloned());
+        entries.extend(saved.unused_as_entries());
         Record { is_whole: true, entries }
     }
 
@@ -251,8 +294,7 @@ impl Engine {
         let lacks_data = self.is_cluster() && self.shares_users() && !has_users(&self.sharing.table);
         let saved = &mut self.sharing.saved;
         if let Some(copy) = saved.ahead.take() {
-            saved.outdate();
-            saved.unused = lacks_data.then_some(copy);
+            saved.set_aside(copy, lacks_data);
         }
 
         if self.shares_users() {
@@ -264,7 +306,9 @@ impl Engine {
     pub(super) fn merge_saved_users_before(&mut self, theirs: &Record) {
         let Sharing { table, saved, .. } = &mut self.sharing;
         // Every shard has had such a copy's revocations. Its notes are forgotten, and would now pass for missed ones.
-        saved.unused.take_if(|copy| copy.newest() < theirs.senders_horizon());
+        saved.take_unused(|copy| {
+            copy.newest() < theirs.senders_horizon() || has_left_cluster_since(table, copy.newest())
+        });
 
         let has_entries = theirs.entries.iter().any(|entry| entry.key.kind != Kind::Sharing);
         if !has_entries || breaks(Mutant::OldShardWins) {
@@ -275,8 +319,8 @@ impl Engine {
         let Some(oldest) = theirs.entries.iter().map(|entry| entry.version).filter(|version| *version > 0).min() else {
             return;
         };
-        if let Some(copy) = saved.unused.take_if(|copy| oldest <= copy.newest()) {
-            let record = merge_copy(&copy, table);
+        for copy in saved.take_unused(|copy| oldest <= copy.newest()) {
+            let record = merge_copy(&copy, &self.sharing.table);
             self.publish_in_shard(record);
         }
     }

@@ -78,8 +78,8 @@ struct World {
     /// A shard that is cut off still reaches the others.
     are_cuts_one_sided: bool,
     granted: Vec<Login>,
-    /// A shard has gone back to older data, and the shards have not agreed since.
-    has_stale_shard: bool,
+    /// The shard that has gone back to older data, if the shards have not agreed since.
+    stale_shard: Option<usize>,
     trace: Vec<String>,
 }
 
@@ -176,7 +176,7 @@ impl World {
             are_cuts_one_sided: seed % 4 == 3,
             // Only a default user without a password accepts `any`.
             granted: vec![("default", "any".into()), ("default", "first".into()), ("app", "first".into())],
-            has_stale_shard: false,
+            stale_shard: None,
             trace: Vec::new(),
         }
     }
@@ -276,7 +276,7 @@ impl World {
     fn disturb(&mut self) {
         let (shard, user) = (self.below(self.shards.len()), USERS[self.below(USERS.len())]);
         let at = [self.shards[shard].primary, self.shards[shard].replica][self.below(2)];
-        let may_go_back = !self.has_stale_shard;
+        let may_go_back = self.stale_shard.is_none();
         match self.below(32) {
             0 | 1 => {
                 let (_, password) = self.new_login(user);
@@ -297,7 +297,7 @@ impl World {
             12 => self.save(at, "ACL SAVE"),
             13 | 14 => self.save(at, "CONFIG REWRITE"),
             15 | 16 => self.take_snapshot(at),
-            17 | 18 if may_go_back => self.restart(shard, at),
+            17 | 18 if may_go_back || self.stale_shard == Some(shard) => self.restart(shard, at),
             19 | 20 if may_go_back && self.shares => self.fail_over(shard),
             21 if !self.is_cluster() => {
                 let by_restart = self.below(2) == 0;
@@ -325,11 +325,21 @@ impl World {
     /// Runs a command on a primary. The logins that it ends are revoked.
     fn change(&mut self, shard: usize, line: &str) {
         let at = self.shards[shard].primary;
-        let before = self.accepted(at);
+        let mut before = self.accepted(at);
+        before.retain(|login| !self.is_unheard_password(at, login));
+
         self.command(at, line);
         let after = self.accepted(at);
         self.nodes[at].knows.now.extend(before.difference(&after).cloned());
         self.collect_stream(shard);
+    }
+
+    /// Whether another shard has set this password, and this server accepts it only because it accepts any.
+    fn is_unheard_password(&self, at: usize, (user, password): &Login) -> bool {
+        let is_open = |at: usize| self.nodes[at].server.accepts(user, "any");
+        let has_it =
+            |other: &Shard| !is_open(other.primary) && self.nodes[other.primary].server.accepts(user, password);
+        is_open(at) && self.shards.iter().any(has_it)
     }
 
     fn load(&mut self, shard: usize) {
@@ -431,7 +441,7 @@ impl World {
     }
 
     fn begin_history(&mut self, number: usize) {
-        self.has_stale_shard = self.is_cluster();
+        self.stale_shard = self.is_cluster().then_some(number);
         let shard = &mut self.shards[number];
         (shard.history, shard.stream, shard.spreader) = (shard.history + 1, Vec::new(), Spreader::default());
         let node = &mut self.nodes[shard.primary];
@@ -491,7 +501,9 @@ impl World {
                 self.spread(shard);
             }
             let digest = |shard: &Shard| self.nodes[shard.primary].server.engine.sharing().table().cluster_digest();
-            self.has_stale_shard &= self.shards.iter().any(|shard| digest(shard) != digest(&self.shards[0]));
+            if self.shards.iter().all(|shard| digest(shard) == digest(&self.shards[0])) {
+                self.stale_shard = None;
+            }
         }
         for shard in 0..self.shards.len() {
             self.collect_stream(shard);
