@@ -163,6 +163,14 @@ fn a_container_that_overlaps_with_the_one_that_it_replaces_stays_the_primary() {
     assert_eq!(file.start_server(Product::Ours).info("role"), "master");
 }
 
+#[test]
+fn a_released_file_keeps_its_first_role() {
+    let Some(file) = MountedFile::with(include_str!("../../fixtures/released/3313a9ba/promoted.conf")) else { return };
+    let first = file.start_server(Product::Ours);
+    let second = file.start_server(Product::Ours);
+    assert_eq!([first.info("role"), second.info("master_port")], ["master", "1"]);
+}
+
 /// The one server that leads, if the others have a link to it.
 fn sole_primary(servers: &[Server]) -> Option<&Server> {
     let primary = servers.iter().find(|server| server.info("role") == "master")?;

@@ -335,3 +335,24 @@ impl Engine {
         (!table.is_empty()).then_some(record)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_released_file_brings_its_unused_copy_back() {
+        let file = include_bytes!("../../../../../tests/fixtures/released/8419b536/unused-copy.users");
+        let mut config = options::Config::default();
+        config.cluster_enabled = true;
+        let mut engine = Engine::new(config, 1, || 0);
+        engine.start_with_saved_users(Record::parse(file).unwrap());
+
+        let [copy] = &engine.sharing.saved.unused[..] else { panic!("the file has one unused copy") };
+        assert_eq!(copy.get(&Key::new(Kind::User, b"ops")).map(|entry| &entry.value), Some(&None));
+        assert_eq!(
+            copy.get(&Key::proposal()).unwrap().version,
+            copy.get(&Key::new(Kind::User, b"gone")).unwrap().version
+        );
+    }
+}
