@@ -140,7 +140,11 @@ impl Plan {
         }
     }
 
-    pub(super) fn has_slow_link(&self) -> bool {
+    pub(super) fn delays_packets(&self) -> bool {
+        self.has_slow_link() || self.lost_per_mille > 0
+    }
+
+    fn has_slow_link(&self) -> bool {
         self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SlowLink(_)))
     }
 

@@ -87,8 +87,8 @@ impl Primary {
                 Action::Hearing { carrier, is_unheard, .. } => {
                     around.wire.tell(|| format!("server {}: {carrier:?} is unheard: {is_unheard}", around.s));
                     around.check.counts.silent_proxies += u64::from(is_unheard);
-                    // A proxy has less than a second to show itself after a stall, which a slow link may not allow.
-                    let is_hurried = around.now_ms - hearing.woke.0 <= AFTER_STALL_MS && around.plan.has_slow_link();
+                    // A proxy has less than a second to show itself after a stall, which a slow or lossy link may not allow.
+                    let is_hurried = around.now_ms - hearing.woke.0 <= AFTER_STALL_MS && around.plan.delays_packets();
                     if is_unheard && !is_hurried {
                         around.judge_disturbance();
                     }
