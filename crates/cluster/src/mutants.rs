@@ -111,6 +111,8 @@ pub enum Mutant {
     LeavingShardTakesSlots,
     /// `CLUSTER RESET` resets another node than the one that it names.
     ResetsOtherNode,
+    /// The winner of a commit quorum keeps the keys of a former slot if it hears of the next owner only later.
+    SweepsOnlyAtElection,
 }
 
 base::mutant_switch!(Mutant);

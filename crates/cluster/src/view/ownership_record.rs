@@ -122,7 +122,12 @@ impl SlotOwnership {
 
     /// The slots that the shard owns or imports, or once did. A key of any other slot is older than the shard.
     pub fn ever_held(&self) -> SlotSet {
-        let mut all = union(&self.slots, &self.former);
+        union(&self.in_use(), &self.former)
+    }
+
+    /// The slots that the shard owns, has open, or is moving.
+    pub fn in_use(&self) -> SlotSet {
+        let mut all = SlotSet::clone(&self.slots);
         all.extend(self.open.keys().copied());
         self.intents.values().fold(all, |all, intent| union(&all, &intent.slots))
     }

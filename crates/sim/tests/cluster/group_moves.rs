@@ -1,6 +1,8 @@
 //! Atomic slot migration between commit quorums.
 
 use super::scenarios::{Verdict, ok, require, within};
+use cluster::Event;
+use cluster::moves::MoveEvent;
 use sim::cluster::{Plan, World, await_rest, form};
 use sim::{Violation, kinds};
 
@@ -67,6 +69,32 @@ pub fn a_move_does_not_wait_for_a_dead_voter() -> Verdict {
     await_rest(world, 3 * TIMEOUT)
 }
 
+/// A slot leaves the shard, and begins to return. The winner has missed both moves, and fetches the keys at its election.
+pub fn a_winner_deletes_the_keys_of_a_former_slot_when_it_hears_of_the_owner() -> Verdict {
+    let world = &mut cluster()?;
+    let (witness, winner) = (SOURCE + 3, SOURCE + 6);
+    // Its own shard would tell it the owner in an UPDATE.
+    world.handle(winner, Event::DropPackets(7));
+    world.freeze(winner, TIMEOUT / 2);
+    world.cut(&[winner], &[SOURCE, 1, 2, 4, 5, 7, 8], TIMEOUT * 3 / 4);
+
+    begin(world)?;
+    within(world, TIMEOUT / 4, "the move succeeds", |world| world.machines[SOURCE].has_logged("State: success"))?;
+    world.handle(TARGET, Event::Move(MoveEvent::PreventPause(true)));
+    ok(world, TARGET, &format!("MIGRATESLOTS SLOTSRANGE 0 0 NODE {}", world.id(SOURCE)))?;
+    within(world, TIMEOUT / 4, "the keys are copied", |world| world.machines[witness].has_logged("on-primary"))?;
+
+    world.cut_one_way(witness, winner, TIMEOUT / 2);
+    world.run_for(TIMEOUT / 2)?;
+    ok(world, winner, "FAILOVER FORCE")?;
+    within(world, TIMEOUT, "the winner serves", |world| world.machines[winner].has_logged("Failover completed"))?;
+
+    world.handle(winner, Event::DropPackets(-1));
+    world.handle(TARGET, Event::Move(MoveEvent::PreventPause(false)));
+    world.run_for(2 * TIMEOUT)?;
+    await_rest(world, 3 * TIMEOUT)
+}
+
 #[test]
 fn a_source_takes_granted_slots_back_only_from_a_forgotten_shard() -> Verdict {
     let (world, lost) = (&mut cluster()?, [TARGET, TARGET + 3, TARGET + 6]);
@@ -102,5 +130,6 @@ mod hold {
         the_next_target_takes_the_granted_slots,
         the_next_source_completes_a_committed_grant,
         a_move_does_not_wait_for_a_dead_voter,
+        a_winner_deletes_the_keys_of_a_former_slot_when_it_hears_of_the_owner,
     ];
 }

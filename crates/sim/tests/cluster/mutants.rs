@@ -93,6 +93,11 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::AnswersBeforeCommit, group_moves::the_next_target_takes_the_granted_slots, "is down"),
     (Mutant::WinnerWithdrawsGrant, group_moves::the_next_source_completes_a_committed_grant, "two shards"),
     (Mutant::ReadsAfterGrant, group_moves::a_move_does_not_wait_for_a_dead_voter, "two shards"),
+    (
+        Mutant::SweepsOnlyAtElection,
+        group_moves::a_winner_deletes_the_keys_of_a_former_slot_when_it_hears_of_the_owner,
+        "keeps keys",
+    ),
 ];
 
 /// The same in the world of whole clusters, where clients notice.

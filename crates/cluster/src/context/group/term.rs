@@ -54,6 +54,8 @@ pub struct Term {
     /// The shard's intent in that record, once this term has committed one.
     committed_intent: Option<ShardIntent>,
     copies: Copies,
+    /// The slots that the shard had given up before this term, while this node has not heard of their next owner.
+    unclaimed: Option<Box<SlotSet>>,
     challenge: Option<Challenge>,
     defends_at: u64,
     hands_over_at: u64,
@@ -85,6 +87,7 @@ impl Term {
             committed_slots: Box::new(difference(&ownership.slots, &ownership.slots_with_intent(Step::Granted))),
             committed_intent: None,
             copies: Copies::inherit(&ownership.copied),
+            unclaimed: None,
             ownership,
             number: 0,
             committed: 0,
@@ -254,13 +257,38 @@ impl Term {
     }
 
     /// An earlier primary may have stopped before it had deleted the keys of slots that it gave away.
-    fn note_departed_slots(&self, cx: &mut Context) {
-        let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
-        let foreign = others.fold(SlotSet::default(), |all, node| union(&all, node.slots()));
+    fn note_departed_slots(&mut self, cx: &mut Context) {
+        let foreign = self.foreign_slots(cx);
 
         // A primary of an earlier release records no former slots, but this node may have seen them go.
         let held = union(&self.ownership.ever_held(), &cx.departed.take().unwrap_or_default());
         cx.departed = Some(intersection(&foreign, &held));
+        self.unclaimed = Some(Box::new(difference(&held, &foreign)));
+        self.note_late_claims(cx);
+    }
+
+    /// The keys of a slot that the shard has given up go only when another shard has it, since they may be the only ones.
+    fn note_late_claims(&mut self, cx: &mut Context) {
+        let Some(unclaimed) = self.unclaimed.take() else { return };
+        if breaks(Mutant::SweepsOnlyAtElection) {
+            return;
+        }
+
+        // A move or an open slot decides by itself what becomes of its keys.
+        let in_use = union(&self.ownership.in_use(), cx.view.moving());
+        let unclaimed = difference(&unclaimed, &in_use);
+        let claimed = intersection(&unclaimed, &self.foreign_slots(cx));
+        if !claimed.is_empty() {
+            cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &claimed));
+        }
+
+        let rest = difference(&unclaimed, &claimed);
+        self.unclaimed = (!rest.is_empty()).then(|| Box::new(rest));
+    }
+
+    fn foreign_slots(&self, cx: &Context) -> SlotSet {
+        let others = cx.view.voters().filter(|node| node.id != cx.view.me() && node.shard != self.ownership.shard);
+        others.fold(SlotSet::default(), |all, node| union(&all, node.slots()))
     }
 
     /// Follows all other parts, so that the ownership record has their changes before the driver hears of them.
@@ -279,6 +307,7 @@ impl Term {
                 self.see_challenge();
             }
             self.write_changes(cx);
+            self.note_late_claims(cx);
         }
         match self.challenge {
             Some(Challenge::Heard) if cx.poll_timer(self.defends_at) => {
