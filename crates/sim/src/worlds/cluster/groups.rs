@@ -39,7 +39,7 @@ fn siblings(world: &World, at: usize) -> impl Iterator<Item = usize> + use<> {
     (at % shards..world.machines.len()).step_by(shards).filter(move |other| *other != at)
 }
 
-pub fn reaches(world: &World, at: usize, other: usize) -> bool {
+fn reaches(world: &World, at: usize, other: usize) -> bool {
     world.is_awake(other) && world.net.cut_until(at, other).max(world.net.cut_until(other, at)) <= world.now
 }
 

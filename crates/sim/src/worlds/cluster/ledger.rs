@@ -39,8 +39,8 @@ pub struct Ledger {
     owed: BTreeMap<Key, usize>,
     /// The machine that has last granted each slot to the target of a move, and the keys that it had then.
     grants: BTreeMap<u16, (usize, BTreeSet<Key>)>,
-    /// The slots whose last target has outbid a failed successor of the source, each with that successor.
-    outbid: BTreeMap<u16, usize>,
+    /// The slots that another shard was serving at a machine's last promotion. That victory came too late for any excuse.
+    served_elsewhere: BTreeMap<usize, Vec<u16>>,
     /// The last machine that was promoted in each shard.
     promoted: BTreeMap<usize, usize>,
     /// The machines whose last process ended as a replica. One that has saved a victory is promoted by its start.
@@ -137,7 +137,6 @@ impl Ledger {
         let keys = self.keys(log);
         for slot in self.slots.iter().filter(|slot| slots.contains(**slot)) {
             self.grants.insert(*slot, (machine, keys.clone()));
-            self.outbid.remove(slot);
         }
     }
 
@@ -147,9 +146,9 @@ impl Ledger {
         granted.filter_map(|(slot, (source, _))| Some((*slot, self.successor_of(*source)?))).collect()
     }
 
-    /// The target of a move has outbid its source's failed `successor`, whose own writes to the slot so far are lost.
+    /// The target of a move has outbid its source's failed `successor`, whose own writes to the slot are lost.
     pub fn see_outbid(&mut self, slot: u16, successor: usize) {
-        if self.outbid.insert(slot, successor) == Some(successor) {
+        if self.served_elsewhere.get(&successor).is_some_and(|slots| slots.contains(&slot)) {
             return;
         }
 
@@ -157,9 +156,9 @@ impl Ledger {
         self.owed.retain(|key, taken_by| key.0 != slot || *taken_by != successor || granted.contains(key));
     }
 
-    /// Whether the target of this slot's last move has outbid this machine.
-    pub fn is_outbid(&self, slot: u16, machine: usize) -> bool {
-        self.outbid.get(&slot) == Some(&machine)
+    /// A machine is promoted while other shards serve these slots.
+    pub fn see_served_elsewhere(&mut self, machine: usize, slots: Vec<u16>) {
+        self.served_elsewhere.insert(machine, slots);
     }
 
     /// The machine that was promoted last in this one's shard, if that is another one.

@@ -1,6 +1,5 @@
 //! The driver of atomic slot migration in a world: the streams between sources and targets, and the writers to the ledger's slots.
 
-use super::groups::reaches;
 use super::ledger::{Entry, Key};
 use super::net::{End, Segment};
 use super::world::World;
@@ -145,10 +144,7 @@ pub fn write(world: &mut World, at: usize) {
             continue;
         }
         let key = (slot, append(world, at, |number| Entry::Put(vec![(slot, number)])));
-
-        // A cut can give replaced primaries a majority of their own, beside the true one. The side with a move then wins.
-        let is_on_losing_side = world.ledger.is_outbid(slot, at) && reaches_majority(world, at);
-        if world.machines[at].voter.group_role.is_none() && !is_on_losing_side {
+        if world.machines[at].voter.group_role.is_none() {
             world.ledger.see_write(at, key);
         }
         let exported = world.process(at).streams.exported.iter().find(|(_, slots)| slots.contains(slot));
@@ -156,11 +152,6 @@ pub fn write(world: &mut World, at: usize) {
             send(world, at, job, Item::Keys(vec![key]));
         }
     }
-}
-
-fn reaches_majority(world: &World, at: usize) -> bool {
-    let is_reached_primary = |other: &usize| world.machines[*other].takes_writes() && reaches(world, at, *other);
-    2 * (0..world.machines.len()).filter(is_reached_primary).count() > world.ledger.shards
 }
 
 /// A replica has copied the log of its primary. `is_new` says that its link was down before.

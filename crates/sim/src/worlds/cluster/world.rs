@@ -214,6 +214,12 @@ impl World {
     }
 
     fn see_promotion(&mut self, at: usize) {
+        let shards = self.ledger.shards.max(1);
+        let others = (0..self.machines.len()).filter(|other| other % shards != at % shards);
+        let is_served = |slot: &u16| others.clone().any(|other| self.machines[other].takes_writes_to(*slot));
+        let served = self.ledger.slots.iter().copied().filter(is_served).collect();
+        self.ledger.see_served_elsewhere(at, served);
+
         let machine = &self.machines[at];
         self.ledger.see_promotion(at, &machine.writes);
         if machine.starts > 1
