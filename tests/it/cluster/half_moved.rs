@@ -247,6 +247,38 @@ fn closing_the_slot_deletes_the_kept_keys() {
     assert_eq!(count_keys(&nodes, 1), 3);
 }
 
+#[test]
+fn fix_moves_the_kept_keys_around_a_conflict_and_closing_the_slot_settles_that() {
+    let nodes = Nodes::form(Product::Ours, &[], &[]);
+    finish_early(&nodes);
+    for number in [3, 6, 9] {
+        ok(&nodes[1], &format!("SET {} newer", key(number)));
+    }
+
+    let fix = format!("{} --cluster-pipeline 2", own_fix(&nodes));
+    expect(&fix, false, r#"both have 3 keys of slot 3300: "{b}3","{b}6","{b}9""#);
+    expect(&fix, false, &format!("send {} CLUSTER SETSLOT {SLOT} STABLE", nodes.address(0)));
+    assert_eq!((count_keys(&nodes, 0), count_keys(&nodes, 1)), (3, KEYS));
+
+    ok(&nodes[0], &format!("CLUSTER SETSLOT {SLOT} STABLE"));
+    assert!(holds_within(PATIENCE, || count_keys(&nodes, 0) == 0));
+    assert_eq!([8, 9].map(|number| run(&nodes[1], &format!("GET {}", key(number)))), ["8", "newer"]);
+}
+
+/// `redis-cli` repeats a `MIGRATE` with `REPLACE` if it finds the values equal, and the slot may change hands meanwhile.
+#[test]
+fn migrate_sends_a_kept_key_but_overwrites_nothing() {
+    let nodes = Nodes::form(Product::Ours, &[], &[]);
+    finish_early(&nodes);
+    ok(&nodes[1], &format!("SET {} newer", key(9)));
+
+    let migrate =
+        |number| run(&nodes[0], &format!("MIGRATE 127.0.0.1 {} {} 0 20000 REPLACE", nodes[1].port, key(number)));
+    assert_eq!(migrate(8), "OK");
+    assert!(migrate(9).contains("BUSYKEY"));
+    assert_eq!([8, 9].map(|number| run(&nodes[1], &format!("GET {}", key(number)))), ["8", "newer"]);
+}
+
 /// The tool closes the slot on the node that has kept most keys, and takes it from an owner that has closed it too.
 #[test]
 fn the_fix_of_redis_finds_kept_keys() {

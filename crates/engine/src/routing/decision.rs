@@ -78,10 +78,6 @@ pub(crate) fn decide(
         if wish.is_migrate {
             return Ok(());
         }
-        // The keys that a node has kept of a lost slot are only for `MIGRATE`.
-        if target.is_some() && !routes.is_of_shard(slot) {
-            return Err(Detour::Moved(slot, owner));
-        }
         if wish.writes && target.is_some() && routes.is_frozen(slot) {
             return Err(Detour::Frozen(slot));
         }
@@ -98,5 +94,8 @@ pub(crate) fn decide(
             Some(_) | None => {}
         }
     }
-    if may_serve && routes.is_of_shard(slot) { Ok(()) } else { Err(Detour::Moved(slot, owner)) }
+
+    // The keys that a node has kept of a lost slot are only for `MIGRATE`.
+    let is_here = routes.is_of_shard(slot) || (wish.is_migrate && routes.has_kept(slot));
+    if may_serve && is_here { Ok(()) } else { Err(Detour::Moved(slot, owner)) }
 }

@@ -149,6 +149,11 @@ impl Routes {
         self.migrating.get(&slot).copied().filter(|_| self.is_of_shard(slot))
     }
 
+    /// Whether this shard has kept the keys of a slot that it has lost.
+    pub(crate) fn has_kept(&self, slot: Slot) -> bool {
+        self.migrating.contains_key(&slot) && !self.is_of_shard(slot)
+    }
+
     pub(crate) fn is_importing(&self, slot: Slot) -> bool {
         self.importing.contains(slot)
     }

@@ -95,6 +95,10 @@ impl Migration {
 
     /// Carries out the running `MIGRATE`, which has at least one value. Without `copy` it deletes the keys that have moved.
     pub fn migrate(&mut self, engine: &mut Engine, args: &Args, exchange: Exchange, copy: bool) -> Result {
+        // The keys that this node has kept of a lost slot must not replace the owner's.
+        let slot = slot_of(exchange.values[0].key());
+        exchange.changes.has_lost_slot.store(engine.is_cluster() && !engine.has_slot(slot), Ordering::Relaxed);
+
         let cached = self.targets.take(&exchange.destination);
         let Some((hold, socket)) = hold(engine, &exchange) else {
             if exchange.destination.takes_turns {
@@ -109,7 +113,7 @@ impl Migration {
             hold,
             client: replica_id(engine, engine.current()),
             db: engine.store().db,
-            slot: slot_of(exchange.values[0].key()),
+            slot,
             copy,
             changes: exchange.changes.clone(),
             is_overtaken: false,

@@ -205,6 +205,7 @@ fn move_strays(group: &mut Group, slot: Slot, holder: usize, owner: usize) -> Re
     }
 
     set_slot(group, holder, slot, "IMPORTING", owner)?;
+    group.nodes[holder].refresh()?;
     move_keys(group, slot, holder, owner, Progress::Keys)
 }
 

@@ -2,10 +2,16 @@
 
 use super::atomic::{self, Outcome};
 use super::group::Group;
+use super::node::Link;
 use super::options::Method;
-use super::{Failure, Result, migrate_options, progress_bar, show_progress};
+use super::{Failure, Result, joined, migrate_options, progress_bar, show_progress};
 use base::slots::{Slot, SlotSet};
 use client::listing::Line;
+use resp::Value;
+use std::collections::BTreeSet;
+
+/// How many of the keys that both ends have are named.
+const CONFLICTS_SHOWN: usize = 20;
 
 /// What is printed of a slot that moves key by key.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -115,39 +121,106 @@ pub fn move_slot(group: &mut Group, slot: Slot, source: usize, target: usize, pr
     Ok(())
 }
 
-/// Moves the keys of a slot that is open on the source.
+/// Moves the keys of a slot that is open on the source. It fails at the end if some stay, since the target has them too.
 pub fn move_keys(group: &mut Group, slot: Slot, source: usize, target: usize, progress: Progress) -> Result {
     let (to, options) = (group.nodes[target].address().clone(), group.options);
     let shows = progress == Progress::Keys;
     if shows {
         show_progress(&format!("Moving slot {slot} from {} to {to}: ", group.nodes[source].address()));
     }
+
     let (port, timeout) = (to.port.to_string(), options.manager.timeout_ms.to_string());
+    let mut conflicts = Vec::new();
     let moved = group.nodes[source].in_each_database(|link, db| {
         let db = db.to_string();
         let mut head = vec!["MIGRATE", &to.host, &port, "", &db, &timeout];
         head.extend(migrate_options(options));
         head.push("KEYS");
-        loop {
-            let keys = link.list(&format!("CLUSTER GETKEYSINSLOT {slot} {}", options.manager.pipeline))?;
-            if keys.is_empty() {
-                return Ok(());
-            }
-            let names = keys.iter().filter_map(resp::Value::as_bytes);
-            link.call(&head.iter().map(|word| word.as_bytes()).chain(names).collect::<Vec<_>>())?;
-            if shows {
-                show_progress(&".".repeat(keys.len()));
-            }
-        }
+
+        let sender = Sender { head, pipeline: options.manager.pipeline, shows };
+        conflicts.extend(sender.send_slot(link, slot)?);
+        Ok(())
     });
     if shows {
         println!();
     }
-    match moved {
-        Err(Failure::Refused { by, error }) if error.contains("BUSYKEY") => Err(Failure::Finding(format!(
-            "*** Target key exists: {by} and {to} have a key of slot {slot} with the same name.\n\
-             Delete one of the two, or overwrite the target's with --cluster fix --cluster-replace."
-        ))),
-        outcome => outcome,
+
+    moved?;
+    if conflicts.is_empty() { Ok(()) } else { Err(describe_conflicts(group, slot, source, target, &conflicts)) }
+}
+
+/// Sends the keys of one database with `MIGRATE`.
+struct Sender<'a> {
+    /// The command's words before the keys.
+    head: Vec<&'a str>,
+    pipeline: usize,
+    shows: bool,
+}
+
+impl Sender<'_> {
+    /// Returns the keys that stay because the target has them.
+    fn send_slot(&self, link: &mut Link, slot: Slot) -> Result<BTreeSet<Vec<u8>>> {
+        let mut conflicts = BTreeSet::new();
+        loop {
+            // The list repeats the keys that stay. Twice their number keeps that from taking quadratic time.
+            let count = 2 * conflicts.len() + self.pipeline;
+            let listed = link.list(&format!("CLUSTER GETKEYSINSLOT {slot} {count}"))?;
+            let keys: Vec<&[u8]> =
+                listed.iter().filter_map(Value::as_bytes).filter(|key| !conflicts.contains(*key)).collect();
+            if keys.is_empty() {
+                return Ok(conflicts);
+            }
+
+            for batch in keys.chunks(self.pipeline) {
+                // The reply names only a batch's first error, and not its key.
+                if !self.send(link, batch)? {
+                    for key in batch {
+                        if !self.send(link, &[key])? {
+                            conflicts.insert(key.to_vec());
+                        }
+                    }
+                }
+                if self.shows {
+                    show_progress(&".".repeat(batch.len()));
+                }
+            }
+        }
     }
+
+    /// Returns false if the target has one of the keys already.
+    fn send(&self, link: &mut Link, keys: &[&[u8]]) -> Result<bool> {
+        let words: Vec<&[u8]> = self.head.iter().map(|word| word.as_bytes()).chain(keys.iter().copied()).collect();
+        match link.call(&words) {
+            Err(Failure::Refused { error, .. }) if error.contains("BUSYKEY") => Ok(false),
+            outcome => outcome.map(|_| true),
+        }
+    }
+}
+
+fn describe_conflicts(group: &Group, slot: Slot, source: usize, target: usize, keys: &[Vec<u8>]) -> Failure {
+    let from = group.nodes[source].address();
+    let to = group.nodes[target].address();
+    let names = joined(keys.iter().take(CONFLICTS_SHOWN).map(|key| format!("\"{}\"", key.escape_ascii())));
+    let more = if keys.len() > CONFLICTS_SHOWN { ",..." } else { "" };
+
+    let own = &group.nodes[source].own;
+    let advice = if own.slots.contains(slot) {
+        format!("Clients use the values of {from}. To keep those, run --cluster fix --cluster-replace.")
+    } else {
+        let cure = if own.migrating.contains_key(&slot) {
+            format!("CLUSTER SETSLOT {slot} STABLE")
+        } else {
+            "ASKING and DEL for each key, and run --cluster fix again".to_owned()
+        };
+        format!(
+            "Clients use the values of {to}. To keep those, send {from} {cure}.\n\
+             To overwrite them, run --cluster fix --cluster-replace."
+        )
+    };
+
+    let count = keys.len();
+    Failure::Finding(format!(
+        "*** Target key exists: {from} and {to} both have {count} keys of slot {slot}: {names}{more}\n\
+         The slot's other keys have moved. {advice}"
+    ))
 }
