@@ -7,11 +7,11 @@ use super::plan::{Persistence, Plan, ServerPlan};
 use super::store::{Command, Store, ancestry_in, record_in};
 use crate::aof_files::AofFiles;
 use crate::{Time, disk, sharing};
-use aof::{AofError, Claim, Forks, Preamble, RecoverOptions, Refusal, Replay};
+use aof::{AofError, Claim, Damage, Forks, Preamble, RecoverOptions, Refusal, Replay};
 use base::rng::Rng;
 use member::files::{SnapshotHeader, Source, choose};
 use member::{Loaded, quorum};
-use persist::disk::Cursor;
+use persist::disk::{Cursor, Disk, Mode};
 use std::convert::Infallible;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -87,8 +87,8 @@ impl Replay for Rebuild<'_> {
 
     fn commands(&mut self, _: usize, commands: &[resp::Args]) -> Result<(), (usize, Refusal)> {
         let Self(check, store, _) = self;
-        for args in commands {
-            store.table = check.tables.replay(store.table, args);
+        for (index, args) in commands.iter().enumerate() {
+            store.table = check.tables.replay(store.table, args).map_err(|refusal| (index, refusal))?;
             if &args[0] == b"BASE" {
                 *store = Store::from_base(args);
             } else if &args[0] == b"RECORD" {
@@ -289,9 +289,10 @@ impl Machine {
             (Err(error), Some(claim)) if self.has_bad_disk => (error, claim),
             (files, _) => return files,
         };
+        let is_left_to_operator = is_refused_after_last_mark(&self.aof.disk, &error);
         let directory = self.aof.attach();
         _ = directory.attach();
-        if !aof::is_damage(directory, &error) {
+        if !aof::is_damage(directory, &error) && !is_left_to_operator {
             return Err(error);
         }
         aof::set_aside(directory, claim, &error)?;
@@ -344,6 +345,15 @@ impl Machine {
         }
         Ok(describe(snapshot, loaded, check))
     }
+}
+
+/// No checksum covers what follows a file's last mark. A server does not start if it refuses a command there, so its
+/// operator sets the files aside.
+fn is_refused_after_last_mark(disk: &dyn Disk, error: &AofError) -> bool {
+    let AofError::Damaged { path, offset, damage: Damage::Refused(_), .. } = error else { return false };
+    let file = disk.open(path, Mode::Read).expect("it was just read");
+    let (marked_len, damage) = aof::verify_marks(&file, path);
+    damage.is_none() && *offset >= marked_len
 }
 
 /// Completes what the member is told about this data.

@@ -25,7 +25,7 @@ impl Replay for Rebuild<'_> {
     }
 
     fn commands(&mut self, _: usize, commands: &[Args]) -> Result<(), (usize, Refusal)> {
-        for args in commands {
+        for (index, args) in commands.iter().enumerate() {
             let number = || <[u8; 4]>::try_from(&args[1]).expect("the model writes four bytes");
             match &args[0] {
                 b"D" => self.data = Data::from_bytes(number()),
@@ -35,7 +35,7 @@ impl Replay for Rebuild<'_> {
             if let Some(number) = sharing::number_in(args) {
                 self.data = self.tree.after(self.data, number);
             }
-            self.table = self.tables.replay(self.table, args);
+            self.table = self.tables.replay(self.table, args).map_err(|refusal| (index, refusal))?;
         }
         Ok(())
     }

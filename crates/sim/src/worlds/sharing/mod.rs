@@ -12,6 +12,7 @@
 pub mod revocations;
 mod server;
 
+use aof::Refusal;
 use base::rng::Rng;
 use shared::{Key, Kind, MAGIC, Reach, Record, Table};
 
@@ -151,9 +152,15 @@ impl Tables {
     }
 
     /// Runs a command of an append-only file, if it has a record.
-    pub(crate) fn replay(&mut self, id: TableId, args: &resp::Args) -> TableId {
+    /// Like the server, it refuses a malformed one.
+    pub(crate) fn replay(&mut self, id: TableId, args: &resp::Args) -> Result<TableId, Refusal> {
         let last = &args[args.len() - 1];
-        if &args[0] == b"PING" && last.starts_with(MAGIC) { self.apply(id, last) } else { id }
+        if &args[0] != b"PING" || !last.starts_with(MAGIC) {
+            return Ok(id);
+        }
+
+        Record::parse(last).map_err(|malformed| Refusal::Failed(malformed.to_string()))?;
+        Ok(self.apply(id, last))
     }
 }
 
