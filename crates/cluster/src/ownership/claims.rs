@@ -55,6 +55,12 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     if is_latest {
         unyielded::read_header(cx, header);
         tell_of_handover(cx, link, header);
+
+        // An older header may be from before the shard gave the slot away, and began to import it again.
+        let myself = cx.view.myself();
+        if myself.primary() == Some(sender) && header.offset >= myself.offset {
+            cx.view.end_imports(&header.slots);
+        }
     }
     if was_replica {
         redirect_migrations(cx, sender);

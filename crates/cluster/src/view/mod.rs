@@ -389,6 +389,16 @@ impl View {
         self.make_primary(self.me);
         self.raise_epoch(self.me, epoch);
         self.assign(&slots, Some(self.me));
+        self.end_imports(&slots);
+    }
+
+    /// Closes those of these slots that are importing, since the shard has them. A replica can hear its primary's claim
+    /// before the `SETSLOT … IMPORTING` in its stream, and no `SETSLOT` follows if the primary has ended the move by itself.
+    pub fn end_imports(&mut self, owned: &SlotSet) {
+        let ended: Vec<u16> = self.importing().map(|(slot, _)| slot).filter(|slot| owned.contains(*slot)).collect();
+        for slot in ended {
+            self.set_open(slot, None);
+        }
     }
 
     /// Binds slots to a primary, or to nobody.

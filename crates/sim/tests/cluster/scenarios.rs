@@ -50,6 +50,7 @@ scenarios![
     a_candidate_gets_no_vote_for_slots_that_have_moved,
     open_slots_follow_the_failovers_of_both_shards,
     an_import_outlives_a_primary_that_fails_before_its_claim,
+    a_replica_that_gets_the_import_after_the_claim_closes_the_slot,
     a_new_epoch_of_the_source_takes_no_imported_slot_back,
     a_slot_that_was_imported_can_move_back_at_once,
     an_importer_takes_a_released_slot_unless_a_third_node_has_it,
@@ -243,6 +244,22 @@ fn open_slots_follow_the_failovers_of_both_shards() -> Verdict {
     ok(world, 4, &words)?;
     let is_closed = |world: &World| (0..6).all(|at| world.core(at).open_slots().is_empty());
     within(world, TIMEOUT, "the claim closes the slot everywhere", is_closed)
+}
+
+fn a_replica_that_gets_the_import_after_the_claim_closes_the_slot() -> Verdict {
+    for is_promoted in [false, true] {
+        let world = &mut cluster_with_open_slot()?;
+        ok(world, 0, &format!("SETSLOT 0 NODE {}", world.id(1)))?;
+        within(world, TIMEOUT, "the replica hears the claim", |world| world.core(4).open_slots().is_empty())?;
+
+        world.stream(4, &format!("SETSLOT 0 IMPORTING {}", world.id(0)));
+        if is_promoted {
+            world.crash(1, false);
+            takes_over(world, 4, 2 * TIMEOUT)?;
+        }
+        within(world, TIMEOUT, "the slot closes", |world| world.core(4).open_slots().is_empty())?;
+    }
+    Ok(())
 }
 
 fn an_import_outlives_a_primary_that_fails_before_its_claim() -> Verdict {
