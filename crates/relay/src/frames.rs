@@ -512,7 +512,7 @@ pub struct NoFrame;
 
 /// The relay's end of a link.
 #[derive(Debug, Default)]
-pub struct Reader {
+pub struct FrameReader {
     header: [u8; HEADER_BYTES],
     header_len: usize,
     payload_len: u64,
@@ -524,7 +524,7 @@ pub struct Reader {
     delivered: u64,
 }
 
-impl Reader {
+impl FrameReader {
     /// A reader for a link with receipts.
     pub fn of_whole_frames() -> Self {
         Self { waits_for_whole: true, ..Self::default() }

@@ -9,7 +9,7 @@
 //! before the handshake has ended.
 
 use crate::api::{Settings, View};
-use crate::frames::{Frame, Reader};
+use crate::frames::{Frame, FrameReader};
 use crate::greeting::{Greeting, Rejection, greet, line_of, shown};
 use crate::introduction::{Answer, Introduction};
 use crate::mutants::{Mutant, breaks};
@@ -71,7 +71,7 @@ pub struct Handshake {
     /// For each script of the session, whether the server has asked for its text.
     needed: Vec<bool>,
     /// The answer of a primary that has taken a session in doubt, while the resolution is arriving.
-    resolving: Option<(Answer, Reader)>,
+    resolving: Option<(Answer, FrameReader)>,
     /// Received bytes that are not parsed yet. Once the handshake has ended, they are the beginning of the frames.
     pub input: Vec<u8>,
     /// What is to be sent.
@@ -174,7 +174,7 @@ impl Handshake {
             Step::Introduction => match Answer::parse(&text) {
                 Some(Answer::NeedsScripts(asked)) if self.send_scripts(&asked) => Step::Introduction,
                 Some(answer @ Answer::Relaying { grant: Some(_), .. }) if self.introduction.doubt.is_some() => {
-                    self.resolving = Some((answer, Reader::default()));
+                    self.resolving = Some((answer, FrameReader::default()));
                     Step::Introduction
                 }
                 Some(answer) => return Some(Outcome::Answered(answer)),

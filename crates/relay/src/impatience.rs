@@ -17,13 +17,13 @@ const NAME_BYTES_MAX: usize = 64;
 
 /// Counts such clients, and words the warnings.
 #[derive(Debug, Default)]
-pub struct Impatience {
+pub struct AbandonedWrites {
     count: u64,
     /// When the last warning was given, and the count at that time.
     warned: Option<(i64, u64)>,
 }
 
-impl Impatience {
+impl AbandonedWrites {
     pub fn count(&self) -> u64 {
         self.count
     }

@@ -9,14 +9,14 @@ pub const LAST_CHANCE_MS: i64 = 500;
 
 /// The wait of a link that forwards no more requests, because the group has a new primary.
 #[derive(Clone, Copy, Debug)]
-pub struct Leave {
+pub struct ReportWait {
     deadline_ms: i64,
     /// Since the deadline was set, replies have arrived that others must follow, or the relay has not read the link.
     has_progress: bool,
     is_extended: bool,
 }
 
-impl Leave {
+impl ReportWait {
     pub fn new(now_ms: i64, is_near_lapse: bool) -> Self {
         let wait_ms = if is_near_lapse { LAST_CHANCE_MS } else { REPORT_MS };
         Self { deadline_ms: now_ms + wait_ms, has_progress: false, is_extended: false }

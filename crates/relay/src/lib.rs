@@ -83,4 +83,4 @@ pub use session::BUFFER_BYTES;
 pub use state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State, Transaction};
 pub use table::SessionTable;
 pub use trunks::{Load, NO_TRUNK, TRUNK_OPTION, TRUNK_VERSION};
-pub use unfit::Unfit;
+pub use unfit::RestoreError;

@@ -7,11 +7,11 @@ use crate::codes::Code;
 use crate::contact::Contact;
 use crate::drain::Stop;
 use crate::handshake::Outcome;
-use crate::impatience::Impatience;
+use crate::impatience::AbandonedWrites;
 use crate::introduction::{Answer, Support};
 use crate::links::Carrier;
 use crate::mutants::{Mutant, breaks};
-use crate::proxy::{Finder, Finding, Keeper, Memory, Search, Step};
+use crate::proxy::{Finder, Finding, Memory, Search, SilentLinks, Step};
 use crate::reads::{Data, LocalReads, Position, ReadCounts};
 use crate::receipts::{Resolution, Unproven};
 use crate::refusals::{CERTIFIED, FULL, LOOP, LOOP_AT_PROXY, Outage, PROTECTED};
@@ -21,7 +21,7 @@ use crate::route::Route;
 use crate::self_checks::SelfChecks;
 use crate::session::{Accepted, GIVEN_UP_MS, Loss, News, Phase, Session};
 use crate::table::SessionTable;
-use crate::tally::{Tally, named};
+use crate::tally::{Counters, named};
 use crate::view_change::{Reaction, ViewChange};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -45,14 +45,14 @@ pub struct Relay {
     reads: LocalReads,
     contact: Contact,
     finder: Finder,
-    keeper: Keeper,
+    silent_links: SilentLinks,
     retries: Retries,
     scripts: ScriptTexts,
     /// How many links the sessions have opened.
     links: u64,
     stop: Stop,
-    tally: Tally,
-    impatience: Impatience,
+    counters: Counters,
+    abandoned_writes: AbandonedWrites,
     actions: VecDeque<Action>,
     self_checks: SelfChecks,
 }
@@ -89,24 +89,29 @@ impl Relay {
     /// When [`Relay::tick`] is due.
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
-        let parts = [self.contact.wake_ms(), self.finder.wake_ms(), self.keeper.wake_ms(), self.retries.wake_ms()];
+        let parts =
+            [self.contact.wake_ms(), self.finder.wake_ms(), self.silent_links.wake_ms(), self.retries.wake_ms()];
         parts.into_iter().chain([self.sessions.wake_ms()]).flatten().min()
     }
 
     /// Whether the relay holds no session and no link.
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.tally.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle() && !self.settings.is_proxy
+        self.counters.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle() && !self.settings.is_proxy
     }
 
     /// Whether the relay holds a session.
     pub fn has_sessions(&self) -> bool {
-        self.tally.counts.sessions > 0
+        self.counters.counts.sessions > 0
     }
 
     /// See [`Counts`].
     pub fn counts(&self) -> Counts {
-        Counts { waiting: self.sessions.waiting(), left_in_doubt: self.impatience.count(), ..self.tally.counts }
+        Counts {
+            waiting: self.sessions.waiting(),
+            left_in_doubt: self.abandoned_writes.count(),
+            ..self.counters.counts
+        }
     }
 
     /// Checks the rules that hold between any two events. Debug builds call this after their events.
@@ -114,12 +119,12 @@ impl Relay {
     /// # Panics
     /// With the rule that is broken.
     pub fn check_invariants(&self) {
-        self.sessions.check_invariants(self.tally.counts.sessions, &self.scripts);
+        self.sessions.check_invariants(self.counters.counts.sessions, &self.scripts);
 
         for session in self.sessions.iter() {
             if let Phase::Framed(link) = &session.phase {
                 let is_watched = self.contact.is_with(&link.run_id);
-                assert!(!link.is_tied || is_watched || link.leave.is_some(), "a tied link has its contact");
+                assert!(!link.is_tied || is_watched || link.report_wait.is_some(), "a tied link has its contact");
             }
         }
 
@@ -243,9 +248,9 @@ impl Relay {
         if self.retries.is_due(now_ms) {
             self.retry_handshakes(now_ms, &carrier_of);
         }
-        if self.keeper.is_due(now_ms) {
+        if self.silent_links.is_due(now_ms) {
             let parts = (&mut self.sessions, &mut self.finder, &mut self.actions);
-            for (id, step) in self.keeper.listen(now_ms, parts, &self.settings, &carrier_of) {
+            for (id, step) in self.silent_links.listen(now_ms, parts, &self.settings, &carrier_of) {
                 self.take_step(now_ms, id, step);
             }
             self.finder.review_fences(now_ms);
@@ -297,7 +302,7 @@ impl Relay {
     pub fn primary_heard_over(&self, link: LinkId) -> Option<&HostPort> {
         match link {
             LinkId::Contact => self.contacted_primary(),
-            LinkId::Watch(index) if !self.keeper.keeps_links() => self.finder.primary_at(index),
+            LinkId::Watch(index) if !self.silent_links.keeps_links() => self.finder.primary_at(index),
             LinkId::Watch(_) | LinkId::Session(_) | LinkId::Questions => None,
         }
     }
@@ -373,7 +378,7 @@ impl Relay {
             for id in self.sessions.ids() {
                 if let Some(Phase::Framed(link)) = self.sessions.find_mut(id).map(|session| &session.phase)
                     && link.is_tied
-                    && link.leave.is_none()
+                    && link.report_wait.is_none()
                     && link.run_id != run_id
                 {
                     self.leave_soon(now_ms, id);
@@ -389,7 +394,8 @@ impl Relay {
     fn leave_former_primaries(&mut self, now_ms: i64, run_id: &str) {
         for id in self.sessions.ids() {
             let Some(session) = self.sessions.find_mut(id) else { continue };
-            let stays = matches!(&session.phase, Phase::Framed(link) if link.leave.is_none() && link.run_id != run_id);
+            let stays =
+                matches!(&session.phase, Phase::Framed(link) if link.report_wait.is_none() && link.run_id != run_id);
             let is_silent = session.hearing().is_some_and(|hearing| hearing.has_missed_beats(now_ms));
             if stays && (is_silent || session.is_tracking()) {
                 self.leave_soon(now_ms, id);
@@ -406,7 +412,7 @@ impl Relay {
         }
 
         self.sessions.insert(id, Session::new(arrival));
-        self.tally.counts.sessions += 1;
+        self.counters.counts.sessions += 1;
 
         self.begin(now_ms, id);
         self.check_after_event();
@@ -470,7 +476,7 @@ impl Relay {
         let closure = if resolution.is_some() { Closure::Refused } else { Closure::NoReceipts };
         let is_resolved = resolution.is_some_and(|resolution| session.resolve(resolution));
         if is_resolved {
-            self.tally.counts.continued += 1;
+            self.counters.counts.continued += 1;
         } else {
             self.cut(now_ms, id, closure, "the new primary cannot tell which of its requests have run");
         }
@@ -481,7 +487,8 @@ impl Relay {
     fn handle_session(&mut self, now_ms: i64, id: SessionId, event: Event) {
         let session = self.sessions.get_mut(id);
         if matches!(event, Event::ClientEnded | Event::ClientGone) {
-            self.actions.extend(self.impatience.note_leaving(now_ms, session, &self.settings).map(Action::LeftInDoubt));
+            self.actions
+                .extend(self.abandoned_writes.note_leaving(now_ms, session, &self.settings).map(Action::LeftInDoubt));
         }
 
         match (event, &mut session.phase) {
@@ -499,7 +506,7 @@ impl Relay {
                 self.try_link(now_ms, id);
             }
             (Event::FromClient(bytes), _) => {
-                let has_left = Keeper::leaves_before_request(session, &self.settings);
+                let has_left = SilentLinks::leaves_before_request(session, &self.settings);
                 session.push_requests(now_ms, bytes);
                 if has_left {
                     self.actions.push_back(Action::Bypass(id));
@@ -516,7 +523,7 @@ impl Relay {
             }
             (Event::FromPrimary(bytes), Phase::Framed(link)) => {
                 // A link that is leaving may lead to a former primary.
-                if link.is_tied && link.leave.is_none() {
+                if link.is_tied && link.report_wait.is_none() {
                     self.contact.hear(now_ms);
                 }
                 self.read(now_ms, id, bytes);
@@ -597,8 +604,8 @@ impl Relay {
     pub fn tick(&mut self, now_ms: i64) {
         self.check_contact(now_ms);
         if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
-            self.finder.news.closed = self.tally.counts.closed;
-            self.finder.news.left_in_doubt = self.impatience.count();
+            self.finder.news.closed = self.counters.counts.closed;
+            self.finder.news.left_in_doubt = self.abandoned_writes.count();
             let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
             self.act_on(now_ms, finding);
         }
@@ -609,7 +616,7 @@ impl Relay {
             if now_ms < deadline_ms {
                 self.sessions.wake_by(deadline_ms);
                 self.try_link_or_give_up(now_ms, id);
-            } else if let Some(deadline_ms) = session.extend_leave(now_ms) {
+            } else if let Some(deadline_ms) = session.extend_report_wait(now_ms) {
                 self.sessions.wake_by(deadline_ms);
             } else if matches!(session.phase, Phase::Framed(_)) {
                 self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
@@ -631,7 +638,7 @@ impl Relay {
 
         let reader = self.reads.new_reader(now_ms);
         let session = self.sessions.get_mut(id);
-        self.keeper.note_phase(now_ms, (id, session), &phase, &mut self.finder.news.fences);
+        self.silent_links.note_phase(now_ms, (id, session), &phase, &mut self.finder.news.fences);
         session.phase = phase;
         session.reader = reader;
         self.sessions.note_deadline(id);
@@ -654,7 +661,7 @@ impl Relay {
         let session = self.sessions.get_mut(id);
         let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
         let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
-        link.leave = Some(self.contact.leave(now_ms, &link.run_id));
+        link.report_wait = Some(self.contact.leave(now_ms, &link.run_id));
         if !session.expects_report(now_ms, is_silent) {
             return self.move_or_cut(now_ms, id, "the group has another primary, and its former one sends no report");
         }
@@ -666,7 +673,7 @@ impl Relay {
     /// Gives a link up that has brought no report.
     fn move_or_cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
         let session = self.sessions.get_mut(id);
-        match session.leave_unreported(&self.settings, Loss::GivenUp) {
+        match session.detach(&self.settings, Loss::GivenUp) {
             Ok(()) => self.wait(now_ms, id),
             Err(closure) => self.cut(now_ms, id, closure, why),
         }
@@ -679,17 +686,17 @@ impl Relay {
             session.unfenced = None;
         }
 
-        let Err(closure) = session.leave_unreported(&self.settings, loss) else { return self.wait(now_ms, id) };
+        let Err(closure) = session.detach(&self.settings, loss) else { return self.wait(now_ms, id) };
         if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
             self.actions.push_back(Action::Note(format!("{}: its link is lost ({})", session.address, closure.word())));
-            self.tally.count_closure(closure);
+            self.counters.count_closure(closure);
         }
         self.close(now_ms, id, None);
     }
 
     fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
         self.enter(now_ms, id, Phase::Closing);
-        self.tally.counts.sessions -= 1;
+        self.counters.counts.sessions -= 1;
         let session = self.sessions.remove(id);
         self.scripts.release(&session.token.scripts);
         session
@@ -779,7 +786,7 @@ impl Relay {
         session.deduct_move(now_ms, &self.settings);
 
         let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
-        self.tally.counts.moved += u64::from(origin == Origin::Moved);
+        self.counters.counts.moved += u64::from(origin == Origin::Moved);
         self.actions.push_back(Action::RunHere { id, address, token, requests: requests.into_bytes(), replies });
     }
 
@@ -802,7 +809,7 @@ impl Relay {
                 self.sessions.wake_by(last_ms);
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
-            Phase::Framed(_) => self.keeper.note_end(now_ms, (id, session)),
+            Phase::Framed(_) => self.silent_links.note_end(now_ms, (id, session)),
             Phase::Plain | Phase::Closing => {}
         }
     }
@@ -829,7 +836,7 @@ impl Relay {
         );
         let frees_others = is_primary && route.confirm(id, &target);
         if is_primary {
-            self.tally.note_success();
+            self.counters.note_success();
         }
 
         match outcome {
@@ -863,7 +870,7 @@ impl Relay {
             }
             Outcome::Plain { is_open } => self.relay_plainly(now_ms, id, is_open),
             Outcome::Answered(Answer::Follows(next)) => {
-                self.tally.note_failure(&target, &format!("it follows {}", named(&next)));
+                self.counters.note_failure(&target, &format!("it follows {}", named(&next)));
                 route.redirect(now_ms, id, &target, next);
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
@@ -878,7 +885,7 @@ impl Relay {
                 if matches!(Code::of(&why), Some(Code::Stranger | Code::OtherName)) {
                     self.actions.push_back(Action::Avoid(id));
                 }
-                self.tally.note_failure(&target, &why);
+                self.counters.note_failure(&target, &why);
                 route.fail(now_ms, id, &target);
                 let phase = if session.has_ended { Phase::Closing } else { Phase::Waiting(deadline_ms) };
                 self.enter(now_ms, id, phase);
@@ -914,15 +921,15 @@ impl Relay {
         if accepted.support == Support::Tied {
             self.note_tie(now_ms, &accepted.target, &accepted.run_id);
         }
-        if self.settings.is_proxy && self.keeper.note_primary(&accepted.run_id) {
+        if self.settings.is_proxy && self.silent_links.note_primary(&accepted.run_id) {
             self.leave_former_primaries(now_ms, &accepted.run_id);
         }
 
         let session = self.sessions.get_mut(id);
-        self.tally.counts.moved += u64::from(session.origin == Origin::Moved);
+        self.counters.counts.moved += u64::from(session.origin == Origin::Moved);
         session.deduct_move(now_ms, &self.settings);
         session.accept(now_ms, accepted);
-        self.keeper.note_link(now_ms, (id, session), &self.finder.news.fences);
+        self.silent_links.note_link(now_ms, (id, session), &self.finder.news.fences);
         self.sessions.note_deadline(id);
         self.read(now_ms, id, frames);
     }
@@ -950,10 +957,10 @@ impl Relay {
 
         match news {
             News::Nothing if session.has_last_replies(now_ms) => self.close(now_ms, id, None),
-            News::Nothing if link.leave.is_none() => {}
+            News::Nothing if link.report_wait.is_none() => {}
             News::Nothing => {
                 session.note_delivery(!bytes.is_empty());
-                let has_left = session.is_at_rest() && session.leave_unreported(&self.settings, Loss::GivenUp).is_ok();
+                let has_left = session.is_at_rest() && session.detach(&self.settings, Loss::GivenUp).is_ok();
                 if has_left {
                     self.wait(now_ms, id);
                 }
@@ -972,12 +979,12 @@ impl Relay {
     fn give_up(&mut self, now_ms: i64, id: SessionId, outage: Outage) {
         let session = self.sessions.get_mut(id);
         let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
-        let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.tally.obstacle(&self.view.place, opening));
+        let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.counters.obstacle(&self.view.place, opening));
 
         let error = outage.error(session.requests.front(), session.origin, self.settings.is_proxy.then_some(&why));
         if !session.has_ended {
-            self.tally.count_timeout(session.origin);
-            if self.tally.take_warning(now_ms) {
+            self.counters.count_timeout(session.origin);
+            if self.counters.take_warning(now_ms) {
                 self.actions.push_back(Action::Warn(why));
             }
         }
@@ -986,8 +993,8 @@ impl Relay {
 
     /// Closes a session that cannot continue, and counts it.
     fn cut(&mut self, now_ms: i64, id: SessionId, closure: Closure, why: &str) {
-        self.tally.counts.cut += 1;
-        self.tally.count_closure(closure);
+        self.counters.counts.cut += 1;
+        self.counters.count_closure(closure);
         self.actions.push_back(Action::Note(format!("{}: {why}", self.sessions.get(id).address)));
         self.close(now_ms, id, None);
     }

@@ -11,22 +11,22 @@ use crate::carried::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script, ScriptTexts};
 use crate::closure::Closure;
 use crate::contact::Tie;
 use crate::drain::Drain;
-use crate::frames::{Frame, NoFrame, Progress, Reader};
+use crate::frames::{Frame, FrameReader, NoFrame, Progress};
 use crate::greeting::GREETING;
 use crate::handshake::Handshake;
 use crate::introduction::{Introduction, Support};
-use crate::leave::Leave;
+use crate::leave::ReportWait;
 use crate::messages::{Listening, TooMany};
 use crate::mutants::{Mutant, breaks};
 use crate::proxy::{Hearing, Unfenced};
 use crate::queued::Queued;
-use crate::reads;
+use crate::reads::{Front, Parser, ReadState};
 use crate::receipts::{Grant, LinkDoubt, RequestKind, Resolution, Survey, Tag};
 use crate::refusals::begins_with_opening;
 use crate::requests::{KEPT_BYTES_MAX, Requests};
 use crate::route::Need;
 use crate::state::{NO_EVICT_SWITCH, State, Transaction};
-use crate::unreported::ScriptWatch;
+use crate::unreported::ScriptDetector;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -45,7 +45,7 @@ pub struct Link {
     pub run_id: String,
     pub history: String,
     /// Set when the group has a new primary.
-    pub leave: Option<Leave>,
+    pub report_wait: Option<ReportWait>,
     /// The link lasts only as long as the contact with the primary.
     pub is_tied: bool,
     /// Rules 23 and 26: set on a proxy's link if the primary sends heartbeats and takes fences.
@@ -54,8 +54,8 @@ pub struct Link {
     /// Rule 35: a message gets a receipt.
     has_messages: bool,
     /// Only if the primary does not report the session's scripts.
-    script_watch: Option<ScriptWatch>,
-    reader: Reader,
+    script_detector: Option<ScriptDetector>,
+    reader: FrameReader,
     progress: Progress,
     grant: Option<Grant>,
     /// See [`Introduction::is_exact`].
@@ -200,7 +200,7 @@ pub struct Session {
     pub replies: Vec<u8>,
     pub token: SessionToken,
     /// The session's state for local reads.
-    pub reader: reads::Reader,
+    pub reader: ReadState,
     /// See [`Introduction::lost`].
     lost: Option<String>,
     standing: Standing,
@@ -208,7 +208,7 @@ pub struct Session {
 
 impl Session {
     pub fn new(Arrival { address, is_local, connected_ms, origin, token, requests, replies }: Arrival) -> Self {
-        let (requests, reader) = (Requests::new(requests), reads::Reader::default());
+        let (requests, reader) = (Requests::new(requests), ReadState::default());
         Self {
             phase: Phase::Fresh,
             address,
@@ -374,7 +374,7 @@ impl Session {
     pub fn deadline_ms(&self) -> Option<i64> {
         match &self.phase {
             Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. } => Some(*deadline_ms),
-            Phase::Framed(link) => link.leave.map(Leave::deadline_ms),
+            Phase::Framed(link) => link.report_wait.map(ReportWait::deadline_ms),
             Phase::Fresh | Phase::Plain | Phase::Closing => None,
         }
     }
@@ -427,7 +427,7 @@ impl Session {
         }
 
         let bytes = self.requests.front();
-        if let reads::Front::Request(args, len) = reads::Parser::default().front(bytes)
+        if let Front::Request(args, len) = Parser::default().front(bytes)
             && let Some(mut shortened) = shorten(&args, now_ms - since_ms)
         {
             shortened.extend_from_slice(&bytes[len..]);
@@ -448,18 +448,19 @@ impl Session {
         let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
         let progress = Progress { executed: 0, written: self.token.written, is_at_rest };
         let has_receipts = grant.is_some_and(|grant| grant.settled.is_some());
-        let reader = if has_receipts { Reader::of_whole_frames() } else { Reader::default() };
-        let (is_tied, script_watch) = (support == Support::Tied, (support == Support::Basic).then(ScriptWatch::new));
+        let reader = if has_receipts { FrameReader::of_whole_frames() } else { FrameReader::default() };
+        let (is_tied, script_detector) =
+            (support == Support::Tied, (support == Support::Basic).then(ScriptDetector::new));
         let link = Link {
             target,
             run_id,
             history,
-            leave: None,
+            report_wait: None,
             is_tied,
             hearing,
             listening: Listening::default(),
             has_messages,
-            script_watch,
+            script_detector,
             reader,
             progress,
             grant,
@@ -502,7 +503,7 @@ impl Session {
 
     /// Whether the session may rely on scripts that its primary, of an earlier release, has not reported.
     pub fn may_have_unreported_scripts(&self) -> bool {
-        matches!(&self.phase, Phase::Framed(Link { script_watch: Some(watch), .. }) if watch.has_found())
+        matches!(&self.phase, Phase::Framed(Link { script_detector: Some(watch), .. }) if watch.has_found())
     }
 
     /// Whether the session can wait for its link behind others. Publishers wait for a subscriber, and no session waits until it times out.
@@ -517,7 +518,7 @@ impl Session {
 
     #[inline]
     pub fn is_tied(&self) -> bool {
-        matches!(&self.phase, Phase::Framed(link) if link.is_tied && !link.leave.is_some_and(Leave::is_extended))
+        matches!(&self.phase, Phase::Framed(link) if link.is_tied && !link.report_wait.is_some_and(ReportWait::is_extended))
     }
 
     /// Whether the session has a tied link, or has lost a link and may yet learn that a lapse was the cause.
@@ -534,7 +535,7 @@ impl Session {
         match &self.phase {
             Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
             Phase::Framed(link) if link.is_held() => false,
-            Phase::Framed(Link { leave: None, .. }) | Phase::Plain => {
+            Phase::Framed(Link { report_wait: None, .. }) | Phase::Plain => {
                 self.requests.unforwarded_len() > 0 && self.reader.is_relaying() && !self.is_stopped
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Closing => false,
@@ -576,11 +577,11 @@ impl Session {
             _ if self.is_stopped => {}
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
             Phase::Framed(link) if link.is_held() => {}
-            Phase::Framed(Link { leave: None, script_watch, .. }) if self.reader.is_relaying() => {
+            Phase::Framed(Link { report_wait: None, script_detector, .. }) if self.reader.is_relaying() => {
                 let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
                 let start = out.len();
                 self.requests.forward(out, kept_max);
-                if let Some(watch) = script_watch {
+                if let Some(watch) = script_detector {
                     watch.read(&out[start..]);
                 }
             }
@@ -701,10 +702,10 @@ impl Session {
     /// A leaving link has been read. Messages alone are no progress, since a deposed primary may send them forever.
     pub fn note_delivery(&mut self, has_new_bytes: bool) {
         let is_answered = self.is_answered();
-        if let Phase::Framed(Link { leave: Some(leave), reader, .. }) = &mut self.phase
+        if let Phase::Framed(Link { report_wait: Some(wait), reader, .. }) = &mut self.phase
             && (self.replies.len() >= BUFFER_BYTES || has_new_bytes && !(is_answered && reader.is_between_frames()))
         {
-            leave.note_progress();
+            wait.note_progress();
         }
     }
 
@@ -734,14 +735,14 @@ impl Session {
     /// The link no longer leaves.
     pub fn stay(&mut self) {
         if let Phase::Framed(link) = &mut self.phase {
-            link.leave = None;
+            link.report_wait = None;
         }
     }
 
-    /// See [`Leave::extend`].
-    pub fn extend_leave(&mut self, now_ms: i64) -> Option<i64> {
-        let Phase::Framed(Link { leave: Some(leave), .. }) = &mut self.phase else { return None };
-        leave.extend(now_ms, self.replies.len() >= BUFFER_BYTES)
+    /// See [`ReportWait::extend`].
+    pub fn extend_report_wait(&mut self, now_ms: i64) -> Option<i64> {
+        let Phase::Framed(Link { report_wait: Some(wait), .. }) = &mut self.phase else { return None };
+        wait.extend(now_ms, self.replies.len() >= BUFFER_BYTES)
     }
 
     /// Whether the end of the link is one that the client has asked for.
@@ -806,7 +807,7 @@ impl Session {
     ///
     /// # Errors
     /// With the reason why the session cannot continue. It is unchanged then.
-    pub fn leave_unreported(&mut self, settings: &Settings, loss: Loss) -> Result<(), Closure> {
+    pub fn detach(&mut self, settings: &Settings, loss: Loss) -> Result<(), Closure> {
         let Phase::Framed(link) = &self.phase else { return Err(Closure::NoReceipts) };
         let executed = link.progress.executed;
         let unanswered = self.requests.in_flight(executed).ok_or(Closure::Size)?;
@@ -869,7 +870,7 @@ impl Link {
     fn may_repeat(&self, settings: &Settings, requests: &[u8]) -> bool {
         let Some(is_repeatable) = settings.is_repeatable else { return false };
         let sets_up = |args: &resp::Args| settings.kind_of.is_some_and(|kind_of| kind_of(args) == RequestKind::SetUp);
-        reads::Parser::default().are_all(requests, |args| is_repeatable(args) || self.is_exact && sets_up(args))
+        Parser::default().are_all(requests, |args| is_repeatable(args) || self.is_exact && sets_up(args))
     }
 
     /// Rules 7, 8 and 14: the question about these unanswered requests.

@@ -9,14 +9,14 @@ use alloc::string::String;
 const WARN_MS: i64 = 10_000;
 
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct Counters {
     pub counts: Counts,
     /// Why the last link has failed, unless one has worked since.
     failure: Option<String>,
     warned_ms: Option<i64>,
 }
 
-impl Tally {
+impl Counters {
     pub fn count_closure(&mut self, closure: Closure) {
         self.counts.closed[closure as usize] += 1;
     }

@@ -5,7 +5,7 @@ use core::fmt;
 
 /// Why a session cannot continue on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unfit {
+pub enum RestoreError {
     /// Its state is not one that a server makes.
     Malformed,
     /// The data lacks its last write, or that write was made more than one failover ago.
@@ -30,7 +30,7 @@ pub enum Unfit {
     Rights,
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for RestoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Malformed => "The session's state is malformed",

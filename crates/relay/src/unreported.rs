@@ -3,18 +3,18 @@
 //! The relay does not parse what it forwards. It looks for a line that begins like the name of a scripting command, so a value with such
 //! a line counts too. That only closes a session which could have moved.
 
-/// The beginnings of the lines, each shorter than the window of [`ScriptWatch`].
+/// The beginnings of the lines, each shorter than the window of [`ScriptDetector`].
 const BEGINNINGS: [&[u8]; 2] = [b"\neval", b"\nscript"];
 
 /// Reads the requests of one link.
 #[derive(Debug)]
-pub struct ScriptWatch {
+pub struct ScriptDetector {
     /// The latest bytes, in lower case.
     window: [u8; 8],
     has_found: bool,
 }
 
-impl ScriptWatch {
+impl ScriptDetector {
     pub fn new() -> Self {
         Self { window: [b'\n'; 8], has_found: false }
     }

@@ -2,7 +2,7 @@
 
 use crate::api::{HostPort, Place, View};
 use crate::contact::Contact;
-use crate::leave::Leave;
+use crate::leave::ReportWait;
 use crate::session::{Link, Phase, Session};
 
 /// What a session does about the change.
@@ -71,10 +71,11 @@ impl ViewChange {
             Phase::Opening { deadline_ms, .. } if self.ends_route() => Reaction::Wait(*deadline_ms),
             // The server follows the same primary, perhaps by way of another replica now.
             Phase::Framed(link) if self.new.is_linked && link.history == self.new.history => {
-                let may_resume = |leave: Leave| !link.is_tied || contact.is_with(&link.run_id) && !leave.is_extended();
-                if link.leave.is_some_and(may_resume) { Reaction::Stay } else { Reaction::Nothing }
+                let may_resume =
+                    |wait: ReportWait| !link.is_tied || contact.is_with(&link.run_id) && !wait.is_extended();
+                if link.report_wait.is_some_and(may_resume) { Reaction::Stay } else { Reaction::Nothing }
             }
-            Phase::Framed(link) if link.leave.is_none() && self.is_outdated(link) => Reaction::Leave,
+            Phase::Framed(link) if link.report_wait.is_none() && self.is_outdated(link) => Reaction::Leave,
             // A primary without relay support shows a change of its role only by dropping its replicas.
             Phase::Plain if self.has_turned() || self.has_lost_link => Reaction::Cut,
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => Reaction::Nothing,

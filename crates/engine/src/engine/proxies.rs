@@ -5,7 +5,7 @@ use super::{Action, Engine};
 use crate::clients::sessions::{is_name_of_sentinel, request_for_switch};
 use crate::clients::{ClientFlags, ClientKey};
 use crate::error::{Error, Result};
-use relay::{Login, SessionToken, State, Unfit};
+use relay::{Login, RestoreError, SessionToken, State};
 use resp::Args;
 
 impl Engine {
@@ -33,15 +33,19 @@ impl Engine {
     ///
     /// # Errors
     /// If the user could not have made this state.
-    pub fn check_rights_of_proxied(&self, state: &State, token: &SessionToken) -> std::result::Result<(), Unfit> {
+    pub fn check_rights_of_proxied(
+        &self,
+        state: &State,
+        token: &SessionToken,
+    ) -> std::result::Result<(), RestoreError> {
         if matches!(state.login, Login::Certificate(_)) {
-            return Err(Unfit::Unvouched);
+            return Err(RestoreError::Unvouched);
         }
         if !self.may_set_up(state) {
-            return Err(Unfit::Rights);
+            return Err(RestoreError::Rights);
         }
         if !self.may_subscribe_to_all(&token.subscriptions) {
-            return Err(Unfit::Subscription);
+            return Err(RestoreError::Subscription);
         }
         Ok(())
     }

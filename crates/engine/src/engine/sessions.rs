@@ -15,7 +15,7 @@ use crate::scripts::sha_of;
 use crate::table::Command;
 use crate::table::request::RequestFlags;
 use options::notify::Classes;
-use relay::{Login, REPLAY_BYTES_MAX, Script, SessionToken, State, Subscription, Unfit};
+use relay::{Login, REPLAY_BYTES_MAX, RestoreError, Script, SessionToken, State, Subscription};
 use resp::{Args, Protocol};
 use spec::{Flags, Unanswered};
 use std::cmp::Ordering;
@@ -42,34 +42,39 @@ impl Engine {
     ///
     /// # Errors
     /// If the session does not fit this server. The client may have lost its login then.
-    pub fn restore_session(&mut self, mut state: State, token: &SessionToken, may_vouch: bool) -> Result<(), Unfit> {
+    pub fn restore_session(
+        &mut self,
+        mut state: State,
+        token: &SessionToken,
+        may_vouch: bool,
+    ) -> Result<(), RestoreError> {
         let key = self.clients.current;
         if [&state.name, &state.lib_name, &state.lib_version].iter().any(|name| check_name(name).is_err()) {
-            return Err(Unfit::Malformed);
+            return Err(RestoreError::Malformed);
         }
         if state.id != 0 && !is_session_id(state.id) {
-            return Err(Unfit::Malformed);
+            return Err(RestoreError::Malformed);
         }
         // A client with the session's ID and address is another link of the same session. The relay has given one of the two up.
         // A proxy may have claimed any free ID, so it gives way.
         let mut earlier_link = self.clients.key_of(state.id).filter(|other| !self.clients[*other].is_proxy());
         if let Some(other) = earlier_link {
             if self.clients[other].addr != self.clients[key].addr {
-                return Err(Unfit::Id);
+                return Err(RestoreError::Id);
             }
             match self.clients[other].link_number().cmp(&token.link_number) {
                 Ordering::Less => {}
-                Ordering::Greater => return Err(Unfit::Superseded),
+                Ordering::Greater => return Err(RestoreError::Superseded),
                 // A relay of an earlier release does not number its links, so either may be the one that it has kept.
                 Ordering::Equal => (state.id, earlier_link) = (0, None),
             }
         }
         self.log_in_session(&state, may_vouch)?;
         if !self.may_subscribe_to_all(&token.subscriptions) {
-            return Err(Unfit::Subscription);
+            return Err(RestoreError::Subscription);
         }
         if !token.scripts.iter().all(|script| self.restore_script(script)) {
-            return Err(Unfit::Script);
+            return Err(RestoreError::Script);
         }
         for Subscription { kind, name } in &token.subscriptions {
             self.pubsub.add(&mut self.clients, *kind, name);
@@ -88,9 +93,9 @@ impl Engine {
     ///
     /// # Errors
     /// If the session's login or its database is not valid here.
-    pub fn log_in_session(&mut self, state: &State, may_vouch: bool) -> Result<(), Unfit> {
+    pub fn log_in_session(&mut self, state: &State, may_vouch: bool) -> Result<(), RestoreError> {
         if state.db >= self.store.keyspace.databases() {
-            return Err(Unfit::Database);
+            return Err(RestoreError::Database);
         }
 
         let key = self.clients.current;
@@ -98,10 +103,10 @@ impl Engine {
         let is_known = match &state.login {
             Login::Anonymous => self.clients[key].authenticated || !state.is_admitted,
             Login::Password { user, password } => self.become_user_with(key, user, password),
-            Login::Certificate(_) if !may_vouch => return Err(Unfit::Unvouched),
+            Login::Certificate(_) if !may_vouch => return Err(RestoreError::Unvouched),
             Login::Certificate(user) => self.become_named_user(key, user),
         };
-        if is_known { Ok(()) } else { Err(Unfit::Login) }
+        if is_known { Ok(()) } else { Err(RestoreError::Login) }
     }
 
     pub(super) fn may_subscribe_to_all(&self, subscriptions: &[Subscription]) -> bool {

@@ -6,7 +6,7 @@ use super::replays::Replays;
 use super::server::{Bringer, Engine, LoginFailure};
 use relay::mutants::{Mutant, breaks};
 use relay::{Answer, Code, Grant, Introduction, LinkDoubt, Resolution, Script, SessionToken, State, Support, Tie};
-use relay::{Heard, NoReplay, Transaction, Unfit, Unproven};
+use relay::{Heard, NoReplay, RestoreError, Transaction, Unproven};
 use resp::Protocol;
 
 /// The reason with which a primary refuses a session whose link it has closed on purpose.
@@ -43,7 +43,7 @@ impl<E: Engine> Admission<'_, E> {
         self.engine.catch_up();
 
         let Some(state) = State::decode(&introduction.token.state) else {
-            return Ok(refusal_of(Unfit::Malformed).into());
+            return Ok(refusal_of(RestoreError::Malformed).into());
         };
         if let Some(refusal) = self.refuse_elsewhere(&introduction) {
             return Ok(refusal.into());
@@ -186,7 +186,7 @@ impl<E: Engine> Admission<'_, E> {
             Some(Err(NoReplay::NoRoom)) => Err(Answer::Later("other subscribers are catching up".into())),
             Some(Err(NoReplay::Backlog)) => Err(Answer::Gone(Code::OldMessages.text().into())),
             Some(Err(NoReplay::Size)) => Err(Answer::Gone(Code::ManyMessages.text().into())),
-            Some(Err(NoReplay::Subscription)) | None => Err(refusal_of(Unfit::MissedMessage)),
+            Some(Err(NoReplay::Subscription)) | None => Err(refusal_of(RestoreError::MissedMessage)),
         }
     }
 
@@ -245,14 +245,14 @@ pub fn resume(
     address: Option<String>,
     bringer: Bringer,
     engine: &mut impl Engine,
-) -> Result<(), Unfit> {
+) -> Result<(), RestoreError> {
     if !token.subscriptions.is_empty() {
         // The engine knows only the messages since its own promotion, so the session must come from the primary before it.
         let is_from_predecessor = engine.member().history().second_id.as_str().as_bytes() == state.history;
         let has_missed_nothing =
             is_from_predecessor && engine.admit_subscriber(state.id, &token.subscriptions, bringer);
         if !has_missed_nothing {
-            return Err(Unfit::MissedMessage);
+            return Err(RestoreError::MissedMessage);
         }
     }
 
@@ -265,16 +265,16 @@ fn restore(
     address: Option<String>,
     bringer: Bringer,
     engine: &mut impl Engine,
-) -> Result<(), Unfit> {
+) -> Result<(), RestoreError> {
     // Without its last write here, the client would not see that write, although `WAIT` would confirm it.
     if token.written > 0 && !engine.member().holds(&state.history, token.written) {
-        return Err(Unfit::LostWrite);
+        return Err(RestoreError::LostWrite);
     }
 
     let state = State { history: engine.member().history().id.as_str().into(), ..state };
     engine.restore((state, token), address, bringer)
 }
 
-fn refusal_of(unfit: Unfit) -> Answer {
-    if unfit == Unfit::Unvouched { Answer::Denied(unfit.to_string()) } else { Answer::Gone(unfit.to_string()) }
+fn refusal_of(unfit: RestoreError) -> Answer {
+    if unfit == RestoreError::Unvouched { Answer::Denied(unfit.to_string()) } else { Answer::Gone(unfit.to_string()) }
 }

@@ -1,7 +1,7 @@
 //! What [`Sessions`](super::Sessions) asks of its server. No method here decides anything.
 
 use member::Member;
-use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
+use relay::{Owner, RestoreError, SessionToken, Sha, State, Subscription, Tag};
 use resp::{Args, Out};
 
 /// Who brings a session.
@@ -139,7 +139,7 @@ pub trait Engine {
     ///
     /// # Errors
     /// If its user lacks a right.
-    fn check_rights(&self, state: &State, token: &SessionToken) -> Result<(), Unfit>;
+    fn check_rights(&self, state: &State, token: &SessionToken) -> Result<(), RestoreError>;
 
     /// Rule 18: removes from a proxy's session what nobody may claim, such as an ID that is in use.
     fn strip_claims(&self, state: &mut State, token: &mut SessionToken);
@@ -148,7 +148,7 @@ pub trait Engine {
     ///
     /// # Errors
     /// If the session's login or its database is not valid here.
-    fn log_in(&mut self, state: &State, bringer: Bringer) -> Result<(), Unfit>;
+    fn log_in(&mut self, state: &State, bringer: Bringer) -> Result<(), RestoreError>;
 
     /// Runs `call` with the member, and with a reader that has the caller's rights and this state.
     fn with_reader<T>(&mut self, state: &State, call: impl FnOnce(&Member, &mut Reader) -> T) -> T;
@@ -160,7 +160,12 @@ pub trait Engine {
     ///
     /// # Errors
     /// If the session does not fit this server. The caller may have lost its login then.
-    fn restore(&mut self, session: (State, &SessionToken), address: Option<String>, by: Bringer) -> Result<(), Unfit>;
+    fn restore(
+        &mut self,
+        session: (State, &SessionToken),
+        address: Option<String>,
+        by: Bringer,
+    ) -> Result<(), RestoreError>;
 }
 
 /// The options that concern a primary's sessions.

@@ -3,7 +3,7 @@
 use super::{BEAT, BEAT_MS, CONTACT_OPTION, LAPSE_MS, SILENT_MS, Silence, Tie};
 use crate::api::{Action, Event, HostPort, LinkId, Settings};
 use crate::greeting::{ANSWER_BYTES_MAX, log_in};
-use crate::leave::{LAST_CHANCE_MS, Leave};
+use crate::leave::{LAST_CHANCE_MS, ReportWait};
 use crate::mutants::{Mutant, breaks};
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -87,9 +87,9 @@ impl Contact {
     }
 
     /// Begins the wait for the report of the process with this run ID.
-    pub fn leave(&self, now_ms: i64, run_id: &str) -> Leave {
+    pub fn leave(&self, now_ms: i64, run_id: &str) -> ReportWait {
         let is_near_lapse = |primary: &Primary| primary.silence.length_ms(now_ms) >= LAPSE_MS - LAST_CHANCE_MS;
-        Leave::new(now_ms, self.is_with(run_id) && self.primary.as_ref().is_some_and(is_near_lapse))
+        ReportWait::new(now_ms, self.is_with(run_id) && self.primary.as_ref().is_some_and(is_near_lapse))
     }
 
     /// When [`Contact::check`] is due.

@@ -123,7 +123,7 @@ pub enum Step {
 
 /// The silent links of a proxy, and its links that wait for fences.
 #[derive(Debug, Default)]
-pub struct Keeper {
+pub struct SilentLinks {
     /// The primary that has last taken a session sends heartbeats and takes fences.
     keeps_links: bool,
     /// The run ID of that primary.
@@ -141,7 +141,7 @@ pub struct Keeper {
 /// The parts of the relay that the keeper works on.
 type Parts<'a> = (&'a mut SessionTable, &'a mut Finder, &'a mut VecDeque<Action>);
 
-impl Keeper {
+impl SilentLinks {
     pub fn keeps_links(&self) -> bool {
         self.keeps_links
     }
@@ -151,7 +151,7 @@ impl Keeper {
         self.due_ms
     }
 
-    /// Whether [`Keeper::listen`] has work.
+    /// Whether [`SilentLinks::listen`] has work.
     #[inline]
     pub fn is_due(&self, now_ms: i64) -> bool {
         !self.held.is_empty() || self.due_ms.is_some_and(|due_ms| now_ms >= due_ms)
@@ -226,7 +226,7 @@ impl Keeper {
     pub fn leaves_before_request(session: &mut Session, settings: &Settings) -> bool {
         session.hearing().is_some_and(|hearing| hearing.silence == Silence::CutOff)
             && session.is_at_rest()
-            && session.leave_unreported(settings, Loss::GivenUp).is_ok()
+            && session.detach(settings, Loss::GivenUp).is_ok()
     }
 
     /// Checks all links if that is due, and lets the held ones go that need wait no longer.
@@ -340,7 +340,7 @@ impl Keeper {
 /// Counts the bytes of a link's trunk as the link's own. Returns when the link was last heard, if the keeper judges it.
 fn catch_up(now_ms: i64, session: &mut Session, carrier: Carrier) -> Option<i64> {
     let is_unread = session.replies.len() >= BUFFER_BYTES;
-    let Phase::Framed(Link { hearing: Some(hearing), leave: None, .. }) = &mut session.phase else { return None };
+    let Phase::Framed(Link { hearing: Some(hearing), report_wait: None, .. }) = &mut session.phase else { return None };
 
     match carrier {
         Carrier::Trunk(heard_ms) => hearing.hear(heard_ms),
@@ -376,7 +376,7 @@ fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Setting
     } else if is_broken && session.is_tracking() && silent_ms >= LAPSE_MS {
         Some(Step::Cut("its link is silent, so its cache may be stale"))
     } else if before == Silence::Overtaken && !loses_by_move(session, settings) {
-        session.leave_unreported(settings, Loss::GivenUp).is_ok().then_some(Step::Move)
+        session.detach(settings, Loss::GivenUp).is_ok().then_some(Step::Move)
     } else {
         None
     }

@@ -27,7 +27,7 @@ pub use epochs::{BadLine, Epochs};
 pub(crate) use fences::Unfenced;
 pub(crate) use finder::{Finder, Finding};
 pub use finder::{Memory, Search};
-pub(crate) use keeper::{Hearing, Keeper, Step};
+pub(crate) use keeper::{Hearing, SilentLinks, Step};
 pub use question::Question;
 pub use whereabouts::{MACHINES_MAX, NO_PROXY, Part, Whereabouts};
 

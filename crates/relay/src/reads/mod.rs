@@ -17,7 +17,7 @@ mod wire;
 
 pub use api::{Applied, Data, History, Kind, Position, Read, ReadCounts, Reason, UsedKey};
 pub use gate::{Permit, ReadGate, ReadOffset, Step};
-pub(crate) use reader::{Front, Parser, Reader};
+pub(crate) use reader::{Front, Parser, ReadState};
 pub use wire::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
 
 use crate::api::{Action, Event, HostPort, LinkId, SessionId, Settings};
@@ -94,8 +94,8 @@ impl LocalReads {
     }
 
     /// The local-read state for a session that is about to get a new link.
-    pub fn new_reader(&self, now_ms: i64) -> Reader {
-        Reader::new(now_ms, self.removals)
+    pub fn new_reader(&self, now_ms: i64) -> ReadState {
+        ReadState::new(now_ms, self.removals)
     }
 
     pub fn note_user_removals(&mut self, user_removals: u64) {
@@ -382,7 +382,7 @@ fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, App
         return Err(Reason::Session);
     }
     let applied = data.applied()?;
-    if link.leave.is_some() {
+    if link.report_wait.is_some() {
         return Err(Reason::Replica);
     }
     // The session's user may have been deleted and created again. The primary has then closed the session, which a relayed request reveals.

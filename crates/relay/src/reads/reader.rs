@@ -45,7 +45,7 @@ pub struct Removals {
 
 /// A session's state for local reads. It is reset whenever the session gets a new link.
 #[derive(Debug, Default)]
-pub struct Reader {
+pub struct ReadState {
     pub stage: Stage,
     /// The requests up to this position are left to the primary.
     pub relayed: u64,
@@ -59,7 +59,7 @@ pub struct Reader {
     pub counter: Counter,
 }
 
-impl Reader {
+impl ReadState {
     /// The state for a session that is about to get a new link.
     pub fn new(now_ms: i64, removals: Removals) -> Self {
         Self { relayed_ms: now_ms, removals, ..Self::default() }

@@ -12,7 +12,7 @@ use engine::error::Error;
 use member::Member;
 use net::{ConnId, TrunkLoad};
 use node::sessions::{Bringer, LoginFailure, Options, Reader, Signs};
-use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
+use relay::{Owner, RestoreError, SessionToken, Sha, State, Subscription, Tag};
 use resp::Args;
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ impl<'a> SessionHost<'a> {
 
 /// What a proxy is told of a session with a wrong password.
 pub fn wrong_login() -> Error {
-    Error::new(format!("GONE {}", Unfit::Login))
+    Error::new(format!("GONE {}", RestoreError::Login))
 }
 
 impl node::sessions::Engine for SessionHost<'_> {
@@ -234,7 +234,7 @@ impl node::sessions::Engine for SessionHost<'_> {
         }
     }
 
-    fn check_rights(&self, state: &State, token: &SessionToken) -> Result<(), Unfit> {
+    fn check_rights(&self, state: &State, token: &SessionToken) -> Result<(), RestoreError> {
         self.engine.check_rights_of_proxied(state, token)
     }
 
@@ -242,7 +242,7 @@ impl node::sessions::Engine for SessionHost<'_> {
         self.engine.strip_claims_of_proxied(state, token);
     }
 
-    fn log_in(&mut self, state: &State, bringer: Bringer) -> Result<(), Unfit> {
+    fn log_in(&mut self, state: &State, bringer: Bringer) -> Result<(), RestoreError> {
         self.engine.log_in_session(state, bringer.may_vouch())
     }
 
@@ -257,7 +257,12 @@ impl node::sessions::Engine for SessionHost<'_> {
         }
     }
 
-    fn restore(&mut self, session: (State, &SessionToken), address: Option<String>, by: Bringer) -> Result<(), Unfit> {
+    fn restore(
+        &mut self,
+        session: (State, &SessionToken),
+        address: Option<String>,
+        by: Bringer,
+    ) -> Result<(), RestoreError> {
         let own_address = address.map(|address| std::mem::replace(&mut self.engine.client().addr, address));
 
         let (state, token) = session;

@@ -39,8 +39,8 @@ use outflow::Outflow;
 use primary::Primary;
 use proxies::Proxies;
 use relay::{
-    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, State, Unfit, View,
-    Woken,
+    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, RestoreError, SessionId, SessionToken, Settings, State,
+    View, Woken,
 };
 use repl::ReplicationId;
 use reports::Reports;
@@ -518,7 +518,7 @@ impl Relay {
         // This server has checked the certificate itself.
         let bringer = Bringer::Server { may_vouch: true };
         let host = &mut SessionHost::new(engine, cx.membership);
-        let state = State::decode(&token.state).ok_or(Unfit::Malformed);
+        let state = State::decode(&token.state).ok_or(RestoreError::Malformed);
         let resumed = state.and_then(|state| node::sessions::resume((state, token), None, bringer, host));
         engine.end();
         engine.count_client_memory(key);

@@ -7,7 +7,7 @@ use crate::quorum::store::Command;
 use crate::quorum::wire::Socket;
 use member::Member;
 use node::sessions::{Bringer, Engine, LoginFailure, Options, Reader, Signs};
-use relay::{Owner, SessionToken, Sha, State, Subscription, Tag, Unfit};
+use relay::{Owner, RestoreError, SessionToken, Sha, State, Subscription, Tag};
 use resp::Out;
 use std::collections::BTreeMap;
 
@@ -198,13 +198,13 @@ impl Engine for Host<'_, '_> {
         Ok(())
     }
 
-    fn check_rights(&self, _: &State, _: &SessionToken) -> Result<(), Unfit> {
+    fn check_rights(&self, _: &State, _: &SessionToken) -> Result<(), RestoreError> {
         Ok(())
     }
 
     fn strip_claims(&self, _: &mut State, _: &mut SessionToken) {}
 
-    fn log_in(&mut self, _: &State, _: Bringer) -> Result<(), Unfit> {
+    fn log_in(&mut self, _: &State, _: Bringer) -> Result<(), RestoreError> {
         Ok(())
     }
 
@@ -226,7 +226,12 @@ impl Engine for Host<'_, '_> {
         false
     }
 
-    fn restore(&mut self, (state, token): (State, &SessionToken), _: Option<String>, _: Bringer) -> Result<(), Unfit> {
+    fn restore(
+        &mut self,
+        (state, token): (State, &SessionToken),
+        _: Option<String>,
+        _: Bringer,
+    ) -> Result<(), RestoreError> {
         self.restored = Some(SessionToken { state: state.encode(), ..token.clone() });
         Ok(())
     }
