@@ -414,11 +414,12 @@ fn wrong_imports_within(krate: &str, folder: &str, outsiders: &[&str]) -> Vec<St
 }
 
 #[test]
-fn the_folders_of_sentinel_replication_group_and_restore_import_only_those_before_them() {
-    // The sentinel's fuzz targets drive a whole core from outside.
+fn the_folders_of_sentinel_replication_relay_group_and_restore_import_only_those_before_them() {
+    // The fuzz targets of the sentinel and the relay drive a whole core from outside.
     for (krate, folder, outsiders) in [
         ("sentinel", "", &["fuzz.rs"][..]),
         ("repl", "", &[]),
+        ("relay", "", &["fuzz.rs"]),
         ("tools", "group/", &[]),
         ("backup", "restore/", &[]),
         ("backup", "restore/live/", &[]),

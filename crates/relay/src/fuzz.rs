@@ -2,11 +2,15 @@
 //! local reads, as the answers on the contact link and on a new trunk, as a doubt or a subscriber with a backlog, as what
 //! a proxy and its machines tell each other, and as a proxy's file of epochs.
 
-use crate::proxy::{Epochs, MACHINES_MAX, Memory, Question, Whereabouts};
-use crate::{Action, Arrival, Event, Introduction, Origin, Place, Relay, SessionToken, Settings, State, View};
-use crate::{Applied, Data, History, Kind, LinkId, Position, Read, Reason, UsedKey};
-use crate::{Backlog, Counts, Index, Inquiry, LinkDoubt, Owner, RequestKind, Resolution};
-use crate::{Heard, Horizon, Messages, Missed, Subscription};
+use crate::api::epochs::Epochs;
+use crate::proxy::finder::Memory;
+use crate::wire::question::Question;
+use crate::wire::whereabouts::{MACHINES_MAX, Whereabouts};
+use crate::{
+    Action, Applied, Arrival, Backlog, Counts, Data, Event, Heard, History, Horizon, Index, Inquiry, Introduction,
+    Kind, LinkDoubt, LinkId, Messages, Missed, Origin, Owner, Place, Position, Read, Reason, Relay, RequestKind,
+    Resolution, SessionToken, Settings, State, Subscription, UsedKey, View,
+};
 use alloc::vec::Vec;
 
 /// Runs one input. The first byte sets the size of the chunks in which the rest arrives. If that byte is even, the relay has a
@@ -41,7 +45,7 @@ pub fn fuzz_relay(data: &[u8]) {
     if let Ok(epochs) = Epochs::parse(data) {
         assert_eq!(Epochs::parse(epochs.encode().as_bytes()), Ok(epochs));
     }
-    let error = crate::refusals::Outage::NoPrimary.error(data, crate::Origin::Moved, None);
+    let error = crate::session::refusals::Outage::NoPrimary.error(data, crate::Origin::Moved, None);
     assert!(error.is_none_or(|error| error.starts_with("LOADING ") || error.starts_with("MASTERDOWN ")));
 
     let mut relay = Relay::default();
@@ -108,7 +112,7 @@ pub fn fuzz_relay(data: &[u8]) {
     fuzz_lost_links(usize::from(*piece) + 1, data);
     fuzz_watches(usize::from(*piece) + 1, data);
 
-    let mut trunks = crate::trunks::Trunks::default();
+    let mut trunks = crate::links::trunks::Trunks::default();
     trunks.add(
         0,
         (),
@@ -116,7 +120,7 @@ pub fn fuzz_relay(data: &[u8]) {
         &Settings { password: if piece % 2 == 0 { "secret" } else { "" }.into(), ..Settings::default() },
     );
     let answer = data.chunks(usize::from(*piece) + 1).find_map(|bytes| trunks.receive(0, (), bytes));
-    if let Some(crate::trunks::TrunkAnswer::Refused(why)) = answer {
+    if let Some(crate::links::trunks::opening::TrunkAnswer::Refused(why)) = answer {
         assert!(!why.contains(['\r', '\n']), "{why:?}");
     }
 }

@@ -1,5 +1,5 @@
 //! Rules 9 to 15: fences a lost link, and resolves its relay's doubt from the receipts in the backlog.
-//! `relay/src/receipts/` has the format and the verdict.
+//! `relay/src/primary/receipts/` has the format and the verdict.
 
 use super::server::{Engine, Reader};
 use member::Member;

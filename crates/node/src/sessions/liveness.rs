@@ -1,5 +1,5 @@
 //! Which relays a primary hears, and whose links wait or close. A server's links last as long as its contact
-//! (`relay/src/contact/`). A proxy has no contact, so its links depend on the sockets that carry them (`carriers.rs`).
+//! (`relay/src/wire/contact.rs`). A proxy has no contact, so its links depend on the sockets that carry them (`carriers.rs`).
 
 use super::Action;
 use super::carriers::Carriers;

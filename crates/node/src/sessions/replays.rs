@@ -1,5 +1,5 @@
 //! Rules 39 to 41: which subscribers a new primary lets resume, and the memory that their replays take.
-//! `relay/src/messages/` finds the messages.
+//! `relay/src/primary/replay.rs` finds the messages.
 
 use super::server::Engine;
 use member::Member;

@@ -1,9 +1,10 @@
 //! What goes into [`Links`](super::Links), and what comes out. `C` names a socket, a trunk or a channel.
 
-use crate::api::{Event, HostPort, LinkId, SessionId, Settings};
-use crate::trunks::Load;
+use crate::api::{Event, LinkId, SessionId, Settings};
+use crate::links::trunks::Load;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::HostPort;
 use core::net::SocketAddr;
 
 /// Where and how a connection to a primary is made. Only links that agree in all of it share a trunk.

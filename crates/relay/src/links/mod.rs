@@ -7,20 +7,26 @@
 //! A session's link is a channel of a trunk if the primary takes trunks, and otherwise a socket. The others are
 //! always sockets, so that they wait behind no client's bytes. A link skips the waits that it does not need.
 
-mod api;
-mod pacing;
+pub mod api;
+pub mod greeting;
+pub mod handshake;
+pub mod pacing;
+pub mod route;
 #[cfg(test)]
 mod tests;
+pub mod trunks;
 
-pub use api::{Carrier, Destination, Failure, LinkAction, LinkEvent, Network, Room, Woken};
-
-use crate::api::{HostPort, LinkId, SessionId};
+use crate::api::{LinkId, SessionId};
+use crate::links::api::{Carrier, Destination, Failure, LinkAction, LinkEvent, Network, Room, Woken};
+use crate::links::pacing::Pacing;
+use crate::links::trunks::opening::TrunkAnswer;
+use crate::links::trunks::watch::Remains;
+use crate::links::trunks::{Trunks, Way};
 use crate::mutants::{Mutant, breaks};
-use crate::trunks::{Remains, TrunkAnswer, Trunks, Way};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
+use base::HostPort;
 use core::net::SocketAddr;
-use pacing::Pacing;
 
 #[derive(Debug)]
 enum Link<C> {

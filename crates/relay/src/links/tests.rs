@@ -1,5 +1,8 @@
-use super::*;
-use crate::{Load, Settings};
+use crate::api::{LinkId, Settings};
+use crate::links::Links;
+use crate::links::api::{Destination, Failure, LinkAction, LinkEvent, Network, Room, Woken};
+use crate::links::trunks::Load;
+use alloc::vec::Vec;
 
 const FIRST: LinkId = LinkId::Session(0);
 const SECOND: LinkId = LinkId::Session(1);

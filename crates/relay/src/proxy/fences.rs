@@ -2,7 +2,8 @@
 //! on the primary by its tag. That works even if the link's own trunk delivers nothing.
 
 use crate::mutants::{Mutant, breaks};
-use crate::receipts::Tag;
+use crate::session::unfenced::Unfenced;
+use crate::wire::tag::Tag;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -11,20 +12,6 @@ const TAGS_MAX: usize = 1024;
 /// The fence of a link whose trunk seems to work waits this long. It must not overtake the last requests of a client
 /// that has left without reading its replies.
 const GRACE_MS: i64 = 1000;
-
-/// A session's last link, as long as the primary may have it.
-#[derive(Clone, Copy, Debug)]
-pub struct Unfenced {
-    tag: Tag,
-    /// The link has taken a request that may still run.
-    pub has_open_request: bool,
-}
-
-impl Unfenced {
-    pub fn new(tag: Tag) -> Self {
-        Self { tag, has_open_request: false }
-    }
-}
 
 #[derive(Debug)]
 struct Fence {

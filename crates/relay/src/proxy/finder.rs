@@ -1,19 +1,19 @@
 //! Rule 19: how a proxy finds the primary. It asks the primary that it follows twice a second. While that one does not
 //! answer as the primary, it asks all machines, and follows the latest epoch. Otherwise it tries them now and then.
 
-use super::epochs::{Epochs, Outdated};
-use super::machines::Machines;
-use super::news::News;
-use super::watch::{Watch, Word};
-use super::whereabouts::{Part, Whereabouts};
-use crate::api::{Action, Event, HostPort, Place, Settings, View};
-use crate::contact::{LAPSE_MS, SILENT_MS};
+use crate::api::epochs::{Epochs, Outdated};
+use crate::api::{Action, Event, Place, Settings, View, named};
 use crate::mutants::{Mutant, breaks};
-use crate::tally::named;
+use crate::proxy::machines::Machines;
+use crate::proxy::news::News;
+use crate::proxy::watch::{Watch, Word};
+use crate::wire::contact::{LAPSE_MS, SILENT_MS};
+use crate::wire::whereabouts::{Part, Whereabouts};
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::HostPort;
 
 /// The period of the questions to a primary that answers.
 const CALM_MS: i64 = 500;

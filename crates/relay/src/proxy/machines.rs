@@ -1,8 +1,8 @@
 //! The machines that a proxy knows, by where it has them from.
 
-use super::whereabouts::{MACHINES_MAX, Whereabouts};
-use crate::api::HostPort;
+use crate::wire::whereabouts::{MACHINES_MAX, Whereabouts};
 use alloc::vec::Vec;
+use base::HostPort;
 
 #[derive(Debug, Default)]
 pub struct Machines {

@@ -1,39 +1,31 @@
 //! `rekindle proxy`: a relay beside the application, which enters the group with the application's rights.
 //!
 //! ```text
-//!   CLIENT RELAY where 1 …     `question.rs`, with the `news.rs` for the primary; the answer is in `whereabouts.rs`
+//!   CLIENT RELAY where 1 …     `wire/question.rs`, with the `news.rs` for the primary; `wire/whereabouts.rs` is the answer
 //!   CLIENT RELAY trunk 1 …     as REPLCONF relay-trunk
 //!   CLIENT RELAY session …     as REPLCONF relay, without an address, a tie or scripts
 //! ```
-//! A proxy has no replication link that could show it the primary, so `finder.rs` asks the machines, each over a link of
-//! `watch.rs`. `machines.rs` says whom it asks, `epochs.rs` whom it must not follow, and `reach.rs` whom it misses.
-//! `keeper.rs` decides what becomes of a link that falls silent. Everything else is the ordinary
-//! [`Relay`](crate::Relay).
+//! A proxy has no replication link that could show it the primary. So `finder.rs` asks the machines of `machines.rs`,
+//! each over a link of `watch.rs`. `reach.rs` finds the machines that the proxy could not use as a primary.
+//! `silent_links.rs` decides what becomes of a link that falls silent. The rest is the ordinary [`Relay`](crate::Relay).
 
-mod epochs;
-mod fences;
-mod finder;
-mod keeper;
-mod machines;
-mod news;
-mod question;
-mod reach;
+pub(crate) mod fences;
+pub(crate) mod finder;
+pub(crate) mod machines;
+pub(crate) mod news;
+pub(crate) mod reach;
+pub(crate) mod silent_links;
 #[cfg(test)]
 mod tests;
-mod watch;
-mod whereabouts;
+pub(crate) mod watch;
 
-pub use epochs::{BadLine, Epochs};
-pub(crate) use fences::Unfenced;
-pub(crate) use finder::{Finder, Finding};
-pub use finder::{Memory, Search};
-pub(crate) use keeper::{Hearing, SilentLinks, Step};
-pub use question::Question;
-pub use whereabouts::{MACHINES_MAX, NO_PROXY, Part, Whereabouts};
-
-/// The word after `CLIENT RELAY` that introduces a session.
-pub const SESSION: &str = "session";
-/// The word that asks for a trunk.
-pub const TRUNK: &str = "trunk";
-/// The word that asks for a server's [`Whereabouts`].
-pub const WHERE: &str = "where";
+pub use crate::api::epochs::BadLine;
+pub use crate::api::epochs::Epochs;
+pub use crate::proxy::finder::Memory;
+pub use crate::proxy::finder::Search;
+pub use crate::wire::question::Question;
+pub use crate::wire::question::{SESSION, TRUNK, WHERE};
+pub use crate::wire::whereabouts::MACHINES_MAX;
+pub use crate::wire::whereabouts::NO_PROXY;
+pub use crate::wire::whereabouts::Part;
+pub use crate::wire::whereabouts::Whereabouts;

@@ -1,10 +1,10 @@
 //! What a proxy has to tell its primary, until one has confirmed it.
 
-use super::fences::Fences;
-use super::question::Question;
-use crate::api::HostPort;
-use crate::closure::Closure;
+use crate::proxy::fences::Fences;
+use crate::wire::closure::Closure;
+use crate::wire::question::Question;
 use alloc::vec::Vec;
+use base::HostPort;
 
 type Closed = [u64; Closure::ALL.len()];
 

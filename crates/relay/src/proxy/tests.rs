@@ -1,12 +1,16 @@
 //! A proxy's search, among machines that say what the test tells them to.
 
-use super::*;
-use crate::api::{Action, Event, HostPort, LinkId, Settings};
-use crate::contact::LAPSE_MS;
+use crate::api::epochs::{BadLine, Epochs};
+use crate::api::{Action, Event, LinkId, Settings};
+use crate::proxy::finder::{Finder, Finding, Memory, Search};
+use crate::wire::contact::LAPSE_MS;
+use crate::wire::question::Question;
+use crate::wire::whereabouts::{MACHINES_MAX, Part, Whereabouts};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
+use base::HostPort;
 use resp::{Out, Value};
 
 fn address(machine: usize) -> HostPort {
@@ -375,7 +379,7 @@ fn a_machine_that_loads_for_long_is_not_out_of_reach() {
 
 #[test]
 fn each_closed_session_is_told_to_one_primary() {
-    let state = crate::Closure::State as usize;
+    let state = crate::wire::closure::Closure::State as usize;
     let mut world = World::calm();
     world.finder.news.closed[state] = 2;
     world.pass(2000);

@@ -1,15 +1,16 @@
 //! The link over which a proxy asks one machine for its [`Whereabouts`].
 
-use super::news::News;
-use super::question::Question;
-use super::reach::Reach;
-use super::whereabouts::{NO_PROXY, Whereabouts};
-use crate::api::{Action, Event, HostPort, LinkId, Settings};
-use crate::greeting::{ANSWER_BYTES_MAX, line_of, log_in, shown};
+use crate::api::{Action, Event, LinkId, Settings};
+use crate::links::greeting::{ANSWER_BYTES_MAX, line_of, log_in, shown};
+use crate::proxy::news::News;
+use crate::proxy::reach::Reach;
+use crate::wire::question::Question;
+use crate::wire::whereabouts::{NO_PROXY, Whereabouts};
 use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use base::HostPort;
 use resp::Value;
 
 /// A link that owes an answer for this long is replaced. TCP would wait ever longer between its attempts, and a NAT may

@@ -1,8 +1,19 @@
 //! The relay's own check of its invariants, and the order in which sessions get their links.
 
-use super::*;
-use crate::api::SessionToken;
+use crate::api::{Action, Arrival, Event, LinkId, Origin, Place, SessionId, Settings, View};
+use crate::relay::Relay;
+use crate::session::Phase;
+use crate::wire::closure::Refusal;
+use crate::wire::doubt::RequestKind;
+use crate::wire::doubt::{Resolution, Unproven};
+use crate::wire::introduction::{Answer, Support};
+use crate::wire::state::State;
+use crate::wire::tag::{Grant, Tag};
+use crate::wire::token::SessionToken;
+use alloc::collections::VecDeque;
+use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 
 /// A relay whose only session is opening a link.
 fn opening() -> Relay {
@@ -74,7 +85,7 @@ fn crowded() -> (Relay, Vec<SessionId>) {
     }
     accept(&mut relay, 0, 0);
     let first = connecting(&mut relay);
-    assert_eq!(first.len(), crate::route::IDLE_OPENINGS_MAX);
+    assert_eq!(first.len(), crate::links::route::IDLE_OPENINGS_MAX);
     (relay, first)
 }
 
@@ -100,7 +111,7 @@ fn each_idle_session_gets_its_turn_when_others_are_accepted_or_gone() {
                 relay.tick(0);
             }
             open.extend(connecting(&mut relay));
-            assert!(open.len() <= crate::route::IDLE_OPENINGS_MAX);
+            assert!(open.len() <= crate::links::route::IDLE_OPENINGS_MAX);
             served += 1;
         }
         assert_eq!(served, CROWD);
@@ -203,11 +214,11 @@ fn a_link_to_a_dead_primary_ends_within_four_seconds_whenever_the_next_one_is_kn
 /// link to the history `second` with a write in flight, and before any frame.
 fn winner_in_doubt() -> Relay {
     let mut relay = Relay::default();
-    let kind_of: fn(&resp::Args) -> crate::RequestKind = |_| crate::RequestKind::Data;
+    let kind_of: fn(&resp::Args) -> RequestKind = |_| RequestKind::Data;
     relay.configure(Settings { timeout_ms: 10_000, kind_of: Some(kind_of), ..Settings::default() });
     relay.set_view(0, View { group: None, ..in_group(true) });
 
-    let state = crate::State { history: "first".into(), ..crate::State::default() }.encode();
+    let state = State { history: "first".into(), ..State::default() }.encode();
     let arrival = Arrival {
         address: "client".into(),
         is_local: true,
@@ -220,7 +231,7 @@ fn winner_in_doubt() -> Relay {
     relay.add(0, 0, arrival);
 
     let mut answer = resp::Out::default();
-    let grant = Some(crate::Grant { tag: crate::Tag::new([1; 16]), settled: Some(10) });
+    let grant = Some(Grant { tag: Tag::new([1; 16]), settled: Some(10) });
     let (run_id, history) = ("run".into(), "second".into());
     Answer::Relaying {
         run_id,
@@ -254,7 +265,7 @@ fn a_resolved_write_counts_in_the_history_of_the_lost_link() {
 
     let run_here = core::iter::from_fn(|| relay.poll()).find(|action| matches!(action, Action::RunHere { .. }));
     let Some(Action::RunHere { token, .. }) = run_here else { panic!("the session does not continue") };
-    let history = crate::State::decode(&token.state).unwrap().history;
+    let history = State::decode(&token.state).unwrap().history;
     assert_eq!((&history[..], token.written), (&b"second"[..], 99));
 }
 

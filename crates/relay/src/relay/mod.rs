@@ -1,0 +1,1025 @@
+//! All relayed sessions of a server, and when each of them connects, moves or ends.
+
+pub mod abandoned_writes;
+pub mod counters;
+pub mod retries;
+pub mod self_checks;
+pub mod stop;
+#[cfg(test)]
+mod tests;
+pub mod view_change;
+
+use crate::api::reads::{Data, Position, ReadCounts};
+use crate::api::{Action, Arrival, Counts, Event, LinkId, Origin, Place, SessionId, Settings, View, named};
+use crate::links::api::Carrier;
+use crate::links::handshake::Outcome;
+use crate::links::route::Route;
+use crate::mutants::{Mutant, breaks};
+use crate::proxy::finder::{Finder, Finding, Memory, Search};
+use crate::proxy::silent_links::{SilentLinks, Step};
+use crate::relay::abandoned_writes::AbandonedWrites;
+use crate::relay::counters::Counters;
+use crate::relay::retries::Retries;
+use crate::relay::self_checks::SelfChecks;
+use crate::relay::stop::Stop;
+use crate::relay::view_change::{Reaction, ViewChange};
+use crate::replica::contact::Contact;
+use crate::replica::reads::LocalReads;
+use crate::session::refusals::{CERTIFIED, FULL, LOOP, LOOP_AT_PROXY, Outage, PROTECTED};
+use crate::session::requests::Requests;
+use crate::session::script_texts::ScriptTexts;
+use crate::session::table::SessionTable;
+use crate::session::{Accepted, GIVEN_UP_MS, Loss, News, Phase, Session};
+use crate::wire::closure::{Closure, Refusal};
+use crate::wire::codes::Code;
+use crate::wire::doubt::{Resolution, Unproven};
+use crate::wire::introduction::{Answer, Support};
+use alloc::boxed::Box;
+use alloc::collections::VecDeque;
+use alloc::format;
+use alloc::vec::Vec;
+use base::HostPort;
+
+/// How long the requests of a half-closed client wait for a link. The client may have given up, and be retrying
+/// elsewhere.
+const ENDED_MS: i64 = 1000;
+/// How soon this server's own doubt is raised again while its outcome is open.
+const ASK_AGAIN_MS: i64 = 20;
+
+/// The state machine of `primary-port`: all relayed sessions, and the route to the primary.
+#[derive(Debug, Default)]
+pub struct Relay {
+    sessions: SessionTable,
+    settings: Settings,
+    view: View,
+    /// The route is kept while the primary's place is unknown, to detect whether the next primary is a different one.
+    route: Option<Route>,
+    reads: LocalReads,
+    contact: Contact,
+    finder: Finder,
+    silent_links: SilentLinks,
+    retries: Retries,
+    scripts: ScriptTexts,
+    /// How many links the sessions have opened.
+    links: u64,
+    stop: Stop,
+    counters: Counters,
+    abandoned_writes: AbandonedWrites,
+    actions: VecDeque<Action>,
+    self_checks: SelfChecks,
+}
+
+impl Relay {
+    /// Sets the options. They apply to the links and waits that begin from now on.
+    pub fn configure(&mut self, settings: Settings) {
+        self.settings = settings;
+    }
+
+    /// The options.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// The sessions.
+    #[inline]
+    pub fn sessions(&self) -> &SessionTable {
+        &self.sessions
+    }
+
+    /// The sessions, to take their bytes.
+    #[inline]
+    pub fn sessions_mut(&mut self) -> &mut SessionTable {
+        &mut self.sessions
+    }
+
+    /// The next action. The driver takes all actions after each call into the relay.
+    #[inline]
+    pub fn poll(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// When [`Relay::tick`] is due.
+    #[inline]
+    pub fn wake_ms(&self) -> Option<i64> {
+        let parts =
+            [self.contact.wake_ms(), self.finder.wake_ms(), self.silent_links.wake_ms(), self.retries.wake_ms()];
+        parts.into_iter().chain([self.sessions.wake_ms()]).flatten().min()
+    }
+
+    /// Whether the relay holds no session and no link.
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.counters.counts.sessions == 0 && self.reads.is_idle() && self.contact.is_idle() && !self.settings.is_proxy
+    }
+
+    /// Whether the relay holds a session.
+    pub fn has_sessions(&self) -> bool {
+        self.counters.counts.sessions > 0
+    }
+
+    /// See [`Counts`].
+    pub fn counts(&self) -> Counts {
+        Counts {
+            waiting: self.sessions.waiting(),
+            left_in_doubt: self.abandoned_writes.count(),
+            ..self.counters.counts
+        }
+    }
+
+    /// Checks the rules that hold between any two events. Debug builds call this after their events.
+    ///
+    /// # Panics
+    /// With the rule that is broken.
+    pub fn check_invariants(&self) {
+        self.sessions.check_invariants(self.counters.counts.sessions, &self.scripts);
+
+        for session in self.sessions.iter() {
+            if let Phase::Framed(link) = &session.phase {
+                let is_watched = self.contact.is_with(&link.run_id);
+                assert!(!link.is_tied || is_watched || link.report_wait.is_some(), "a tied link has its contact");
+            }
+        }
+
+        Route::check_start(self.route.as_ref(), &self.view.place);
+        if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
+            // If the session that tries the route were not opening a link, all other sessions would wait for it
+            // forever.
+            let is_opening = self.sessions.has(id) && matches!(self.sessions.get(id).phase, Phase::Opening { .. });
+            assert!(is_opening, "the session that tries the route is opening a link");
+        }
+
+        self.reads.check_invariants();
+    }
+
+    #[inline]
+    fn check_after_event(&mut self) {
+        if self.self_checks.note_event(self.sessions.ids().len()) {
+            self.check_invariants();
+        }
+    }
+
+    // Local reads.
+
+    /// See [`ReadCounts`].
+    pub fn read_counts(&self) -> ReadCounts {
+        self.reads.counts()
+    }
+
+    /// Records the current [`Data::user_removals`], for the links that are opened from now on.
+    pub fn note_user_removals(&mut self, user_removals: u64) {
+        self.reads.note_user_removals(user_removals);
+    }
+
+    /// Holds back a session's new requests if this server may answer them as local reads. The driver calls this before
+    /// [`SessionTable::has_requests`].
+    #[inline]
+    pub fn classify_requests(&mut self, now_ms: i64, id: SessionId, data: &impl Data) {
+        if self.settings.reads_locally {
+            self.reads.classify(now_ms, id, self.sessions.get_mut(id), data);
+        }
+    }
+
+    /// Answers the reads that may run, and sends the primary a question for the others. The driver calls this after
+    /// each round's commands.
+    #[inline]
+    pub fn advance_reads(&mut self, now_ms: i64, data: &mut impl Data) {
+        if !self.reads.is_idle() {
+            self.reads.advance(now_ms, self.sessions.slots_mut(), &self.settings, data, &mut self.actions);
+            for id in self.stop.answered_last(now_ms, &self.sessions, &self.actions) {
+                self.close(now_ms, id, None);
+            }
+            self.check_after_event();
+        }
+    }
+
+    /// When [`Relay::advance_reads`] is due, if nothing happens before.
+    #[inline]
+    pub fn reads_wake_ms(&self) -> Option<i64> {
+        if self.reads.is_idle() { None } else { self.reads.deadline_ms() }
+    }
+
+    /// See [`ReadGate::tracks_changes`](crate::ReadGate::tracks_changes).
+    #[inline]
+    pub fn tracks_changes(&self) -> bool {
+        self.reads.tracks_changes()
+    }
+
+    /// See [`ReadGate::note_stream`](crate::ReadGate::note_stream).
+    pub fn note_stream(&mut self, start: u64, end: Position, keys: impl Iterator<Item = Option<u64>>) {
+        self.reads.gate_mut().note_stream(start, end, keys);
+    }
+
+    // The output of any link.
+
+    /// Whether there is something to send over a link.
+    #[inline]
+    pub fn has_output(&self, link: LinkId) -> bool {
+        match link {
+            LinkId::Session(id) => self.sessions.has_requests(id),
+            LinkId::Questions => self.reads.has_questions(),
+            LinkId::Contact => self.contact.has_output(),
+            LinkId::Watch(index) => self.finder.watch(index).is_some_and(|watch| watch.has_output()),
+        }
+    }
+
+    /// Appends what is to be sent over a link to `out`.
+    pub fn take_output(&mut self, link: LinkId, out: &mut Vec<u8>) {
+        match link {
+            LinkId::Session(id) => self.sessions.take_requests(id, out),
+            LinkId::Questions => self.reads.take_questions(out),
+            LinkId::Contact => self.contact.take_output(out),
+            LinkId::Watch(index) => self.finder.watch_mut(index).map_or((), |watch| watch.take_output(out)),
+        }
+    }
+
+    // A proxy's search for the primary.
+
+    /// Begins to ask these machines. A proxy's driver calls this once, and never [`Relay::set_view`].
+    pub fn find_primary(&mut self, now_ms: i64, seeds: Vec<HostPort>, memory: Memory) {
+        self.finder = Finder::new(now_ms, seeds, memory);
+    }
+
+    /// See [`Search`].
+    pub fn search(&self, now_ms: i64) -> Search {
+        self.finder.search(now_ms)
+    }
+
+    fn act_on(&mut self, now_ms: i64, finding: Option<Finding>) {
+        match finding {
+            Some(Finding::View(view)) => self.set_view(now_ms, view),
+            Some(Finding::Lapse) => self.lapse(now_ms),
+            None => {}
+        }
+    }
+
+    // Silent links.
+
+    /// Acts on the links whose trunks or sockets are silent. The driver calls this in each round, after it has read the input.
+    #[inline]
+    pub fn listen(&mut self, now_ms: i64, carrier_of: impl Fn(SessionId) -> Carrier) {
+        if self.retries.is_due(now_ms) {
+            self.retry_handshakes(now_ms, &carrier_of);
+        }
+        if self.silent_links.is_due(now_ms) {
+            let parts = (&mut self.sessions, &mut self.finder, &mut self.actions);
+            for (id, step) in self.silent_links.listen(now_ms, parts, &self.settings, &carrier_of) {
+                self.take_step(now_ms, id, step);
+            }
+            self.finder.review_fences(now_ms);
+            self.check_after_event();
+        }
+    }
+
+    fn take_step(&mut self, now_ms: i64, id: SessionId, step: Step) {
+        match step {
+            Step::Move => self.wait(now_ms, id),
+            Step::End => self.close(now_ms, id, None),
+            Step::Cut(why) => self.cut(now_ms, id, Closure::State, why),
+            Step::GiveUp => self.move_or_cut(now_ms, id, "its link has been silent for too long"),
+            Step::TimeOut => self.give_up(now_ms, id, Outage::NoPrimary),
+        }
+    }
+
+    fn retry_handshakes(&mut self, now_ms: i64, carrier_of: &impl Fn(SessionId) -> Carrier) {
+        let mut silent = self.retries.check(now_ms, &mut self.sessions, carrier_of, &mut self.actions);
+
+        // The primary may have tied such a link. Without a contact, only the next term can tell it to close that.
+        let is_tying = self.view.group.is_some() && !self.settings.is_proxy;
+        if !silent.is_empty() && is_tying && self.contact.is_idle() {
+            self.contact.end_term(now_ms, &mut self.actions);
+            silent = retries::repeatable(&self.sessions).collect();
+        }
+
+        for id in silent {
+            let deadline_ms = self.sessions.get(id).deadline_ms().expect("a handshake has a deadline");
+            self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+            self.try_link(now_ms, id);
+        }
+    }
+
+    // The contact with the primary.
+
+    /// The primary that gets the notices of this server while it is busy. It ties a link before its answer has begun
+    /// the contact here.
+    pub fn notified_primary(&self) -> Option<&HostPort> {
+        let may_be_tied = self.view.group.is_some() && !self.settings.is_proxy;
+        self.contacted_primary().or_else(|| self.sessions.opening_target().filter(|_| may_be_tied))
+    }
+
+    fn contacted_primary(&self) -> Option<&HostPort> {
+        self.contact.primary().map(|(target, _)| target)
+    }
+
+    /// The primary whose signs of life come over this link, if a trunk that misses them is to be reset.
+    pub fn primary_heard_over(&self, link: LinkId) -> Option<&HostPort> {
+        match link {
+            LinkId::Contact => self.contacted_primary(),
+            LinkId::Watch(index) if !self.silent_links.keeps_links() => self.finder.primary_at(index),
+            LinkId::Watch(_) | LinkId::Session(_) | LinkId::Questions => None,
+        }
+    }
+
+    /// The server with this run ID has sent a busy notice.
+    pub fn hear_busy(&mut self, now_ms: i64, run_id: &str) {
+        if self.contact.is_with(run_id) && !breaks(Mutant::BusyCountsAsLapse) {
+            self.contact.hear(now_ms);
+        }
+    }
+
+    /// This server's replication link has brought bytes.
+    pub fn hear_replication(&mut self, now_ms: i64) {
+        if let Place::Via(source) = &self.view.place {
+            self.contact.hear_replication(now_ms, source);
+        }
+    }
+
+    /// Lets the contact lapse now, so that the primary closes all links of this relay.
+    pub fn end_contact(&mut self, now_ms: i64) {
+        self.lapse(now_ms);
+        self.check_after_event();
+    }
+
+    fn check_contact(&mut self, now_ms: i64) {
+        if self.contact.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            let is_used = self.sessions.iter().any(|session| session.needs_contact());
+            let has_lapsed = self.contact.check(now_ms, is_used, &self.settings, &mut self.actions);
+            if has_lapsed && !breaks(Mutant::RelayKeepsLapsedLinks) {
+                self.lapse(now_ms);
+            }
+        }
+    }
+
+    /// Drops all tied links, or a proxy's links to a primary of an earlier release.
+    /// The sessions that can move wait for a primary, and the others are closed.
+    fn lapse(&mut self, now_ms: i64) {
+        self.contact.end_term(now_ms, &mut self.actions);
+        let target = self.contacted_primary().cloned().or(self.finder.search(now_ms).primary.map(|(at, _)| at));
+        if let Some(route) = &mut self.route
+            && let Some(target) = &target
+        {
+            route.recheck(now_ms, target);
+        }
+
+        let mut links = 0;
+
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
+            session.excuse_lost_link();
+            let is_of_proxy =
+                self.settings.is_proxy && matches!(&session.phase, Phase::Framed(link) if link.hearing.is_none());
+            if !session.is_tied() && !is_of_proxy {
+                continue;
+            }
+
+            links += 1;
+            self.actions.push_back(Action::Abort(id));
+            self.move_or_cut(now_ms, id, "the contact with its primary has lapsed");
+        }
+
+        if let Some(target) = target
+            && links > 0
+        {
+            self.actions.push_back(Action::Lapse(target, links));
+        }
+    }
+
+    /// A primary has tied a link. The links that are still tied to an earlier primary lose their contact, so they must
+    /// leave. They do so first, while the contact still knows how long that primary has been silent.
+    fn note_tie(&mut self, now_ms: i64, target: &HostPort, run_id: &str) {
+        if !self.contact.is_with(run_id) {
+            for id in self.sessions.ids() {
+                if let Some(Phase::Framed(link)) = self.sessions.find_mut(id).map(|session| &session.phase)
+                    && link.is_tied
+                    && link.report_wait.is_none()
+                    && link.run_id != run_id
+                {
+                    self.leave_soon(now_ms, id);
+                }
+            }
+        }
+
+        self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
+    }
+
+    /// Rule 27: another primary has taken a session of the proxy. A redirect can lead there before the finder knows that
+    /// primary, and the links that get no report or can use none must not outlast the new session's first write.
+    fn leave_former_primaries(&mut self, now_ms: i64, run_id: &str) {
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
+            let stays =
+                matches!(&session.phase, Phase::Framed(link) if link.report_wait.is_none() && link.run_id != run_id);
+            let is_silent = session.hearing().is_some_and(|hearing| hearing.has_missed_beats(now_ms));
+            if stays && (is_silent || session.is_tracking()) {
+                self.leave_soon(now_ms, id);
+            }
+        }
+    }
+
+    // Events.
+
+    /// Takes a session over.
+    pub fn add(&mut self, now_ms: i64, id: SessionId, mut arrival: Arrival) {
+        for script in &mut arrival.token.scripts {
+            self.scripts.share(script);
+        }
+
+        self.sessions.insert(id, Session::new(arrival));
+        self.counters.counts.sessions += 1;
+
+        self.begin(now_ms, id);
+        self.check_after_event();
+    }
+
+    /// Handles an event of a session.
+    #[inline]
+    pub fn handle(&mut self, now_ms: i64, id: SessionId, event: Event) {
+        self.handle_link(now_ms, LinkId::Session(id), event);
+    }
+
+    /// Handles an event of any link, or of the session that it belongs to.
+    pub fn handle_link(&mut self, now_ms: i64, link: LinkId, event: Event) {
+        match link {
+            LinkId::Session(id) => self.handle_session(now_ms, id, event),
+            LinkId::Questions => self.reads.handle(now_ms, event, &mut self.actions),
+            LinkId::Contact => {
+                let has_lapsed = self.contact.handle(now_ms, event, &mut self.actions);
+                if has_lapsed {
+                    self.lapse(now_ms);
+                }
+            }
+            LinkId::Watch(index) => {
+                let finding = self.finder.handle(now_ms, (index, event), &self.settings, &mut self.actions);
+                self.act_on(now_ms, finding);
+            }
+        }
+
+        self.check_after_event();
+    }
+
+    /// The answer to [`Action::AskHere`].
+    pub fn resolve_here(&mut self, now_ms: i64, id: SessionId, answer: Result<Resolution, Refusal>) {
+        if !self.sessions.has(id)
+            || self.sessions.get(id).doubt().is_none()
+            || !matches!(self.sessions.get(id).phase, Phase::Waiting(_))
+        {
+            return;
+        }
+
+        match answer {
+            Ok(resolution) => {
+                if self.resolve(now_ms, id, Some(resolution)) {
+                    self.try_link(now_ms, id);
+                }
+            }
+            // The next tick asks again, or finds that another server leads by now.
+            Err(Refusal::Unproven(Unproven::NotYet)) => self.sessions.wake_by(now_ms + ASK_AGAIN_MS),
+            Err(refusal) => self.cut(now_ms, id, refusal.closure(), &format!("{refusal}")),
+        }
+        self.check_after_event();
+    }
+
+    /// Rule 14: ends a session's doubt, if it has one, or else the session. Returns whether the session continues.
+    fn resolve(&mut self, now_ms: i64, id: SessionId, resolution: Option<Resolution>) -> bool {
+        let session = self.sessions.get_mut(id);
+        if session.doubt().is_none() {
+            return true;
+        }
+
+        let closure = if resolution.is_some() { Closure::Refused } else { Closure::NoReceipts };
+        let is_resolved = resolution.is_some_and(|resolution| session.resolve(resolution));
+        if is_resolved {
+            self.counters.counts.continued += 1;
+        } else {
+            self.cut(now_ms, id, closure, "the new primary cannot tell which of its requests have run");
+        }
+        is_resolved
+    }
+
+    #[inline]
+    fn handle_session(&mut self, now_ms: i64, id: SessionId, event: Event) {
+        let session = self.sessions.get_mut(id);
+        if matches!(event, Event::ClientEnded | Event::ClientGone) {
+            self.actions
+                .extend(self.abandoned_writes.note_leaving(now_ms, session, &self.settings).map(Action::LeftInDoubt));
+        }
+
+        match (event, &mut session.phase) {
+            (Event::ClientGone, _) => _ = self.remove(now_ms, id),
+            (_, Phase::Closing) => {}
+            (Event::FromClient(bytes), Phase::Fresh) => {
+                session.push_requests(now_ms, bytes);
+                self.begin(now_ms, id);
+            }
+            (Event::FromClient(bytes), Phase::Waiting(_) | Phase::Opening { .. }) => {
+                session.push_requests(now_ms, bytes);
+                if !bytes.is_empty() {
+                    session.held_since_ms.get_or_insert(now_ms);
+                }
+                self.try_link(now_ms, id);
+            }
+            (Event::FromClient(bytes), _) => {
+                let has_left = SilentLinks::leaves_before_request(session, &self.settings);
+                session.push_requests(now_ms, bytes);
+                if has_left {
+                    self.actions.push_back(Action::Bypass(id));
+                    self.wait(now_ms, id);
+                }
+            }
+            (Event::ClientEnded, _) => self.end(now_ms, id),
+            (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
+            (Event::NoRoom, Phase::Opening { .. }) => self.opened(now_ms, id, Outcome::Full),
+            (Event::FromPrimary(bytes), Phase::Opening { handshake, .. }) => {
+                if let Some(outcome) = handshake.receive(bytes) {
+                    self.opened(now_ms, id, outcome);
+                }
+            }
+            (Event::FromPrimary(bytes), Phase::Framed(link)) => {
+                // A link that is leaving may lead to a former primary.
+                if link.is_tied && link.report_wait.is_none() {
+                    self.contact.hear(now_ms);
+                }
+                self.read(now_ms, id, bytes);
+            }
+            (Event::FromPrimary(bytes), Phase::Plain) => session.replies.extend_from_slice(bytes),
+            (Event::LinkLost(why) | Event::TrunkLost(why), Phase::Opening { .. }) => {
+                self.opened(now_ms, id, Outcome::Answered(Answer::Later(why.into())));
+            }
+            (Event::LinkLost(_), Phase::Framed(_) | Phase::Plain) => self.lose_link(now_ms, id, Loss::Closed),
+            (Event::TrunkLost(_), Phase::Framed(_) | Phase::Plain) => self.lose_link(now_ms, id, Loss::OfTrunk),
+            (
+                Event::Connected | Event::NoRoom | Event::FromPrimary(_) | Event::LinkLost(_) | Event::TrunkLost(_),
+                Phase::Fresh | Phase::Waiting(_),
+            )
+            | (Event::Connected | Event::NoRoom, Phase::Framed(_) | Phase::Plain) => {
+                unreachable!("the event is of no link")
+            }
+        }
+    }
+
+    /// Updates the server's view of its group, and moves or closes the sessions that a change affects.
+    pub fn set_view(&mut self, now_ms: i64, view: View) {
+        if view == self.view {
+            return;
+        }
+
+        if self.view.is_linked != view.is_linked {
+            self.contact.note_stream_change(now_ms);
+        }
+
+        let former = self.route.as_ref().map(|route| route.followed().clone());
+        let change = ViewChange::new(&self.view, view.clone(), former, self.settings.is_proxy);
+        self.view = view;
+        if change.ends_route() {
+            self.route = change.followed().cloned().map(Route::new);
+            self.reads.forget_primary(now_ms, self.sessions.slots_mut(), &mut self.actions);
+        }
+
+        for id in self.sessions.ids() {
+            let Some(session) = self.sessions.find_mut(id) else { continue };
+            match change.reaction(session, &self.contact) {
+                Reaction::Nothing => {}
+                Reaction::Begin => self.begin(now_ms, id),
+                Reaction::Wait(deadline_ms) => self.enter(now_ms, id, Phase::Waiting(deadline_ms)),
+                Reaction::Stay => {
+                    session.stay();
+                    self.sessions.note_deadline(id);
+                    self.actions.push_back(Action::Poll(LinkId::Session(id)));
+                }
+                Reaction::Leave => self.leave_soon(now_ms, id),
+                Reaction::Cut => self.cut(now_ms, id, Closure::NoReceipts, "its primary may have changed"),
+            }
+        }
+
+        self.tick(now_ms);
+    }
+
+    /// The server is about to stop, and the driver calls this in each round. Each session ends between two requests,
+    /// and after the replies to all that have left: a reply to `BRPOP` is the only copy of its element.
+    pub fn drain(&mut self, now_ms: i64) {
+        for id in self.stop.sweep(now_ms, &mut self.sessions, &self.settings, &mut self.actions) {
+            self.close(now_ms, id, None);
+        }
+    }
+
+    /// Whether the server is about to stop.
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        self.stop.has_begun()
+    }
+
+    /// The server does not stop after all, so the sessions stay that still forward their requests.
+    pub fn cancel_drain(&mut self) {
+        self.stop.cancel(&mut self.sessions);
+    }
+
+    /// Lets waiting sessions try to connect, and ends the waits that have timed out.
+    pub fn tick(&mut self, now_ms: i64) {
+        self.check_contact(now_ms);
+        if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+            self.finder.news.closed = self.counters.counts.closed;
+            self.finder.news.left_in_doubt = self.abandoned_writes.count();
+            let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
+            self.act_on(now_ms, finding);
+        }
+
+        for id in self.sessions.begin_tick() {
+            let session = self.sessions.get_mut(id);
+            let deadline_ms = session.deadline_ms().expect("a pending session has a deadline");
+            if now_ms < deadline_ms {
+                self.sessions.wake_by(deadline_ms);
+                self.try_link_or_give_up(now_ms, id);
+            } else if let Some(deadline_ms) = session.extend_report_wait(now_ms) {
+                self.sessions.wake_by(deadline_ms);
+            } else if matches!(session.phase, Phase::Framed(_)) {
+                self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
+            } else {
+                self.give_up(now_ms, id, Outage::NoPrimary);
+            }
+        }
+
+        self.check_after_event();
+    }
+
+    // The steps.
+
+    /// The only place where a session loses its link or begins to wait.
+    fn enter(&mut self, now_ms: i64, id: SessionId, phase: Phase) {
+        if self.sessions.get(id).has_link() {
+            self.actions.push_back(Action::Disconnect(LinkId::Session(id)));
+        }
+
+        let reader = self.reads.new_reader(now_ms);
+        let session = self.sessions.get_mut(id);
+        self.silent_links.note_phase(now_ms, (id, session), &phase, &mut self.finder.news.fences);
+        session.phase = phase;
+        session.reader = reader;
+        self.sessions.note_deadline(id);
+
+        if let Some(route) = &mut self.route {
+            route.abandon(now_ms, id);
+            if let Some(at_ms) = route.next_try_ms()
+                && !self.sessions.pending().is_empty()
+            {
+                self.sessions.wake_by(at_ms.max(now_ms));
+            }
+        }
+
+        self.actions.push_back(Action::Poll(LinkId::Session(id)));
+    }
+
+    /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's
+    /// report, unless [`Session::expects_report`] denies that.
+    fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
+        let session = self.sessions.get_mut(id);
+        let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
+        let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
+        link.report_wait = Some(self.contact.leave(now_ms, &link.run_id));
+        if !session.expects_report(now_ms, is_silent) {
+            return self.move_or_cut(now_ms, id, "the group has another primary, and its former one sends no report");
+        }
+
+        self.sessions.note_deadline(id);
+        self.read(now_ms, id, &[]);
+    }
+
+    /// Gives a link up that has brought no report.
+    fn move_or_cut(&mut self, now_ms: i64, id: SessionId, why: &str) {
+        let session = self.sessions.get_mut(id);
+        match session.detach(&self.settings, Loss::GivenUp) {
+            Ok(()) => self.wait(now_ms, id),
+            Err(closure) => self.cut(now_ms, id, closure, why),
+        }
+    }
+
+    /// The primary may have closed the link on purpose, so a session that cannot continue does not count as cut.
+    fn lose_link(&mut self, now_ms: i64, id: SessionId, loss: Loss) {
+        let session = self.sessions.get_mut(id);
+        if loss == Loss::Closed {
+            session.unfenced = None;
+        }
+
+        let Err(closure) = session.detach(&self.settings, loss) else { return self.wait(now_ms, id) };
+        if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
+            self.actions.push_back(Action::Note(format!("{}: its link is lost ({})", session.address, closure.word())));
+            self.counters.count_closure(closure);
+        }
+        self.close(now_ms, id, None);
+    }
+
+    fn remove(&mut self, now_ms: i64, id: SessionId) -> Box<Session> {
+        self.enter(now_ms, id, Phase::Closing);
+        self.counters.counts.sessions -= 1;
+        let session = self.sessions.remove(id);
+        self.scripts.release(&session.token.scripts);
+        session
+    }
+
+    fn begin(&mut self, now_ms: i64, id: SessionId) {
+        match self.sessions.get(id).is_relay() {
+            Some(true) => self.close(now_ms, id, Some(if self.settings.is_proxy { LOOP_AT_PROXY } else { LOOP })),
+            None if self.view.place != Place::Here => {}
+            Some(false) | None => self.wait(now_ms, id),
+        }
+    }
+
+    fn wait(&mut self, now_ms: i64, id: SessionId) {
+        if self.sessions.get(id).has_ended {
+            return self.close(now_ms, id, None);
+        }
+
+        if self.sessions.get(id).may_have_unreported_scripts() {
+            return self.cut(
+                now_ms,
+                id,
+                Closure::State,
+                "its former primary runs a release that cannot move its scripts",
+            );
+        }
+
+        self.sessions.get_mut(id).hold_requests(now_ms);
+        self.enter(now_ms, id, Phase::Waiting(now_ms + self.settings.timeout_ms));
+        self.try_link_or_give_up(now_ms, id);
+    }
+
+    /// Tries for a link, unless the client's login has waited long enough for a primary that no machine hears.
+    fn try_link_or_give_up(&mut self, now_ms: i64, id: SessionId) {
+        match self.sessions.get_mut(id).login_deadline_ms(&self.settings) {
+            Some(deadline_ms) if now_ms < deadline_ms => self.sessions.wake_by(deadline_ms),
+            Some(_) if !self.finder.is_vouched(now_ms) => return self.give_up(now_ms, id, Outage::NoPrimary),
+            Some(_) | None => {}
+        }
+        self.try_link(now_ms, id);
+    }
+
+    /// Lets a waiting session continue on this server, or open a link if the route admits it.
+    fn try_link(&mut self, now_ms: i64, id: SessionId) {
+        let session = self.sessions.get_mut(id);
+        let need = session.need(now_ms, self.settings.timeout_ms);
+
+        match (&session.phase, &self.view.place, &mut self.route) {
+            // Close a session whose client has half-closed its connection. As a local client, this server would never
+            // learn of that close.
+            (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
+            (Phase::Waiting(_), Place::Here, _) => match session.doubt() {
+                Some(doubt) => {
+                    let question = Box::new((session.token.clone(), doubt.clone()));
+                    self.actions.push_back(Action::AskHere(id, question));
+                }
+                None => self.run_here(now_ms, id),
+            },
+            (Phase::Waiting(_), ..) if session.origin == Origin::New && self.finder.is_refused() => {
+                self.give_up(now_ms, id, Outage::RefusedProxy);
+            }
+            (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
+                Some(target) => {
+                    let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
+                    self.links += 1;
+                    session.token.link_number = self.links;
+                    session.open(now_ms, &self.settings, target.clone(), quorum, self.finder.epoch());
+                    self.retries.note_handshake(now_ms);
+                    self.actions.push_back(Action::Connect(LinkId::Session(id), target));
+                }
+                None => {
+                    if let Some(at_ms) = route.next_try_ms() {
+                        self.sessions.wake_by(at_ms);
+                    }
+                }
+            },
+            (Phase::Waiting(_), Place::Via(_), None) | (Phase::Waiting(_), Place::Unknown, _) => {}
+            (Phase::Fresh | Phase::Opening { .. } | Phase::Framed(_) | Phase::Plain | Phase::Closing, ..) => {}
+        }
+    }
+
+    fn run_here(&mut self, now_ms: i64, id: SessionId) {
+        // The session's last link may have led to this very server, which must prefer the local client to it.
+        self.links += 1;
+        let session = self.sessions.get_mut(id);
+        session.token.link_number = self.links;
+        session.deduct_move(now_ms, &self.settings);
+
+        let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
+        self.counters.counts.moved += u64::from(origin == Origin::Moved);
+        self.actions.push_back(Action::RunHere { id, address, token, requests: requests.into_bytes(), replies });
+    }
+
+    /// The client sends nothing more.
+    fn end(&mut self, now_ms: i64, id: SessionId) {
+        let has_no_primary = self.view.place == Place::Unknown || self.route.as_ref().is_some_and(Route::is_failing);
+        let last_ms = now_ms + ENDED_MS + self.settings.grace_ms;
+        let patience_ms = GIVEN_UP_MS + self.settings.grace_ms;
+        let session = self.sessions.get_mut(id);
+        session.has_ended = true;
+
+        // Rule 14: no request runs again after its client has closed.
+        let is_in_doubt = session.doubt().is_some();
+        let has_given_up = session.held_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
+        match &mut session.phase {
+            Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
+                if !has_no_primary && !is_in_doubt && !has_given_up && !session.requests.is_empty() =>
+            {
+                *deadline_ms = (*deadline_ms).min(last_ms);
+                self.sessions.wake_by(last_ms);
+            }
+            Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
+            Phase::Framed(_) => self.silent_links.note_end(now_ms, (id, session)),
+            Phase::Plain | Phase::Closing => {}
+        }
+    }
+
+    /// Acts on the end of a handshake.
+    fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
+        if outcome.is_stranger(&self.view) {
+            outcome = Outcome::Answered(Answer::Later(Code::Stranger.text().into()));
+        }
+
+        let session = self.sessions.get_mut(id);
+        let Phase::Opening { deadline_ms, target, handshake, .. } = &mut session.phase else {
+            unreachable!("only a handshake has an outcome");
+        };
+        let deadline_ms = *deadline_ms;
+        let target = target.clone();
+        let rest = core::mem::take(&mut handshake.input);
+        let is_of_term = handshake.term() == Some(self.contact.term());
+
+        let route = self.route.as_mut().expect("a link is opened along a route");
+        let is_primary = !matches!(
+            outcome,
+            Outcome::Full | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Lapsed)
+        );
+        let frees_others = is_primary && route.confirm(id, &target);
+        if is_primary {
+            self.counters.note_success();
+        }
+
+        match outcome {
+            // The term has ended since the introduction, so the primary is about to close this link.
+            Outcome::Answered(Answer::Relaying { support: Support::Tied, .. }) if !is_of_term => {
+                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                self.try_link(now_ms, id);
+            }
+            Outcome::Answered(Answer::Relaying {
+                run_id,
+                history,
+                support,
+                is_exact,
+                has_messages,
+                grant,
+                resolution,
+                ..
+            }) => {
+                let accepted = Accepted { target, run_id, history, support, is_exact, has_messages, grant };
+                self.accept(now_ms, id, accepted, resolution.map(|resolution| *resolution), &rest);
+            }
+            Outcome::Answered(Answer::Lapsed) => {
+                route.fail(now_ms, id, &target);
+                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                if is_of_term {
+                    self.lapse(now_ms);
+                }
+            }
+            Outcome::Answered(Answer::NeedsScripts(_)) => {
+                self.cut(now_ms, id, Closure::Refused, "the primary refuses its scripts");
+            }
+            Outcome::Plain { is_open } => self.relay_plainly(now_ms, id, is_open),
+            Outcome::Answered(Answer::Follows(next)) => {
+                self.counters.note_failure(&target, &format!("it follows {}", named(&next)));
+                route.redirect(now_ms, id, &target, next);
+                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
+                self.try_link(now_ms, id);
+            }
+            // Retry: the stale connections from before a failover are about to close and make room.
+            Outcome::Full if session.origin == Origin::Moved => {
+                let answer = Answer::Later("maxclients is reached, here or there".into());
+                self.opened(now_ms, id, Outcome::Answered(answer));
+            }
+            Outcome::Full => self.close(now_ms, id, Some(FULL)),
+            Outcome::Answered(Answer::Later(why)) => {
+                if matches!(Code::of(&why), Some(Code::Stranger | Code::OtherName)) {
+                    self.actions.push_back(Action::Avoid(id));
+                }
+                self.counters.note_failure(&target, &why);
+                route.fail(now_ms, id, &target);
+                let phase = if session.has_ended { Phase::Closing } else { Phase::Waiting(deadline_ms) };
+                self.enter(now_ms, id, phase);
+            }
+            Outcome::Answered(Answer::Denied(why)) => {
+                let error = format!("DENIED {why}");
+                self.actions.push_back(Action::Note(format!("{}: {}", session.address, base::text::as_line(&error))));
+                self.close(now_ms, id, Some(&error));
+            }
+            Outcome::Answered(Answer::Gone(why)) => {
+                self.cut(now_ms, id, Refusal::parse(&why).closure(), &base::text::as_line(&why));
+            }
+        }
+
+        if frees_others {
+            self.tick(now_ms);
+        }
+    }
+
+    /// A primary has taken the session. `frames` have come with its answer.
+    fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted, found: Option<Resolution>, frames: &[u8]) {
+        let session = self.sessions.get(id);
+        if let Some(why) = session.misfit(accepted.support, accepted.has_messages) {
+            return self.cut(now_ms, id, Closure::State, why);
+        }
+
+        // A primary of 0.10 would open the transaction again, although a receipt has ended it.
+        let found = found.filter(|found| accepted.is_exact || found.written == 0 || !session.is_in_transaction());
+        if !self.resolve(now_ms, id, found) {
+            return;
+        }
+
+        if accepted.support == Support::Tied {
+            self.note_tie(now_ms, &accepted.target, &accepted.run_id);
+        }
+        if self.settings.is_proxy && self.silent_links.note_primary(&accepted.run_id) {
+            self.leave_former_primaries(now_ms, &accepted.run_id);
+        }
+
+        let session = self.sessions.get_mut(id);
+        self.counters.counts.moved += u64::from(session.origin == Origin::Moved);
+        session.deduct_move(now_ms, &self.settings);
+        session.accept(now_ms, accepted);
+        self.silent_links.note_link(now_ms, (id, session), &self.finder.news.fences);
+        self.sessions.note_deadline(id);
+        self.read(now_ms, id, frames);
+    }
+
+    /// The primary has no relay support, so it can take only a new client.
+    fn relay_plainly(&mut self, now_ms: i64, id: SessionId, is_open: bool) {
+        let session = self.sessions.get_mut(id);
+        match session.origin {
+            Origin::Moved => self.cut(now_ms, id, Closure::Refused, "the new primary cannot continue a session"),
+            Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
+            Origin::New if is_open && self.settings.is_protected && !session.is_local => {
+                self.close(now_ms, id, Some(PROTECTED));
+            }
+            Origin::New => {
+                session.become_plain();
+                self.sessions.note_deadline(id);
+            }
+        }
+    }
+
+    fn read(&mut self, now_ms: i64, id: SessionId, bytes: &[u8]) {
+        let session = self.sessions.get_mut(id);
+        let news = session.read(now_ms, bytes, &mut self.scripts);
+        let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
+
+        match news {
+            News::Nothing if session.has_last_replies(now_ms) => self.close(now_ms, id, None),
+            News::Nothing if link.report_wait.is_none() => {}
+            News::Nothing => {
+                session.note_delivery(!bytes.is_empty());
+                let has_left = session.is_at_rest() && session.detach(&self.settings, Loss::GivenUp).is_ok();
+                if has_left {
+                    self.wait(now_ms, id);
+                }
+            }
+            News::Moves => {
+                if let Some(route) = &mut self.route {
+                    route.recheck(now_ms, &link.target);
+                }
+                self.wait(now_ms, id);
+            }
+            News::Cut(closure, why) => self.cut(now_ms, id, closure, why),
+        }
+    }
+
+    /// Closes a session that has found no primary.
+    fn give_up(&mut self, now_ms: i64, id: SessionId, outage: Outage) {
+        let session = self.sessions.get_mut(id);
+        let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
+        let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.counters.obstacle(&self.view.place, opening));
+
+        let error = outage.error(session.requests.front(), session.origin, self.settings.is_proxy.then_some(&why));
+        if !session.has_ended {
+            self.counters.count_timeout(session.origin);
+            if self.counters.take_warning(now_ms) {
+                self.actions.push_back(Action::Warn(why));
+            }
+        }
+        self.close(now_ms, id, error.as_deref());
+    }
+
+    /// Closes a session that cannot continue, and counts it.
+    fn cut(&mut self, now_ms: i64, id: SessionId, closure: Closure, why: &str) {
+        self.counters.counts.cut += 1;
+        self.counters.count_closure(closure);
+        self.actions.push_back(Action::Note(format!("{}: {why}", self.sessions.get(id).address)));
+        self.close(now_ms, id, None);
+    }
+
+    /// Closes a session, after the `error` if that is true of it.
+    fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
+        if let Some(error) = error {
+            self.sessions.get_mut(id).refuse(error);
+        }
+
+        self.enter(now_ms, id, Phase::Closing);
+
+        // Free the requests now: none of them will run, and the client may take long to read its last replies.
+        self.sessions.get_mut(id).requests = Requests::new(Vec::new());
+    }
+}
