@@ -61,14 +61,13 @@ pub use primary::replay::{Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESSAGE
 pub use relay::Relay;
 pub use replica::reads::gate::{Permit, ReadGate, ReadOffset, Step};
 pub use replica::reads::questions::{ACCESSES_MAX, QUESTION, Reply, Terms, Trust, encode_reply};
-pub use session::BUFFER_BYTES;
+pub use session::client::BUFFER_BYTES;
 pub use session::requests::KEPT_BYTES_MAX;
 pub use session::table::SessionTable;
 pub use wire::closure::{Closure, Refusal};
 pub use wire::codes::Code;
 pub use wire::contact::{BEAT, BEAT_MS, BUSY_OPTION, CONTACT_OPTION, LAPSE_MS, Tie};
-pub use wire::doubt::Items;
-pub use wire::doubt::{LinkDoubt, RESOLUTION_BYTES_MAX, RequestKind, Resolution, Unproven};
+pub use wire::doubt::{Items, LinkDoubt, RESOLUTION_BYTES_MAX, RequestKind, Resolution, Unproven};
 pub use wire::frames::{Progress, REPLAY_BYTES_MAX};
 pub use wire::introduction::{Answer, Introduction, Support};
 pub use wire::restore_error::RestoreError;

@@ -19,13 +19,7 @@ pub(crate) mod silent_links;
 mod tests;
 pub(crate) mod watch;
 
-pub use crate::api::epochs::BadLine;
-pub use crate::api::epochs::Epochs;
-pub use crate::proxy::finder::Memory;
-pub use crate::proxy::finder::Search;
-pub use crate::wire::question::Question;
-pub use crate::wire::question::{SESSION, TRUNK, WHERE};
-pub use crate::wire::whereabouts::MACHINES_MAX;
-pub use crate::wire::whereabouts::NO_PROXY;
-pub use crate::wire::whereabouts::Part;
-pub use crate::wire::whereabouts::Whereabouts;
+pub use crate::api::epochs::{BadLine, Epochs};
+pub use crate::proxy::finder::{Memory, Search};
+pub use crate::wire::question::{Question, SESSION, TRUNK, WHERE};
+pub use crate::wire::whereabouts::{MACHINES_MAX, NO_PROXY, Part, Whereabouts};

@@ -16,9 +16,10 @@ use crate::links::api::Carrier;
 use crate::mutants::{Mutant, breaks};
 use crate::proxy::fences::Fences;
 use crate::proxy::finder::Finder;
+use crate::session::client::GIVEN_UP_MS;
 use crate::session::hearing::{Hold, MISSED_MS, Silence};
 use crate::session::table::SessionTable;
-use crate::session::{BUFFER_BYTES, GIVEN_UP_MS, Link, Loss, Phase, Session};
+use crate::session::{Loss, Phase, Session};
 use crate::wire::contact::{BEAT_MS, LAPSE_MS, SILENT_MS};
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::string::String;
@@ -89,7 +90,7 @@ impl SilentLinks {
 
     /// A primary has just taken this session.
     pub fn note_link(&mut self, now_ms: i64, (id, session): (SessionId, &mut Session), fences: &Fences) {
-        let has_ended = session.has_ended;
+        let has_ended = session.client().has_ended;
         let hearing = session.hearing();
         self.keeps_links = hearing.is_some();
         let Some(hearing) = hearing else { return };
@@ -112,7 +113,7 @@ impl SilentLinks {
         }
 
         // A client that only half-closes its connection does so right after its last request.
-        let has_given_up = session.unanswered_ms(now_ms) >= GIVEN_UP_MS;
+        let has_given_up = session.client().unanswered_ms(now_ms) >= GIVEN_UP_MS;
         if let Some(hearing) = session.hearing() {
             hearing.is_suspect |= has_given_up;
         }
@@ -135,7 +136,7 @@ impl SilentLinks {
         if matches!(next, Phase::Closing) {
             session.note_open_request();
             let may_deliver = session.hearing().is_some_and(|hearing| now_ms - hearing.heard_ms < SILENT_MS);
-            if let Some(link) = session.unfenced.take() {
+            if let Some(link) = session.take_unfenced() {
                 fences.add(now_ms, link, may_deliver);
             }
         }
@@ -236,7 +237,7 @@ impl SilentLinks {
         self.held.retain(|&(id, since_ms)| {
             let session = sessions.get_mut(id);
             let is_suspect = session.hearing().is_some_and(|hearing| hearing.is_suspect);
-            if session.has_ended && (is_suspect || now_ms - since_ms >= GIVEN_UP_MS) {
+            if session.client().has_ended && (is_suspect || now_ms - since_ms >= GIVEN_UP_MS) {
                 steps.push((id, Step::End));
                 return true;
             }
@@ -260,8 +261,12 @@ impl SilentLinks {
 
 /// Counts the bytes of a link's trunk as the link's own. Returns when the link was last heard, if the keeper judges it.
 fn catch_up(now_ms: i64, session: &mut Session, carrier: Carrier) -> Option<i64> {
-    let is_unread = session.replies.len() >= BUFFER_BYTES;
-    let Phase::Framed(Link { hearing: Some(hearing), report_wait: None, .. }) = &mut session.phase else { return None };
+    if session.link()?.report_wait.is_some() {
+        return None;
+    }
+
+    let is_unread = session.client().is_behind();
+    let hearing = session.hearing()?;
 
     match carrier {
         Carrier::Trunk(heard_ms) => hearing.hear(heard_ms),
@@ -292,20 +297,13 @@ fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Setting
 
     if silent_ms >= KEEP_MS || is_broken && silent_ms >= LAPSE_MS && breaks(Mutant::DropsSilentLinks) {
         Some(Step::GiveUp)
-    } else if is_broken && session.has_ended {
+    } else if is_broken && session.client().has_ended {
         Some(Step::End)
     } else if is_broken && session.is_tracking() && silent_ms >= LAPSE_MS {
         Some(Step::Cut("its link is silent, so its cache may be stale"))
-    } else if before == Silence::Overtaken && !loses_by_move(session, settings) {
+    } else if before == Silence::Overtaken && session.can_move(settings) {
         session.detach(settings, Loss::GivenUp).is_ok().then_some(Step::Move)
     } else {
         None
     }
-}
-
-/// A move could lose a pop's reply, and would fail the `EXEC` after a `WATCH`. A subscriber resumes only on a successor.
-/// A session that the link has not left at rest continues only by a receipt, which may not exist.
-fn loses_by_move(session: &mut Session, settings: &Settings) -> bool {
-    let needs_receipt = !session.was_left_at_rest() && !breaks(Mutant::MovesOutsideRest);
-    needs_receipt || session.is_popping(settings) || session.has_watched() || session.is_subscribed()
 }

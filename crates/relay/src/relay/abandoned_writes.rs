@@ -30,9 +30,9 @@ impl AbandonedWrites {
 
     /// The client of this session sends nothing more. Returns the warning, if one is due.
     pub fn note_leaving(&mut self, now_ms: i64, session: &mut Session, settings: &Settings) -> Option<String> {
-        let waited_ms = session.unanswered_ms(now_ms);
-        let has_given_up = waited_ms >= WAITED_MS_MIN || session.doubt().is_some();
-        if session.has_ended || !has_given_up || !session.has_open_write(settings) {
+        let waited_ms = session.client().unanswered_ms(now_ms);
+        let has_given_up = waited_ms >= WAITED_MS_MIN || session.resume().doubt().is_some();
+        if session.client().has_ended || !has_given_up || !session.has_open_write(settings) {
             return None;
         }
 
@@ -48,7 +48,7 @@ impl AbandonedWrites {
         };
         Some(format!(
             "the client {} ({}) has left after waiting {waited_ms} ms for a write that may have run{others}",
-            session.address,
+            session.client().address,
             library_of(session)
         ))
     }
@@ -56,7 +56,7 @@ impl AbandonedWrites {
 
 /// What the client has said about itself with `CLIENT SETINFO` and `CLIENT SETNAME`.
 fn library_of(session: &Session) -> String {
-    let State { lib_name, lib_version, name, .. } = State::decode(&session.token.state).unwrap_or_default();
+    let State { lib_name, lib_version, name, .. } = State::decode(&session.resume().token.state).unwrap_or_default();
     let shown =
         |bytes: &[u8]| String::from(as_word(&String::from_utf8_lossy(&bytes[..bytes.len().min(NAME_BYTES_MAX)])));
 

@@ -2,6 +2,7 @@
 
 pub mod abandoned_writes;
 pub mod counters;
+mod opening;
 pub mod retries;
 pub mod self_checks;
 pub mod stop;
@@ -10,7 +11,7 @@ mod tests;
 pub mod view_change;
 
 use crate::api::reads::{Data, Position, ReadCounts};
-use crate::api::{Action, Arrival, Counts, Event, LinkId, Origin, Place, SessionId, Settings, View, named};
+use crate::api::{Action, Arrival, Counts, Event, LinkId, Origin, Place, SessionId, Settings, View};
 use crate::links::api::Carrier;
 use crate::links::handshake::Outcome;
 use crate::links::route::Route;
@@ -25,15 +26,14 @@ use crate::relay::stop::Stop;
 use crate::relay::view_change::{Reaction, ViewChange};
 use crate::replica::contact::Contact;
 use crate::replica::reads::LocalReads;
-use crate::session::refusals::{CERTIFIED, FULL, LOOP, LOOP_AT_PROXY, Outage, PROTECTED};
-use crate::session::requests::Requests;
+use crate::session::client::{Client, GIVEN_UP_MS};
+use crate::session::refusals::{LOOP, LOOP_AT_PROXY, Outage};
 use crate::session::script_texts::ScriptTexts;
 use crate::session::table::SessionTable;
-use crate::session::{Accepted, GIVEN_UP_MS, Loss, News, Phase, Session};
+use crate::session::{Loss, News, Phase, Session};
 use crate::wire::closure::{Closure, Refusal};
-use crate::wire::codes::Code;
 use crate::wire::doubt::{Resolution, Unproven};
-use crate::wire::introduction::{Answer, Support};
+use crate::wire::introduction::Answer;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -134,7 +134,7 @@ impl Relay {
         self.sessions.check_invariants(self.counters.counts.sessions, &self.scripts);
 
         for session in self.sessions.iter() {
-            if let Phase::Framed(link) = &session.phase {
+            if let Phase::Framed(link) = session.phase() {
                 let is_watched = self.contact.is_with(&link.run_id);
                 assert!(!link.is_tied || is_watched || link.report_wait.is_some(), "a tied link has its contact");
             }
@@ -144,7 +144,7 @@ impl Relay {
         if let Some(id) = self.route.as_ref().and_then(Route::trying_session) {
             // If the session that tries the route were not opening a link, all other sessions would wait for it
             // forever.
-            let is_opening = self.sessions.has(id) && matches!(self.sessions.get(id).phase, Phase::Opening { .. });
+            let is_opening = self.sessions.has(id) && matches!(self.sessions.get(id).phase(), Phase::Opening { .. });
             assert!(is_opening, "the session that tries the route is opening a link");
         }
 
@@ -280,23 +280,6 @@ impl Relay {
         }
     }
 
-    fn retry_handshakes(&mut self, now_ms: i64, carrier_of: &impl Fn(SessionId) -> Carrier) {
-        let mut silent = self.retries.check(now_ms, &mut self.sessions, carrier_of, &mut self.actions);
-
-        // The primary may have tied such a link. Without a contact, only the next term can tell it to close that.
-        let is_tying = self.view.group.is_some() && !self.settings.is_proxy;
-        if !silent.is_empty() && is_tying && self.contact.is_idle() {
-            self.contact.end_term(now_ms, &mut self.actions);
-            silent = retries::repeatable(&self.sessions).collect();
-        }
-
-        for id in silent {
-            let deadline_ms = self.sessions.get(id).deadline_ms().expect("a handshake has a deadline");
-            self.enter(now_ms, id, Phase::Waiting(deadline_ms));
-            self.try_link(now_ms, id);
-        }
-    }
-
     // The contact with the primary.
 
     /// The primary that gets the notices of this server while it is busy. It ties a link before its answer has begun
@@ -366,7 +349,7 @@ impl Relay {
             let Some(session) = self.sessions.find_mut(id) else { continue };
             session.excuse_lost_link();
             let is_of_proxy =
-                self.settings.is_proxy && matches!(&session.phase, Phase::Framed(link) if link.hearing.is_none());
+                self.settings.is_proxy && matches!(session.phase(), Phase::Framed(link) if link.hearing.is_none());
             if !session.is_tied() && !is_of_proxy {
                 continue;
             }
@@ -380,38 +363,6 @@ impl Relay {
             && links > 0
         {
             self.actions.push_back(Action::Lapse(target, links));
-        }
-    }
-
-    /// A primary has tied a link. The links that are still tied to an earlier primary lose their contact, so they must
-    /// leave. They do so first, while the contact still knows how long that primary has been silent.
-    fn note_tie(&mut self, now_ms: i64, target: &HostPort, run_id: &str) {
-        if !self.contact.is_with(run_id) {
-            for id in self.sessions.ids() {
-                if let Some(Phase::Framed(link)) = self.sessions.find_mut(id).map(|session| &session.phase)
-                    && link.is_tied
-                    && link.report_wait.is_none()
-                    && link.run_id != run_id
-                {
-                    self.leave_soon(now_ms, id);
-                }
-            }
-        }
-
-        self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
-    }
-
-    /// Rule 27: another primary has taken a session of the proxy. A redirect can lead there before the finder knows that
-    /// primary, and the links that get no report or can use none must not outlast the new session's first write.
-    fn leave_former_primaries(&mut self, now_ms: i64, run_id: &str) {
-        for id in self.sessions.ids() {
-            let Some(session) = self.sessions.find_mut(id) else { continue };
-            let stays =
-                matches!(&session.phase, Phase::Framed(link) if link.report_wait.is_none() && link.run_id != run_id);
-            let is_silent = session.hearing().is_some_and(|hearing| hearing.has_missed_beats(now_ms));
-            if stays && (is_silent || session.is_tracking()) {
-                self.leave_soon(now_ms, id);
-            }
         }
     }
 
@@ -459,8 +410,8 @@ impl Relay {
     /// The answer to [`Action::AskHere`].
     pub fn resolve_here(&mut self, now_ms: i64, id: SessionId, answer: Result<Resolution, Refusal>) {
         if !self.sessions.has(id)
-            || self.sessions.get(id).doubt().is_none()
-            || !matches!(self.sessions.get(id).phase, Phase::Waiting(_))
+            || self.sessions.get(id).resume().doubt().is_none()
+            || !matches!(self.sessions.get(id).phase(), Phase::Waiting(_))
         {
             return;
         }
@@ -481,7 +432,7 @@ impl Relay {
     /// Rule 14: ends a session's doubt, if it has one, or else the session. Returns whether the session continues.
     fn resolve(&mut self, now_ms: i64, id: SessionId, resolution: Option<Resolution>) -> bool {
         let session = self.sessions.get_mut(id);
-        if session.doubt().is_none() {
+        if session.resume().doubt().is_none() {
             return true;
         }
 
@@ -503,7 +454,7 @@ impl Relay {
                 .extend(self.abandoned_writes.note_leaving(now_ms, session, &self.settings).map(Action::LeftInDoubt));
         }
 
-        match (event, &mut session.phase) {
+        match (event, session.phase()) {
             (Event::ClientGone, _) => _ = self.remove(now_ms, id),
             (_, Phase::Closing) => {}
             (Event::FromClient(bytes), Phase::Fresh) => {
@@ -512,9 +463,6 @@ impl Relay {
             }
             (Event::FromClient(bytes), Phase::Waiting(_) | Phase::Opening { .. }) => {
                 session.push_requests(now_ms, bytes);
-                if !bytes.is_empty() {
-                    session.held_since_ms.get_or_insert(now_ms);
-                }
                 self.try_link(now_ms, id);
             }
             (Event::FromClient(bytes), _) => {
@@ -526,10 +474,10 @@ impl Relay {
                 }
             }
             (Event::ClientEnded, _) => self.end(now_ms, id),
-            (Event::Connected, Phase::Opening { is_connected, .. }) => *is_connected = true,
+            (Event::Connected, Phase::Opening { .. }) => session.note_connected(),
             (Event::NoRoom, Phase::Opening { .. }) => self.opened(now_ms, id, Outcome::Full),
-            (Event::FromPrimary(bytes), Phase::Opening { handshake, .. }) => {
-                if let Some(outcome) = handshake.receive(bytes) {
+            (Event::FromPrimary(bytes), Phase::Opening { .. }) => {
+                if let Some(outcome) = session.handshake().receive(bytes) {
                     self.opened(now_ms, id, outcome);
                 }
             }
@@ -540,7 +488,7 @@ impl Relay {
                 }
                 self.read(now_ms, id, bytes);
             }
-            (Event::FromPrimary(bytes), Phase::Plain) => session.replies.extend_from_slice(bytes),
+            (Event::FromPrimary(bytes), Phase::Plain) => session.push_replies(bytes),
             (Event::LinkLost(why) | Event::TrunkLost(why), Phase::Opening { .. }) => {
                 self.opened(now_ms, id, Outcome::Answered(Answer::Later(why.into())));
             }
@@ -630,7 +578,7 @@ impl Relay {
                 self.try_link_or_give_up(now_ms, id);
             } else if let Some(deadline_ms) = session.extend_report_wait(now_ms) {
                 self.sessions.wake_by(deadline_ms);
-            } else if matches!(session.phase, Phase::Framed(_)) {
+            } else if matches!(session.phase(), Phase::Framed(_)) {
                 self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
             } else {
                 self.give_up(now_ms, id, Outage::NoPrimary);
@@ -648,11 +596,10 @@ impl Relay {
             self.actions.push_back(Action::Disconnect(LinkId::Session(id)));
         }
 
-        let reader = self.reads.new_reader(now_ms);
+        let reads = self.reads.new_reader(now_ms);
         let session = self.sessions.get_mut(id);
         self.silent_links.note_phase(now_ms, (id, session), &phase, &mut self.finder.news.fences);
-        session.phase = phase;
-        session.reader = reader;
+        session.enter(phase, reads);
         self.sessions.note_deadline(id);
 
         if let Some(route) = &mut self.route {
@@ -671,9 +618,9 @@ impl Relay {
     /// report, unless [`Session::expects_report`] denies that.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions.get_mut(id);
-        let Phase::Framed(link) = &mut session.phase else { unreachable!("the session has a primary") };
+        let link = session.link().expect("the session has a primary");
         let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
-        link.report_wait = Some(self.contact.leave(now_ms, &link.run_id));
+        session.await_report(self.contact.leave(now_ms, &link.run_id));
         if !session.expects_report(now_ms, is_silent) {
             return self.move_or_cut(now_ms, id, "the group has another primary, and its former one sends no report");
         }
@@ -695,12 +642,16 @@ impl Relay {
     fn lose_link(&mut self, now_ms: i64, id: SessionId, loss: Loss) {
         let session = self.sessions.get_mut(id);
         if loss == Loss::Closed {
-            session.unfenced = None;
+            session.take_unfenced();
         }
 
         let Err(closure) = session.detach(&self.settings, loss) else { return self.wait(now_ms, id) };
-        if !session.expects_end() && matches!(session.phase, Phase::Framed(_)) {
-            self.actions.push_back(Action::Note(format!("{}: its link is lost ({})", session.address, closure.word())));
+        if !session.expects_end() && matches!(session.phase(), Phase::Framed(_)) {
+            self.actions.push_back(Action::Note(format!(
+                "{}: its link is lost ({})",
+                session.client().address,
+                closure.word()
+            )));
             self.counters.count_closure(closure);
         }
         self.close(now_ms, id, None);
@@ -710,7 +661,7 @@ impl Relay {
         self.enter(now_ms, id, Phase::Closing);
         self.counters.counts.sessions -= 1;
         let session = self.sessions.remove(id);
-        self.scripts.release(&session.token.scripts);
+        self.scripts.release(&session.resume().token.scripts);
         session
     }
 
@@ -723,7 +674,7 @@ impl Relay {
     }
 
     fn wait(&mut self, now_ms: i64, id: SessionId) {
-        if self.sessions.get(id).has_ended {
+        if self.sessions.get(id).client().has_ended {
             return self.close(now_ms, id, None);
         }
 
@@ -756,25 +707,25 @@ impl Relay {
         let session = self.sessions.get_mut(id);
         let need = session.need(now_ms, self.settings.timeout_ms);
 
-        match (&session.phase, &self.view.place, &mut self.route) {
+        match (session.phase(), &self.view.place, &mut self.route) {
             // Close a session whose client has half-closed its connection. As a local client, this server would never
             // learn of that close.
-            (Phase::Waiting(_), Place::Here, _) if session.has_ended => self.close(now_ms, id, None),
-            (Phase::Waiting(_), Place::Here, _) => match session.doubt() {
+            (Phase::Waiting(_), Place::Here, _) if session.client().has_ended => self.close(now_ms, id, None),
+            (Phase::Waiting(_), Place::Here, _) => match session.resume().doubt() {
                 Some(doubt) => {
-                    let question = Box::new((session.token.clone(), doubt.clone()));
+                    let question = Box::new((session.resume().token.clone(), doubt.clone()));
                     self.actions.push_back(Action::AskHere(id, question));
                 }
                 None => self.run_here(now_ms, id),
             },
-            (Phase::Waiting(_), ..) if session.origin == Origin::New && self.finder.is_refused() => {
+            (Phase::Waiting(_), ..) if session.client().origin == Origin::New && self.finder.is_refused() => {
                 self.give_up(now_ms, id, Outage::RefusedProxy);
             }
             (Phase::Waiting(_), Place::Via(_), Some(route)) => match route.admit(now_ms, id, need) {
                 Some(target) => {
                     let quorum = self.view.group.clone().map(|group| (group, self.contact.tie(&self.settings)));
                     self.links += 1;
-                    session.token.link_number = self.links;
+                    session.number_link(self.links);
                     session.open(now_ms, &self.settings, target.clone(), quorum, self.finder.epoch());
                     self.retries.note_handshake(now_ms);
                     self.actions.push_back(Action::Connect(LinkId::Session(id), target));
@@ -794,10 +745,10 @@ impl Relay {
         // The session's last link may have led to this very server, which must prefer the local client to it.
         self.links += 1;
         let session = self.sessions.get_mut(id);
-        session.token.link_number = self.links;
+        session.number_link(self.links);
         session.deduct_move(now_ms, &self.settings);
 
-        let Session { address, token, requests, replies, origin, .. } = *self.remove(now_ms, id);
+        let (Client { address, requests, replies, origin, .. }, token) = self.remove(now_ms, id).into_parts();
         self.counters.counts.moved += u64::from(origin == Origin::Moved);
         self.actions.push_back(Action::RunHere { id, address, token, requests: requests.into_bytes(), replies });
     }
@@ -808,16 +759,16 @@ impl Relay {
         let last_ms = now_ms + ENDED_MS + self.settings.grace_ms;
         let patience_ms = GIVEN_UP_MS + self.settings.grace_ms;
         let session = self.sessions.get_mut(id);
-        session.has_ended = true;
+        session.end_input();
 
         // Rule 14: no request runs again after its client has closed.
-        let is_in_doubt = session.doubt().is_some();
-        let has_given_up = session.held_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
-        match &mut session.phase {
-            Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. }
-                if !has_no_primary && !is_in_doubt && !has_given_up && !session.requests.is_empty() =>
+        let is_in_doubt = session.resume().doubt().is_some();
+        let has_given_up = session.client().held_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
+        match session.phase() {
+            Phase::Waiting(_) | Phase::Opening { .. }
+                if !has_no_primary && !is_in_doubt && !has_given_up && !session.client().requests.is_empty() =>
             {
-                *deadline_ms = (*deadline_ms).min(last_ms);
+                session.shorten_wait(last_ms);
                 self.sessions.wake_by(last_ms);
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => self.close(now_ms, id, None),
@@ -826,146 +777,10 @@ impl Relay {
         }
     }
 
-    /// Acts on the end of a handshake.
-    fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
-        if outcome.is_stranger(&self.view) {
-            outcome = Outcome::Answered(Answer::Later(Code::Stranger.text().into()));
-        }
-
-        let session = self.sessions.get_mut(id);
-        let Phase::Opening { deadline_ms, target, handshake, .. } = &mut session.phase else {
-            unreachable!("only a handshake has an outcome");
-        };
-        let deadline_ms = *deadline_ms;
-        let target = target.clone();
-        let rest = core::mem::take(&mut handshake.input);
-        let is_of_term = handshake.term() == Some(self.contact.term());
-
-        let route = self.route.as_mut().expect("a link is opened along a route");
-        let is_primary = !matches!(
-            outcome,
-            Outcome::Full | Outcome::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Lapsed)
-        );
-        let frees_others = is_primary && route.confirm(id, &target);
-        if is_primary {
-            self.counters.note_success();
-        }
-
-        match outcome {
-            // The term has ended since the introduction, so the primary is about to close this link.
-            Outcome::Answered(Answer::Relaying { support: Support::Tied, .. }) if !is_of_term => {
-                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
-                self.try_link(now_ms, id);
-            }
-            Outcome::Answered(Answer::Relaying {
-                run_id,
-                history,
-                support,
-                is_exact,
-                has_messages,
-                grant,
-                resolution,
-                ..
-            }) => {
-                let accepted = Accepted { target, run_id, history, support, is_exact, has_messages, grant };
-                self.accept(now_ms, id, accepted, resolution.map(|resolution| *resolution), &rest);
-            }
-            Outcome::Answered(Answer::Lapsed) => {
-                route.fail(now_ms, id, &target);
-                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
-                if is_of_term {
-                    self.lapse(now_ms);
-                }
-            }
-            Outcome::Answered(Answer::NeedsScripts(_)) => {
-                self.cut(now_ms, id, Closure::Refused, "the primary refuses its scripts");
-            }
-            Outcome::Plain { is_open } => self.relay_plainly(now_ms, id, is_open),
-            Outcome::Answered(Answer::Follows(next)) => {
-                self.counters.note_failure(&target, &format!("it follows {}", named(&next)));
-                route.redirect(now_ms, id, &target, next);
-                self.enter(now_ms, id, Phase::Waiting(deadline_ms));
-                self.try_link(now_ms, id);
-            }
-            // Retry: the stale connections from before a failover are about to close and make room.
-            Outcome::Full if session.origin == Origin::Moved => {
-                let answer = Answer::Later("maxclients is reached, here or there".into());
-                self.opened(now_ms, id, Outcome::Answered(answer));
-            }
-            Outcome::Full => self.close(now_ms, id, Some(FULL)),
-            Outcome::Answered(Answer::Later(why)) => {
-                if matches!(Code::of(&why), Some(Code::Stranger | Code::OtherName)) {
-                    self.actions.push_back(Action::Avoid(id));
-                }
-                self.counters.note_failure(&target, &why);
-                route.fail(now_ms, id, &target);
-                let phase = if session.has_ended { Phase::Closing } else { Phase::Waiting(deadline_ms) };
-                self.enter(now_ms, id, phase);
-            }
-            Outcome::Answered(Answer::Denied(why)) => {
-                let error = format!("DENIED {why}");
-                self.actions.push_back(Action::Note(format!("{}: {}", session.address, base::text::as_line(&error))));
-                self.close(now_ms, id, Some(&error));
-            }
-            Outcome::Answered(Answer::Gone(why)) => {
-                self.cut(now_ms, id, Refusal::parse(&why).closure(), &base::text::as_line(&why));
-            }
-        }
-
-        if frees_others {
-            self.tick(now_ms);
-        }
-    }
-
-    /// A primary has taken the session. `frames` have come with its answer.
-    fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted, found: Option<Resolution>, frames: &[u8]) {
-        let session = self.sessions.get(id);
-        if let Some(why) = session.misfit(accepted.support, accepted.has_messages) {
-            return self.cut(now_ms, id, Closure::State, why);
-        }
-
-        // A primary of 0.10 would open the transaction again, although a receipt has ended it.
-        let found = found.filter(|found| accepted.is_exact || found.written == 0 || !session.is_in_transaction());
-        if !self.resolve(now_ms, id, found) {
-            return;
-        }
-
-        if accepted.support == Support::Tied {
-            self.note_tie(now_ms, &accepted.target, &accepted.run_id);
-        }
-        if self.settings.is_proxy && self.silent_links.note_primary(&accepted.run_id) {
-            self.leave_former_primaries(now_ms, &accepted.run_id);
-        }
-
-        let session = self.sessions.get_mut(id);
-        self.counters.counts.moved += u64::from(session.origin == Origin::Moved);
-        session.deduct_move(now_ms, &self.settings);
-        session.accept(now_ms, accepted);
-        self.silent_links.note_link(now_ms, (id, session), &self.finder.news.fences);
-        self.sessions.note_deadline(id);
-        self.read(now_ms, id, frames);
-    }
-
-    /// The primary has no relay support, so it can take only a new client.
-    fn relay_plainly(&mut self, now_ms: i64, id: SessionId, is_open: bool) {
-        let session = self.sessions.get_mut(id);
-        match session.origin {
-            Origin::Moved => self.cut(now_ms, id, Closure::Refused, "the new primary cannot continue a session"),
-            Origin::Certified => self.close(now_ms, id, Some(CERTIFIED)),
-            Origin::New if is_open && self.settings.is_protected && !session.is_local => {
-                self.close(now_ms, id, Some(PROTECTED));
-            }
-            Origin::New => {
-                session.become_plain();
-                self.sessions.note_deadline(id);
-            }
-        }
-    }
-
     fn read(&mut self, now_ms: i64, id: SessionId, bytes: &[u8]) {
         let session = self.sessions.get_mut(id);
         let news = session.read(now_ms, bytes, &mut self.scripts);
-        let Phase::Framed(link) = &session.phase else { unreachable!("frames follow the handshake") };
+        let Phase::Framed(link) = session.phase() else { unreachable!("frames follow the handshake") };
 
         match news {
             News::Nothing if session.has_last_replies(now_ms) => self.close(now_ms, id, None),
@@ -990,12 +805,13 @@ impl Relay {
     /// Closes a session that has found no primary.
     fn give_up(&mut self, now_ms: i64, id: SessionId, outage: Outage) {
         let session = self.sessions.get_mut(id);
-        let opening = if let Phase::Opening { target, .. } = &session.phase { Some(target) } else { None };
+        let opening = if let Phase::Opening { target, .. } = session.phase() { Some(target) } else { None };
         let why = self.finder.obstacle(now_ms).unwrap_or_else(|| self.counters.obstacle(&self.view.place, opening));
 
-        let error = outage.error(session.requests.front(), session.origin, self.settings.is_proxy.then_some(&why));
-        if !session.has_ended {
-            self.counters.count_timeout(session.origin);
+        let origin = session.client().origin;
+        let error = outage.error(session.first_requests(), origin, self.settings.is_proxy.then_some(&why));
+        if !session.client().has_ended {
+            self.counters.count_timeout(session.client().origin);
             if self.counters.take_warning(now_ms) {
                 self.actions.push_back(Action::Warn(why));
             }
@@ -1007,7 +823,7 @@ impl Relay {
     fn cut(&mut self, now_ms: i64, id: SessionId, closure: Closure, why: &str) {
         self.counters.counts.cut += 1;
         self.counters.count_closure(closure);
-        self.actions.push_back(Action::Note(format!("{}: {why}", self.sessions.get(id).address)));
+        self.actions.push_back(Action::Note(format!("{}: {why}", self.sessions.get(id).client().address)));
         self.close(now_ms, id, None);
     }
 
@@ -1018,8 +834,6 @@ impl Relay {
         }
 
         self.enter(now_ms, id, Phase::Closing);
-
-        // Free the requests now: none of them will run, and the client may take long to read its last replies.
-        self.sessions.get_mut(id).requests = Requests::new(Vec::new());
+        self.sessions.get_mut(id).drop_requests();
     }
 }

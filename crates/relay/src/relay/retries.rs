@@ -57,15 +57,15 @@ impl Retries {
         let mut silent = Vec::new();
         for id in repeatable(sessions).collect::<Vec<_>>() {
             let session = sessions.get_mut(id);
-            let Phase::Opening { began_ms, .. } = session.phase else { continue };
+            let Phase::Opening { began_ms, .. } = *session.phase() else { continue };
             let heard_ms = match carrier_of(id) {
                 Carrier::Trunk(heard_ms) => heard_ms.max(began_ms),
                 Carrier::OpeningTrunk => began_ms,
                 Carrier::Socket => continue,
             };
 
-            if now_ms - heard_ms >= PATIENCE_MS << session.silent_handshakes.min(DOUBLINGS_MAX) {
-                session.silent_handshakes += 1;
+            if now_ms - heard_ms >= PATIENCE_MS << session.resume().silent_handshakes.min(DOUBLINGS_MAX) {
+                session.count_silent_handshake();
                 actions.push_back(Action::Bypass(id));
                 silent.push(id);
             }
@@ -78,6 +78,8 @@ impl Retries {
 pub fn repeatable(sessions: &SessionTable) -> impl Iterator<Item = SessionId> {
     sessions.pending().iter().copied().filter(|id| {
         let session = sessions.get(*id);
-        matches!(session.phase, Phase::Opening { .. }) && session.can_repeat_handshake() && !session.has_ended
+        matches!(session.phase(), Phase::Opening { .. })
+            && session.resume().can_repeat_handshake()
+            && !session.client().has_ended
     })
 }

@@ -2,7 +2,6 @@
 
 use crate::api::{Action, LinkId, SessionId, Settings};
 use crate::session::Phase;
-use crate::session::drain::Drain;
 use crate::session::table::SessionTable;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -39,9 +38,9 @@ impl Stop {
 
         for id in sessions.ids() {
             let Some(session) = sessions.find_mut(id) else { continue };
-            let drain = *session.drain.get_or_insert(Drain::new(now_ms, session.connected_ms, settings.grace_ms));
-            let is_linked = matches!(session.phase, Phase::Framed(_) | Phase::Plain);
-            if !drain.is_over(now_ms, !is_linked && !session.requests.is_empty()) {
+            let drain = session.begin_drain(now_ms, settings.grace_ms);
+            let is_linked = matches!(session.phase(), Phase::Framed(_) | Phase::Plain);
+            if !drain.is_over(now_ms, !is_linked && !session.client().requests.is_empty()) {
                 continue;
             }
 
@@ -81,7 +80,7 @@ impl Stop {
     pub fn cancel(&mut self, sessions: &mut SessionTable) {
         self.swept_ms = None;
         for session in sessions.slots_mut().iter_mut().flatten() {
-            session.drain = None;
+            session.cancel_drain();
         }
     }
 }

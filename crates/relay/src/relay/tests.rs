@@ -4,8 +4,7 @@ use crate::api::{Action, Arrival, Event, LinkId, Origin, Place, SessionId, Setti
 use crate::relay::Relay;
 use crate::session::Phase;
 use crate::wire::closure::Refusal;
-use crate::wire::doubt::RequestKind;
-use crate::wire::doubt::{Resolution, Unproven};
+use crate::wire::doubt::{RequestKind, Resolution, Unproven};
 use crate::wire::introduction::{Answer, Support};
 use crate::wire::state::State;
 use crate::wire::tag::{Grant, Tag};
@@ -42,14 +41,14 @@ fn a_lost_timer_is_noticed() {
 #[should_panic(expected = "the session that tries the route is opening a link")]
 fn an_attempt_without_a_link_is_noticed() {
     let mut relay = opening();
-    relay.sessions.get_mut(0).phase = Phase::Waiting(1000);
+    relay.sessions.get_mut(0).enter(Phase::Waiting(1000), Default::default());
     relay.check_invariants();
 }
 
 #[test]
 fn a_session_that_becomes_local_outranks_its_last_link() {
     let mut relay = opening();
-    let last = relay.sessions.get(0).token.link_number;
+    let last = relay.sessions.get(0).resume().token.link_number;
     relay.set_view(0, View { place: Place::Here, ..View::default() });
     let number = |action| if let Action::RunHere { token, .. } = action { Some(token.link_number) } else { None };
     assert!(core::iter::from_fn(|| relay.poll()).find_map(number).unwrap() > last);
@@ -67,7 +66,7 @@ fn accept(relay: &mut Relay, now_ms: i64, id: SessionId) {
     relay.handle(now_ms, id, Event::Connected);
     relay.sessions_mut().take_requests(id, &mut Vec::new());
     relay.handle(now_ms, id, Event::FromPrimary(b"$14\r\nrekindle-relay\r\n*0\r\n+RELAYING run history\r\n"));
-    assert!(matches!(relay.sessions.get(id).phase, Phase::Framed(_)), "{:?}", relay.sessions.get(id).phase);
+    assert!(matches!(relay.sessions.get(id).phase(), Phase::Framed(_)), "{:?}", relay.sessions.get(id).phase());
 }
 
 /// A relay with a confirmed route, and the sessions of its idle crowd that are opening a link.

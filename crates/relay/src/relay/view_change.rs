@@ -2,8 +2,9 @@
 
 use crate::api::{Place, View};
 use crate::replica::contact::Contact;
+use crate::session::link::Link;
 use crate::session::report_wait::ReportWait;
-use crate::session::{Link, Phase, Session};
+use crate::session::{Phase, Session};
 use base::HostPort;
 
 /// What a session does about the change.
@@ -63,9 +64,9 @@ impl ViewChange {
 
     pub fn reaction(&self, session: &Session, contact: &Contact) -> Reaction {
         let is_here = self.new.place == Place::Here;
-        match &session.phase {
+        match session.phase() {
             Phase::Fresh if is_here => Reaction::Begin,
-            Phase::Opening { is_connected: true, .. } if !is_here && !session.can_repeat_handshake() => {
+            Phase::Opening { is_connected: true, .. } if !is_here && !session.resume().can_repeat_handshake() => {
                 Reaction::Nothing
             }
             // The handshake's target may never answer.

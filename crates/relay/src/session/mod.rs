@@ -6,14 +6,17 @@
 //!                                └─► Plain                          any phase ─► Closing
 //! ```
 
+pub mod client;
 pub mod drain;
 pub mod hearing;
+pub mod link;
 pub mod listening;
 pub mod queued;
 pub mod reads;
 pub mod refusals;
 pub mod report_wait;
 pub mod requests;
+pub mod resume;
 pub mod script_detector;
 pub mod script_texts;
 pub mod survey;
@@ -25,82 +28,35 @@ use crate::links::greeting::GREETING;
 use crate::links::handshake::Handshake;
 use crate::links::route::Need;
 use crate::mutants::{Mutant, breaks};
+use crate::session::client::{BUFFER_BYTES, Client};
 use crate::session::drain::Drain;
 use crate::session::hearing::Hearing;
-use crate::session::listening::{Listening, TooMany};
-use crate::session::queued::Queued;
+use crate::session::link::{Accepted, Link};
+use crate::session::listening::TooMany;
 use crate::session::reads::ReadState;
 use crate::session::refusals::begins_with_opening;
 use crate::session::report_wait::ReportWait;
 use crate::session::requests::{KEPT_BYTES_MAX, Requests};
-use crate::session::script_detector::ScriptDetector;
+use crate::session::resume::{OpenDoubt, Resume};
 use crate::session::script_texts::ScriptTexts;
 use crate::session::survey::Survey;
 use crate::session::unfenced::Unfenced;
 use crate::wire::closure::Closure;
 use crate::wire::contact::Tie;
-use crate::wire::doubt::{LinkDoubt, RequestKind, Resolution};
-use crate::wire::frames::{Frame, FrameReader, NoFrame, Progress};
-use crate::wire::introduction::{Introduction, Support};
+use crate::wire::doubt::Resolution;
+use crate::wire::frames::{Frame, NoFrame, Progress};
+use crate::wire::introduction::Introduction;
 use crate::wire::parser::{Front, Parser};
-use crate::wire::scripts::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script};
-use crate::wire::state::{NO_EVICT_SWITCH, State, Transaction};
-use crate::wire::tag::{Grant, Tag};
+use crate::wire::state::{State, Transaction};
+use crate::wire::tag::Grant;
 use crate::wire::token::SessionToken;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use base::HostPort;
 
-/// While this much waits to be sent to one side, the other side is not read.
-pub const BUFFER_BYTES: usize = 256 << 10;
-/// A client that leaves after its request has waited this long for a link has given up.
-pub const GIVEN_UP_MS: i64 = 500;
 /// The default timeout of redis-py is 5 s. RQ stops listening for commands at that timeout, while it retries after `LOADING`.
 const LOGIN_WAIT_MS: i64 = 4000;
-
-/// A link to a Rekindle primary.
-#[derive(Debug)]
-pub struct Link {
-    pub target: HostPort,
-    pub run_id: String,
-    pub history: String,
-    /// Set when the group has a new primary.
-    pub report_wait: Option<ReportWait>,
-    /// The link lasts only as long as the contact with the primary.
-    pub is_tied: bool,
-    /// Rules 23 and 26: set on a proxy's link if the primary sends heartbeats and takes fences.
-    pub hearing: Option<Hearing>,
-    listening: Listening,
-    /// Rule 35: a message gets a receipt.
-    has_messages: bool,
-    /// Only if the primary does not report the session's scripts.
-    script_detector: Option<ScriptDetector>,
-    reader: FrameReader,
-    progress: Progress,
-    grant: Option<Grant>,
-    /// See [`Introduction::is_exact`].
-    is_exact: bool,
-    /// Rule 30: the state that counts once its frame of replies is whole.
-    next_state: Option<Vec<u8>>,
-    queued: Queued,
-    /// The session has come with a transaction to a link that is not exact, and no frame has said that it is over.
-    has_moved_transaction: bool,
-    /// The last request that has run is `QUIT`.
-    has_quit: bool,
-}
-
-/// What a primary has said when it took a session.
-#[derive(Debug)]
-pub struct Accepted {
-    pub target: HostPort,
-    pub run_id: String,
-    pub history: String,
-    pub support: Support,
-    pub is_exact: bool,
-    pub has_messages: bool,
-    pub grant: Option<Grant>,
-}
 
 /// How a link has ended without a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,139 +102,195 @@ pub enum News {
 
 const TOO_MANY: News = News::Cut(Closure::Refused, "the primary has reported more subscriptions than a relay keeps");
 
-/// The parts of a session's state that the relay itself acts on.
-#[derive(Clone, Copy, Debug)]
-struct Standing {
-    is_logged_in: bool,
-    is_protected: bool,
-    is_tracking: bool,
-    transaction: Transaction,
-}
-
-impl Standing {
-    fn of(encoded_state: &[u8]) -> Self {
-        match State::decode(encoded_state) {
-            Some(state) => Self {
-                is_logged_in: state.is_admitted,
-                is_protected: state.switches.contains(&NO_EVICT_SWITCH),
-                is_tracking: state.is_tracking,
-                transaction: state.transaction,
-            },
-            // The state cannot be decoded, because the primary runs a later release. That primary still applies its own limits.
-            None => Self {
-                is_logged_in: true,
-                is_protected: false,
-                is_tracking: false,
-                transaction: Transaction::default(),
-            },
-        }
-    }
-}
-
-/// What the next primary has to resolve before any request leaves.
-#[derive(Debug)]
-struct Open {
-    doubt: LinkDoubt,
-    /// The session's requests begin with so many bytes that the lost primary had queued.
-    queued_len: usize,
-    /// So many bytes after those may have run.
-    unanswered_len: usize,
-}
-
-/// One relayed client: its phase, and the requests and replies in transit.
+/// One relayed client. Only its own methods change it; the accessors let the rest of the relay read its parts.
 #[derive(Debug)]
 pub struct Session {
-    pub phase: Phase,
-    pub address: String,
-    pub is_local: bool,
-    pub origin: Origin,
-    /// The client sends nothing more.
-    pub has_ended: bool,
-    pub connected_ms: i64,
-    /// Since when the first request has waited for a primary.
-    pub held_since_ms: Option<i64>,
-    /// Set while the server stops.
-    pub drain: Option<Drain>,
-    /// The server stops, so no further request leaves.
-    is_stopped: bool,
-    /// The first requests were sent to a primary that was lost, and are still unanswered. They get no third try, so that
-    /// a request which crashes its server does not take the whole group down.
-    is_repeating: bool,
-    doubt: Option<Open>,
-    /// The session is a subscriber that has left its primary without a report, so it may have missed any message.
-    needs_replay: bool,
-    /// The tag of the last link.
-    tag: Option<Tag>,
-    /// Rule 25: the last link, unless its primary is known to have ended it.
-    pub unfenced: Option<Unfenced>,
-    /// How many handshakes in a row were given up because their trunks were silent.
-    pub silent_handshakes: u32,
-    /// Since when the first of the requests has been unanswered.
-    unanswered_since_ms: i64,
-    /// The same as the client sees it: a new link does not restart this time.
-    asked_ms: i64,
-    pub requests: Requests,
-    pub replies: Vec<u8>,
-    pub token: SessionToken,
-    /// The session's state for local reads.
-    pub reader: ReadState,
-    /// See [`Introduction::lost`].
-    lost: Option<String>,
-    standing: Standing,
+    phase: Phase,
+    client: Client,
+    resume: Resume,
+    reads: ReadState,
+}
+
+/// What a local read needs of its session.
+pub struct ReadParts<'a> {
+    pub reads: &'a mut ReadState,
+    pub requests: &'a mut Requests,
+    pub replies: &'a mut Vec<u8>,
+    /// The encoded [`State`].
+    pub state: &'a [u8],
 }
 
 impl Session {
     pub fn new(Arrival { address, is_local, connected_ms, origin, token, requests, replies }: Arrival) -> Self {
-        let (requests, reader) = (Requests::new(requests), ReadState::default());
-        Self {
-            phase: Phase::Fresh,
+        let client = Client {
             address,
             is_local,
             origin,
-            has_ended: false,
             connected_ms,
+            requests: Requests::new(requests),
+            replies,
+            has_ended: false,
             held_since_ms: None,
-            drain: None,
-            is_stopped: false,
-            is_repeating: false,
-            doubt: None,
-            needs_replay: false,
-            tag: None,
-            unfenced: None,
-            silent_handshakes: 0,
             unanswered_since_ms: connected_ms,
             asked_ms: connected_ms,
-            requests,
-            replies,
-            standing: Standing::of(&token.state),
-            token,
-            reader,
-            lost: None,
+            drain: None,
+            is_stopped: false,
+        };
+        Self { phase: Phase::Fresh, client, resume: Resume::new(token), reads: ReadState::default() }
+    }
+
+    /// What the session takes along when it continues on this server.
+    pub fn into_parts(self) -> (Client, SessionToken) {
+        (self.client, self.resume.token)
+    }
+
+    #[inline]
+    pub fn phase(&self) -> &Phase {
+        &self.phase
+    }
+
+    #[inline]
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    #[inline]
+    pub fn resume(&self) -> &Resume {
+        &self.resume
+    }
+
+    /// The link to a Rekindle primary, once its handshake is over.
+    #[inline]
+    pub fn link(&self) -> Option<&Link> {
+        if let Phase::Framed(link) = &self.phase { Some(link) } else { None }
+    }
+
+    #[inline]
+    pub fn reads(&self) -> &ReadState {
+        &self.reads
+    }
+
+    #[inline]
+    pub fn read_parts(&mut self) -> ReadParts<'_> {
+        let Self { client, resume, reads, .. } = self;
+        ReadParts { reads, requests: &mut client.requests, replies: &mut client.replies, state: &resume.token.state }
+    }
+
+    /// The session's requests, from the first one without a reply.
+    #[inline]
+    pub fn first_requests(&mut self) -> &[u8] {
+        self.client.requests.front()
+    }
+
+    /// Local reads have answered the first `len` bytes of the requests, so the primary never gets those.
+    #[inline]
+    pub fn remove_answered(&mut self, len: usize) {
+        self.client.requests.remove_front(len);
+    }
+
+    /// The client has sent these bytes.
+    #[inline]
+    pub fn push_requests(&mut self, now_ms: i64, bytes: &[u8]) {
+        self.client.push_requests(now_ms, bytes);
+
+        if matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. }) && !bytes.is_empty() {
+            self.client.held_since_ms.get_or_insert(now_ms);
         }
+    }
+
+    /// A primary without relay support has sent these bytes.
+    pub fn push_replies(&mut self, bytes: &[u8]) {
+        self.client.replies.extend_from_slice(bytes);
+    }
+
+    /// The client sends nothing more.
+    pub fn end_input(&mut self) {
+        self.client.has_ended = true;
+    }
+
+    /// Frees the requests of a session that is closing. Its client may take long to read the last replies.
+    pub fn drop_requests(&mut self) {
+        assert!(matches!(self.phase, Phase::Closing), "any other session may still forward its requests");
+        self.client.requests = Requests::new(Vec::new());
+    }
+
+    /// The session loses its link, if it has one, and waits for the next or closes.
+    pub fn enter(&mut self, phase: Phase, reads: ReadState) {
+        assert!(matches!(phase, Phase::Waiting(_) | Phase::Closing), "only a handshake leads to a link");
+        self.phase = phase;
+        self.reads = reads;
+    }
+
+    /// The session waits for a link until this time at the latest.
+    pub fn shorten_wait(&mut self, last_ms: i64) {
+        if let Phase::Waiting(deadline_ms) | Phase::Opening { deadline_ms, .. } = &mut self.phase {
+            *deadline_ms = last_ms.min(*deadline_ms);
+        }
+    }
+
+    /// See [`SessionToken::link_number`].
+    pub fn number_link(&mut self, number: u64) {
+        self.resume.token.link_number = number;
+    }
+
+    /// The connection for the handshake is open.
+    pub fn note_connected(&mut self) {
+        if let Phase::Opening { is_connected, .. } = &mut self.phase {
+            *is_connected = true;
+        }
+    }
+
+    pub fn handshake(&mut self) -> &mut Handshake {
+        let Phase::Opening { handshake, .. } = &mut self.phase else { unreachable!("the session opens a link") };
+        handshake
+    }
+
+    /// The handshake is given up, because its trunk is silent.
+    pub fn count_silent_handshake(&mut self) {
+        self.resume.silent_handshakes += 1;
+    }
+
+    /// The group has another primary, so the link forwards nothing more, and waits for its primary's report.
+    pub fn await_report(&mut self, wait: ReportWait) {
+        let Phase::Framed(link) = &mut self.phase else { unreachable!("the session has a primary") };
+        link.report_wait = Some(wait);
+    }
+
+    /// The last link, if its primary may still have it. The caller fences it, or knows that it has ended.
+    pub fn take_unfenced(&mut self) -> Option<Unfenced> {
+        self.resume.unfenced.take()
+    }
+
+    /// The server stops. Returns when this session ends.
+    pub fn begin_drain(&mut self, now_ms: i64, grace_ms: i64) -> Drain {
+        *self.client.drain.get_or_insert(Drain::new(now_ms, self.client.connected_ms, grace_ms))
+    }
+
+    pub fn cancel_drain(&mut self) {
+        self.client.drain = None;
     }
 
     /// Whether the client is itself a relay, or `None` if too few bytes have arrived to tell.
     pub fn is_relay(&self) -> Option<bool> {
-        match self.requests.begins_like(GREETING) {
-            _ if self.origin == Origin::Moved => Some(false),
+        match self.client.requests.begins_like(GREETING) {
+            _ if self.client.origin == Origin::Moved => Some(false),
             Some(is_whole) => is_whole.then_some(true),
             None => Some(false),
         }
     }
 
     pub fn usage(&self) -> Usage {
-        let frame_bytes = if let Phase::Framed(link) = &self.phase {
-            link.reader.memory_bytes() + link.queued.memory_bytes() + link.listening.memory_bytes()
-        } else {
-            0
-        };
+        let frame_bytes = self.link().map_or(0, Link::memory_bytes);
         Usage {
-            reply_bytes: self.replies.len(),
-            memory_bytes: self.requests.capacity() + self.replies.capacity() + self.reader.memory_bytes() + frame_bytes,
-            is_logged_in: self.standing.is_logged_in,
-            is_protected: self.standing.is_protected,
+            reply_bytes: self.client.replies.len(),
+            memory_bytes: self.client.requests.capacity()
+                + self.client.replies.capacity()
+                + self.reads.memory_bytes()
+                + frame_bytes,
+            is_logged_in: self.resume.standing.is_logged_in,
+            is_protected: self.resume.standing.is_protected,
             is_fresh: matches!(self.phase, Phase::Fresh),
-            has_ended: self.has_ended,
+            has_ended: self.client.has_ended,
         }
     }
 
@@ -286,51 +298,37 @@ impl Session {
     /// clients, so the session counts as logged in.
     pub fn become_plain(&mut self) {
         self.phase = Phase::Plain;
-        self.standing.is_logged_in = true;
+        self.resume.standing.is_logged_in = true;
     }
 
     pub fn check_invariants(&self) {
-        self.requests.check_invariants();
+        self.client.requests.check_invariants();
         match self.phase {
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } => {
-                assert_eq!(self.requests.forwarded(), 0, "a session that awaits a link has no request in flight");
+                assert_eq!(
+                    self.client.requests.forwarded(),
+                    0,
+                    "a session that awaits a link has no request in flight"
+                );
             }
-            Phase::Framed(_) | Phase::Plain => assert!(self.doubt.is_none(), "no request leaves while any is in doubt"),
+            Phase::Framed(_) | Phase::Plain => {
+                assert!(self.resume.doubt.is_none(), "no request leaves while any is in doubt")
+            }
             Phase::Closing => {}
         }
-    }
-
-    /// The client has sent these bytes.
-    #[inline]
-    pub fn push_requests(&mut self, now_ms: i64, bytes: &[u8]) {
-        if self.requests.is_empty() {
-            self.unanswered_since_ms = now_ms;
-            self.asked_ms = now_ms;
-        }
-        self.requests.push(bytes);
-    }
-
-    /// For how long the client has waited for its next reply.
-    pub fn unanswered_ms(&self, now_ms: i64) -> i64 {
-        if self.requests.is_empty() { 0 } else { now_ms - self.asked_ms }
     }
 
     /// The session begins to wait for a primary.
     pub fn hold_requests(&mut self, now_ms: i64) {
         // A primary's report has the rest of a blocked request's timeout. Without one, the relay counts the whole wait.
-        let since_ms = if self.doubt.is_some() { self.unanswered_since_ms } else { now_ms };
-        self.held_since_ms = (!self.requests.is_empty()).then_some(since_ms);
-    }
-
-    /// What the next primary has to resolve, if the first requests may have run.
-    pub fn doubt(&self) -> Option<&LinkDoubt> {
-        self.doubt.as_ref().map(|open| &open.doubt)
+        let since_ms = if self.resume.doubt.is_some() { self.client.unanswered_since_ms } else { now_ms };
+        self.client.held_since_ms = (!self.client.requests.is_empty()).then_some(since_ms);
     }
 
     /// Rule 13: delivers the missing replies, and drops the requests that have run. Returns false if the resolution does
     /// not fit the doubt.
     pub fn resolve(&mut self, mut resolution: Resolution) -> bool {
-        let Some(Open { doubt, queued_len, unanswered_len }) = &self.doubt else { return false };
+        let Some(OpenDoubt { doubt, queued_len, unanswered_len }) = &self.resume.doubt else { return false };
         let Some(len) = resolution.executed.checked_sub(doubt.executed).filter(|len| *len <= *unanswered_len as u64)
         else {
             return false;
@@ -339,48 +337,38 @@ impl Session {
             return false;
         }
 
-        self.is_repeating = len < *unanswered_len as u64;
-        self.replies.append(&mut resolution.replies);
+        self.resume.is_repeating = len < *unanswered_len as u64;
+        self.client.replies.append(&mut resolution.replies);
         if resolution.written == 0 {
-            self.requests.remove_front(len as usize);
+            self.client.requests.remove_front(len as usize);
         } else {
             // Rule 34: a receipt at rest has no transaction.
-            self.requests.remove_front(queued_len + len as usize);
-            self.token.written = resolution.written;
+            self.client.requests.remove_front(queued_len + len as usize);
+            self.resume.token.written = resolution.written;
 
             // The state names an earlier history if the lost link has brought no frame.
-            if let Some(state) = State::decode(&self.token.state) {
+            if let Some(state) = State::decode(&self.resume.token.state) {
                 let history = doubt.history.clone().into();
-                self.set_state(State { history, transaction: Transaction::default(), ..state }.encode());
+                self.resume.set_state(State { history, transaction: Transaction::default(), ..state }.encode());
+                self.reads.state = None;
             }
         }
-        self.doubt = None;
+        self.resume.doubt = None;
         true
-    }
-
-    fn set_state(&mut self, state: Vec<u8>) {
-        self.standing = Standing::of(&state);
-        self.token.state = state;
-        self.reader.state = None;
     }
 
     /// Whether the last state has watched keys or an open `MULTI`.
     #[inline]
     pub fn is_in_transaction(&self) -> bool {
-        self.standing.transaction.is_open()
-    }
-
-    /// Whether the last state has watched keys.
-    pub fn has_watched(&self) -> bool {
-        self.standing.transaction.has_watched
+        self.resume.standing.transaction.is_open()
     }
 
     /// Answers with an error. That says that the unanswered requests have not run, so a session in doubt gets none.
     pub fn refuse(&mut self, error: &str) {
-        if self.doubt.is_none() {
+        if self.resume.doubt.is_none() {
             let mut out = resp::Out::default();
             out.error(error.as_bytes());
-            self.replies.append(&mut out.buf);
+            self.client.replies.append(&mut out.buf);
         }
     }
 
@@ -403,10 +391,10 @@ impl Session {
     /// When a proxy's new client stops waiting in an outage, if it has begun with an opening request.
     pub fn login_deadline_ms(&mut self, settings: &Settings) -> Option<i64> {
         let is_waiting = matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. });
-        let is_new = settings.is_proxy && self.origin == Origin::New && is_waiting;
+        let is_new = settings.is_proxy && self.client.origin == Origin::New && is_waiting;
         let wait_ms = LOGIN_WAIT_MS.max(settings.timeout_ms / 5 * 2);
 
-        (is_new && begins_with_opening(self.requests.front())).then_some(self.asked_ms + wait_ms)
+        (is_new && begins_with_opening(self.client.requests.front())).then_some(self.client.asked_ms + wait_ms)
     }
 
     /// Begins a handshake. See [`Introduction::epoch`] for `epoch`.
@@ -421,9 +409,9 @@ impl Session {
         let Phase::Waiting(deadline_ms) = self.phase else { unreachable!("only a waiting session gets a link") };
         let (group, tie) = quorum.unzip();
         let introduction = Introduction {
-            address: (!settings.is_proxy).then(|| self.address.clone()),
-            token: self.token.clone(),
-            lost: self.lost.clone(),
+            address: (!settings.is_proxy).then(|| self.client.address.clone()),
+            token: self.resume.token.clone(),
+            lost: self.resume.lost.clone(),
             group,
             group_name: settings.group_name.clone(),
             epoch,
@@ -432,8 +420,8 @@ impl Session {
             tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),
             wants_messages: settings.kind_of.is_some(),
-            doubt: self.doubt().cloned(),
-            earlier: if settings.is_proxy { self.tag } else { None },
+            doubt: self.resume.doubt().cloned(),
+            earlier: if settings.is_proxy { self.resume.tag } else { None },
         };
         let handshake = Box::new(Handshake::new(settings, introduction));
         self.phase = Phase::Opening { deadline_ms, target, handshake, began_ms: now_ms, is_connected: false };
@@ -442,79 +430,32 @@ impl Session {
     /// The session has found its next primary. A library gives up soon after the timeout of a blocking command, so the
     /// time of the move has to count towards that.
     pub fn deduct_move(&mut self, now_ms: i64, settings: &Settings) {
-        let Some((since_ms, shorten)) = self.held_since_ms.take().zip(settings.shorten_timeout) else { return };
-        if self.origin != Origin::Moved || now_ms <= since_ms {
+        let Some((since_ms, shorten)) = self.client.held_since_ms.take().zip(settings.shorten_timeout) else { return };
+        if self.client.origin != Origin::Moved || now_ms <= since_ms {
             return;
         }
 
-        let bytes = self.requests.front();
+        let bytes = self.client.requests.front();
         if let Front::Request(args, len) = Parser::default().front(bytes)
             && let Some(mut shortened) = shorten(&args, now_ms - since_ms)
         {
             shortened.extend_from_slice(&bytes[len..]);
-            self.requests = Requests::new(shortened);
+            self.client.requests = Requests::new(shortened);
         }
     }
 
     pub fn accept(&mut self, now_ms: i64, accepted: Accepted) {
-        let Accepted { target, run_id, history, support, is_exact, has_messages, grant } = accepted;
         let Phase::Opening { began_ms, .. } = self.phase else { unreachable!("only a handshake is accepted") };
-        let hearing = (support == Support::Heard).then(|| Hearing::new(now_ms, began_ms));
-        self.unfenced = grant.filter(|_| hearing.is_some()).map(|grant| Unfenced::new(grant.tag));
-        self.silent_handshakes = 0;
 
-        // The subscriptions bind the session to the primary, unless that reports them anew.
-        self.token.heard = None;
-        self.needs_replay = false;
-        let is_at_rest = core::mem::take(&mut self.token.subscriptions).is_empty();
-        let progress = Progress { executed: 0, written: self.token.written, is_at_rest };
-        let has_receipts = grant.is_some_and(|grant| grant.settled.is_some());
-        let reader = if has_receipts { FrameReader::of_whole_frames() } else { FrameReader::default() };
-        let (is_tied, script_detector) =
-            (support == Support::Tied, (support == Support::Basic).then(ScriptDetector::new));
-        let link = Link {
-            target,
-            run_id,
-            history,
-            report_wait: None,
-            is_tied,
-            hearing,
-            listening: Listening::default(),
-            has_messages,
-            script_detector,
-            reader,
-            progress,
-            grant,
-            is_exact,
-            next_state: None,
-            queued: Queued::default(),
-            has_moved_transaction: !is_exact && self.is_in_transaction(),
-            has_quit: false,
-        };
-        // That position was one of the last link.
-        self.standing.transaction.queued_from = None;
+        // The subscriptions bind the session to the primary, until that reports them anew.
+        let is_at_rest = core::mem::take(&mut self.resume.token.subscriptions).is_empty();
+        let progress = Progress { executed: 0, written: self.resume.token.written, is_at_rest };
+        let link = Link::new(now_ms, began_ms, accepted, progress, self.is_in_transaction());
+        self.resume.note_link(link.grant.map(|grant| grant.tag), link.hearing.is_some());
+
         self.phase = Phase::Framed(link);
-        self.tag = grant.map(|grant| grant.tag);
-        self.unanswered_since_ms = now_ms;
-        (self.origin, self.lost) = (Origin::Moved, None);
-    }
-
-    /// Why the session cannot continue on a primary that has taken it on these terms.
-    pub fn misfit(&self, support: Support, has_messages: bool) -> Option<&'static str> {
-        let carries_something = !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty();
-        if support == Support::Basic && carries_something {
-            Some("the new primary cannot restore its scripts or subscriptions")
-        } else if self.needs_replay && !has_messages {
-            Some("the new primary does not replay the messages that it has missed")
-        } else {
-            None
-        }
-    }
-
-    /// Whether a handshake can be given up for another. The primary may have taken a subscriber already, and have
-    /// published to it. Only a replay makes up for that.
-    pub fn can_repeat_handshake(&self) -> bool {
-        self.token.subscriptions.is_empty() || self.needs_replay
+        self.client.unanswered_since_ms = now_ms;
+        self.client.origin = Origin::Moved;
     }
 
     /// Whether the link has reported subscriptions.
@@ -530,7 +471,7 @@ impl Session {
     /// Whether the session can wait for its link behind others. Publishers wait for a subscriber, and no session waits until it times out.
     pub fn need(&self, now_ms: i64, timeout_ms: i64) -> Need {
         let has_time = self.deadline_ms().is_some_and(|deadline_ms| deadline_ms - now_ms > timeout_ms / 2);
-        if self.requests.is_empty() && self.token.subscriptions.is_empty() && has_time {
+        if self.client.requests.is_empty() && self.resume.token.subscriptions.is_empty() && has_time {
             Need::Idle
         } else {
             Need::Urgent
@@ -544,12 +485,12 @@ impl Session {
 
     /// Whether the session has a tied link, or has lost a link and may yet learn that a lapse was the cause.
     pub fn needs_contact(&self) -> bool {
-        self.is_tied() || self.lost.is_some()
+        self.is_tied() || self.resume.lost.is_some()
     }
 
     /// The contact with the primary has lapsed, which explains a link that the primary has closed.
     pub fn excuse_lost_link(&mut self) {
-        self.lost = None;
+        self.resume.lost = None;
     }
 
     pub fn has_requests(&self) -> bool {
@@ -557,7 +498,7 @@ impl Session {
             Phase::Opening { handshake, is_connected, .. } => *is_connected && !handshake.output.is_empty(),
             Phase::Framed(link) if link.is_held() => false,
             Phase::Framed(Link { report_wait: None, .. }) | Phase::Plain => {
-                self.requests.unforwarded_len() > 0 && self.reader.is_relaying() && !self.is_stopped
+                self.client.requests.unforwarded_len() > 0 && self.reads.is_relaying() && !self.client.is_stopped
             }
             Phase::Fresh | Phase::Waiting(_) | Phase::Framed(_) | Phase::Closing => false,
         }
@@ -567,14 +508,14 @@ impl Session {
     #[inline]
     pub fn has_unclassified_requests(&self) -> bool {
         matches!(self.phase, Phase::Framed(_) | Phase::Plain)
-            && self.reader.is_relaying()
-            && self.requests.end() > self.reader.relayed.max(self.requests.forwarded())
+            && self.reads.is_relaying()
+            && self.client.requests.end() > self.reads.relayed.max(self.client.requests.forwarded())
     }
 
     /// Whether the primary has run all that was forwarded.
     #[inline]
     pub fn is_answered(&self) -> bool {
-        matches!(&self.phase, Phase::Framed(link) if link.progress.executed == self.requests.forwarded())
+        matches!(&self.phase, Phase::Framed(link) if link.progress.executed == self.client.requests.forwarded())
     }
 
     /// Whether all forwarded requests have run, all their replies have arrived, and the session has no transaction, no
@@ -587,26 +528,21 @@ impl Session {
             && matches!(&self.phase, Phase::Framed(link) if link.progress.is_at_rest && link.reader.is_between_frames())
     }
 
-    /// Whether the session could move from where the bytes of its link end.
-    pub fn was_left_at_rest(&self) -> bool {
-        matches!(&self.phase, Phase::Framed(link) if link.ends_at_rest())
-    }
-
     /// Appends what is to be sent over the link.
     pub fn forward(&mut self, out: &mut Vec<u8>) {
         match &mut self.phase {
-            _ if self.is_stopped => {}
+            _ if self.client.is_stopped => {}
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
             Phase::Framed(link) if link.is_held() => {}
-            Phase::Framed(Link { report_wait: None, script_detector, .. }) if self.reader.is_relaying() => {
-                let kept_max = if self.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
+            Phase::Framed(Link { report_wait: None, script_detector, .. }) if self.reads.is_relaying() => {
+                let kept_max = if self.resume.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
                 let start = out.len();
-                self.requests.forward(out, kept_max);
+                self.client.requests.forward(out, kept_max);
                 if let Some(watch) = script_detector {
                     watch.read(&out[start..]);
                 }
             }
-            Phase::Plain => self.requests.forward(out, 0),
+            Phase::Plain => self.client.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
         }
     }
@@ -614,21 +550,21 @@ impl Session {
     /// Whether the session of a stopping server ends with the replies that it has just got.
     #[inline]
     pub fn has_last_replies(&self, now_ms: i64) -> bool {
-        self.drain.is_some_and(|drain| drain.has_begun(now_ms))
-            && !self.replies.is_empty()
-            && self.requests.is_empty()
+        self.client.drain.is_some_and(|drain| drain.has_begun(now_ms))
+            && !self.client.replies.is_empty()
+            && self.client.requests.is_empty()
             && self.is_at_rest()
     }
 
     /// Treats the client as if it had half-closed its connection after the requests that have been forwarded.
     pub fn stop_forwarding(&mut self) {
-        (self.has_ended, self.is_stopped) = (true, true);
+        (self.client.has_ended, self.client.is_stopped) = (true, true);
     }
 
     /// Whether the client has half-closed its connection, and no request is left to forward.
     pub fn is_drained(&self) -> bool {
-        self.has_ended
-            && (self.requests.unforwarded_len() == 0 || self.is_stopped)
+        self.client.has_ended
+            && (self.client.requests.unforwarded_len() == 0 || self.client.is_stopped)
             && matches!(self.phase, Phase::Framed(_) | Phase::Plain)
     }
 
@@ -640,20 +576,20 @@ impl Session {
         }
 
         while !bytes.is_empty() {
-            let (progress, replay) = match link.reader.read(&mut bytes, &mut self.replies) {
+            let (progress, replay) = match link.reader.read(&mut bytes, &mut self.client.replies) {
                 Ok(None) => break,
                 Ok(Some(Frame::State(state))) => {
                     link.next_state = Some(state);
                     continue;
                 }
                 Ok(Some(Frame::Script(script))) => {
-                    if !add_script(&mut self.token.scripts, script, texts) {
+                    if !self.resume.add_script(script, texts) {
                         return News::Cut(Closure::Refused, "the primary has reported more scripts than a relay keeps");
                     }
                     continue;
                 }
                 Ok(Some(Frame::NoScripts)) => {
-                    texts.release(&core::mem::take(&mut self.token.scripts));
+                    texts.release(&core::mem::take(&mut self.resume.token.scripts));
                     continue;
                 }
                 Ok(Some(Frame::Subscription(subscription))) => match link.listening.begin(subscription) {
@@ -681,39 +617,43 @@ impl Session {
                     return News::Cut(Closure::Refused, "the primary has sent no frame");
                 }
             };
-            if !(link.progress.executed..=self.requests.forwarded()).contains(&progress.executed) {
+            if !(link.progress.executed..=self.client.requests.forwarded()).contains(&progress.executed) {
                 return News::Cut(Closure::Refused, "the primary has miscounted its requests");
             }
             if link.listening.end_frame().is_err() {
                 return TOO_MANY;
             }
             if let Some(state) = link.next_state.take() {
-                self.standing = Standing::of(&state);
-                (self.token.state, self.reader.state) = (state, None);
+                self.resume.set_state(state);
+                self.reads.state = None;
             }
             if progress.executed > link.progress.executed {
-                self.is_repeating = false;
-                self.unanswered_since_ms = now_ms;
-                self.asked_ms = now_ms;
-                if let Some(hearing) = link.hearing.as_mut().filter(|_| progress.executed == self.requests.forwarded())
+                self.resume.is_repeating = false;
+                self.client.restart_wait(now_ms);
+                if let Some(hearing) =
+                    link.hearing.as_mut().filter(|_| progress.executed == self.client.requests.forwarded())
                 {
                     hearing.note_answered();
                 }
                 link.has_moved_transaction &= !progress.is_at_rest;
-                link.has_quit = !progress.is_at_rest && self.requests.has_before(progress.executed, b"quit\r\n");
+                link.has_quit = !progress.is_at_rest && self.client.requests.has_before(progress.executed, b"quit\r\n");
             }
-            (link.progress, self.token.written) = (progress, progress.written);
-            match replay.map(|replay| self.requests.rewind(progress.executed, replay)) {
+            (link.progress, self.resume.token.written) = (progress, progress.written);
+            match replay.map(|replay| self.client.requests.rewind(progress.executed, replay)) {
                 Some(true) => {
-                    self.unfenced = None;
-                    self.token.subscriptions = link.listening.subscriptions();
-                    self.token.heard = link.listening.heard(&link.history);
+                    self.resume.unfenced = None;
+                    self.resume.token.subscriptions = link.listening.subscriptions();
+                    self.resume.token.heard = link.listening.heard(&link.history);
                     return News::Moves;
                 }
                 Some(false) => return News::Cut(Closure::Size, "more of its requests were waiting than a relay keeps"),
                 None => {
-                    link.queued.follow(self.standing.transaction.queued_from, progress.executed, &mut self.requests);
-                    self.requests.forget(progress.executed);
+                    link.queued.follow(
+                        self.resume.standing.transaction.queued_from,
+                        progress.executed,
+                        &mut self.client.requests,
+                    );
+                    self.client.requests.forget(progress.executed);
                 }
             }
         }
@@ -724,7 +664,7 @@ impl Session {
     pub fn note_delivery(&mut self, has_new_bytes: bool) {
         let is_answered = self.is_answered();
         if let Phase::Framed(Link { report_wait: Some(wait), reader, .. }) = &mut self.phase
-            && (self.replies.len() >= BUFFER_BYTES || has_new_bytes && !(is_answered && reader.is_between_frames()))
+            && (self.client.is_behind() || has_new_bytes && !(is_answered && reader.is_between_frames()))
         {
             wait.note_progress();
         }
@@ -750,7 +690,7 @@ impl Session {
         }
 
         // The link of a client that is behind is not read, so the report may have come already.
-        !is_primary_silent || self.replies.len() >= BUFFER_BYTES
+        !is_primary_silent || self.client.is_behind()
     }
 
     /// The link no longer leaves.
@@ -763,12 +703,12 @@ impl Session {
     /// See [`ReportWait::extend`].
     pub fn extend_report_wait(&mut self, now_ms: i64) -> Option<i64> {
         let Phase::Framed(Link { report_wait: Some(wait), .. }) = &mut self.phase else { return None };
-        wait.extend(now_ms, self.replies.len() >= BUFFER_BYTES)
+        wait.extend(now_ms, self.client.is_behind())
     }
 
     /// Whether the end of the link is one that the client has asked for.
     pub fn expects_end(&self) -> bool {
-        self.has_ended || matches!(&self.phase, Phase::Framed(link) if link.has_quit)
+        self.client.has_ended || matches!(&self.phase, Phase::Framed(link) if link.has_quit)
     }
 
     /// The link's hearing, if it has one.
@@ -779,7 +719,7 @@ impl Session {
 
     /// Whether the primary sends the session invalidations.
     pub fn is_tracking(&self) -> bool {
-        self.standing.is_tracking
+        self.resume.standing.is_tracking
     }
 
     /// Whether the link has taken a request that may still run. Without receipts a blocked request counts as answered.
@@ -787,22 +727,33 @@ impl Session {
         matches!(self.phase, Phase::Framed(_)) && (!self.is_answered() || !self.has_receipts() && !self.is_at_rest())
     }
 
-    /// Whether an unanswered request may wait for an element.
-    pub fn is_popping(&mut self, settings: &Settings) -> bool {
+    /// Rule 24: whether the session loses nothing if it leaves a silent link for another one to the same primary.
+    pub fn can_move(&mut self, settings: &Settings) -> bool {
         let Phase::Framed(link) = &self.phase else { return false };
-        let unanswered = self.requests.in_flight(link.progress.executed).zip(settings.kind_of);
-        unanswered.and_then(|(requests, kind_of)| Survey::of(requests, kind_of)).is_some_and(|survey| survey.has_pop)
+
+        // Away from a point of rest the session continues only by a receipt, which may not exist.
+        let needs_receipt = !link.ends_at_rest() && !breaks(Mutant::MovesOutsideRest);
+        // No receipt may hold the reply to a pop.
+        let unanswered = self.client.requests.in_flight(link.progress.executed).zip(settings.kind_of);
+        let survey = unanswered.and_then(|(requests, kind_of)| Survey::of(requests, kind_of));
+        let is_popping = survey.is_some_and(|survey| survey.has_pop);
+        // The `EXEC` after a `WATCH` would fail, and a subscriber resumes only on a successor.
+        let is_bound = self.resume.standing.transaction.has_watched || link.listening.is_subscribed();
+
+        !needs_receipt && !is_popping && !is_bound
     }
 
     /// Whether an unanswered request may have changed data. Blocking commands do not count, since waiting is their job.
     pub fn has_open_write(&mut self, settings: &Settings) -> bool {
         let Some(kind_of) = settings.kind_of else { return false };
-        let unanswered = match (&self.phase, &self.doubt) {
-            (Phase::Framed(link), _) => {
-                self.requests.in_flight(link.progress.executed).filter(|requests| !link.may_repeat(settings, requests))
-            }
-            (Phase::Waiting(_) | Phase::Opening { .. }, Some(Open { queued_len, unanswered_len, .. })) => {
-                Some(&self.requests.front()[*queued_len..][..*unanswered_len])
+        let unanswered = match (&self.phase, &self.resume.doubt) {
+            (Phase::Framed(link), _) => self
+                .client
+                .requests
+                .in_flight(link.progress.executed)
+                .filter(|requests| !link.may_repeat(settings, requests)),
+            (Phase::Waiting(_) | Phase::Opening { .. }, Some(OpenDoubt { queued_len, unanswered_len, .. })) => {
+                Some(&self.client.requests.front()[*queued_len..][..*unanswered_len])
             }
             (Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Plain | Phase::Closing, _) => None,
         };
@@ -818,7 +769,7 @@ impl Session {
     /// The link is about to end. Notes for its fence whether a request may still run.
     pub fn note_open_request(&mut self) {
         let has_open_request = self.has_open_request();
-        if let Some(unfenced) = &mut self.unfenced {
+        if let Some(unfenced) = &mut self.resume.unfenced {
             unfenced.has_open_request |= has_open_request;
         }
     }
@@ -831,7 +782,7 @@ impl Session {
     pub fn detach(&mut self, settings: &Settings, loss: Loss) -> Result<(), Closure> {
         let Phase::Framed(link) = &self.phase else { return Err(Closure::NoReceipts) };
         let executed = link.progress.executed;
-        let unanswered = self.requests.in_flight(executed).ok_or(Closure::Size)?;
+        let unanswered = self.client.requests.in_flight(executed).ok_or(Closure::Size)?;
         let is_at_rest = link.ends_at_rest();
 
         // Rule 38: no receipt tells which messages a subscriber has got.
@@ -852,96 +803,28 @@ impl Session {
             }
         } else {
             // An `EXEC` writes if the queued requests do.
-            let is_queueing = link.is_exact && self.standing.transaction.queued.is_some();
+            let is_queueing = link.is_exact && self.resume.standing.transaction.queued.is_some();
             if !is_at_rest || is_queueing || !link.may_repeat(settings, unanswered) && !breaks(Mutant::RepeatsWrites) {
-                let doubt = link.doubt(settings, unanswered, self.standing.transaction, self.is_repeating)?;
-                self.doubt = Some(Open { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
-            } else if self.is_repeating {
+                let doubt =
+                    link.doubt(settings, unanswered, self.resume.standing.transaction, self.resume.is_repeating)?;
+                self.resume.doubt =
+                    Some(OpenDoubt { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
+            } else if self.resume.is_repeating {
                 return Err(Closure::Repeated);
             }
-            self.is_repeating = true;
+            self.resume.is_repeating = true;
         }
 
         // Only a tag lets the same primary end a link whose trunk has broken.
         let may_be_closed = loss == Loss::Closed || loss == Loss::OfTrunk && link.grant.is_none();
-        self.lost = may_be_closed.then(|| link.run_id.clone());
-        self.needs_replay = heard.is_some();
-        self.token.heard = heard;
-        self.token.subscriptions = link.listening.subscriptions();
+        self.resume.lost = may_be_closed.then(|| link.run_id.clone());
+        self.resume.needs_replay = heard.is_some();
+        self.resume.token.heard = heard;
+        self.resume.token.subscriptions = link.listening.subscriptions();
 
         self.note_open_request();
-        let is_kept = self.requests.rewind(executed, queued);
+        let is_kept = self.client.requests.rewind(executed, queued);
         assert!(is_kept, "the unanswered requests were just seen");
         Ok(())
     }
-}
-
-impl Link {
-    #[inline]
-    fn is_held(&self) -> bool {
-        self.hearing.as_ref().is_some_and(Hearing::is_held)
-    }
-
-    /// Whether the last whole frame was `I`, and the client has got nothing of a later one.
-    fn ends_at_rest(&self) -> bool {
-        self.progress.is_at_rest && self.reader.can_end_here()
-    }
-
-    /// Whether these requests change nothing, or only state that the last frame of the link does not have yet.
-    fn may_repeat(&self, settings: &Settings, requests: &[u8]) -> bool {
-        let Some(is_repeatable) = settings.is_repeatable else { return false };
-        let sets_up = |args: &resp::Args| settings.kind_of.is_some_and(|kind_of| kind_of(args) == RequestKind::SetUp);
-        Parser::default().are_all(requests, |args| is_repeatable(args) || self.is_exact && sets_up(args))
-    }
-
-    /// Rules 7, 8 and 14: the question about these unanswered requests.
-    fn doubt(
-        &self,
-        settings: &Settings,
-        unanswered: &[u8],
-        transaction: Transaction,
-        is_repeating: bool,
-    ) -> Result<LinkDoubt, Closure> {
-        let (Some(Grant { tag, settled: Some(settled) }), Some(kind_of)) = (self.grant, settings.kind_of) else {
-            return Err(if self.progress.is_at_rest { Closure::NoReceipts } else { Closure::State });
-        };
-        let survey = Survey::of(unanswered, kind_of).ok_or(Closure::Command)?;
-        // Rule 31: a receipt would not tell the state that its write has run in, nor be found under another user.
-        let is_set_up_last = survey.set_up_at.is_none_or(|at| self.may_repeat(settings, &unanswered[at..]));
-        if !is_set_up_last || survey.has_message && !self.has_messages {
-            return Err(Closure::Command);
-        }
-        if is_repeating && !survey.only_blocks {
-            return Err(Closure::Repeated);
-        }
-        // Only an exact link tells whether the transaction is still open.
-        if transaction.is_open() && !self.is_exact {
-            return Err(Closure::State);
-        }
-
-        Ok(LinkDoubt {
-            tag,
-            history: self.history.clone(),
-            settled,
-            received: self.reader.delivered(),
-            executed: self.progress.executed,
-            is_at_rest: self.ends_at_rest() && !self.has_moved_transaction,
-            requests: unanswered[..survey.reads_end].into(),
-        })
-    }
-}
-
-/// Adds a script to those of a session, or notes that it is now kept. Returns false if the session has too many.
-fn add_script(scripts: &mut Vec<Script>, mut script: Script, texts: &mut ScriptTexts) -> bool {
-    if let Some(known) = scripts.iter_mut().find(|known| known.sha == script.sha) {
-        known.is_kept |= script.is_kept;
-        return true;
-    }
-    let bytes = scripts.iter().map(Script::text_len).sum::<usize>() + script.text_len();
-    if scripts.len() == SCRIPTS_MAX || bytes > CARRIED_BYTES_MAX {
-        return false;
-    }
-    texts.share(&mut script);
-    scripts.push(script);
-    true
 }

@@ -1,8 +1,9 @@
 //! The sessions of a relay by their IDs, and the deadlines of those that wait.
 
 use crate::api::{SessionId, Usage};
+use crate::session::client::BUFFER_BYTES;
 use crate::session::script_texts::ScriptTexts;
-use crate::session::{BUFFER_BYTES, Phase, Session};
+use crate::session::{Phase, Session};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -23,13 +24,13 @@ impl SessionTable {
     /// Takes the session's replies, in exchange for an empty buffer.
     #[inline]
     pub fn take_replies(&mut self, id: SessionId, spare: Vec<u8>) -> Vec<u8> {
-        core::mem::replace(&mut self.get_mut(id).replies, spare)
+        core::mem::replace(&mut self.get_mut(id).client.replies, spare)
     }
 
     /// Whether there are replies to take.
     #[inline]
     pub fn has_replies(&self, id: SessionId) -> bool {
-        !self.get(id).replies.is_empty()
+        !self.get(id).client.replies.is_empty()
     }
 
     /// Whether there are requests to take.
@@ -48,7 +49,7 @@ impl SessionTable {
     #[inline]
     pub fn wants_input(&self, id: SessionId) -> (bool, bool) {
         let session = self.get(id);
-        (session.requests.unforwarded_len() < BUFFER_BYTES, session.replies.len() < BUFFER_BYTES)
+        (session.client.requests.unforwarded_len() < BUFFER_BYTES, session.client.replies.len() < BUFFER_BYTES)
     }
 
     /// Whether to shut down the sending side of the link, so that the primary sees the client's end of input.
@@ -59,7 +60,7 @@ impl SessionTable {
 
     /// Whether the client has sent bytes that no link has taken yet.
     pub fn holds_requests(&self, id: SessionId) -> bool {
-        self.get(id).requests.unforwarded_len() > 0
+        self.get(id).client.requests.unforwarded_len() > 0
     }
 
     /// Whether the client is to be closed when its replies have left.
@@ -170,7 +171,7 @@ impl SessionTable {
     pub(crate) fn check_invariants(&self, counted: usize, texts: &ScriptTexts) {
         assert_eq!(self.iter().count(), counted, "each session is counted");
 
-        let scripts: usize = self.iter().map(|session| session.token.scripts.len()).sum();
+        let scripts: usize = self.iter().map(|session| session.resume.token.scripts.len()).sum();
         assert_eq!(texts.uses(), scripts, "a text is kept for as long as a session has its script");
         assert!(self.pending.iter().all(|id| self.has(*id)), "each pending session exists");
 

@@ -623,7 +623,8 @@ fn a_session_stays_when_the_server_only_follows_another_replica_of_the_same_prim
 #[test]
 fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_middle() {
     let cases = |is_admitted, kept_max: usize| [(is_admitted, kept_max - 7, true), (is_admitted, kept_max - 6, false)];
-    for (is_admitted, len, moves) in [cases(true, KEPT_BYTES_MAX), cases(false, crate::session::BUFFER_BYTES)].concat()
+    for (is_admitted, len, moves) in
+        [cases(true, KEPT_BYTES_MAX), cases(false, crate::session::client::BUFFER_BYTES)].concat()
     {
         let mut relay = answered(Origin::New, ACCEPTED);
         let (mut first, state) = (resp::Out::default(), State { is_admitted, ..State::default() });

@@ -16,8 +16,10 @@ use crate::api::reads::{Applied, Data, Kind, Read, ReadCounts, Reason};
 use crate::api::{Action, Event, LinkId, SessionId, Settings};
 use crate::replica::reads::gate::{Permit, ReadGate, Step};
 use crate::replica::reads::questions::{Accesses, Broken, QuestionLink, Terms, Trust};
+use crate::session::client::BUFFER_BYTES;
+use crate::session::link::Link;
 use crate::session::reads::{ReadState, Removals, Run, Stage, leading_reads};
-use crate::session::{BUFFER_BYTES, Link, Phase, Session};
+use crate::session::{Phase, ReadParts, Session};
 use crate::wire::parser::{Front, Parser};
 use crate::wire::state::{Login, State};
 use alloc::boxed::Box;
@@ -119,46 +121,46 @@ impl LocalReads {
     ) -> Result<(), Reason> {
         may_read(session, data)?;
         self.check_sign_of_life(now_ms, session)?;
-        let (run, is_all) = leading_reads(&mut self.parser, session.requests.front(), data);
+        let (run, is_all) = leading_reads(&mut self.parser, session.first_requests(), data);
         if run.reads == 0 || !is_all && run.reads < LEADING_READS_MIN {
             return Err(Reason::Pipeline);
         }
-        let Phase::Framed(link) = &session.phase else { unreachable!("a session at rest has a link") };
+        let Phase::Framed(link) = session.phase() else { unreachable!("a session at rest has a link") };
         if self.target.is_none() {
             self.target = Some(link.target.clone());
         }
         self.tickets += 1;
         self.gate.wait(now_ms, (id, self.tickets))?;
-        session.reader.stage = Stage::Waiting(self.tickets, run.bytes);
+        session.read_parts().reads.stage = Stage::Waiting(self.tickets, run.bytes);
         Ok(())
     }
 
     /// Fails if a request must be relayed now, so that the primary does not close the session as idle.
     fn check_sign_of_life(&self, now_ms: i64, session: &Session) -> Result<(), Reason> {
         let idle_ms = self.terms.idle_ms;
-        let is_due = idle_ms > 0 && now_ms - session.reader.relayed_ms >= idle_ms / SIGNS_OF_LIFE;
+        let is_due = idle_ms > 0 && now_ms - session.reads().relayed_ms >= idle_ms / SIGNS_OF_LIFE;
         if is_due { Err(Reason::Session) } else { Ok(()) }
     }
 
     /// Marks all of a session's pending requests to be relayed, and counts the reads among them.
     fn relay(&mut self, now_ms: i64, session: &mut Session, reason: Reason, data: &impl Data) {
         let is_at_rest = session.is_at_rest();
-        let Session { reader, requests, .. } = session;
-        if is_at_rest && reader.relayed <= requests.forwarded() {
-            reader.counter.restart();
-        } else if reader.relayed < requests.forwarded() {
-            reader.counter.lose_track();
+        let ReadParts { reads, requests, .. } = session.read_parts();
+        if is_at_rest && reads.relayed <= requests.forwarded() {
+            reads.counter.restart();
+        } else if reads.relayed < requests.forwarded() {
+            reads.counter.lose_track();
         }
-        for bytes in requests.after(reader.relayed.max(requests.forwarded())) {
-            reader.counter.count(bytes, &mut self.parser, data, |kind| match kind {
+        for bytes in requests.after(reads.relayed.max(requests.forwarded())) {
+            reads.counter.count(bytes, &mut self.parser, data, |kind| match kind {
                 Kind::LocalRead => self.counts.relayed[reason as usize] += 1,
                 Kind::RelayedRead => self.counts.relayed[Reason::Command as usize] += 1,
                 Kind::Other => {}
             });
         }
-        reader.stage = Stage::Relaying;
+        reads.stage = Stage::Relaying;
         self.removals.here = data.user_removals();
-        (reader.relayed, reader.relayed_ms, reader.removals) = (requests.end(), now_ms, self.removals);
+        (reads.relayed, reads.relayed_ms, reads.removals) = (requests.end(), now_ms, self.removals);
     }
 
     // The gate.
@@ -179,7 +181,7 @@ impl LocalReads {
         while let Some(step) = self.gate.poll() {
             let (Step::Run((id, ticket), _) | Step::Release((id, ticket)) | Step::Relay((id, ticket), _)) = step;
             let Some(session) = sessions[id].as_deref_mut() else { continue };
-            let outcome = match (step, core::mem::take(&mut session.reader.stage)) {
+            let outcome = match (step, core::mem::take(&mut session.read_parts().reads.stage)) {
                 (Step::Run(_, permit), Stage::Waiting(own, bytes)) if own == ticket => {
                     self.run(now_ms, (id, ticket), session, bytes, permit, data)
                 }
@@ -188,7 +190,7 @@ impl LocalReads {
                 }
                 (Step::Relay(_, reason), Stage::Waiting(own, _) | Stage::Held(own, ..)) if own == ticket => Err(reason),
                 (_, stage) => {
-                    session.reader.stage = stage;
+                    session.read_parts().reads.stage = stage;
                     continue;
                 }
             };
@@ -224,12 +226,12 @@ impl LocalReads {
         }
         // Check again, because the primary's answer may have changed the idle timeout.
         self.check_sign_of_life(now_ms, session)?;
-        let Session { reader, requests, replies, token, .. } = session;
-        if reader.state.is_none() {
-            reader.state = State::decode(&token.state);
+        let ReadParts { reads, requests, replies, state } = session.read_parts();
+        if reads.state.is_none() {
+            reads.state = State::decode(state);
         }
-        let state = reader.state.as_ref().filter(|state| !state.transaction.is_open()).ok_or(Reason::Session)?;
-        let is_vouched_for = is_vouched_for(&self.terms, &state.login, reader.removals)?;
+        let state = reads.state.as_ref().filter(|state| !state.transaction.is_open()).ok_or(Reason::Session)?;
+        let is_vouched_for = is_vouched_for(&self.terms, &state.login, reads.removals)?;
         let (requests, start) = (&requests.front()[..bytes], replies.len());
         let (mut run, mut last_change, mut has_accesses) = (Run::default(), 0, false);
         // A client that does not read its replies may be busy sending. Only the primary keeps reading requests in that case, so relay.
@@ -257,7 +259,7 @@ impl LocalReads {
             self.gate.want_check();
         }
         if run.reads > 0 && !self.gate.release_or_hold(now_ms, ticket, permit, last_change) {
-            reader.stage = Stage::Held(ticket.1, run, replies.split_off(start));
+            reads.stage = Stage::Held(ticket.1, run, replies.split_off(start));
             return Ok(());
         }
         self.finish(session, run);
@@ -268,14 +270,14 @@ impl LocalReads {
         if !session.is_at_rest() {
             return Err(Reason::Session);
         }
-        session.replies.append(&mut replies);
+        session.read_parts().replies.append(&mut replies);
         self.finish(session, run);
         Ok(())
     }
 
     /// Removes reads whose replies are on their way to the client, so that the primary never gets those reads.
     fn finish(&mut self, session: &mut Session, run: Run) {
-        session.requests.remove_front(run.bytes);
+        session.remove_answered(run.bytes);
         self.counts.local += run.reads;
     }
 
@@ -359,9 +361,9 @@ impl LocalReads {
         *self = Self { tickets, removals: Removals { on_primary: None, ..removals }, counts, ..Self::default() };
         for (id, session) in sessions.iter_mut().enumerate() {
             let Some(session) = session else { continue };
-            session.reader.removals.on_primary = None;
-            if !session.reader.is_relaying() {
-                session.reader.stage = Stage::Relaying;
+            session.read_parts().reads.removals.on_primary = None;
+            if !session.reads().is_relaying() {
+                session.read_parts().reads.stage = Stage::Relaying;
                 actions.push_back(Action::Poll(LinkId::Session(id)));
             }
         }
@@ -370,8 +372,8 @@ impl LocalReads {
 
 /// Whether this replica could answer a read at the front of a session's requests.
 fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, Applied), Reason> {
-    let Phase::Framed(link) = &session.phase else { return Err(Reason::Primary) };
-    if !session.is_answered() || session.reader.relayed > session.requests.forwarded() {
+    let Phase::Framed(link) = session.phase() else { return Err(Reason::Primary) };
+    if !session.is_answered() || session.reads().relayed > session.client().requests.forwarded() {
         return Err(Reason::Pipeline);
     }
     if !session.is_at_rest() {
@@ -382,7 +384,7 @@ fn may_read<'a>(session: &'a Session, data: &impl Data) -> Result<(&'a Link, App
         return Err(Reason::Replica);
     }
     // The session's user may have been deleted and created again. The primary has then closed the session, which a relayed request reveals.
-    if session.reader.removals.here != data.user_removals() {
+    if session.reads().removals.here != data.user_removals() {
         return Err(Reason::Users);
     }
     Ok((link, applied))

@@ -1,0 +1,147 @@
+//! What a session needs in order to continue on another link, which may lead to another primary.
+
+use crate::session::script_texts::ScriptTexts;
+use crate::session::unfenced::Unfenced;
+use crate::wire::doubt::LinkDoubt;
+use crate::wire::introduction::Support;
+use crate::wire::scripts::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script};
+use crate::wire::state::{NO_EVICT_SWITCH, State, Transaction};
+use crate::wire::tag::Tag;
+use crate::wire::token::SessionToken;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The parts of a session's state that the relay itself acts on.
+#[derive(Clone, Copy, Debug)]
+pub struct Standing {
+    pub is_logged_in: bool,
+    pub is_protected: bool,
+    pub is_tracking: bool,
+    pub transaction: Transaction,
+}
+
+impl Standing {
+    fn of(encoded_state: &[u8]) -> Self {
+        match State::decode(encoded_state) {
+            Some(state) => Self {
+                is_logged_in: state.is_admitted,
+                is_protected: state.switches.contains(&NO_EVICT_SWITCH),
+                is_tracking: state.is_tracking,
+                transaction: state.transaction,
+            },
+            // The state cannot be decoded, because the primary runs a later release. That primary still applies its own limits.
+            None => Self {
+                is_logged_in: true,
+                is_protected: false,
+                is_tracking: false,
+                transaction: Transaction::default(),
+            },
+        }
+    }
+}
+
+/// The question that the next primary has to answer before any request leaves.
+#[derive(Debug)]
+pub struct OpenDoubt {
+    pub doubt: LinkDoubt,
+    /// The session's requests begin with so many bytes that the lost primary had queued.
+    pub queued_len: usize,
+    /// So many bytes after those may have run.
+    pub unanswered_len: usize,
+}
+
+/// The part of a session that outlasts its links.
+#[derive(Debug)]
+pub struct Resume {
+    pub token: SessionToken,
+    pub(super) standing: Standing,
+    pub(super) doubt: Option<OpenDoubt>,
+    /// The first requests were sent to a primary that was lost, and are still unanswered. They get no third try, so that
+    /// a request which crashes its server does not take the whole group down.
+    pub(super) is_repeating: bool,
+    /// The session is a subscriber that has left its primary without a report, so it may have missed any message.
+    pub(super) needs_replay: bool,
+    /// The tag of the last link.
+    pub(super) tag: Option<Tag>,
+    /// See [`Introduction::lost`](crate::Introduction::lost).
+    pub(super) lost: Option<String>,
+    /// Rule 25: the last link, unless its primary is known to have ended it.
+    pub(super) unfenced: Option<Unfenced>,
+    /// How many handshakes in a row were given up because their trunks were silent.
+    pub silent_handshakes: u32,
+}
+
+impl Resume {
+    pub(super) fn new(token: SessionToken) -> Self {
+        Self {
+            standing: Standing::of(&token.state),
+            token,
+            doubt: None,
+            is_repeating: false,
+            needs_replay: false,
+            tag: None,
+            lost: None,
+            unfenced: None,
+            silent_handshakes: 0,
+        }
+    }
+
+    /// What the next primary has to resolve, if the first requests may have run.
+    pub fn doubt(&self) -> Option<&LinkDoubt> {
+        self.doubt.as_ref().map(|open| &open.doubt)
+    }
+
+    /// A primary has accepted the session, with this tag. `takes_fences` says that it follows rule 25.
+    pub(super) fn note_link(&mut self, tag: Option<Tag>, takes_fences: bool) {
+        self.tag = tag;
+        self.unfenced = if takes_fences { tag.map(Unfenced::new) } else { None };
+        self.silent_handshakes = 0;
+        self.lost = None;
+        self.token.heard = None;
+        self.needs_replay = false;
+
+        // That position was one of the last link.
+        self.standing.transaction.queued_from = None;
+    }
+
+    pub(super) fn set_state(&mut self, state: Vec<u8>) {
+        self.standing = Standing::of(&state);
+        self.token.state = state;
+    }
+
+    /// Adds a script, or notes that it is now kept. Returns false if the session has too many.
+    pub(super) fn add_script(&mut self, mut script: Script, texts: &mut ScriptTexts) -> bool {
+        let scripts = &mut self.token.scripts;
+        if let Some(known) = scripts.iter_mut().find(|known| known.sha == script.sha) {
+            known.is_kept |= script.is_kept;
+            return true;
+        }
+
+        let bytes = scripts.iter().map(Script::text_len).sum::<usize>() + script.text_len();
+        if scripts.len() == SCRIPTS_MAX || bytes > CARRIED_BYTES_MAX {
+            return false;
+        }
+
+        texts.share(&mut script);
+        scripts.push(script);
+        true
+    }
+
+    /// Why the session cannot continue on a primary that has accepted it on these terms. `None` if it can.
+    pub fn misfit(&self, support: Support, has_messages: bool) -> Option<&'static str> {
+        let carries_something = !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty();
+        if support == Support::Basic && carries_something {
+            Some("the new primary cannot restore its scripts or subscriptions")
+        } else if self.needs_replay && !has_messages {
+            Some("the new primary does not replay the messages that it has missed")
+        } else {
+            None
+        }
+    }
+
+    /// Whether the relay may give a handshake up and begin another. The primary may have accepted a subscriber already,
+    /// and sent it messages. Those would be lost, unless the next handshake asks for a replay.
+    pub fn can_repeat_handshake(&self) -> bool {
+        self.token.subscriptions.is_empty() || self.needs_replay
+    }
+}
