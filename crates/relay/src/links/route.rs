@@ -1,6 +1,7 @@
 //! The route to the primary, which all sessions share. While the route is unconfirmed, one session tries it and the others wait.
 //!
-//! After a failover all sessions want a link at once. Those that nobody waits for take turns, so that a writer is behind few of them.
+//! After a failover all sessions want a link at once. The idle ones take turns, so that a session with a request waits
+//! behind few of them.
 
 use crate::api::{Place, SessionId};
 use alloc::collections::BTreeSet;

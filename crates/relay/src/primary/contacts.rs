@@ -147,8 +147,9 @@ impl<L: Copy> Contacts<L> {
         }
     }
 
-    /// A round begins. If this server has sent no beat and no busy notice for too long, its relays have given it up, and so have their
-    /// clients. The requests that wait in its sockets must not run. `busy_ms` is the time of its last notice.
+    /// A round begins. If this server has sent no beat and no busy notice for too long, its relays and their clients
+    /// have given it up. The requests that wait in its sockets must then not run. `busy_ms` is the time of its last
+    /// notice.
     pub fn begin_round(&mut self, now_ms: i64, busy_ms: i64) {
         if now_ms - self.checked_ms.max(busy_ms) >= LAPSE_MS && !breaks(Mutant::FrozenPrimaryRunsOldRequests) {
             for relay in self.terms.keys().cloned().collect::<Vec<_>>() {
@@ -207,8 +208,8 @@ impl<L: Copy> Term<L> {
             }
             true
         });
-        // A replication link that is younger than the relay's last word may belong to the next process at that address. That word can
-        // have arrived just after the check before the one that counted it.
+        // A replication link that was opened after the relay's last bytes may belong to the next process at that
+        // address. Those bytes are counted at a check, so they may have arrived as early as the check before it.
         let replicated = traffic.of_replica(&self.address, self.silence.heard_ms - BEAT_MS);
         if core::mem::replace(&mut self.replicated, replicated).is_some_and(|before| Some(before) < replicated) {
             self.silence.hear_replication(now_ms);

@@ -22,8 +22,8 @@ pub enum Note<'a> {
     NoScripts,
 }
 
-/// Rule 30: what has changed in a session besides its replies. It must not overtake the replies before it, or the relay
-/// would run their requests again in a later database, or skip their messages.
+/// Rule 30: what has changed in a session besides its replies. A change must not overtake the replies before it.
+/// Otherwise the relay could run their requests again in the wrong database, or skip their messages.
 #[derive(Debug, Default)]
 struct Changes {
     state: Option<Vec<u8>>,
@@ -357,8 +357,8 @@ impl Framer {
         if journal.has_lost_reply() && !self.is_client_gone { Err(LostReply) } else { Ok(()) }
     }
 
-    /// The relay has closed the link, as it does when its client has left. What that client has sent runs even after a
-    /// lost reply, behind a gap in the receipts.
+    /// The relay has closed the link, because its client has left. That client's requests still run after a lost reply,
+    /// and their receipts show the gap.
     pub fn note_client_gone(&mut self) {
         self.is_client_gone = true;
     }
@@ -404,7 +404,8 @@ impl Framer {
 
     /// Rule 6: each write of the link before this offset has its reply, which has left or is in `out`.
     pub fn settle(&mut self, out: &Out, offset: u64) {
-        // A busy link always has unsent replies, so a later offset must not keep putting the earlier one off.
+        // A busy link always has unsent replies. If each later offset replaced the waiting one, none would ever be
+        // sent.
         if self.has_receipts() && self.settling.is_none_or(|earlier| earlier.replied <= self.replied) {
             let replied = if breaks(Mutant::SettlesBeforeReplies) { 0 } else { self.end_of(out) };
             self.settling = Some(Settling { replied, offset });

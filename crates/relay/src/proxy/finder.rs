@@ -185,7 +185,7 @@ impl Finder {
         })
     }
 
-    /// Whether some machine refuses the proxy for good, and none that has been asked does better.
+    /// Whether some machine refuses the proxy for good, and no other machine has accepted it.
     pub fn is_refused(&self) -> bool {
         let may_serve = |watch: &Watch| matches!(watch.word(), Word::Nothing | Word::Answer(_));
         !self.all().any(may_serve) && self.all().any(|watch| matches!(watch.word(), Word::Refusal(_)))
@@ -345,7 +345,7 @@ impl Finder {
             let waited_ms = now_ms - *self.first_offer_ms.get_or_insert(now_ms);
             let have_all_answered = self.all().all(|watch| !matches!(watch.word(), Word::Nothing));
 
-            // Of two addresses of one primary the operator's comes first, since the other may be a detour.
+            // If one primary answers at two addresses, the configured one is preferred. The other may be a detour.
             let mut earlier = self.watches[..index].iter().flatten();
             let is_alias = earlier.any(|watch| matches!(watch.word(), Word::Answer(other) if other == answer));
             return (have_all_answered || waited_ms >= CHOICE_MS) && !is_alias && !self.is_overtaken(answer);
@@ -439,7 +439,7 @@ impl Finder {
     }
 
     fn judge(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) -> Option<Finding> {
-        // The operator hears of a refusal at once, and of anything else when a failover cannot explain it any more.
+        // A refusal is logged at once. Any other failure is logged only when it has lasted longer than a failover.
         let trouble = if self.is_refused() {
             Trouble::Refused
         } else if self.search_began_ms.is_some_and(|began_ms| now_ms - began_ms >= LAPSE_MS) {

@@ -46,7 +46,7 @@ pub enum Step {
 /// The silent links of a proxy, and its links that wait for fences.
 #[derive(Debug, Default)]
 pub struct SilentLinks {
-    /// The primary that has last taken a session sends heartbeats and takes fences.
+    /// The primary that has last accepted a session sends heartbeats, and accepts fences.
     keeps_links: bool,
     /// The run ID of that primary.
     primary: String,
@@ -60,7 +60,7 @@ pub struct SilentLinks {
     held: Vec<(SessionId, i64)>,
 }
 
-/// The parts of the relay that the keeper works on.
+/// The parts of the relay that these checks work on.
 type Parts<'a> = (&'a mut SessionTable, &'a mut Finder, &'a mut VecDeque<Action>);
 
 impl SilentLinks {
@@ -112,7 +112,8 @@ impl SilentLinks {
             self.leavers.insert(id);
         }
 
-        // A client that only half-closes its connection does so right after its last request.
+        // A client that merely half-closes its connection does so right after its last request. One that has waited
+        // first has given up.
         let has_given_up = session.client().unanswered_ms(now_ms) >= GIVEN_UP_MS;
         if let Some(hearing) = session.hearing() {
             hearing.is_suspect |= has_given_up;
@@ -132,7 +133,7 @@ impl SilentLinks {
             self.held.retain(|(other, _)| *other != id);
         }
 
-        // A session that continues names its last link in its next introduction.
+        // Only a session that ends needs a fence. One that continues names its last link in its next introduction.
         if matches!(next, Phase::Closing) {
             session.note_open_request();
             let may_deliver = session.hearing().is_some_and(|hearing| now_ms - hearing.heard_ms < SILENT_MS);
@@ -142,8 +143,8 @@ impl SilentLinks {
         }
     }
 
-    /// Lets an idle session leave a link that is cut off, before its next request is lost in there. Returns whether
-    /// it has left.
+    /// Lets an idle session leave a link that is cut off, so that its next request is not lost in that link. Returns
+    /// whether the session has left.
     #[inline]
     pub fn leaves_before_request(session: &mut Session, settings: &Settings) -> bool {
         session.hearing().is_some_and(|hearing| hearing.silence == Silence::CutOff)
@@ -151,7 +152,7 @@ impl SilentLinks {
             && session.detach(settings, Loss::GivenUp).is_ok()
     }
 
-    /// Checks all links if that is due, and lets the held ones go that need wait no longer.
+    /// Checks all links if that is due. Then releases the held links that need not wait any longer.
     pub fn listen(
         &mut self,
         now_ms: i64,
@@ -159,7 +160,7 @@ impl SilentLinks {
         settings: &Settings,
         carrier_of: &impl Fn(SessionId) -> Carrier,
     ) -> Vec<(SessionId, Step)> {
-        // The steps of one call must have been taken before the next, since each ends a link.
+        // Each step ends a link, so the relay must take these steps before the holds are reviewed.
         let mut steps = Vec::new();
         if self.due_ms.is_some_and(|due_ms| now_ms >= due_ms) {
             steps = self.check_links(now_ms, (sessions, finder, actions), settings, carrier_of);
@@ -259,7 +260,8 @@ impl SilentLinks {
     }
 }
 
-/// Counts the bytes of a link's trunk as the link's own. Returns when the link was last heard, if the keeper judges it.
+/// Counts the bytes of a link's trunk as the link's own. Returns when the link was last heard, unless it has no
+/// heartbeats or waits for a report.
 fn catch_up(now_ms: i64, session: &mut Session, carrier: Carrier) -> Option<i64> {
     if session.link()?.report_wait.is_some() {
         return None;

@@ -38,7 +38,8 @@ impl Counters {
         self.failure = None;
     }
 
-    /// Why a session of a server in this place has no link. `opening` is the server that it is waiting for.
+    /// Why a session has no link while the server is in this `place`. `opening` is the server that the session waits
+    /// for.
     pub fn obstacle(&self, place: &Place, opening: Option<&HostPort>) -> String {
         if !matches!(place, Place::Via(_)) {
             return "this server does not serve, and follows no other".into();

@@ -282,8 +282,8 @@ impl Relay {
 
     // The contact with the primary.
 
-    /// The primary that gets the notices of this server while it is busy. It ties a link before its answer has begun
-    /// the contact here.
+    /// The primary that gets this server's notices while it is busy. That includes a primary whose answer to a
+    /// handshake is still on its way, since it has tied the link already.
     pub fn notified_primary(&self) -> Option<&HostPort> {
         let may_be_tied = self.view.group.is_some() && !self.settings.is_proxy;
         self.contacted_primary().or_else(|| self.sessions.opening_target().filter(|_| may_be_tied))
@@ -293,7 +293,8 @@ impl Relay {
         self.contact.primary().map(|(target, _)| target)
     }
 
-    /// The primary whose signs of life come over this link, if a trunk that misses them is to be reset.
+    /// The primary whose heartbeats or answers come over this link. A trunk to that primary is reset if it stays silent
+    /// meanwhile.
     pub fn primary_heard_over(&self, link: LinkId) -> Option<&HostPort> {
         match link {
             LinkId::Contact => self.contacted_primary(),
@@ -614,8 +615,8 @@ impl Relay {
         self.actions.push_back(Action::Poll(LinkId::Session(id)));
     }
 
-    /// Forwards no more requests. The session moves at once if it is at rest, and otherwise waits for its primary's
-    /// report, unless [`Session::expects_report`] denies that.
+    /// Lets a session leave its former primary. It moves at once if it is at rest. Otherwise it forwards nothing more,
+    /// and waits for the report if [`Session::expects_report`] says so.
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions.get_mut(id);
         let link = session.link().expect("the session has a primary");
@@ -638,7 +639,8 @@ impl Relay {
         }
     }
 
-    /// The primary may have closed the link on purpose, so a session that cannot continue does not count as cut.
+    /// The session's link has ended. If the session cannot continue, it does not count as cut, since the primary may
+    /// have closed it on purpose.
     fn lose_link(&mut self, now_ms: i64, id: SessionId, loss: Loss) {
         let session = self.sessions.get_mut(id);
         if loss == Loss::Closed {
@@ -692,7 +694,8 @@ impl Relay {
         self.try_link_or_give_up(now_ms, id);
     }
 
-    /// Tries for a link, unless the client's login has waited long enough for a primary that no machine hears.
+    /// Lets the session try to open a link. A new client is refused instead if its login has waited too long while no
+    /// machine hears a primary.
     fn try_link_or_give_up(&mut self, now_ms: i64, id: SessionId) {
         match self.sessions.get_mut(id).login_deadline_ms(&self.settings) {
             Some(deadline_ms) if now_ms < deadline_ms => self.sessions.wake_by(deadline_ms),
@@ -742,7 +745,8 @@ impl Relay {
     }
 
     fn run_here(&mut self, now_ms: i64, id: SessionId) {
-        // The session's last link may have led to this very server, which must prefer the local client to it.
+        // The session's last link may have led to this very server. A higher number makes the server prefer the local
+        // client to that link.
         self.links += 1;
         let session = self.sessions.get_mut(id);
         session.number_link(self.links);
@@ -827,7 +831,7 @@ impl Relay {
         self.close(now_ms, id, None);
     }
 
-    /// Closes a session, after the `error` if that is true of it.
+    /// Closes a session. Its client first gets the `error`, unless a request may have run.
     fn close(&mut self, now_ms: i64, id: SessionId, error: Option<&str>) {
         if let Some(error) = error {
             self.sessions.get_mut(id).refuse(error);

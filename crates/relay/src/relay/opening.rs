@@ -18,7 +18,8 @@ impl Relay {
     pub(super) fn retry_handshakes(&mut self, now_ms: i64, carrier_of: &impl Fn(SessionId) -> Carrier) {
         let mut silent = self.retries.check(now_ms, &mut self.sessions, carrier_of, &mut self.actions);
 
-        // The primary may have tied such a link. Without a contact, only the next term can tell it to close that.
+        // The primary may have tied one of these links already. While there is no contact, only a new term can make it
+        // close that link.
         let is_tying = self.view.group.is_some() && !self.settings.is_proxy;
         if !silent.is_empty() && is_tying && self.contact.is_idle() {
             self.contact.end_term(now_ms, &mut self.actions);
@@ -191,8 +192,9 @@ impl Relay {
         self.contact.note_tie(now_ms, (target, run_id), &self.settings, &mut self.actions);
     }
 
-    /// Rule 27: another primary has taken a session of the proxy. A redirect can lead there before the finder knows that
-    /// primary, and the links that get no report or can use none must not outlast the new session's first write.
+    /// Rule 27: another primary has accepted a session of the proxy, perhaps by a redirect that the finder does not
+    /// know yet. The silent links and the tracking sessions of former primaries leave now, before the new session can
+    /// write.
     fn leave_former_primaries(&mut self, now_ms: i64, run_id: &str) {
         for id in self.sessions.ids() {
             let Some(session) = self.sessions.find_mut(id) else { continue };

@@ -1,7 +1,7 @@
 //! Finds the handshakes whose trunks are silent, so that their sessions try a new trunk.
 //!
-//! A relay compares a trunk with its contact, or a proxy with its questions. Neither works before the first link, or for
-//! a trunk that dies before its first heartbeat.
+//! A relay usually finds a dead trunk by comparing it with its contact, and a proxy by comparing it with its questions.
+//! That works only after the first link, and only for a trunk that has had a heartbeat.
 
 use crate::api::{Action, SessionId};
 use crate::links::api::Carrier;
@@ -74,7 +74,8 @@ impl Retries {
     }
 }
 
-/// The sessions whose handshakes can begin again. A client that has left may have sent a later write elsewhere.
+/// The sessions whose handshakes can begin again. That excludes a client that has left, since it may have sent a later
+/// write elsewhere.
 pub fn repeatable(sessions: &SessionTable) -> impl Iterator<Item = SessionId> {
     sessions.pending().iter().copied().filter(|id| {
         let session = sessions.get(*id);

@@ -11,7 +11,7 @@ use base::HostPort;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reaction {
     Nothing,
-    /// It need not show that it is no relay, since it runs here.
+    /// The session will run on this server, so it need not wait for its first bytes.
     Begin,
     /// It gives its handshake up, and waits until this time.
     Wait(i64),
@@ -87,7 +87,7 @@ impl ViewChange {
 
     fn is_outdated(&self, link: &Link) -> bool {
         if Some(&link.target) == self.followed.as_ref() {
-            // No contact ends a proxy's links to an earlier process at the same address.
+            // A proxy has no contact that would end its links to an earlier process at the same address.
             return self.is_proxy && self.has_new_history;
         }
 

@@ -2,17 +2,18 @@
 
 use crate::wire::contact::{BEAT_MS, SILENT_MS};
 
-/// A link is passed over when the primary answers a question although the link has missed the heartbeats of this time.
+/// A link counts as overtaken if it has been silent for this long when the primary answers a question.
 pub const MISSED_MS: i64 = 1000;
 
 /// What the proxy knows of a link's silence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Silence {
-    /// There is none, or the primary may be running a slow command.
+    /// The link is not silent, or the primary may be running a slow command.
     Unexplained,
     /// No machine of the group has answered either.
     CutOff,
-    /// The primary has answered over another connection. After a slow command the link's bytes may be just behind that.
+    /// The primary has answered over another connection. The link gets one more check, since after a slow command its
+    /// bytes may be just behind that answer.
     Overtaken,
     /// The session has had its chance to move, and keeps the link.
     Kept,
@@ -22,7 +23,7 @@ pub enum Silence {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Hold {
     None,
-    /// The links whose clients have left must be heard after this time, when the handshake began, or be closed.
+    /// The handshake began at this time. Each link whose client has left must be heard after that time, or be closed.
     Leavers(i64),
     /// The fences up to this mark must be confirmed.
     Fences(u64),
@@ -34,8 +35,8 @@ pub struct Hearing {
     pub heard_ms: i64,
     pub silence: Silence,
     pub hold: Hold,
-    /// Since the link last had all its replies, it has missed heartbeats, or its client has tired of waiting. Each
-    /// direction of a connection stalls and resumes by itself, so a request may be stuck although the link is heard.
+    /// The link has missed heartbeats since it last had all its replies, or its client has given up. A request may then
+    /// be stuck although the link brings bytes, because each direction of a connection stalls by itself.
     pub is_suspect: bool,
 }
 

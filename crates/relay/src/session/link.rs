@@ -42,7 +42,8 @@ pub struct Link {
     /// Rule 30: the state that counts once its frame of replies is whole.
     pub(super) next_state: Option<Vec<u8>>,
     pub(super) queued: Queued,
-    /// The session has come with a transaction to a link that is not exact, and no frame has said that it is over.
+    /// The session has brought a transaction to a link that is not exact. No frame has said yet that the transaction is
+    /// over.
     pub(super) has_moved_transaction: bool,
     /// The last request that has run is `QUIT`.
     pub(super) has_quit: bool,
@@ -107,7 +108,7 @@ impl Link {
         self.progress.is_at_rest && self.reader.can_end_here()
     }
 
-    /// Whether these requests change nothing, or only state that the last frame of the link does not have yet.
+    /// Whether these requests may run again: each is a read, or sets up state that the link has not reported yet.
     pub(super) fn may_repeat(&self, settings: &Settings, requests: &[u8]) -> bool {
         let Some(is_repeatable) = settings.is_repeatable else { return false };
         let sets_up = |args: &resp::Args| settings.kind_of.is_some_and(|kind_of| kind_of(args) == RequestKind::SetUp);
@@ -126,7 +127,8 @@ impl Link {
             return Err(if self.progress.is_at_rest { Closure::NoReceipts } else { Closure::State });
         };
         let survey = Survey::of(unanswered, kind_of).ok_or(Closure::Command)?;
-        // Rule 31: a receipt would not tell the state that its write has run in, nor be found under another user.
+        // Rule 31: no write may follow a set-up request. Its receipt would not tell the database that it has run in,
+        // and could not be found under another user.
         let is_set_up_last = survey.set_up_at.is_none_or(|at| self.may_repeat(settings, &unanswered[at..]));
         if !is_set_up_last || survey.has_message && !self.has_messages {
             return Err(Closure::Command);

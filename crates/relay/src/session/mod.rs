@@ -320,7 +320,8 @@ impl Session {
 
     /// The session begins to wait for a primary.
     pub fn hold_requests(&mut self, now_ms: i64) {
-        // A primary's report has the rest of a blocked request's timeout. Without one, the relay counts the whole wait.
+        // A primary's report says how much is left of a blocked request's timeout. Without a report, the relay counts
+        // the time since the request was sent.
         let since_ms = if self.resume.doubt.is_some() { self.client.unanswered_since_ms } else { now_ms };
         self.client.held_since_ms = (!self.client.requests.is_empty()).then_some(since_ms);
     }
@@ -346,7 +347,7 @@ impl Session {
             self.client.requests.remove_front(queued_len + len as usize);
             self.resume.token.written = resolution.written;
 
-            // The state names an earlier history if the lost link has brought no frame.
+            // If the lost link has brought no frame, the state still names the history of the link before it.
             if let Some(state) = State::decode(&self.resume.token.state) {
                 let history = doubt.history.clone().into();
                 self.resume.set_state(State { history, transaction: Transaction::default(), ..state }.encode());
@@ -363,7 +364,8 @@ impl Session {
         self.resume.standing.transaction.is_open()
     }
 
-    /// Answers with an error. That says that the unanswered requests have not run, so a session in doubt gets none.
+    /// Answers with an error. An error tells the client that its unanswered requests have not run, so a session in
+    /// doubt gets none.
     pub fn refuse(&mut self, error: &str) {
         if self.resume.doubt.is_none() {
             let mut out = resp::Out::default();
@@ -427,8 +429,8 @@ impl Session {
         self.phase = Phase::Opening { deadline_ms, target, handshake, began_ms: now_ms, is_connected: false };
     }
 
-    /// The session has found its next primary. A library gives up soon after the timeout of a blocking command, so the
-    /// time of the move has to count towards that.
+    /// The session has found its next primary. The time of the move counts towards the timeout of a blocking command,
+    /// because a library gives up soon after that timeout.
     pub fn deduct_move(&mut self, now_ms: i64, settings: &Settings) {
         let Some((since_ms, shorten)) = self.client.held_since_ms.take().zip(settings.shorten_timeout) else { return };
         if self.client.origin != Origin::Moved || now_ms <= since_ms {
@@ -468,7 +470,8 @@ impl Session {
         matches!(&self.phase, Phase::Framed(Link { script_detector: Some(watch), .. }) if watch.has_found())
     }
 
-    /// Whether the session can wait for its link behind others. Publishers wait for a subscriber, and no session waits until it times out.
+    /// Whether the session can wait behind others for its link. A subscriber cannot, since publishers wait for it. Nor
+    /// can a session that has used half of its time.
     pub fn need(&self, now_ms: i64, timeout_ms: i64) -> Need {
         let has_time = self.deadline_ms().is_some_and(|deadline_ms| deadline_ms - now_ms > timeout_ms / 2);
         if self.client.requests.is_empty() && self.resume.token.subscriptions.is_empty() && has_time {
@@ -483,7 +486,8 @@ impl Session {
         matches!(&self.phase, Phase::Framed(link) if link.is_tied && !link.report_wait.is_some_and(ReportWait::is_extended))
     }
 
-    /// Whether the session has a tied link, or has lost a link and may yet learn that a lapse was the cause.
+    /// Whether the contact must stay open for this session. It must while the session has a tied link. After a lost
+    /// link it must too, since a lapse may turn out to be the cause.
     pub fn needs_contact(&self) -> bool {
         self.is_tied() || self.resume.lost.is_some()
     }
@@ -660,7 +664,8 @@ impl Session {
         News::Nothing
     }
 
-    /// A leaving link has been read. Messages alone are no progress, since a deposed primary may send them forever.
+    /// The relay has read a link that waits for its report. Replies extend the wait. Messages do not, since a deposed
+    /// primary may send them forever.
     pub fn note_delivery(&mut self, has_new_bytes: bool) {
         let is_answered = self.is_answered();
         if let Phase::Framed(Link { report_wait: Some(wait), reader, .. }) = &mut self.phase
@@ -670,8 +675,8 @@ impl Session {
         }
     }
 
-    /// Rule 27: whether to wait for the report of a former primary. The other sessions continue on the next one meanwhile,
-    /// so a client that gets invalidations or messages would miss those of their writes.
+    /// Rule 27: whether to wait for the report of a former primary. Meanwhile the other sessions write on the next
+    /// primary. A client that gets invalidations or messages would not hear of those writes.
     pub fn expects_report(&mut self, now_ms: i64, is_primary_silent: bool) -> bool {
         if self.hearing().is_some_and(|hearing| hearing.is_silent(now_ms)) {
             return false;
@@ -693,7 +698,7 @@ impl Session {
         !is_primary_silent || self.client.is_behind()
     }
 
-    /// The link no longer leaves.
+    /// The link's primary is still the group's, so the link forwards requests again.
     pub fn stay(&mut self) {
         if let Phase::Framed(link) = &mut self.phase {
             link.report_wait = None;
@@ -722,7 +727,8 @@ impl Session {
         self.resume.standing.is_tracking
     }
 
-    /// Whether the link has taken a request that may still run. Without receipts a blocked request counts as answered.
+    /// Whether the link has forwarded a request that may still run. A primary without receipts reports a blocked
+    /// request as run, so on its links only a session at rest has none.
     pub fn has_open_request(&self) -> bool {
         matches!(self.phase, Phase::Framed(_)) && (!self.is_answered() || !self.has_receipts() && !self.is_at_rest())
     }
@@ -791,7 +797,8 @@ impl Session {
             return Err(Closure::State);
         }
 
-        // Away from a point of rest only a receipt lets the session continue, and that ends its transaction.
+        // A session that is not at rest continues only by a receipt. That receipt ends its transaction, so nothing has
+        // to be queued again.
         let mut queued = Vec::new();
         if is_at_rest && !breaks(Mutant::ForgetsQueued) {
             queued.extend_from_slice(link.queued.before(executed).ok_or(Closure::Size)?);
@@ -815,7 +822,8 @@ impl Session {
             self.resume.is_repeating = true;
         }
 
-        // Only a tag lets the same primary end a link whose trunk has broken.
+        // The same primary refuses a session whose link it has closed on purpose. After a broken trunk it can tell that
+        // case apart only by the link's tag.
         let may_be_closed = loss == Loss::Closed || loss == Loss::OfTrunk && link.grant.is_none();
         self.resume.lost = may_be_closed.then(|| link.run_id.clone());
         self.resume.needs_replay = heard.is_some();

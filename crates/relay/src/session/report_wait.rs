@@ -10,7 +10,8 @@ const REPORT_MS: i64 = 1000;
 #[derive(Clone, Copy, Debug)]
 pub struct ReportWait {
     deadline_ms: i64,
-    /// Since the deadline was set, replies have arrived that others must follow, or the relay has not read the link.
+    /// Since the deadline was set, the link has brought replies and more must follow, or the relay has not read the
+    /// link.
     has_progress: bool,
     is_extended: bool,
 }
@@ -25,7 +26,8 @@ impl ReportWait {
         self.deadline_ms
     }
 
-    /// Whether the link has shown that it delivers its last replies. It needs no contact then, and never resumes.
+    /// Whether the deadline was extended, because the link is delivering its last replies. Such a link needs no
+    /// contact, and never forwards requests again.
     pub fn is_extended(self) -> bool {
         self.is_extended
     }

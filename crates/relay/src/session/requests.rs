@@ -10,7 +10,8 @@ use alloc::vec::Vec;
 
 /// The maximum number of forwarded bytes that are kept. A session with more unexecuted bytes than this at a handover is closed.
 pub const KEPT_BYTES_MAX: usize = 16 << 20;
-/// The capacity for that many, and for those that are not forwarded yet. Doubling would give up to twice as much.
+/// The capacity of a full buffer: the kept bytes, and those that are not forwarded yet. Growth by doubling would take
+/// up to twice as much.
 const FULL_BYTES: usize = KEPT_BYTES_MAX + (2 << 20);
 /// An empty buffer keeps at most this capacity.
 const SPARE_BYTES: usize = 64 << 10;

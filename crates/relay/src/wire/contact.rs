@@ -13,8 +13,8 @@ use alloc::format;
 use alloc::string::String;
 use base::HostPort;
 
-/// The same for a primary whose contact is about to lapse. The next primary takes that contact over, so no lapse would
-/// end the wait in time.
+/// How long a session waits for the report of a primary whose contact is about to lapse. No lapse would end that wait,
+/// because the next primary takes the contact over.
 pub const LAST_CHANCE_MS: i64 = 500;
 
 /// The `REPLCONF` option that opens the contact link.

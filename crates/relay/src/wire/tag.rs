@@ -20,7 +20,7 @@ impl Tag {
         Self(random)
     }
 
-    /// Whose receipts the link's writes get while its session is this user.
+    /// The owner of the receipts that the link's writes get while its session is logged in as this user.
     pub fn owner(self, user: &[u8]) -> Owner {
         let digest = Sha256::new().chain_update(self.0).chain_update(user).finalize();
         let word = |at: usize| u64::from_le_bytes(digest[at..at + 8].try_into().expect("eight bytes"));

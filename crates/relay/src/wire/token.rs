@@ -15,8 +15,9 @@ pub struct SessionToken {
     pub scripts: Vec<Script>,
     /// The session's subscriptions, while it is between two primaries.
     pub subscriptions: Vec<Subscription>,
-    /// From where those can resume, if the last primary has said so.
+    /// The offset from which the subscriptions can resume, if the last primary has reported one.
     pub heard: Option<Heard>,
-    /// Rises with each link that the relay opens. The introduction of a link that the relay has given up may arrive after that of the next.
+    /// Rises with each link that the relay opens. It lets the primary keep the later link if two introductions of one
+    /// session arrive out of order.
     pub link_number: u64,
 }

@@ -47,7 +47,8 @@ pub struct Whereabouts {
     pub history: String,
     /// The members that could become the primary.
     pub machines: Vec<HostPort>,
-    /// The members that could only after a switch or a disaster. A server of 0.10 has them among `machines`.
+    /// The members that could lead only after a switch of sites, or a disaster. A server of 0.10 lists them among
+    /// `machines`.
     pub standbys: Vec<HostPort>,
 }
 

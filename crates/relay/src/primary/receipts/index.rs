@@ -74,7 +74,7 @@ impl Index {
                 continue;
             }
 
-            // The link has outlasted the replication ID that the relay knows, so that ID cannot tell what has run.
+            // The replication ID has changed during the link, so the one that the relay knows cannot tell what has run.
             if !holds(cursor.offset()) {
                 return Err(Unproven::Backlog);
             }
@@ -103,7 +103,8 @@ impl Index {
 
     /// Parses what is new between the boundary `start` and the end of the backlog.
     fn extend(&mut self, backlog: &impl Backlog, start: u64) -> Option<()> {
-        // A proxy chooses `start`, so no choice may make the index forget what it would then parse again.
+        // A proxy chooses `start`. Whatever it chooses, the index must not drop entries and then parse the same bytes
+        // again.
         let has_hole = start > self.parsed.end && backlog.read(self.parsed.end).is_empty();
         if self.parsed.is_empty() || has_hole {
             *self = Self { parsed: start..start, ..Self::default() };
@@ -164,7 +165,8 @@ fn restore(
         match piece {
             Piece::Copy(_) | Piece::Hash { .. } if missing == 0 => {}
             Piece::Copy(reply) => replies.extend_from_slice(&reply[reply.len() - missing..]),
-            // Later writes have run since, so only the very same reply keeps the order of the pipeline.
+            // Later writes have run since the first reply. Any other reply than that one would break the order of the
+            // pipeline.
             Piece::Hash { len, request, hash } => {
                 let out = inquiry.doubt.with_request(request, |args| read_again(args))?;
                 if out.len() as u64 != len || !may_complete(&out, missing, inquiry.owner, hash) {
@@ -183,7 +185,7 @@ fn may_complete(reply: &Out, missing: usize, owner: Owner, hash: u64) -> bool {
         return true;
     }
 
-    // Another order is as good, unless the client has the beginning of the first.
+    // The same items in another order will do, unless the client already has the beginning of the first reply.
     let has_items = |items| hash::of_items(reply, reply.len(), owner, items) == hash;
     missing == reply.len() && (has_items(Items::Words) || has_items(Items::Pairs))
 }

@@ -17,7 +17,8 @@ const COPY_BYTES_MAX: u64 = 64 << 10;
 const READ_COPY_BYTES_MAX: u64 = 1 << 10;
 /// Such a reply is copied in any case, since its hash would save little.
 const SHORT_BYTES: u64 = 32;
-/// A longer send may still be on its way when a later write has reached the replicas.
+/// A receipt also copies the last send if that was longer than this. Such a send may still be on its way when a later
+/// write has reached the replicas.
 const SLOW_SEND_BYTES: u64 = 4 << 10;
 /// An empty journal keeps at most this capacity.
 const SPARE_BYTES: usize = 4 << 10;
@@ -117,7 +118,7 @@ impl Journal {
         }
     }
 
-    /// The last reply has ended a wait. The requests behind it run right after it has left, so it may still be on its way.
+    /// The last reply has ended a wait. The next requests run right after it has left, so their receipts must copy it.
     pub fn note_awaited(&mut self) {
         self.awaited = self.replied;
     }
@@ -128,7 +129,8 @@ impl Journal {
         let Some(open) = self.open.take() else { return };
         self.note_reply(open, out, replied);
 
-        // A receipt has no field for a gap. One that counts a byte which nobody has is a gap to every release.
+        // A receipt has no field for a gap. So it counts one byte of replies that it does not hold, which every release
+        // takes for a gap.
         if self.has_lost_reply() {
             self.forget_all();
         }
