@@ -168,14 +168,12 @@ fn it_starts_while_the_group_is_away_and_serves_when_that_comes() {
 }
 
 #[test]
-fn opening_requests_get_an_error_that_libraries_retry_on_either_kind_of_relay() {
+fn opening_requests_end_in_a_way_that_libraries_retry_on_either_kind_of_relay() {
     let proxy = Proxy::start(&[free_port()], &["--primary-port-timeout", "50"]);
     let server = Node::start(&["--replicaof", "127.0.0.1", &free_port().to_string(), "--primary-port-timeout", "50"]);
 
     for port in [proxy.port, server.one] {
         for (request, code) in [
-            ("HELLO 3 AUTH app app-secret", "LOADING"),
-            ("AUTH app app-secret", "LOADING"),
             ("CLIENT SETINFO LIB-NAME test", "LOADING"),
             ("SELECT 1", "LOADING"),
             ("INFO", "LOADING"),
@@ -189,9 +187,11 @@ fn opening_requests_get_an_error_that_libraries_retry_on_either_kind_of_relay() 
             assert_cut(&mut session);
         }
 
-        let mut publisher = Client::tcp(port).unwrap();
-        publisher.send(&["PUBLISH", "news", "1"]);
-        assert_cut(&mut publisher);
+        for request in ["PUBLISH news 1", "HELLO 3 AUTH app app-secret", "AUTH app app-secret"] {
+            let mut session = Client::tcp(port).unwrap();
+            session.send(&request.split(' ').collect::<Vec<_>>());
+            assert_cut(&mut session);
+        }
     }
 }
 
@@ -244,13 +244,16 @@ fn a_waiting_worker_is_closed_without_an_error_when_the_primary_loses_its_majori
 }
 
 #[test]
-fn in_an_outage_a_login_gets_its_error_before_a_request_for_data_does() {
-    let proxy = Proxy::start(&[free_port()], &[]);
+fn in_an_outage_a_login_is_closed_early_whatever_the_timeout() {
+    let machine = free_port();
+    let proxy = Proxy::start(&[machine], &["--primary-port-timeout", "600000"]);
     let mut reader = Client::tcp(proxy.port).unwrap();
     reader.send(&["GET", "k"]);
 
-    let error = Client::tcp(proxy.port).unwrap().text(&["HELLO", "3"]);
-    assert!(error.starts_with("LOADING No primary was found"), "{error}");
+    let mut login = Client::tcp(proxy.port).unwrap();
+    login.send(&["HELLO", "3"]);
+    assert_cut(&mut login);
+    expect_log(|| proxy.log(), &format!("127.0.0.1:{machine}"));
 
     // The reader still waits.
     wait_until(PATIENCE, || get(proxy.admin_port, "/metrics").1.contains("relayed_clients 1\n"));

@@ -34,7 +34,7 @@ use crate::session::hearing::Hearing;
 use crate::session::link::{Accepted, Link};
 use crate::session::listening::TooMany;
 use crate::session::reads::ReadState;
-use crate::session::refusals::begins_with_opening;
+use crate::session::refusals::{begins_with_login, begins_with_opening};
 use crate::session::report_wait::ReportWait;
 use crate::session::requests::{KEPT_BYTES_MAX, Requests};
 use crate::session::resume::{OpenDoubt, Resume};
@@ -55,7 +55,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use base::HostPort;
 
-/// The default timeout of redis-py is 5 s. RQ stops listening for commands at that timeout, while it retries after `LOADING`.
+/// The default timeout of redis-py is 5 s. RQ stops listening for commands at that timeout, but retries after an
+/// earlier end.
 const LOGIN_WAIT_MS: i64 = 4000;
 
 /// How a link has ended without a report.
@@ -394,9 +395,13 @@ impl Session {
     pub fn login_deadline_ms(&mut self, settings: &Settings) -> Option<i64> {
         let is_waiting = matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. });
         let is_new = settings.is_proxy && self.client.origin == Origin::New && is_waiting;
-        let wait_ms = LOGIN_WAIT_MS.max(settings.timeout_ms / 5 * 2);
+        if !is_new {
+            return None;
+        }
 
-        (is_new && begins_with_opening(self.client.requests.front())).then_some(self.client.asked_ms + wait_ms)
+        let requests = self.client.requests.front();
+        let share_ms = if begins_with_login(requests) { 0 } else { settings.timeout_ms / 5 * 2 };
+        begins_with_opening(requests).then_some(self.client.asked_ms + LOGIN_WAIT_MS.max(share_ms))
     }
 
     /// Begins a handshake. See [`Introduction::epoch`] for `epoch`.

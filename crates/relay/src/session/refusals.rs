@@ -16,6 +16,9 @@ pub const CERTIFIED: &str = "DENIED The primary is not Rekindle, and cannot be t
 const OPENING: [&str; 12] =
     ["auth", "client", "cluster", "command", "config", "echo", "hello", "info", "ping", "readonly", "role", "select"];
 
+/// The commands that log in. Bull 4, ioredis 5 and redis-rb 5 exit on any error for these, and outlast a closed connection.
+const LOGINS: [&str; 2] = ["auth", "hello"];
+
 /// The commands whose replies programs often ignore. In Node.js, an error for such a request ends the process.
 const MESSAGING: [&str; 8] =
     ["psubscribe", "publish", "punsubscribe", "spublish", "ssubscribe", "subscribe", "sunsubscribe", "unsubscribe"];
@@ -49,6 +52,11 @@ impl Outage {
             return None;
         }
 
+        // Rule 46. A refusal lasts until an operator acts, so its cause is worth more than the program's patience.
+        if self == Self::NoPrimary && begins_with_login(requests) {
+            return None;
+        }
+
         let code = if begins_with_opening(requests) { "LOADING" } else { "MASTERDOWN" };
         let cause = match self {
             Self::NoPrimary if why.is_some() => "No primary was found in time",
@@ -66,6 +74,11 @@ impl Outage {
 /// Whether the first of these requests is one with which libraries open or check a connection.
 pub fn begins_with_opening(requests: &[u8]) -> bool {
     begins_with(requests, &OPENING)
+}
+
+/// Whether the first of these requests is `AUTH` or `HELLO`.
+pub fn begins_with_login(requests: &[u8]) -> bool {
+    begins_with(requests, &LOGINS)
 }
 
 fn begins_with_wait(requests: &[u8]) -> bool {
@@ -93,8 +106,8 @@ mod tests {
     #[test]
     fn only_the_first_request_chooses_the_code() {
         let cases: [(&[u8], &str); 7] = [
-            (b"*2\r\n$5\r\nhello\r\n$1\r\n3\r\n", "LOADING "),
-            (b"AUTH app secret\r\nINCR n\r\n", "LOADING "),
+            (b"*2\r\n$6\r\nselect\r\n$1\r\n3\r\n", "LOADING "),
+            (b"INFO\r\nAUTH app secret\r\n", "LOADING "),
             (b"PING\r\n", "LOADING "),
             (b"INCR n\r\nPING\r\n", "MASTERDOWN "),
             (b"GET hello\r\n", "MASTERDOWN "),
@@ -106,6 +119,14 @@ mod tests {
             assert!(error.unwrap().starts_with(code), "{}", requests.escape_ascii());
         }
         assert_eq!(Outage::NoPrimary.error(b"PUBLISH news 1\r\nGET k\r\n", Origin::New, None), None);
+    }
+
+    #[test]
+    fn a_login_gets_an_error_only_from_a_refused_proxy() {
+        for requests in [&b"*2\r\n$5\r\nhello\r\n$1\r\n3\r\n"[..], b"AUTH app secret\r\nINCR n\r\n"] {
+            assert_eq!(Outage::NoPrimary.error(requests, Origin::New, None), None);
+            assert!(Outage::RefusedProxy.error(requests, Origin::New, None).unwrap().starts_with("LOADING "));
+        }
     }
 
     #[test]
