@@ -160,6 +160,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         let member = engine.member();
         self.receipts.observe(now_ms, member, engine.options().timeout_ms);
         self.replays.observe(now_ms, self.receipts.inherited(), engine);
+        self.replays.end_round();
 
         // A suspended script has taken its client's output away, so nothing is settled meanwhile.
         if member.is_replica() || member.group().is_none() {

@@ -80,6 +80,14 @@ impl<L: Copy> Replays<L> {
         }
     }
 
+    /// A round has ended.
+    #[inline]
+    pub fn end_round(&mut self) {
+        if let Some(promotion) = &mut self.promotion {
+            promotion.messages.begin_round();
+        }
+    }
+
     #[cold]
     fn promote(&self, inherited: &Log, member: &Member, unix_ms: i64) -> Promotion<L> {
         let end = inherited.end();

@@ -6,13 +6,15 @@ use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::glob::glob_matches;
+use core::cell::Cell;
 use resp::{Out, Protocol};
 
 /// The most bytes of messages that one subscriber gets.
 pub const REPLAY_OF_MESSAGES_BYTES_MAX: usize = 16 << 20;
 /// The most memory that the list of messages takes. No subscriber resumes beyond that.
 const INDEX_BYTES_MAX: usize = 128 << 20;
-/// One replay compares at most so many patterns and channels, since all other clients wait meanwhile.
+/// The replays of one round look at so many channels at most, since all other clients wait meanwhile. A channel counts
+/// once for each pattern that it is compared with, and once if it is skipped.
 const COMPARISONS_MAX: usize = 4_000_000;
 /// What a message or a channel takes besides its texts, in a replay or in the list.
 const OVERHEAD_BYTES: usize = 64;
@@ -52,7 +54,7 @@ pub enum NoReplay {
     Subscription,
     /// It has missed too much.
     Size,
-    /// Other replays take the memory. A later question can succeed.
+    /// Other replays take the memory, or the time of this round. A later question can succeed.
     NoRoom,
 }
 
@@ -87,6 +89,8 @@ pub struct Messages {
     channels: ByChannel,
     shard_channels: ByChannel,
     bytes: usize,
+    /// What the replays of this round have used of [`COMPARISONS_MAX`].
+    comparisons: Cell<usize>,
 }
 
 impl Messages {
@@ -101,7 +105,14 @@ impl Messages {
             channels: ByChannel::new(),
             shard_channels: ByChannel::new(),
             bytes: 0,
+            comparisons: Cell::new(0),
         }
+    }
+
+    /// The other clients have had their turn, so replays may search again.
+    #[inline]
+    pub fn begin_round(&mut self) {
+        self.comparisons.set(0);
     }
 
     /// About how much memory it takes, bytes.
@@ -171,16 +182,18 @@ impl Messages {
         }
 
         // A message goes to the subscription of its channel before the patterns, so those are added last.
-        let mut comparisons = 0;
+        let is_first_search = self.comparisons.get() == 0;
         let channels = if patterns.is_empty() { None } else { Some(&self.channels) };
         for (channel, messages) in channels.into_iter().flatten() {
-            if messages.last().is_none_or(|last| last.offset < start) {
+            let is_skipped = messages.last().is_none_or(|last| last.offset < start);
+            self.comparisons.update(|count| count + if is_skipped { 1 } else { patterns.len() });
+            if self.comparisons.get() > COMPARISONS_MAX {
+                return Err(if is_first_search { NoReplay::Size } else { NoReplay::NoRoom });
+            }
+            if is_skipped {
                 continue;
             }
-            comparisons += patterns.len();
-            if comparisons > COMPARISONS_MAX {
-                return Err(NoReplay::Size);
-            }
+
             for pattern in patterns.iter().filter(|pattern| glob_matches(pattern, channel, false)) {
                 add([Some(b"pmessage"), Some(pattern), Some(channel)], messages)?;
             }

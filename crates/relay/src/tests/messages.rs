@@ -148,6 +148,24 @@ fn a_replay_is_refused_beyond_its_limit_and_put_off_without_room() {
 }
 
 #[test]
+fn the_replays_of_a_round_share_a_budget_in_which_skipped_channels_count() {
+    const CHANNELS: usize = 100_000;
+    let mut stream = Stream::default();
+    for number in 0..CHANNELS {
+        stream.push(&format!("PUBLISH {number} old"));
+    }
+    let mut messages = stream.promote(0);
+
+    let missed = Missed { heard: stream.end(), subscriptions: &[to(Pattern, "n*")], protocol: Protocol::V2 };
+    let served = (0..100).take_while(|_| messages.replay(&stream, missed, usize::MAX).is_ok()).count();
+    assert_eq!(served * CHANNELS, 4_000_000);
+    assert_eq!(messages.replay(&stream, missed, usize::MAX), Err(NoReplay::NoRoom));
+
+    messages.begin_round();
+    assert_eq!(messages.replay(&stream, missed, usize::MAX), Ok(Vec::new()));
+}
+
+#[test]
 fn only_a_subscription_whose_messages_are_all_in_the_stream_is_replayable() {
     let cases = [
         (Channel, "news", true),
