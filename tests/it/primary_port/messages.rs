@@ -10,6 +10,7 @@ use resp::Value;
 use std::ops::Range;
 
 pub(super) const COMMITS: [&str; 2] = ["--quorum-commit-messages", "yes"];
+pub(super) const DEBUGS: [&str; 2] = ["--enable-debug-command", "yes"];
 /// The proxy is frozen during some failovers, and a busy machine takes long for them.
 const PATIENT: [&str; 2] = ["--primary-port-timeout", "120000"];
 
@@ -214,4 +215,30 @@ fn a_publisher_and_its_subscribers_wait_for_the_commit_and_no_reader_does() {
     }
     assert_eq!(publisher.reply(), Value::Int(1));
     assert_hears(&mut subscriber, 0..1);
+}
+
+#[test]
+fn a_crash_soon_after_a_planned_failover_makes_nobody_wait_for_subscribers() {
+    let (mut group, proxy) = start(&[COMMITS, DEBUGS].concat());
+    let mut subscriber = session_after(&proxy, "SUBSCRIBE news");
+    hand_over(&group, &group.0[1]);
+    publish(&mut proxy.session(), 0..1);
+    assert_hears(&mut subscriber, 0..1);
+
+    // A new primary that waited for the frozen proxy's subscriber would now do so for ten minutes.
+    group.0[2].ok(&["DEBUG", "SESSION-GRACE", "600000"]);
+    let file_has = |text: &str| {
+        let files = std::fs::read_dir(group.0[2].folder.path().join("appendonlydir")).unwrap();
+        files.flatten().any(|file| String::from_utf8_lossy(&std::fs::read(file.path()).unwrap_or_default()).contains(text))
+    };
+    wait_until(PATIENCE, || file_has("rekindle-subscribers 0"));
+    signals::freeze(proxy.pid());
+    group.0[1].kill();
+    group.0[2].ok(&["REPLICAOF", "NO", "ONE"]);
+    group.wait_for(2, "leading");
+    wait_until(PATIENCE, || group.0[2].text(&["SET", "serves", "yes"]) == "OK");
+
+    publish(&mut group.0[2].client(), 1..2);
+    signals::thaw(proxy.pid());
+    assert_hears(&mut subscriber, 1..2);
 }

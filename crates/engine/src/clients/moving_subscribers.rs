@@ -64,6 +64,8 @@ struct Promotion {
 pub(crate) struct MovingSubscribers {
     announcement: Option<Announcement>,
     promotion: Option<Promotion>,
+    /// This primary has taken an announcement, which its replicas still have.
+    owes_cancellation: bool,
 }
 
 impl MovingSubscribers {
@@ -88,6 +90,7 @@ impl MovingSubscribers {
 
     /// This server has become the primary.
     pub fn promote(&mut self, now_ms: i64) {
+        self.owes_cancellation = self.is_announced();
         let announcement = self.announcement.take().filter(|announcement| now_ms - announcement.at_ms <= ANNOUNCED_MS);
         self.promotion = announcement.map(|Announcement { subscribers, proxied, .. }| Promotion {
             at_ms: now_ms,
@@ -101,6 +104,14 @@ impl MovingSubscribers {
     /// This server is no longer the primary.
     pub fn demote(&mut self) {
         self.promotion = None;
+        self.owes_cancellation = false;
+    }
+
+    /// Rule 45: whether this primary has to announce 0 subscribers now. Otherwise a replica that succeeds it after a
+    /// crash would wait for subscribers that have long arrived.
+    pub fn take_cancellation(&mut self) -> bool {
+        // The announcement of this primary's own failover has replaced the earlier one.
+        std::mem::take(&mut self.owes_cancellation) && !self.is_announced()
     }
 
     /// Whether subscribers can still arrive.

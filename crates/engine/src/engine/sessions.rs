@@ -280,8 +280,13 @@ impl Engine {
         has_missed_nothing
     }
 
-    /// Ends the wait for subscribers when its time is up. Call it with each tick.
+    /// Cancels the announcement that this primary has taken, and ends the wait for subscribers when its time is up.
+    /// Call it with each tick.
     pub fn tick_subscribers(&mut self) {
+        if self.may_write_by_itself() && self.clients.sessions.subscribers.take_cancellation() {
+            self.propagate_announcement(format!("{ANNOUNCEMENT}0").as_bytes());
+        }
+
         if self.clients.sessions.subscribers.are_expected() || self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) {
             let sessions = &mut self.clients.sessions;
             sessions.subscribers.advance(self.clock.steady_ms - sessions.grace_ms);

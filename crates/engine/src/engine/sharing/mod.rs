@@ -338,8 +338,8 @@ impl Engine {
         Ok(())
     }
 
-    /// Whether this server may change the table without a client's write that has been admitted.
-    fn may_write_by_itself(&self) -> bool {
+    /// Whether this server may append to its stream without a client's write that has been admitted.
+    pub(super) fn may_write_by_itself(&self) -> bool {
         !self.store.is_replica && !self.conditions.any(Conditions::OF_STATUS | Conditions::PAUSED | Conditions::SCRIPT)
     }
 
