@@ -73,6 +73,7 @@ pub use wire::introduction::{Answer, Introduction, Support};
 pub use wire::restore_error::RestoreError;
 pub use wire::scripts::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha};
 pub use wire::state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State, Transaction};
+pub use wire::stream_ends::StreamEnds;
 pub use wire::subscriptions::{HELLO_CHANNEL, Heard, Subscription, SubscriptionKind};
 pub use wire::tag::{Grant, Owner, Tag};
 pub use wire::token::SessionToken;

@@ -73,6 +73,8 @@ pub enum Mutant {
     ResumesBeyondHistory,
     /// Rule 40: a replay leaves out the messages that the new primary has published itself.
     ReplaysOnlyInherited,
+    /// Rule 43: a relay repeats a blocked `XREAD` with its `$`.
+    RepeatsStreamEnd,
 }
 
 base::mutant_switch!(Mutant);

@@ -14,7 +14,7 @@ pub(super) const DEBUGS: [&str; 2] = ["--enable-debug-command", "yes"];
 /// The proxy is frozen during some failovers, and a busy machine takes long for them.
 const PATIENT: [&str; 2] = ["--primary-port-timeout", "120000"];
 
-fn start(more: &[&str]) -> (Voters, Proxy) {
+pub(super) fn start(more: &[&str]) -> (Voters, Proxy) {
     let group = group(&[&PATIENT[..], &["--appendonly", "yes"], more].concat());
     let proxy = Proxy::before(&group, &PATIENT);
     (group, proxy)
@@ -51,7 +51,7 @@ pub(super) fn assert_hears(subscriber: &mut Client, numbers: Range<u32>) {
 }
 
 /// Kills the first server while the proxy notices nothing, and elects the second. `meanwhile` gets that one.
-fn crash_behind(proxy: &Proxy, group: &mut Voters, meanwhile: impl FnOnce(&Server)) {
+pub(super) fn crash_behind(proxy: &Proxy, group: &mut Voters, meanwhile: impl FnOnce(&Server)) {
     signals::freeze(proxy.pid());
     group.0[0].kill();
     group.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
@@ -229,7 +229,9 @@ fn a_crash_soon_after_a_planned_failover_makes_nobody_wait_for_subscribers() {
     group.0[2].ok(&["DEBUG", "SESSION-GRACE", "600000"]);
     let file_has = |text: &str| {
         let files = std::fs::read_dir(group.0[2].folder.path().join("appendonlydir")).unwrap();
-        files.flatten().any(|file| String::from_utf8_lossy(&std::fs::read(file.path()).unwrap_or_default()).contains(text))
+        files
+            .flatten()
+            .any(|file| String::from_utf8_lossy(&std::fs::read(file.path()).unwrap_or_default()).contains(text))
     };
     wait_until(PATIENCE, || file_has("rekindle-subscribers 0"));
     signals::freeze(proxy.pid());

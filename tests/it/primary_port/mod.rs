@@ -20,6 +20,7 @@ mod rights;
 mod scans;
 mod sessions;
 mod stopping;
+mod stream_readers;
 mod stuck;
 mod subscribers;
 mod trunks;

@@ -8,6 +8,7 @@ use crate::clients::action::Action;
 use crate::clients::{ClientFlags, ClientKey, Clients, Kept};
 use crate::error::Error;
 use crate::store::{Store, WaiterId, Wake};
+use relay::StreamEnds;
 use resp::{Args, Out};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,6 +72,8 @@ pub struct KeyWait {
     wake: Wake,
     timeout_ms: i64,
     in_vain: InVain,
+    /// For an `XREAD` with `$` or `+`, the ID after which it waits in each of its streams.
+    pub(crate) stream_ends: Vec<Vec<u8>>,
 }
 
 impl KeyWait {
@@ -82,6 +85,7 @@ impl KeyWait {
             wake,
             timeout_ms,
             in_vain,
+            stream_ends: Vec::new(),
         }
     }
 }
@@ -99,6 +103,8 @@ struct Wait {
     ended_only_by: Option<End>,
     /// What it is told when its time is up, where that is an error.
     error: Option<Error>,
+    /// The IDs that a session's `$` and `+` stand for on the next primary.
+    stream_ends: Option<Box<StreamEnds>>,
 }
 
 /// What alone can end some clients' waiting.
@@ -116,7 +122,16 @@ pub(crate) enum End {
 
 impl Wait {
     fn new(request: Kept, deadline_ms: Option<i64>) -> Self {
-        Self { request, db: 0, keys: Vec::new(), waiter: 0, deadline_ms, ended_only_by: None, error: None }
+        Self {
+            request,
+            db: 0,
+            keys: Vec::new(),
+            waiter: 0,
+            deadline_ms,
+            ended_only_by: None,
+            error: None,
+            stream_ends: None,
+        }
     }
 }
 
@@ -175,6 +190,11 @@ impl Blocking {
     /// The request of a client that waits.
     pub(crate) fn request_of(&self, client: ClientKey) -> Option<&Kept> {
         self.waits.get(&client).map(|wait| &wait.request)
+    }
+
+    /// The IDs at which a session waits, if its request names the ends of streams.
+    pub(crate) fn stream_ends_of(&self, client: ClientKey) -> Option<&StreamEnds> {
+        self.waits.get(&client)?.stream_ends.as_deref()
     }
 
     /// When a client's wait times out, milliseconds on the steady clock.
@@ -245,14 +265,18 @@ impl Blocking {
                 InVain::Null => out.null(),
             };
         }
-        let KeyWait { request, mut keys, wake, timeout_ms, .. } = wanted;
+        let KeyWait { request, mut keys, wake, timeout_ms, stream_ends, .. } = wanted;
+        let end_offset = store.leads_quorum.then_some(store.propagation.end_offset);
+        let caller = clients.current;
+        let stream_ends = clients[caller].note_stream_ends(stream_ends, end_offset).map(Box::new);
+
         let waiter = self.next_waiter;
         self.next_waiter += 1;
         // A key that is named twice is kept once.
         keys.retain(|name| store.wait_for(name, waiter, clients.current, wake));
         self.park(
             clients,
-            Wait { db: store.db, keys, waiter, ..Wait::new(request, deadline_after(now_ms, timeout_ms)) },
+            Wait { db: store.db, keys, waiter, stream_ends, ..Wait::new(request, deadline_after(now_ms, timeout_ms)) },
         );
     }
 

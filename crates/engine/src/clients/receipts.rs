@@ -11,9 +11,8 @@ use spec::{Flags, Unanswered};
 #[inline]
 pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
     let flags = command.flags;
-    let names_stream_end = flags.has(Flags::NAMES_STREAM_END) && args.iter().any(|word| word == b"$" || word == b"+");
 
-    if names_stream_end || flags.has(Flags::MIGRATES_KEYS) {
+    if flags.has(Flags::NAMES_STREAM_END) && has_stream_end(args) || flags.has(Flags::MIGRATES_KEYS) {
         RequestKind::Other
     } else if flags.has(Flags::LISTS_MEMBERS) {
         RequestKind::UnorderedRead(Items::Words)
@@ -31,6 +30,12 @@ pub(crate) fn kind_of(command: &Command, args: &Args) -> RequestKind {
             Some(Unanswered::Closes) => RequestKind::Other,
         }
     }
+}
+
+/// Whether an `XREAD` has `$` or `+` among its IDs. Those follow as many keys, which may have the same names.
+pub(crate) fn has_stream_end(args: &Args) -> bool {
+    let Some(options) = args.iter().position(|word| word.eq_ignore_ascii_case(b"streams")) else { return false };
+    args.iter_from((options + 1).midpoint(args.len())).any(|word| word == b"$" || word == b"+")
 }
 
 /// Whether a command gets a receipt if it puts anything into the stream. The effects of the others are expired keys,
@@ -111,6 +116,11 @@ impl Tagged {
             }
             None => self.queue = Some(Queue { start: self.request_end, requests: 0, can_move: is_sound }),
         }
+    }
+
+    /// The bytes of the connection up to the end of the last request that has begun.
+    pub fn request_end(&self) -> u64 {
+        self.request_end
     }
 
     /// Where the queued requests begin among the bytes of the connection, if a next primary could queue them again.

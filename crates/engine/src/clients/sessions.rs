@@ -17,7 +17,7 @@ use crate::store::effects::{Mark, Stream};
 use acl::Users;
 use relay::{
     Framer, Grant, Login, LostReply, NO_EVICT_SWITCH, Note, Origin, Progress, REPLAY_BYTES_MAX, RequestKind,
-    STATE_BYTES_MAX, SessionToken, State, Subscription, SubscriptionKind, Tag, Transaction, Written,
+    STATE_BYTES_MAX, SessionToken, State, StreamEnds, Subscription, SubscriptionKind, Tag, Transaction, Written,
 };
 use resp::{Inserts, Out, Protocol};
 use std::collections::BTreeMap;
@@ -153,6 +153,8 @@ pub struct Session {
     is_oversized: bool,
     /// Replies that were waiting have been dropped, so no frame may count their requests.
     has_dropped_replies: bool,
+    /// Its relay has yet to be told of its [`State::stream_ends`].
+    owes_stream_ends: bool,
 }
 
 /// What a relay's link is, besides its session.
@@ -206,6 +208,7 @@ impl Session {
             has_messages: false,
             is_oversized: false,
             has_dropped_replies: false,
+            owes_stream_ends: false,
         })
     }
 
@@ -271,6 +274,11 @@ impl Session {
             if is_in_transaction(client) { self.movable_transaction(client) } else { Some(Transaction::default()) };
         if let Some(transaction) = transaction.filter(|transaction| *transaction != self.state.transaction) {
             self.state.transaction = transaction;
+            self.encoded = None;
+        }
+
+        if self.state.stream_ends.is_some() && !client.flags.any(ClientFlags::BLOCKED) {
+            self.state.stream_ends = None;
             self.encoded = None;
         }
 
@@ -556,6 +564,28 @@ impl Client {
         self.framer().map(Framer::heartbeat).unwrap_or_default()
     }
 
+    /// Rule 43: the running request is about to block, and waits after these IDs. In a commit quorum the IDs are valid
+    /// only on a primary that has the replication stream up to `end_offset`.
+    /// Returns the IDs if the client is a session, and there are any.
+    pub(crate) fn note_stream_ends(&mut self, ids: Vec<Vec<u8>>, end_offset: Option<u64>) -> Option<StreamEnds> {
+        let session = self.session.as_deref_mut().filter(|_| !ids.is_empty())?;
+        self.write_offset = self.write_offset.max(end_offset.unwrap_or(0));
+
+        let link = session.framer.as_ref().filter(|framer| framer.has_receipts()).zip(session.tagged.as_ref());
+        let Some((framer, tagged)) = link else { return StreamEnds::new(0, ids) };
+
+        session.state.stream_ends = StreamEnds::new(framer.position_of(tagged.request_end()), ids);
+        session.encoded = None;
+        session.owes_stream_ends = true;
+        session.state.stream_ends.clone()
+    }
+
+    /// Whether a blocked link needs a frame without replies, which brings its relay the [`State::stream_ends`].
+    #[inline]
+    pub fn owes_stream_ends(&self) -> bool {
+        self.flags.any(ClientFlags::BLOCKED) && self.session.as_ref().is_some_and(|session| session.owes_stream_ends)
+    }
+
     /// See [`Framer::note_client_gone`].
     pub fn note_relayed_client_gone(&mut self) {
         if let Some(framer) = self.framer_mut() {
@@ -594,6 +624,7 @@ impl Client {
         let progress = if is_all && !session.has_dropped_replies {
             let can_resume = framer.note_heard(len, stream_end);
             framer.release_all();
+            session.owes_stream_ends &= present.is_none();
             if let Some(progress) = present {
                 framer.note_executed(progress.executed);
             }
@@ -823,7 +854,7 @@ impl Clients {
         if state.cursor_mark == self.sessions.cursor_mark {
             self.sessions.cursor_mark = (state.cursor_mark + SKIPPED_MARKS) % CURSOR_MARKS + 1;
         }
-        let mut session = Session::new(State { cursor_mark: 0, ..state }, Origin::Moved);
+        let mut session = Session::new(State { cursor_mark: 0, stream_ends: None, ..state }, Origin::Moved);
         session.link_number = token.link_number;
         session.answered_requests = session.state.transaction.queued.unwrap_or(0);
         session.scripts = ReliedScripts::restored(&token.scripts, scripts);

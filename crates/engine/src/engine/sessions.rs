@@ -7,6 +7,7 @@ use super::{Action, Conditions, Engine};
 use crate::clients::moving_subscribers::{ANNOUNCEMENT, PROXIED, name_of_proxied};
 use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
+use crate::clients::receipts::has_stream_end;
 use crate::clients::sessions::{Leaving, LinkTerms, is_bound, is_movable_subscriber, is_session_id};
 use crate::clients::timeouts::{timeout_ms, with_timeout};
 use crate::clients::{Client, ClientKey};
@@ -23,7 +24,7 @@ use std::cmp::Ordering;
 /// Whether a request may run on the next primary too, if the last one was lost before its reply.
 pub fn is_repeatable(args: &Args) -> bool {
     let Ok(command) = Handlers::of_server().table.resolve(args) else { return false };
-    if command.flags.has(Flags::NAMES_STREAM_END) && args.iter().any(|word| word == b"$" || word == b"+") {
+    if command.flags.has(Flags::NAMES_STREAM_END) && has_stream_end(args) {
         return false;
     }
 
@@ -187,10 +188,18 @@ impl Engine {
             Some(_) | None => None,
         };
         let args = request.map(|request| request.args()).filter(|args| args.raw().len() <= REPLAY_BYTES_MAX)?;
+        let replay = self.with_rest_of_timeout(key, &args)?;
+
+        // The blocked request has the IDs for `$` already, but not those for `+`.
+        let named = self.blocking.stream_ends_of(key).and_then(|ends| ends.put_into(&replay));
+        Some(named.unwrap_or(replay)).filter(|replay| replay.len() <= REPLAY_BYTES_MAX)
+    }
+
+    fn with_rest_of_timeout(&self, key: ClientKey, args: &Args) -> Option<Vec<u8>> {
         let Some(deadline_ms) = self.blocking.deadline_of(key) else { return Some(args.raw().to_vec()) };
 
-        let place = self.resolve(&args).ok()?.spec.timeout?;
-        with_timeout(place, &args, deadline_ms - self.clock.steady_ms).filter(|replay| replay.len() <= REPLAY_BYTES_MAX)
+        let place = self.resolve(args).ok()?.spec.timeout?;
+        with_timeout(place, args, deadline_ms - self.clock.steady_ms)
     }
 
     /// Drops the reply from `start` on, if the running request was queued and answered by the last primary.

@@ -39,7 +39,7 @@ use crate::session::report_wait::ReportWait;
 use crate::session::requests::{KEPT_BYTES_MAX, Requests};
 use crate::session::resume::{OpenDoubt, Resume};
 use crate::session::script_texts::ScriptTexts;
-use crate::session::survey::Survey;
+use crate::session::survey::{Survey, is_lone_stream_wait};
 use crate::session::unfenced::Unfenced;
 use crate::wire::closure::Closure;
 use crate::wire::contact::Tie;
@@ -323,7 +323,8 @@ impl Session {
     pub fn hold_requests(&mut self, now_ms: i64) {
         // A primary's report says how much is left of a blocked request's timeout. Without a report, the relay counts
         // the time since the request was sent.
-        let since_ms = if self.resume.doubt.is_some() { self.client.unanswered_since_ms } else { now_ms };
+        let was_sent = self.resume.doubt.is_some() || self.resume.is_repeating;
+        let since_ms = if was_sent { self.client.unanswered_since_ms } else { now_ms };
         self.client.held_since_ms = (!self.client.requests.is_empty()).then_some(since_ms);
     }
 
@@ -351,7 +352,8 @@ impl Session {
             // If the lost link has brought no frame, the state still names the history of the link before it.
             if let Some(state) = State::decode(&self.resume.token.state) {
                 let history = doubt.history.clone().into();
-                self.resume.set_state(State { history, transaction: Transaction::default(), ..state }.encode());
+                let state = State { history, transaction: Transaction::default(), stream_ends: None, ..state };
+                self.resume.set_state(state.encode());
                 self.reads.state = None;
             }
         }
@@ -793,6 +795,7 @@ impl Session {
     pub fn detach(&mut self, settings: &Settings, loss: Loss) -> Result<(), Closure> {
         let Phase::Framed(link) = &self.phase else { return Err(Closure::NoReceipts) };
         let executed = link.progress.executed;
+        let forwarded = self.client.requests.forwarded();
         let unanswered = self.client.requests.in_flight(executed).ok_or(Closure::Size)?;
         let is_at_rest = link.ends_at_rest();
 
@@ -809,10 +812,21 @@ impl Session {
             queued.extend_from_slice(link.queued.before(executed).ok_or(Closure::Size)?);
         }
 
+        // Rule 43: with the IDs that it has waited at, a blocked `XREAD` is a read like any other.
+        let stream_ends = self.resume.stream_ends.as_ref().filter(|ends| is_at_rest && ends.is_for(forwarded));
+        let named = stream_ends.and_then(|ends| ends.put_into(unanswered));
+        let mut kept_from = executed;
+
         if unanswered.is_empty() {
             if !is_at_rest {
                 return Err(Closure::State);
             }
+        } else if let Some(named) = named.filter(|named| link.may_repeat(settings, named)) {
+            if !breaks(Mutant::RepeatsStreamEnd) {
+                queued.extend(named);
+                kept_from = forwarded;
+            }
+            self.resume.is_repeating = true;
         } else {
             // An `EXEC` writes if the queued requests do.
             let is_queueing = link.is_exact && self.resume.standing.transaction.queued.is_some();
@@ -821,7 +835,7 @@ impl Session {
                     link.doubt(settings, unanswered, self.resume.standing.transaction, self.resume.is_repeating)?;
                 self.resume.doubt =
                     Some(OpenDoubt { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
-            } else if self.resume.is_repeating {
+            } else if self.resume.is_repeating && !is_lone_stream_wait(unanswered) {
                 return Err(Closure::Repeated);
             }
             self.resume.is_repeating = true;
@@ -836,7 +850,7 @@ impl Session {
         self.resume.token.subscriptions = link.listening.subscriptions();
 
         self.note_open_request();
-        let is_kept = self.client.requests.rewind(executed, queued);
+        let is_kept = self.client.requests.rewind(kept_from, queued);
         assert!(is_kept, "the unanswered requests were just seen");
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Why a session gets no link: the errors for its client, and the reasons for the log.
 
 use crate::api::Origin;
+use crate::session::survey::waits_for_stream;
 use crate::wire::parser::{Front, Parser};
 use alloc::format;
 use alloc::string::String;
@@ -26,9 +27,6 @@ const MESSAGING: [&str; 8] =
 /// The commands with which workers wait for a job.
 const POPPING: [&str; 10] =
     ["blmove", "blmovem", "blmpop", "blpop", "brpop", "brpoplpush", "bzmove", "bzmpop", "bzpopmax", "bzpopmin"];
-
-/// The commands that wait if they have the option `BLOCK`.
-const STREAM_READS: [&str; 2] = ["xread", "xreadgroup"];
 
 /// Why a session has waited in vain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,8 +83,7 @@ fn begins_with_wait(requests: &[u8]) -> bool {
     let mut parser = Parser::default();
     let Front::Request(args, _) = parser.front(requests) else { return false };
 
-    let mut options = args.iter().take_while(|word| !word.eq_ignore_ascii_case(b"streams"));
-    is_among(&args[0], &POPPING) || is_among(&args[0], &STREAM_READS) && options.any(|word| is_among(word, &["block"]))
+    is_among(&args[0], &POPPING) || waits_for_stream(&args)
 }
 
 fn begins_with(requests: &[u8], names: &[&str]) -> bool {

@@ -6,6 +6,7 @@ use crate::wire::doubt::LinkDoubt;
 use crate::wire::introduction::Support;
 use crate::wire::scripts::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script};
 use crate::wire::state::{NO_EVICT_SWITCH, State, Transaction};
+use crate::wire::stream_ends::StreamEnds;
 use crate::wire::tag::Tag;
 use crate::wire::token::SessionToken;
 use alloc::string::String;
@@ -21,8 +22,8 @@ pub struct Standing {
 }
 
 impl Standing {
-    fn of(encoded_state: &[u8]) -> Self {
-        match State::decode(encoded_state) {
+    fn of(state: Option<&State>) -> Self {
+        match state {
             Some(state) => Self {
                 is_logged_in: state.is_admitted,
                 is_protected: state.switches.contains(&NO_EVICT_SWITCH),
@@ -55,6 +56,8 @@ pub struct OpenDoubt {
 pub struct Resume {
     pub token: SessionToken,
     pub(super) standing: Standing,
+    /// Rule 43, as the present link has reported them.
+    pub(super) stream_ends: Option<StreamEnds>,
     pub(super) doubt: Option<OpenDoubt>,
     /// The first requests were sent to a primary that was lost, and are still unanswered. They get no third try, so that
     /// a request which crashes its server does not take the whole group down.
@@ -74,7 +77,8 @@ pub struct Resume {
 impl Resume {
     pub(super) fn new(token: SessionToken) -> Self {
         Self {
-            standing: Standing::of(&token.state),
+            standing: Standing::of(State::decode(&token.state).as_ref()),
+            stream_ends: None,
             token,
             doubt: None,
             is_repeating: false,
@@ -100,12 +104,15 @@ impl Resume {
         self.token.heard = None;
         self.needs_replay = false;
 
-        // That position was one of the last link.
+        // Those positions were of the last link.
+        self.stream_ends = None;
         self.standing.transaction.queued_from = None;
     }
 
     pub(super) fn set_state(&mut self, state: Vec<u8>) {
-        self.standing = Standing::of(&state);
+        let decoded = State::decode(&state);
+        self.standing = Standing::of(decoded.as_ref());
+        self.stream_ends = decoded.and_then(|state| state.stream_ends);
         self.token.state = state;
     }
 

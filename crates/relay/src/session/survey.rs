@@ -63,6 +63,20 @@ impl Survey {
     }
 }
 
+/// Whether a request is `XREAD` or `XREADGROUP` with the option `BLOCK`.
+pub fn waits_for_stream(args: &Args) -> bool {
+    let reads_streams = args[0].eq_ignore_ascii_case(b"xread") || args[0].eq_ignore_ascii_case(b"xreadgroup");
+    let mut options = args.iter().take_while(|word| !word.eq_ignore_ascii_case(b"streams"));
+
+    reads_streams && options.any(|word| word.eq_ignore_ascii_case(b"block"))
+}
+
+/// Rule 14: whether these requests are just one that waits for a stream. That counts as a blocking command.
+pub fn is_lone_stream_wait(requests: &[u8]) -> bool {
+    let mut parser = Parser::default();
+    matches!(parser.any_front(requests), Front::Request(args, len) if len == requests.len() && waits_for_stream(&args))
+}
+
 fn waits_for_replicas(args: &Args) -> bool {
     args[0].eq_ignore_ascii_case(b"wait") || args[0].eq_ignore_ascii_case(b"waitaof")
 }

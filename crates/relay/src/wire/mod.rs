@@ -11,6 +11,7 @@ pub mod question;
 pub mod restore_error;
 pub mod scripts;
 pub mod state;
+pub mod stream_ends;
 pub mod subscriptions;
 pub mod tag;
 pub mod token;

@@ -1,5 +1,6 @@
 //! The part of a session that moves to the next primary. It is encoded as a RESP array of names and values; unknown names are skipped.
 
+use crate::wire::stream_ends::StreamEnds;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use base::num::parse_i64;
@@ -94,6 +95,8 @@ pub struct State {
     pub transaction: Transaction,
     /// The session gets invalidations, so its cache goes stale while its link is silent.
     pub is_tracking: bool,
+    /// The session is blocked in a request that names the ends of streams.
+    pub stream_ends: Option<StreamEnds>,
 }
 
 impl State {
@@ -102,13 +105,14 @@ impl State {
         let (db, cursor_mark, id) = (self.db.to_string(), self.cursor_mark.to_string(), self.id.to_string());
         let queued = self.transaction.queued.map(|count| count.to_string()).unwrap_or_default();
         let queued_from = self.transaction.queued_from.map(|position| position.to_string()).unwrap_or_default();
+        let stream_ends = self.stream_ends.as_ref().map(StreamEnds::encode).unwrap_or_default();
         let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 16] = [
+        let others: [(&str, &[u8]); 17] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -125,6 +129,7 @@ impl State {
             ("queued-from", queued_from.as_bytes()),
             ("failed", if self.transaction.has_failed { b"1" } else { b"" }),
             ("tracking", if self.is_tracking { b"1" } else { b"" }),
+            ("stream-ends", &stream_ends),
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
         let mut words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
@@ -170,6 +175,7 @@ impl State {
                 b"queued-from" => state.transaction.queued_from = Some(parse_i64(&value)?.try_into().ok()?),
                 b"failed" => state.transaction.has_failed = value == b"1",
                 b"tracking" => state.is_tracking = value == b"1",
+                b"stream-ends" => state.stream_ends = Some(StreamEnds::decode(&value)?),
                 _ => {}
             }
         }

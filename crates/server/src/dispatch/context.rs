@@ -132,6 +132,8 @@ impl Context<'_> {
             if len == 0 {
                 if conn.closes_when_sent() {
                     self.close(id);
+                } else if client.owes_stream_ends() {
+                    self.send_stream_ends(id, key, stream_end);
                 } else if conn.awaits_send() && !self.wait(id).is_some_and(Wait::is_unanswered) {
                     self.connections.resume(id);
                 }
@@ -152,6 +154,19 @@ impl Context<'_> {
                 return;
             }
         }
+    }
+
+    /// Rule 43 of the relay: sends a blocked link a frame without replies. It waits for no commit, since its client sees
+    /// nothing of it.
+    #[cold]
+    fn send_stream_ends(&mut self, id: ConnId, key: ClientKey, stream_end: Option<u64>) {
+        let Some(conn) = self.connections.get(id) else { return };
+        let client = &mut self.engine.clients_mut()[key];
+        let Some(executed) = executed_bytes(conn, client) else { return };
+
+        let mut frames = Vec::new();
+        client.frame((&mut frames, &mut Inserts::default()), Some(executed), stream_end, true);
+        self.send(id, key, frames, SendFlags { quiet: true, more: false });
     }
 
     /// Sends the output that the commit gate allows. Returns true if there was some and the kernel took it at once.

@@ -633,7 +633,7 @@ fn end_part(cx: &mut Context, part: &Part) {
     // An incomplete request also counts as activity.
     client.active_ms = now_ms;
     note_input(&mut client.traffic, conn);
-    if client.out.buf.is_empty() {
+    if client.out.buf.is_empty() && !client.owes_stream_ends() {
         cx.engine.count_client_memory(key);
     } else {
         cx.connections.touch(id);

@@ -36,13 +36,23 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     assert!(all.relayed_calls >= 5000 && all.proxied_calls >= 1000, "{all:?}");
     assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
     assert!(all.relayed_elements >= 1000 && all.silent_proxies >= 10 && all.fenced_links >= 10, "{all:?}");
+    assert!(all.resumed_stream_readers >= 10, "{all:?}");
     assert!(all.heard_messages >= 500 && all.resumed_subscribers >= 20 && all.replays >= 5, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
 #[track_caller]
 fn assert_found(finding: &str, first: u64, spoiled: impl Fn(Plan) -> Result<(Outcome, Counts), Violation>) {
-    let plan = |seed| Plan::without_procedures(seed).with_relays();
+    assert_found_in(|seed| Plan::without_procedures(seed).with_relays(), finding, first, spoiled);
+}
+
+#[track_caller]
+fn assert_found_in(
+    plan: fn(u64) -> Plan,
+    finding: &str,
+    first: u64,
+    spoiled: impl Fn(Plan) -> Result<(Outcome, Counts), Violation>,
+) {
     let shows = |seed: &u64| spoiled(plan(*seed)).is_err_and(|found| found.what.contains(finding));
     let seed = (first..first + SEEDS_MAX).find(shows).unwrap_or_else(|| panic!("no seed finds that {finding}"));
     eprintln!("{finding}: seed {seed}");
@@ -150,6 +160,20 @@ fn each_broken_rule_of_state_and_transactions_is_found() {
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
+    }
+}
+
+fn plan_with_waits_and_watches(seed: u64) -> Plan {
+    let mut plan = Plan::without_procedures(seed).with_relays();
+    plan.relaying = plan.relaying.map(|usual| Relaying { waits_and_watches: true, ..usual });
+    plan
+}
+
+#[test]
+fn each_broken_rule_of_stream_readers_and_watches_is_found() {
+    let faults = [(Mutant::RepeatsStreamEnd, sim::quorum::STREAM_END_IS_TAKEN_TWICE, 1)];
+    for (fault, finding, first) in faults {
+        assert_found_in(plan_with_waits_and_watches, finding, first, |plan| with(fault, || run(&plan, false)));
     }
 }
 

@@ -258,9 +258,10 @@ pub(super) fn xread(e: &mut ReadCall, a: &Args) -> Result<Option<KeyWait>> {
     let read = Read::parse(a, Reading::Alone, e.store.now_ms)?;
     let mut newest = Vec::new();
     for (i, (key, arg)) in read.streams().enumerate() {
-        let id = read_position(arg, e.store.stream(key)?)?;
-        if arg == b"$" {
-            newest.push((read.ids_at() + i, id.text()));
+        let stream = e.store.stream(key)?;
+        read_position(arg, stream)?;
+        if arg == b"$" || arg == b"+" {
+            newest.push((read.ids_at() + i, read_position(b"$", stream)?.text()));
         }
     }
     let served = read.reply(e, |e, key, arg| {
@@ -270,14 +271,28 @@ pub(super) fn xread(e: &mut ReadCall, a: &Args) -> Result<Option<KeyWait>> {
         reply_each(e.out, stream.log().starting_at(start).take(read.count), reply_entry);
         Ok(true)
     })?;
-    if !served && newest.is_empty() {
-        return Ok(read.wait(e.out, a, Wake::Holds(KeyKind::Stream)));
-    } else if !served {
-        let mut words: Vec<&[u8]> = a.iter().collect();
-        newest.iter().for_each(|(at, id)| words[*at] = id);
-        return Ok(read.wait(e.out, &Kept::of_words(words.into_iter()).args(), Wake::Holds(KeyKind::Stream)));
+    if served {
+        return Ok(None);
     }
-    Ok(None)
+    if newest.is_empty() {
+        return Ok(read.wait(e.out, a, Wake::Holds(KeyKind::Stream)));
+    }
+
+    // `+` stays in the request that waits here, since it asks for the last entry alone.
+    let mut words: Vec<&[u8]> = a.iter().collect();
+    let mut stream_ends: Vec<Vec<u8>> = a.iter_from(read.ids_at()).map(<[u8]>::to_vec).collect();
+    for (at, id) in &newest {
+        stream_ends[at - read.ids_at()] = id.to_vec();
+        if words[*at] == b"$" {
+            words[*at] = id;
+        }
+    }
+
+    let mut wait = read.wait(e.out, &Kept::of_words(words.into_iter()).args(), Wake::Holds(KeyKind::Stream));
+    if let Some(wait) = &mut wait {
+        wait.stream_ends = stream_ends;
+    }
+    Ok(wait)
 }
 
 /// Where `XREADGROUP` starts in the consumer's history; `None` for new entries, which the greatest id also stands for in Redis.

@@ -148,6 +148,8 @@ pub struct Counts {
     pub cancelled_reads: u64,
     /// Links that have run no further request after such a read.
     pub stopped_links: u64,
+    /// Waits for the end of a stream that have continued on another link.
+    pub resumed_stream_readers: u64,
     /// Sessions with calls that a relay has closed after the loss of their primary, for each [`relay::Closure`].
     pub closures: [u64; relay::Closure::ALL.len()],
     /// Writes that ran, and whose clients never learned the outcome.
@@ -251,6 +253,7 @@ impl std::ops::AddAssign for Counts {
         self.reads_again += other.reads_again;
         self.cancelled_reads += other.cancelled_reads;
         self.stopped_links += other.stopped_links;
+        self.resumed_stream_readers += other.resumed_stream_readers;
         for (own, others) in self.closures.iter_mut().zip(other.closures) {
             *own += others;
         }

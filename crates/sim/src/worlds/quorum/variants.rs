@@ -13,7 +13,9 @@ impl Plan {
         let mut plan = Self::from_seed(seed).with_relays();
         let sets_up_between = seed.is_multiple_of(8);
         let has_big_reads = !seed.is_multiple_of(3);
-        plan.relaying = plan.relaying.map(|usual| Relaying { sets_up_between, has_big_reads, ..usual });
+        let waits_and_watches = seed % 5 < 3;
+        plan.relaying =
+            plan.relaying.map(|usual| Relaying { sets_up_between, has_big_reads, waits_and_watches, ..usual });
         plan
     }
 

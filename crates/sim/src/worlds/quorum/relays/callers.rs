@@ -16,7 +16,7 @@ const PAUSES_MS: [i64; 3] = [15, 300, 1500];
 pub enum Habit {
     /// Pipelines of reads, writes and messages, two at a time. Some also choose another database.
     Pipelines,
-    /// A pop, sometimes after a write.
+    /// A pop, sometimes after a write. Or a wait for the end of a stream.
     Pops,
     /// `BEGIN`, some `QUEUE` and `COMMIT`, each after the reply to the one before.
     Transactions,
@@ -102,6 +102,10 @@ impl Caller {
                     self.choose_database();
                 }
             }
+            Habit::Pops if around.relaying().waits_and_watches && around.wire.rng.below(3) == 0 => {
+                let [number, key] = [u64::MAX, KEYS as u64].map(|bound| around.wire.rng.below(bound).to_string());
+                self.unanswered.push_back((None, request(&["TAIL", &number, &key, "$"])));
+            }
             Habit::Pops => {
                 if around.wire.rng.below(3) == 0 {
                     self.call(around, "PUT");
@@ -181,7 +185,9 @@ impl Caller {
         let own: Vec<u8> = unanswered.iter().flat_map(|(_, request)| request.clone()).collect();
         let queue = request(&["QUEUE"]);
         let are_queued = |front: &[u8]| front.chunks(queue.len()).all(|request| request == queue);
-        if !requests.strip_suffix(&own[..]).is_some_and(are_queued) {
+        // The relay may have put an ID in the place of `$`.
+        let is_tail = own.strip_suffix(b"1\r\n$\r\n").is_some_and(|front| requests.starts_with(front));
+        if !is_tail && !requests.strip_suffix(&own[..]).is_some_and(are_queued) {
             around.find(CALLER_IS_OUT_OF_STEP);
         }
         for call in unanswered.into_iter().filter_map(|(call, _)| call) {

@@ -3,6 +3,7 @@
 //! ```text
 //!   GET|PUT|SAY|POP|COMMIT n PADDING DB QUEUED               n is the call's number in the history
 //!   USE DB | BEGIN 0|1 | QUEUE                               these get +OK
+//!   TAIL n KEY $|VERSION                                     it blocks like `XREAD`, and then gets +OK
 //!   n TRY ANSWER|- [PADDING]\n                               TRY is the number of the run, or - for a read
 //! ```
 //! `SAY` publishes. `POP` is a write that first blocks for a while. `COMMIT` is a write that needs the `BEGIN` before it, and so many
@@ -29,13 +30,26 @@ pub enum Request {
 
 pub fn kind_of(args: &Args) -> RequestKind {
     match &args[0] {
-        b"GET" | b"READ" => RequestKind::Read,
+        b"GET" | b"READ" | b"TAIL" if is_repeatable(args) => RequestKind::Read,
         b"POP" => RequestKind::Blocking,
         b"PUT" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"PING" => RequestKind::Data,
         b"SAY" => RequestKind::Message,
         b"USE" | b"LISTEN" | b"IGNORE" => RequestKind::SetUp,
         _ => RequestKind::Other,
     }
+}
+
+pub fn is_repeatable(args: &Args) -> bool {
+    matches!(&args[0], b"READ" | b"GET") || &args[0] == b"TAIL" && &args[3] != b"$"
+}
+
+/// A version of the data as a word of a request or of a state.
+pub fn word_of(version: Version) -> Vec<u8> {
+    u32::from_le_bytes(version.to_bytes()).to_string().into_bytes()
+}
+
+pub fn version_in(word: &[u8]) -> Version {
+    Version::from_bytes(number_in::<u32>(word).expect("it is a version").to_le_bytes())
 }
 
 pub fn number_in<T: std::str::FromStr>(word: &[u8]) -> Option<T> {

@@ -71,6 +71,10 @@ pub const TRANSACTION_IS_LOST: &str = "the end of a transaction runs without its
 pub const TRANSACTION_IS_WRONG: &str = "a request runs in the wrong transaction";
 /// A session has continued with a state from before or after that call.
 pub const STATE_IS_WRONG: &str = "a call runs in the wrong database";
+/// The entries between the two runs are skipped.
+pub const STREAM_END_IS_TAKEN_TWICE: &str = "a stream reader waits for the end of its stream again";
+/// That ID may be higher than those of later entries.
+const STREAM_END_IS_LOST: &str = "a stream reader waits at an entry that its primary lacks";
 /// A relay has answered with an error.
 const WRITE_IS_DENIED: &str = "a client is told that a write has not run, although it may have";
 /// A reply is missing or doubled.
@@ -144,6 +148,8 @@ pub struct Relaying {
     /// Some reads wait for a worker, a reset may reach both ends of a trunk, and a link that its relay has ended still
     /// runs the requests that it has.
     pub has_big_reads: bool,
+    /// Callers also wait for the end of a stream, and watch keys before their transactions.
+    pub waits_and_watches: bool,
 }
 
 impl Relaying {
@@ -158,6 +164,7 @@ impl Relaying {
         resets_trunks: true,
         sets_up_between: false,
         has_big_reads: false,
+        waits_and_watches: false,
     };
 }
 
@@ -179,6 +186,8 @@ pub struct RelayChecker {
     writes: BTreeSet<(String, Time)>,
     /// The version of the data that each message has made.
     published: BTreeMap<u32, Version>,
+    /// The numbers of the `TAIL` requests that have run with `$`.
+    tails: BTreeSet<u64>,
     calls: calls::Calls,
     fates: fates::Fates,
     /// How many elections there have been, and when a relay first saw that number.

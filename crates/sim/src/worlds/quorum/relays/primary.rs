@@ -201,7 +201,7 @@ impl Primary {
             match words[..] {
                 [
                     b"GET" | b"PUT" | b"SAY" | b"POP" | b"USE" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"LISTEN"
-                    | b"IGNORE",
+                    | b"IGNORE" | b"TAIL",
                     ..,
                 ] => {
                     let end = self.links[&socket.number()].received - (rest.len() - len) as u64;
@@ -532,14 +532,22 @@ impl Primary {
 
         // Most links are idle in a round, and those cost no lookup.
         let mut with_work = Vec::new();
+        let mut waiting_at_ends = Vec::new();
         for link in self.links.values() {
             let Some(session) = link.session.as_ref().filter(|session| !session.is_leaving) else { continue };
             self.judge_link(around, hearing, link.socket, session);
+            if session.owes_stream_ends {
+                waiting_at_ends.push(link.socket);
+            }
             if !link.postponed.is_empty() || session.job_at.is_some_and(|at| at <= around.wire.now) {
                 with_work.push(link.socket);
             }
         }
 
+        let stream_end = around.end_of_messages();
+        for socket in waiting_at_ends {
+            self.send_frames(around, socket, |session| session.name_stream_ends(stream_end));
+        }
         for socket in with_work {
             if !self.session(socket).is_unheard {
                 self.serve(around, hearing, socket);

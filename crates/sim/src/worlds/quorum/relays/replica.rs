@@ -70,7 +70,7 @@ impl Replica {
             run_id,
             is_proxy: host.is_none(),
             address: (host.unwrap_or_default(), PORT),
-            is_repeatable: Some(|args| matches!(&args[0], b"READ" | b"GET")),
+            is_repeatable: Some(super::calls::is_repeatable),
             kind_of: Some(super::calls::kind_of),
             // The worlds have no timeouts, but a replaced request must not upset the count of bytes.
             shorten_timeout: Some(|args, _| Some(args.raw().to_vec())),

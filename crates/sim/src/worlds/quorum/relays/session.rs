@@ -1,12 +1,13 @@
 //! The session of one link on a primary: its requests that wait, and its replies that the commit gate holds.
 
-use super::calls::{Reply, Request, kind_of, number_in};
+use super::calls::{Reply, Request, kind_of, number_in, version_in, word_of};
 use super::{LIVE_LINK_IS_STOPPED, STATE_IS_WRONG, Surroundings, TRANSACTION_IS_LOST, TRANSACTION_IS_WRONG};
+use super::{STREAM_END_IS_LOST, STREAM_END_IS_TAKEN_TWICE};
 use crate::Time;
 use crate::quorum::store::{CHANNELS, Parser, Value};
 use relay::{
-    Framer, Grant, Progress, RequestKind, SessionToken, State, Subscription, SubscriptionKind, Tag, Transaction,
-    Written,
+    Framer, Grant, Progress, RequestKind, SessionToken, State, StreamEnds, Subscription, SubscriptionKind, Tag,
+    Transaction, Written,
 };
 use resp::Out;
 use std::collections::VecDeque;
@@ -16,7 +17,7 @@ const SERVED_ONE_IN: u64 = 8;
 /// In a world with big reads, one of this many reads waits for a worker.
 const BIG_READ_ONE_IN: u64 = 3;
 
-/// A `POP` that waits for an element, or a big read that waits for its worker.
+/// A `POP` or a `TAIL` that waits for an element, or a big read that waits for its worker.
 #[derive(Debug)]
 struct Blocked {
     request: Vec<u8>,
@@ -54,6 +55,8 @@ pub struct Session {
     /// The calls that have not begun, each with its end among those bytes.
     waiting: VecDeque<(Vec<u8>, u64)>,
     blocked: Option<Blocked>,
+    /// The relay has yet to be told of the stream's end at which the blocked request waits.
+    pub owes_stream_ends: bool,
     state: State,
     /// The state's transaction can move after a crash.
     rests_in_transactions: bool,
@@ -77,6 +80,7 @@ impl Session {
     ) -> Self {
         let mut state = State::decode(&token.state).expect("the primary has admitted it");
         state.transaction.queued_from = state.transaction.queued.map(|_| 0);
+        state.stream_ends = None;
         framer.note_state(&state.encode());
         if let Some(Grant { tag, settled: Some(offset) }) = grant {
             framer.note_settled(offset);
@@ -104,6 +108,7 @@ impl Session {
             executed,
             waiting: VecDeque::new(),
             blocked: None,
+            owes_stream_ends: false,
             call: 0,
             out: Out::default(),
             lengths: VecDeque::new(),
@@ -203,6 +208,12 @@ impl Session {
                     return None;
                 }
 
+                if &args[0] == b"TAIL" {
+                    self.begin_tail(around, &args);
+                    self.blocked = Some(Blocked { request, is_read: true, tried_at: now });
+                    return None;
+                }
+
                 let is_read = kind.is_read();
                 let is_big_read =
                     is_read && around.relaying().has_big_reads && around.wire.rng.below(BIG_READ_ONE_IN) == 0;
@@ -215,7 +226,7 @@ impl Session {
         };
 
         let args = parser.first(&request).expect("the request is whole");
-        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE" | b"LISTEN" | b"IGNORE") {
+        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE" | b"LISTEN" | b"IGNORE" | b"TAIL") {
             self.run_plain(around, &args);
             let is_answered = self.answered_requests > 0;
             self.answered_requests -= usize::from(is_answered);
@@ -250,6 +261,39 @@ impl Session {
         })
     }
 
+    /// A `TAIL` blocks. The version in which its key has last changed stands for the last ID of a stream.
+    fn begin_tail(&mut self, around: &mut Surroundings, args: &resp::Args) {
+        let store = around.server().store;
+        if &args[3] != b"$" {
+            around.check.counts.resumed_stream_readers += 1;
+            if !around.check.tree.includes(store.version, version_in(&args[3])) {
+                around.find(STREAM_END_IS_LOST);
+            }
+            return;
+        }
+
+        if !around.check.relays.tails.insert(number_in(&args[1]).expect("it is a number")) {
+            around.find(STREAM_END_IS_TAKEN_TWICE);
+        }
+
+        let last_id = word_of(store.changed[number_in::<usize>(&args[2]).expect("it is a number")]);
+        let stream_ends = StreamEnds::new(self.framer.position_of(self.executed), vec![last_id]);
+        self.change_state(|state| state.stream_ends = stream_ends);
+        self.token.written = around.member().offset();
+        self.owes_stream_ends = self.framer.has_receipts();
+    }
+
+    /// Rule 43: the frame that tells the relay where the blocked request waits. Empty while earlier replies wait.
+    pub fn name_stream_ends(&mut self, stream_end: Option<u64>) -> Vec<u8> {
+        let mut out = Out::default();
+        if let Some(before_blocked) = self.framer.bytes_before_blocked(0).filter(|_| !self.has_unsent_replies()) {
+            self.owes_stream_ends = false;
+            self.framer.note_executed(before_blocked);
+            self.frame(&mut out, stream_end);
+        }
+        out.buf
+    }
+
     /// An earlier request has lost its reply, so no further one runs.
     fn stop(&mut self, around: &mut Surroundings) {
         self.waiting.clear();
@@ -264,6 +308,10 @@ impl Session {
             (b"USE", _) => self.change_state(|state| state.db = number_in(&args[1]).expect("it is a number")),
             (name @ (b"LISTEN" | b"IGNORE"), _) => {
                 self.listen(number_in(&args[1]).expect("it is a number"), name == b"LISTEN");
+            }
+            (b"TAIL", _) => {
+                self.owes_stream_ends = false;
+                self.change_state(|state| state.stream_ends = None);
             }
             (b"BEGIN", None) => {
                 self.queued = Some(0);
@@ -322,7 +370,12 @@ impl Session {
         let can_resume = self.replay.is_empty() && self.framer.note_heard(out.len(), stream_end);
         let is_at_rest = self.job_at.is_none() && !self.is_bound && self.can_rest() && can_resume;
         self.framer.release_all();
-        self.framer.frame(out.parts_mut(), &[], 0, is_at_rest);
+        self.framer.frame(out.parts_mut(), &[], self.written_at_wait(), is_at_rest);
+    }
+
+    /// These worlds give a session an `OFFSET` only while it waits at the end of a stream.
+    fn written_at_wait(&self) -> u64 {
+        if self.state.stream_ends.is_some() { self.token.written } else { 0 }
     }
 
     /// Frames the first `count` replies.
@@ -348,6 +401,7 @@ impl Session {
         let can_move = self.queued.is_none() && !self.is_bound && !self.has_unreported_subscriptions();
         let worker = self.job_at.map(|_| super::request(&["BRPOP"]));
         let replay = worker.or(self.blocked.map(|blocked| blocked.request)).unwrap_or_default();
+        let replay = self.state.stream_ends.take().and_then(|ends| ends.put_into(&replay)).unwrap_or(replay);
 
         let channels = (0..CHANNELS).filter(|channel| self.channels[*channel]);
         let subscriptions = channels
