@@ -75,6 +75,8 @@ pub enum Mutant {
     ReplaysOnlyInherited,
     /// Rule 43: a relay repeats a blocked `XREAD` with its `$`.
     RepeatsStreamEnd,
+    /// Rule 44: a primary confirms a change of subscriptions without a probe.
+    ConfirmsWithoutProbe,
 }
 
 base::mutant_switch!(Mutant);

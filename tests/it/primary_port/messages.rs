@@ -244,3 +244,28 @@ fn a_crash_soon_after_a_planned_failover_makes_nobody_wait_for_subscribers() {
     signals::thaw(proxy.pid());
     assert_hears(&mut subscriber, 1..2);
 }
+
+#[test]
+fn a_primary_that_may_be_replaced_confirms_no_change_of_a_proxys_subscriptions() {
+    let (group, proxy) = start(&[&COMMITS[..], &["--quorum-reads", "confirm"]].concat());
+    let primary = &group.0[0];
+    let changes = ["UNSUBSCRIBE news", "SUBSCRIBE other", "PSUBSCRIBE o*", "RESET"];
+    let mut subscribers = changes.map(|_| session_after(&proxy, "SUBSCRIBE news"));
+
+    for replica in &group.0[1..] {
+        signals::freeze(replica.pid());
+    }
+    for (subscriber, change) in subscribers.iter_mut().zip(changes) {
+        let held_bytes = primary.number("quorum_held_bytes");
+        subscriber.send(&change.split(' ').collect::<Vec<_>>());
+        wait_until(PATIENCE, || primary.number("quorum_held_bytes") > held_bytes);
+    }
+
+    for replica in &group.0[1..] {
+        signals::thaw(replica.pid());
+    }
+    for (subscriber, change) in subscribers.iter_mut().zip(changes) {
+        let reply = subscriber.reply();
+        assert!(change.starts_with(&text(reply.elements().first().unwrap_or(&reply)).to_uppercase()), "{reply:?}");
+    }
+}

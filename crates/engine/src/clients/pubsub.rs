@@ -126,6 +126,7 @@ impl PubSub {
     /// Subscribes the running client and confirms it.
     pub fn subscribe(&mut self, clients: &mut Clients, out: &mut Out, kind: Kind, name: &[u8]) {
         self.add(clients, kind, name);
+        clients.note_confirmation();
         let count = clients.client().subscriptions.count(kind);
         confirm(confirmations(clients, out), commands_of(kind).0, Some(name), count);
     }
@@ -143,6 +144,7 @@ impl PubSub {
 
     /// Unsubscribes the running client from `name` and confirms it.
     pub fn unsubscribe(&mut self, clients: &mut Clients, out: &mut Out, kind: Kind, name: &[u8]) {
+        clients.note_confirmation();
         let key = clients.current;
         let client = &mut clients[key];
         if client.subscriptions.of(kind).swap_remove(name) {
@@ -171,6 +173,11 @@ impl PubSub {
 
     /// Drops a leaving client's subscriptions, telling it nothing.
     pub fn forget(&mut self, clients: &mut Clients, key: ClientKey) {
+        // `RESET` gets a reply.
+        if key == clients.current && clients.caller_has(ClientFlags::PUBSUB) {
+            clients.note_confirmation();
+        }
+
         let Some(client) = clients.get_mut(key) else { return };
         let mut gone = std::mem::take(&mut client.subscriptions);
         client.report_no_subscriptions();

@@ -71,6 +71,8 @@ pub struct Sessions {
     pub(crate) has_redirected: bool,
     /// The links that are heard again, and whose blocked commands have not been tried since. Some may be gone.
     pub(crate) heard_again: Vec<ClientKey>,
+    /// Rule 44: the links whose new replies confirm a change of subscriptions, and so wait for a probe.
+    pub confirming: Vec<ClientKey>,
     /// The links that have a tag.
     tagged: BTreeMap<Tag, ClientKey>,
 }
@@ -89,6 +91,7 @@ impl Sessions {
             subscribers: MovingSubscribers::default(),
             has_redirected: false,
             heard_again: Vec::new(),
+            confirming: Vec::new(),
             tagged: BTreeMap::new(),
         }
     }
@@ -688,6 +691,16 @@ impl Clients {
             session.scripts.add(sha, scripts);
         } else {
             session.is_pinned |= scripts.get(sha).is_some();
+        }
+    }
+
+    /// Rule 44: the running client's subscriptions change. A replaced primary must not confirm that to a subscriber
+    /// that can resume, since the change would then count for messages that its successor has published before.
+    pub(crate) fn note_confirmation(&mut self) {
+        let key = self.current;
+        let can_resume = self.get(key).and_then(Client::framer).is_some_and(Framer::reports_subscriptions);
+        if can_resume && self.sessions.confirming.last() != Some(&key) {
+            self.sessions.confirming.push(key);
         }
     }
 

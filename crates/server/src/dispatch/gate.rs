@@ -207,7 +207,11 @@ pub fn hold_replies(
     was_unwritable: bool,
 ) {
     let Context { engine, membership, connections, .. } = cx;
-    let told_offset = membership.take_told_offset();
+    let mut probed = membership.take_told_offset();
+    if !engine.sessions().confirming.is_empty() {
+        probed.append(&mut engine.sessions_mut().confirming);
+    }
+    probed.sort_unstable();
     let has_changed_users = engine.sharing_mut().take_change_of_users();
     let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
 
@@ -268,8 +272,8 @@ pub fn hold_replies(
         if has_removals && is_told_of_removals(engine, connections, part.conn) {
             barrier = barrier.max(gate.request(Access::Read(None)));
         }
-        if !told_offset.is_empty()
-            && connections.get(part.conn).and_then(key_of).is_some_and(|key| told_offset.contains(&key))
+        if !probed.is_empty()
+            && connections.get(part.conn).and_then(key_of).is_some_and(|key| probed.binary_search(&key).is_ok())
         {
             barrier = barrier.max(gate.request(Access::Offset));
         }

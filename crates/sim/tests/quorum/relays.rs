@@ -192,6 +192,18 @@ fn each_broken_rule_of_messages_is_found() {
 }
 
 #[test]
+fn a_primary_that_is_cut_off_from_its_voters_confirms_no_change_of_subscriptions() -> Verdict {
+    assert_met(Mutant::ConfirmsWithoutProbe, sim::quorum::CONFIRMATION_IS_STALE, 4000, |ms| {
+        let cut = |places| FaultKind::Cut(places, Way::Both);
+        meet_all(
+            [1, 2]
+                .map(|places| Fault { at: 3000, waits_for: None, ms, target: Target::Server(0), kind: cut(places) })
+                .into(),
+        )
+    })
+}
+
+#[test]
 fn a_subscriber_resumes_after_each_loss_of_its_primary() -> Verdict {
     let freeze = FaultKind::Freeze(Point::BetweenRounds, Clocks::All);
     for fault in [FaultKind::Crash(Loss::Process), FaultKind::Crash(Loss::Power), freeze] {

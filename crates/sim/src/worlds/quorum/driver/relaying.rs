@@ -9,6 +9,7 @@ use crate::quorum::store::{Parser, Value};
 use crate::quorum::wire::{Parcel, Socket};
 use member::{Access, Reason};
 use node::round::RoundHost;
+use relay::mutants::{Mutant, breaks};
 
 impl Driver<'_> {
     pub(super) fn with_relays<T>(&mut self, call: impl FnOnce(&mut Relays, &mut Surroundings) -> T) -> Option<T> {
@@ -88,6 +89,10 @@ impl Driver<'_> {
             let slot = self.slot_of_link(socket);
             match request {
                 Request::Plain => self.reply_through_gate(slot, Parcel::Relay(Vec::new()), Access::Nothing),
+                Request::Confirmation => {
+                    let access = if breaks(Mutant::ConfirmsWithoutProbe) { Access::Nothing } else { Access::Offset };
+                    self.reply_through_gate(slot, Parcel::Relay(Vec::new()), access);
+                }
                 Request::Call { number, padding } => self.run_relayed_call(slot, number, padding),
             }
         }

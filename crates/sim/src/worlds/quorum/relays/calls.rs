@@ -24,6 +24,8 @@ const LONG_READ_BYTES: usize = 1100;
 pub enum Request {
     /// It only gets `+OK`.
     Plain,
+    /// The same for a change of subscriptions on a link whose subscriber can resume.
+    Confirmation,
     /// It runs this try of a call, whose effects get so many more bytes.
     Call { number: u32, padding: usize },
 }

@@ -5,9 +5,13 @@
 //!   message CHANNEL NUMBER               as Redis sends it. NUMBER is that of the try that has published
 //! ```
 
-use super::{MESSAGE_IS_MISSED, MESSAGE_IS_REPEATED, MESSAGE_IS_UNWANTED, Surroundings, request};
+use super::{
+    CONFIRMATION_IS_STALE, MESSAGE_IS_MISSED, MESSAGE_IS_REPEATED, MESSAGE_IS_UNWANTED, Surroundings, request,
+};
+use crate::quorum::history::End;
 use crate::quorum::store::{CHANNELS, Command, channel_of};
 use resp::Value;
+use std::collections::BTreeSet;
 
 /// It changes a subscription in one of this many turns.
 const CHANGES_ONE_IN: u64 = 8;
@@ -18,6 +22,9 @@ struct Channel {
     is_subscribed: bool,
     /// The subscriber must get each message from the call with this number on.
     owed_from: Option<u32>,
+    /// The last of its messages that was acknowledged before the subscriber sent its last change. That message must
+    /// come before the confirmation of an `IGNORE`, and must not come after a `LISTEN`.
+    acknowledged: Option<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -27,14 +34,15 @@ pub struct Listener {
     changing: Option<usize>,
     /// The number of the last message.
     last: Option<u32>,
+    heard: BTreeSet<u32>,
     input: Vec<u8>,
 }
 
 impl Listener {
     /// The subscriber connects again. Returns its first request.
-    pub fn connect(&mut self) -> Vec<u8> {
+    pub fn connect(&mut self, around: &Surroundings) -> Vec<u8> {
         *self = Self::default();
-        self.change(0)
+        self.change(around, 0)
     }
 
     /// The request that it sends now, if any.
@@ -42,12 +50,21 @@ impl Listener {
         if self.changing.is_some() || self.is_subscribed() && around.wire.rng.below(CHANGES_ONE_IN) > 0 {
             return Vec::new();
         }
-        self.change(around.wire.rng.below(CHANNELS as u64) as usize)
+        let channel = around.wire.rng.below(CHANNELS as u64) as usize;
+        self.change(around, channel)
     }
 
-    fn change(&mut self, channel: usize) -> Vec<u8> {
+    fn change(&mut self, around: &Surroundings, channel: usize) -> Vec<u8> {
         self.changing = Some(channel);
-        self.channels[channel].owed_from = None;
+
+        let calls = &around.check.history.calls;
+        let is_acknowledged = |number: &u32| {
+            let call = calls[*number as usize];
+            call.command == Command::Publish && channel_of(*number) == channel && matches!(call.end, End::Answered(..))
+        };
+        let first = self.channels[channel].owed_from.take().unwrap_or(0);
+        self.channels[channel].acknowledged = (first..calls.len() as u32).rev().find(is_acknowledged);
+
         request(&[if self.channels[channel].is_subscribed { "IGNORE" } else { "LISTEN" }, &channel.to_string()])
     }
 
@@ -73,6 +90,11 @@ impl Listener {
         let channel = &mut self.channels[changed];
         channel.is_subscribed = !channel.is_subscribed;
         channel.owed_from = channel.is_subscribed.then_some(around.check.history.calls.len() as u32);
+
+        let missed = channel.acknowledged.filter(|number| !channel.is_subscribed && !self.heard.contains(number));
+        if missed.is_some_and(|number| is_promised(around, number)) {
+            around.find(CONFIRMATION_IS_STALE);
+        }
     }
 
     /// A message shows the data in which it was published, and so all messages before it.
@@ -80,6 +102,13 @@ impl Listener {
         around.check.counts.heard_messages += 1;
         if !self.channels[channel_of(number)].is_subscribed {
             return around.find(MESSAGE_IS_UNWANTED);
+        }
+
+        self.heard.insert(number);
+        let is_leaving = self.changing == Some(channel_of(number));
+        if !is_leaving && self.channels[channel_of(number)].acknowledged == Some(number) && is_promised(around, number)
+        {
+            return around.find(CONFIRMATION_IS_STALE);
         }
 
         // A recovery without a majority founds another group, which may lack messages that were delivered.
@@ -106,4 +135,17 @@ impl Listener {
             around.find(MESSAGE_IS_MISSED);
         }
     }
+}
+
+/// Whether rule 44 covers this message. An operator who ends the commit quorum, or founds another, ends the promise.
+fn is_promised(around: &Surroundings, message: u32) -> bool {
+    let relaying = around.relaying();
+    let counts = &around.check.counts;
+    let later_calls = &around.check.history.calls[message as usize..];
+
+    relaying.commits_messages
+        && relaying.has_receipts
+        && relaying.keeps_links
+        && counts.foundings == 1
+        && later_calls.iter().all(|call| call.group.is_some() || !matches!(call.end, End::Answered(..)))
 }

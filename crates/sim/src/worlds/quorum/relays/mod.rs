@@ -109,6 +109,8 @@ pub const MESSAGE_IS_MISSED: &str = "a subscriber misses a message";
 const MESSAGE_IS_REPEATED: &str = "a subscriber gets a message that does not follow its last one";
 /// A session has continued with subscriptions from before or after a request.
 const MESSAGE_IS_UNWANTED: &str = "a subscriber gets a message or a reply that it has not asked for";
+/// The subscriber misses a message from before its `IGNORE`, or gets one from before its `LISTEN`.
+pub const CONFIRMATION_IS_STALE: &str = "a replaced primary confirms a change of subscriptions";
 /// No stream has all of its messages.
 const SUBSCRIBER_CONTINUES: &str = "a subscriber continues although messages are not committed";
 

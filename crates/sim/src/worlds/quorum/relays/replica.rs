@@ -420,7 +420,7 @@ impl Replica {
             let request = self.listener.act(around);
             self.core.handle(around.now_ms, LISTENER, Event::FromClient(&request));
         } else {
-            let request = self.listener.connect();
+            let request = self.listener.connect(around);
             self.connect(around, LISTENER, request);
         }
 

@@ -236,7 +236,12 @@ impl Session {
                 self.reply(around, Out::ok);
             }
             self.framer.end_request(&self.out);
-            return if is_answered { self.next_request(around) } else { Some(Request::Plain) };
+            if is_answered {
+                return self.next_request(around);
+            }
+
+            let confirms = matches!(&args[0], b"LISTEN" | b"IGNORE") && self.framer.reports_subscriptions();
+            return Some(if confirms { Request::Confirmation } else { Request::Plain });
         }
 
         let expected = (&args[0] == b"COMMIT").then(|| number_in(&args[4]).expect("it is a number"));
