@@ -68,6 +68,8 @@ fn each_kind_of_subscriber_gets_what_the_next_primary_has_published_before_its_a
     let mut subscribers = [
         "SUBSCRIBE news",
         "HELLO 3;PSUBSCRIBE n*",
+        "SUBSCRIBE news;SUBSCRIBE __keyevent@0__:set",
+        "PSUBSCRIBE *s",
         "SSUBSCRIBE news",
         "SUBSCRIBE news;SUBSCRIBE other;UNSUBSCRIBE other",
     ]
@@ -110,8 +112,7 @@ fn a_subscriber_resumes_on_a_primary_that_restarts_and_wins_again() {
 fn a_crash_closes_the_subscribers_whose_messages_no_replay_would_have() {
     let (mut group, proxy) = start(&COMMITS);
     let mut closed = [
-        "SUBSCRIBE __keyevent@0__:set",
-        "PSUBSCRIBE *",
+        "SUBSCRIBE __sentinel__:hello",
         "HELLO 3;CLIENT TRACKING ON;SUBSCRIBE news",
         "AUTH app app-secret;SUBSCRIBE secrets",
         "SUBSCRIBE floods",
@@ -131,6 +132,26 @@ fn a_crash_closes_the_subscribers_whose_messages_no_replay_would_have() {
         assert_cut(subscriber);
     }
     assert_hears(&mut bystander, 0..1);
+}
+
+#[test]
+fn a_crash_closes_a_subscriber_of_keyspace_events_unless_both_primaries_have_them_off() {
+    // Each step sets the option on the first primary or on its successor.
+    for steps in [&[(0, "Kx")][..], &[(1, "Ex")], &[(1, "Kx"), (1, "")]] {
+        let (mut group, proxy) = start(&COMMITS);
+        let mut closed = ["SUBSCRIBE __keyevent@0__:set", "PSUBSCRIBE *"].map(|lines| session_after(&proxy, lines));
+        let mut bystander = session_after(&proxy, "SUBSCRIBE news");
+        for (server, classes) in steps {
+            group.0[*server].ok(&["CONFIG", "SET", "notify-keyspace-events", classes]);
+        }
+        proxy.session().ok(&["SET", "k", "v"]);
+
+        crash_behind(&proxy, &mut group, |primary| publish(&mut primary.client(), 0..1));
+        for subscriber in &mut closed {
+            assert_cut(subscriber);
+        }
+        assert_hears(&mut bystander, 0..1);
+    }
 }
 
 #[test]
@@ -179,6 +200,7 @@ fn a_planned_failover_keeps_a_subscriber_whether_the_successor_has_the_option_or
 
     for (number, successor, value) in [(0, 1, "yes"), (1, 2, "no"), (2, 0, "yes")] {
         group.0[successor].ok(&["CONFIG", "SET", "quorum-commit-messages", value]);
+        group.0[successor].ok(&["CONFIG", "SET", "notify-keyspace-events", "Kx"]);
         hand_over(&group, &group.0[successor]);
 
         publish(&mut publisher, number..number + 1);

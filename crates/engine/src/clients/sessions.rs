@@ -49,6 +49,15 @@ pub(crate) fn is_session_id(id: u64) -> bool {
     (1 << 32..1 << 53).contains(&id)
 }
 
+/// Whether a server publishes keyspace events.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Events {
+    NeverOn,
+    On,
+    /// Since this time of the steady clock.
+    Off(i64),
+}
+
 /// What all sessions of a server share.
 #[derive(Debug)]
 pub struct Sessions {
@@ -67,6 +76,7 @@ pub struct Sessions {
     /// The last client ID that a new session has got.
     last_id: u64,
     pub(crate) subscribers: MovingSubscribers,
+    events: Events,
     /// Some client has redirected its invalidations to a session.
     pub(crate) has_redirected: bool,
     /// The links that are heard again, and whose blocked commands have not been tried since. Some may be gone.
@@ -89,6 +99,7 @@ impl Sessions {
             has_warned: false,
             last_id: (rng.below(ID_RANGES) + 1) << 32,
             subscribers: MovingSubscribers::default(),
+            events: Events::NeverOn,
             has_redirected: false,
             heard_again: Vec::new(),
             confirming: Vec::new(),
@@ -100,6 +111,15 @@ impl Sessions {
     pub fn links_after(&self, cursor: Option<Tag>) -> impl Iterator<Item = (Tag, ClientKey)> {
         let start = cursor.map_or(Bound::Unbounded, Bound::Excluded);
         self.tagged.range((start, Bound::Unbounded)).map(|(tag, key)| (*tag, *key))
+    }
+
+    /// For how long keyspace events have been off. That is `i64::MAX` if they have been off since the start.
+    pub fn events_off_ms(&self, now_ms: i64) -> i64 {
+        match self.events {
+            Events::NeverOn => i64::MAX,
+            Events::On => 0,
+            Events::Off(since_ms) => now_ms - since_ms,
+        }
     }
 
     /// The link with this tag.
@@ -401,6 +421,14 @@ impl Client {
         let leaves = self.flags.any(ClientFlags::MOVING | ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY);
         if !leaves && let Some(framer) = self.framer_mut() {
             framer.note_no_subscriptions();
+        }
+    }
+
+    /// Rule 37: a planned failover has announced this subscriber, so it needs no replay. If it asked for one, a successor
+    /// with keyspace events or of an earlier release would refuse a subscription that can match them.
+    pub(crate) fn note_announced(&mut self) {
+        if let Some(framer) = self.framer_mut() {
+            framer.note_events(true);
         }
     }
 
@@ -713,6 +741,20 @@ impl Clients {
         }
     }
 
+    /// Rule 37: the options say whether keyspace events are published.
+    pub(crate) fn follow_events(&mut self, now_ms: i64, are_on: bool) {
+        if are_on == (self.sessions.events == Events::On) {
+            return;
+        }
+
+        self.sessions.events = if are_on { Events::On } else { Events::Off(now_ms) };
+        for key in self.keys() {
+            if self[key].framer_mut().is_some_and(|framer| framer.note_events(are_on)) {
+                self.prompt_frame(key);
+            }
+        }
+    }
+
     /// Keeps a session from moving. Ignored for other clients.
     pub(crate) fn pin_session(&mut self, key: ClientKey) {
         self.sessions.has_redirected |= self[key].session.is_some();
@@ -784,6 +826,7 @@ impl Clients {
 
         if terms.has_messages && terms.is_proxy {
             framer.report_subscriptions();
+            framer.note_events(self.sessions.events == Events::On);
             for (kind, name) in client.subscriptions.iter() {
                 framer.note_subscription(kind, name, true);
             }

@@ -213,6 +213,7 @@ impl Engine {
             self.count_all_client_memory();
         }
         self.apply_timeout_to_sessions();
+        self.clients.follow_events(self.clock.steady_ms, self.publishes_events());
         self.apply_users_config();
         if self.commits_messages() {
             self.allow_deferred_messages(false);

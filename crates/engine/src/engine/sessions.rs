@@ -153,7 +153,10 @@ impl Engine {
         let stream_end = self.end_of_messages();
         for key in keys {
             let is_announced = moves_subscribers && self.moves_as_subscriber(&self.clients[key]);
-            subscribers += usize::from(is_announced);
+            if is_announced {
+                subscribers += 1;
+                self.clients[key].note_announced();
+            }
 
             let mut subscriptions = Vec::new();
             if self.clients[key].can_resume_at(stream_end) || is_announced {
@@ -315,7 +318,7 @@ impl Engine {
     }
 
     /// Whether a change of the data can publish a keyspace event.
-    fn publishes_events(&self) -> bool {
+    pub(super) fn publishes_events(&self) -> bool {
         self.store.event_classes.any(Classes::KEYSPACE) || self.store.event_classes.any(Classes::KEYEVENT)
     }
 

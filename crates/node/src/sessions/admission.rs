@@ -181,7 +181,12 @@ impl<E: Engine> Admission<'_, E> {
         self.replays.observe(self.now_ms, self.receipts.inherited(), self.engine);
 
         let protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
-        match self.replays.replay((heard, &token.subscriptions, protocol), self.receipts.inherited(), self.engine) {
+        match self.replays.replay(
+            self.now_ms,
+            (heard, &token.subscriptions, protocol),
+            self.receipts.inherited(),
+            self.engine,
+        ) {
             Some(Ok(replay)) => Ok(replay),
             Some(Err(NoReplay::NoRoom)) => Err(Answer::Later("other subscribers are catching up".into())),
             Some(Err(NoReplay::Backlog)) => Err(Answer::Gone(Code::OldMessages.text().into())),

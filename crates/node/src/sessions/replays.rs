@@ -41,6 +41,7 @@ impl Backlog for Joined<'_> {
 /// What a primary keeps for as long as it has its inherited backlog.
 #[derive(Debug)]
 struct Promotion<L> {
+    at_ms: i64,
     messages: Messages,
     /// The links that may still have some of their replays in their outputs, each with an upper bound of that.
     sending: Vec<(L, usize)>,
@@ -74,7 +75,7 @@ impl<L: Copy> Replays<L> {
         }
 
         match (inherited, &self.promotion) {
-            (Some(log), None) => self.promotion = Some(self.promote(log, member, engine.unix_ms())),
+            (Some(log), None) => self.promotion = Some(self.promote(now_ms, log, member, engine.unix_ms())),
             (Some(_), Some(_)) | (None, None) => {}
             (None, Some(_)) => self.promotion = None,
         }
@@ -89,7 +90,7 @@ impl<L: Copy> Replays<L> {
     }
 
     #[cold]
-    fn promote(&self, inherited: &Log, member: &Member, unix_ms: i64) -> Promotion<L> {
+    fn promote(&self, now_ms: i64, inherited: &Log, member: &Member, unix_ms: i64) -> Promotion<L> {
         let end = inherited.end();
         let horizon = Horizon {
             first: inherited.boundary_from(end.saturating_sub(SEARCHED_BYTES_MAX)).unwrap_or(end),
@@ -97,7 +98,7 @@ impl<L: Copy> Replays<L> {
             live_from: self.marks.front().map_or(end, |(_, offset)| *offset),
             own_from: u64::try_from(member.history().second_offset - 1).unwrap_or(0),
         };
-        Promotion { messages: Messages::new(horizon), sending: Vec::new(), unsent_bytes: 0 }
+        Promotion { at_ms: now_ms, messages: Messages::new(horizon), sending: Vec::new(), unsent_bytes: 0 }
     }
 
     /// The memory of the list of messages, bytes.
@@ -109,6 +110,7 @@ impl<L: Copy> Replays<L> {
     /// The output that the caller has missed as this subscriber. `None` unless this server has just succeeded its primary.
     pub fn replay<E: Engine<Link = L>>(
         &mut self,
+        now_ms: i64,
         (heard, subscriptions, protocol): (&Heard, &[Subscription], Protocol),
         inherited: Option<&Log>,
         engine: &E,
@@ -120,7 +122,8 @@ impl<L: Copy> Replays<L> {
         }
 
         let backlog = Joined { inherited: inherited?, own: member.log() };
-        let missed = Missed { heard: heard.offset, subscriptions, protocol };
+        let had_events = engine.events_off_ms() < now_ms - promotion.at_ms + REACH_MS;
+        let missed = Missed { heard: heard.offset, subscriptions, protocol, had_events };
         let room_bytes = promotion.room_bytes(engine);
         let replay = promotion.messages.replay(&backlog, missed, room_bytes);
 

@@ -63,6 +63,9 @@ pub trait Engine {
     /// Whether this server has published a message without committing it since it became the primary.
     fn has_uncommitted_messages(&self) -> bool;
 
+    /// For how long keyspace events have been off. That is `i64::MAX` if they have been off since the start.
+    fn events_off_ms(&self) -> i64;
+
     /// A tag from the system's random source.
     fn new_tag(&mut self) -> Tag;
 

@@ -281,10 +281,15 @@ impl Framer {
         self.reporter.is_some()
     }
 
+    /// Keyspace events are on or off from now on. Returns whether that decides if the subscriber can resume.
+    pub fn note_events(&mut self, has_events: bool) -> bool {
+        self.reporter.as_mut().is_some_and(|reporter| reporter.note_events(has_events))
+    }
+
     /// The session has got a subscription that it lacked, or has lost one that it had.
     pub fn note_subscription(&mut self, kind: SubscriptionKind, name: &[u8], begins: bool) {
         let Some(reporter) = &mut self.reporter else { return };
-        let report = if begins { reporter.add(kind, name) } else { reporter.remove(name) };
+        let report = if begins { reporter.add(kind, name) } else { reporter.remove(kind, name) };
 
         let frames = &mut self.new.subscriptions;
         match report {

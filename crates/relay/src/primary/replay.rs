@@ -2,7 +2,7 @@
 
 use crate::mutants::{Mutant, breaks};
 use crate::primary::backlog::{Backlog, Cursor};
-use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable};
+use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable, may_get_events};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use base::glob::glob_matches;
@@ -43,6 +43,8 @@ pub struct Missed<'a> {
     pub subscriptions: &'a [Subscription],
     /// Its protocol.
     pub protocol: Protocol,
+    /// Keyspace events may have been published in the time that a replay can cover.
+    pub had_events: bool,
 }
 
 /// Why a subscriber gets no replay.
@@ -125,7 +127,10 @@ impl Messages {
     /// # Errors
     /// If the subscriber cannot continue, or not yet.
     pub fn replay(&mut self, backlog: &impl Backlog, missed: Missed, room_bytes: usize) -> Result<Vec<u8>, NoReplay> {
-        if !missed.subscriptions.iter().all(|Subscription { kind, name }| is_replayable(*kind, name)) {
+        let is_in_stream = |Subscription { kind, name }: &Subscription| {
+            is_replayable(*kind, name) && !(missed.had_events && may_get_events(*kind, name))
+        };
+        if !missed.subscriptions.iter().all(is_in_stream) {
             return Err(NoReplay::Subscription);
         }
         if self.extend(backlog).is_none() {

@@ -1,7 +1,7 @@
 //! Rule 37: what a primary knows of the reports that a proxy has got of one link's subscriptions.
 
 use crate::wire::scripts::CARRIED_BYTES_MAX;
-use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable};
+use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable, may_get_events};
 
 /// What the proxy is told of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +24,10 @@ struct Moment {
 pub struct Reporter {
     count: usize,
     bytes: usize,
+    /// How many of the subscriptions can get keyspace events.
+    open_to_events: usize,
+    /// Keyspace events may be published.
+    has_events: bool,
     /// The link has had a subscription that cannot be resumed. Nothing is reported until it has none at all.
     is_silent: bool,
     /// The last moment at which all messages in the link's output were in the stream too.
@@ -38,6 +42,7 @@ impl Reporter {
         self.has_changed = true;
         self.count += 1;
         self.bytes += Subscription::size_of(name);
+        self.open_to_events += usize::from(may_get_events(kind, name));
 
         if self.is_silent {
             return Report::Nothing;
@@ -47,10 +52,11 @@ impl Reporter {
     }
 
     /// The link has lost one of its subscriptions.
-    pub fn remove(&mut self, name: &[u8]) -> Report {
+    pub fn remove(&mut self, kind: SubscriptionKind, name: &[u8]) -> Report {
         self.has_changed = true;
         self.count -= 1;
         self.bytes -= Subscription::size_of(name);
+        self.open_to_events -= usize::from(may_get_events(kind, name));
 
         let report = if self.is_silent { Report::Nothing } else { Report::Change };
         self.is_silent &= self.count > 0;
@@ -63,8 +69,14 @@ impl Reporter {
             return Report::Nothing;
         }
 
-        *self = Self { has_changed: true, ..Self::default() };
+        *self = Self { has_changed: true, has_events: self.has_events, ..Self::default() };
         Report::Reset
+    }
+
+    /// Keyspace events are on or off from now on. Returns whether that concerns one of the subscriptions.
+    pub fn note_events(&mut self, has_events: bool) -> bool {
+        self.has_events = has_events;
+        self.open_to_events > 0
     }
 
     /// The link's replies end at `replied`. `stream_end` is missing while the output may have a message that the stream
@@ -91,6 +103,7 @@ impl Reporter {
     /// The offset from which a subscriber would resume after the replies up to `replied`, if it could.
     pub fn heard_at(&self, replied: u64) -> Option<u64> {
         let last = self.last?;
-        (last.replied == replied && !self.has_changed && !self.is_silent).then_some(last.offset)
+        let may_miss_events = self.has_events && self.open_to_events > 0;
+        (last.replied == replied && !self.has_changed && !self.is_silent && !may_miss_events).then_some(last.offset)
     }
 }

@@ -3,7 +3,7 @@ use crate::primary::replay::{Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESS
 use crate::primary::reporter::Reporter;
 use crate::session::listening::{Listening, TooMany};
 use crate::wire::scripts::CARRIED_BYTES_MAX;
-use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable};
+use crate::wire::subscriptions::{Subscription, SubscriptionKind, is_replayable, may_get_events};
 use SubscriptionKind::{Channel, Pattern, Shard};
 use alloc::format;
 use alloc::string::String;
@@ -33,7 +33,11 @@ impl Stream {
     }
 
     fn replay(&self, messages: &mut Messages, heard: u64, to: &[Subscription]) -> Result<Vec<String>, NoReplay> {
-        let bytes = messages.replay(self, Missed { heard, subscriptions: to, protocol: Protocol::V2 }, usize::MAX)?;
+        let bytes = messages.replay(
+            self,
+            Missed { heard, subscriptions: to, protocol: Protocol::V2, had_events: true },
+            usize::MAX,
+        )?;
 
         let mut lines = Vec::new();
         let mut rest = &bytes[..];
@@ -142,7 +146,7 @@ fn a_replay_is_refused_beyond_its_limit_and_put_off_without_room() {
     let mut messages = stream.promote(0);
 
     let subscriptions = &[to(Channel, "news")];
-    let from = |heard| Missed { heard, subscriptions, protocol: Protocol::V3 };
+    let from = |heard| Missed { heard, subscriptions, protocol: Protocol::V3, had_events: true };
     assert_eq!(messages.replay(&stream, from(0), usize::MAX), Err(NoReplay::Size));
     assert_eq!(messages.replay(&stream, from(second), 1 << 20), Err(NoReplay::NoRoom));
 }
@@ -156,7 +160,8 @@ fn the_replays_of_a_round_share_a_budget_in_which_skipped_channels_count() {
     }
     let mut messages = stream.promote(0);
 
-    let missed = Missed { heard: stream.end(), subscriptions: &[to(Pattern, "n*")], protocol: Protocol::V2 };
+    let missed =
+        Missed { heard: stream.end(), subscriptions: &[to(Pattern, "n*")], protocol: Protocol::V2, had_events: true };
     let served = (0..100).take_while(|_| messages.replay(&stream, missed, usize::MAX).is_ok()).count();
     assert_eq!(served * CHANNELS, 4_000_000);
     assert_eq!(messages.replay(&stream, missed, usize::MAX), Err(NoReplay::NoRoom));
@@ -181,10 +186,11 @@ fn only_a_subscription_whose_messages_are_all_in_the_stream_is_replayable() {
         (Pattern, "*:expired", false),
         (Pattern, "_?k\\ey*", false),
         (Pattern, "[_]_keyevent@0__:del", false),
-        (Pattern, "__sentinel*", false),
+        (Pattern, "__sentinel*", true),
     ];
     for (kind, name, expected) in cases {
-        assert_eq!(is_replayable(kind, name.as_bytes()), expected, "{kind:?} {name}");
+        let is_whole = is_replayable(kind, name.as_bytes()) && !may_get_events(kind, name.as_bytes());
+        assert_eq!(is_whole, expected, "{kind:?} {name}");
     }
 }
 
@@ -236,4 +242,22 @@ fn output_of_a_suspended_script_leaves_no_point_to_resume_from() {
     assert_eq!(reporter.heard_at(30), Some(100));
     reporter.observe(60, None);
     assert_eq!(reporter.heard_at(60), None);
+}
+
+#[test]
+fn a_subscriber_of_everything_could_resume_only_while_events_are_off() {
+    let mut reporter = Reporter::default();
+    reporter.add(Channel, b"news");
+    assert!(!reporter.note_events(true));
+    reporter.add(Pattern, b"*");
+    reporter.observe(30, Some(100));
+    assert_eq!(reporter.heard_at(30), None);
+
+    assert!(reporter.note_events(false));
+    assert_eq!(reporter.heard_at(30), Some(100));
+
+    reporter.note_events(true);
+    reporter.remove(Pattern, b"*");
+    reporter.observe(60, Some(200));
+    assert_eq!(reporter.heard_at(60), Some(200));
 }

@@ -5,7 +5,6 @@ use crate::wire::scripts::ITEM_BYTES_MAX;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use base::glob::glob_matches;
 
 /// The three name spaces of Pub/Sub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,14 +71,20 @@ impl Heard {
     }
 }
 
-/// Rule 37: whether the stream has every message that this subscription can get.
+/// Rule 37: whether the stream has every message that this subscription is meant for, except keyspace events. A pattern
+/// may miss the sentinels' hellos, which are repeated every two seconds.
 pub fn is_replayable(kind: SubscriptionKind, name: &[u8]) -> bool {
-    let gets_others = match kind {
-        SubscriptionKind::Channel => name.starts_with(EVENTS) || name == HELLO_CHANNEL || name == INVALIDATIONS,
-        SubscriptionKind::Pattern => may_match_events(name) || glob_matches(name, HELLO_CHANNEL, false),
-        SubscriptionKind::Shard => false,
-    };
+    let gets_others = kind == SubscriptionKind::Channel && (name == HELLO_CHANNEL || name == INVALIDATIONS);
     !gets_others && name.len() <= ITEM_BYTES_MAX
+}
+
+/// Whether this subscription can get keyspace events. No stream has those, so it resumes only while they are off.
+pub fn may_get_events(kind: SubscriptionKind, name: &[u8]) -> bool {
+    match kind {
+        SubscriptionKind::Channel => name.starts_with(EVENTS),
+        SubscriptionKind::Pattern => may_match_events(name),
+        SubscriptionKind::Shard => false,
+    }
 }
 
 /// Whether a pattern may match a channel that begins with [`EVENTS`]. A set of characters counts as a match.

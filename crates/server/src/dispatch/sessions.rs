@@ -115,6 +115,10 @@ impl node::sessions::Engine for SessionHost<'_> {
         self.engine.has_uncommitted_messages()
     }
 
+    fn events_off_ms(&self) -> i64 {
+        self.engine.sessions().events_off_ms(self.engine.steady_ms())
+    }
+
     fn new_tag(&mut self) -> Tag {
         let mut random = [0; 16];
         fill_random(&mut random);

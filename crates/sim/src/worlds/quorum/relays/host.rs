@@ -100,6 +100,10 @@ impl Engine for Host<'_, '_> {
         !self.commits_messages()
     }
 
+    fn events_off_ms(&self) -> i64 {
+        i64::MAX
+    }
+
     fn new_tag(&mut self) -> Tag {
         Tag::new(u128::from(self.caller().number()).to_le_bytes())
     }
