@@ -109,6 +109,7 @@ pub fn fuzz_relay(data: &[u8]) {
     fuzz_local_reads(usize::from(*piece) + 1, data);
     fuzz_index(usize::from(*piece) + 1, data);
     fuzz_replay(usize::from(*piece) + 1, data);
+    fuzz_touches(usize::from(*piece) + 1, data);
     fuzz_lost_links(usize::from(*piece) + 1, data);
     fuzz_watches(usize::from(*piece) + 1, data);
 
@@ -269,6 +270,21 @@ fn fuzz_replay(piece: usize, data: &[u8]) -> Option<usize> {
         count += 1;
     }
     Some(count)
+}
+
+/// The bytes before the first `|` are a watched key, and the others a backlog.
+fn fuzz_touches(piece: usize, data: &[u8]) -> Option<bool> {
+    let mut parts = data.splitn(2, |byte| *byte == b'|');
+    let key = parts.next()?;
+    let stream = parts.next()?;
+    let watches = crate::Watches::new(piece as u64 % 32, [(0, key, false)].into_iter())?;
+
+    let names_keys = |name: &[u8], _: &[u8]| name.starts_with(b"S");
+    let mut touches = crate::Touches::default();
+    let answer = touches.spare(&watches, &Blocks(stream, piece), names_keys);
+    assert_eq!(touches.spare(&watches, &Blocks(stream, piece), names_keys), answer);
+    assert_eq!(crate::Touches::default().spare(&watches, &Blocks(stream, usize::MAX), names_keys), answer);
+    Some(answer)
 }
 
 /// A session with unanswered writes loses its link at each `|`, and the bytes between arrive over one link. With an

@@ -63,6 +63,10 @@ pub enum Mutant {
     ForgetsEpochs,
     /// Rule 30: a frame reports the present state, although earlier replies still wait.
     StateOvertakesReplies,
+    /// Rule 32: a primary looks for the changes of watched keys only in the backlog that it has inherited.
+    WatchesSkipOwnWrites,
+    /// Rule 32: a primary takes what its backlog does not reach back to for unchanged.
+    WatchesTrustShortBacklog,
     /// Rule 33: a relay does not bring the queued requests to the next primary.
     ForgetsQueued,
     /// Rule 34: a transaction stays open although a receipt has ended it.

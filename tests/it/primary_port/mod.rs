@@ -26,6 +26,7 @@ mod subscribers;
 mod trunks;
 mod unfinished;
 mod upgrades;
+mod watches;
 
 use crate::support::admission::admit;
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};

@@ -216,11 +216,12 @@ fn unanswered_writes_run_once_and_get_their_replies_on_the_winner_on_another_rel
 
 /// Sessions that are in the middle of something: what each has had replies for, what is unanswered in the crash, what
 /// it sends afterwards, and the replies to the last two. `#` stands for a key of its own.
-const UNFINISHED: [(&str, &str, &str, &str); 9] = [
+const UNFINISHED: [(&str, &str, &str, &str); 10] = [
     ("MULTI, INCR #", "", "INCR #, EXEC", "QUEUED, 1 2"),
     ("MULTI, INCR #", "INCR #", "EXEC", "QUEUED, 1 2"),
     ("MULTI, INCR #", "INCR #, EXEC", "MULTI, INCR #, EXEC", "QUEUED, 1 2, OK, QUEUED, 3"),
-    ("WATCH #, GET #", "", "MULTI, INCR #, EXEC, INCR #", "OK, QUEUED, nil, 1"),
+    ("WATCH #, GET #", "", "MULTI, INCR #, EXEC, INCR #", "OK, QUEUED, 1, 2"),
+    ("WATCH #, INCR #", "", "MULTI, INCR #, EXEC, INCR #", "OK, QUEUED, nil, 2"),
     ("WATCH #, GET #", "MULTI, INCR #, EXEC", "MULTI, INCR #, EXEC", "OK, QUEUED, 1, OK, QUEUED, 2"),
     ("PING", "WATCH #, GET #", "MULTI, INCR #, EXEC", "OK, nil, OK, QUEUED, 1"),
     ("PING", "INCR #, SELECT 5", "INCR #, SELECT 0, GET #", "1, OK, 1, OK, 1"),

@@ -15,7 +15,7 @@ fn run(session: &mut Client, lines: &str, key: &str) -> Vec<Value> {
 }
 
 #[test]
-fn a_transaction_moves_as_if_somebody_had_touched_its_watched_keys() {
+fn outside_a_commit_quorum_a_transaction_moves_as_if_somebody_had_touched_its_watched_keys() {
     let halves = [
         ("MULTI", "INCR #, EXEC"),
         ("MULTI, INCR #, GET #", "INCR #, EXEC"),

@@ -17,7 +17,8 @@ use crate::store::effects::{Mark, Stream};
 use acl::Users;
 use relay::{
     Framer, Grant, Login, LostReply, NO_EVICT_SWITCH, Note, Origin, Progress, REPLAY_BYTES_MAX, RequestKind,
-    STATE_BYTES_MAX, SessionToken, State, StreamEnds, Subscription, SubscriptionKind, Tag, Transaction, Written,
+    STATE_BYTES_MAX, SessionToken, State, StreamEnds, Subscription, SubscriptionKind, Tag, Transaction, Watches,
+    Written,
 };
 use resp::{Inserts, Out, Protocol};
 use std::collections::BTreeMap;
@@ -67,6 +68,10 @@ pub struct Sessions {
     pub relayed: RelayedClients,
     /// `DEBUG SESSION-GRACE`: this is added to the short waits for sessions, so that a test need not race them.
     pub grace_ms: i64,
+    /// What a majority had at the end of the last round, if this server leads a commit quorum.
+    pub commit_offset: Option<u64>,
+    /// Rule 32: the sessions that have arrived with watched keys, and whose `EXEC` returns nil.
+    pub failed_watches: u64,
     /// Tells this server's cursors from those of the primary before it, whose order of keys is another.
     cursor_mark: u8,
     /// Any next primary can tell a small cursor of this server from its own.
@@ -94,6 +99,8 @@ impl Sessions {
             moving: Vec::new(),
             relayed: RelayedClients::default(),
             grace_ms: 0,
+            commit_offset: None,
+            failed_watches: 0,
             cursor_mark: rng.below(CURSOR_MARKS.into()) as u8 + 1,
             has_small_cursors: true,
             has_warned: false,
@@ -300,6 +307,10 @@ impl Session {
             self.encoded = None;
         }
 
+        if self.state.watches.is_some() && (client.watched.is_empty() || client.flags.any(ClientFlags::DIRTY_CAS)) {
+            self.state.watches = None;
+            self.encoded = None;
+        }
         if self.state.stream_ends.is_some() && !client.flags.any(ClientFlags::BLOCKED) {
             self.state.stream_ends = None;
             self.encoded = None;
@@ -325,7 +336,13 @@ impl Session {
         state.switches = switches.map(|(letter, _)| *letter).collect();
         state.name = client.name.to_vec();
         (state.lib_name, state.lib_version) = (client.lib_name.to_vec(), client.lib_version.to_vec());
-        self.is_oversized = self.encoded.insert(state.encode()).len() > STATE_BYTES_MAX;
+
+        // A session can do without its watched keys, but not without the rest of its state.
+        let mut encoded = state.encode();
+        if encoded.len() > STATE_BYTES_MAX && state.watches.take().is_some() {
+            encoded = state.encode();
+        }
+        self.is_oversized = self.encoded.insert(encoded).len() > STATE_BYTES_MAX;
         true
     }
 
@@ -720,6 +737,18 @@ impl Clients {
         } else {
             session.is_pinned |= scripts.get(sha).is_some();
         }
+    }
+
+    /// Rule 32: the running client has watched more keys, and the stream ends at `end_offset`. Outside a commit quorum
+    /// that offset is missing, since the client may read changes there that the next primary lacks.
+    pub(crate) fn note_watches(&mut self, end_offset: Option<u64>) {
+        // The next primary has all that is committed, and may lack the rest.
+        let since = end_offset.map(|end| end.min(self.sessions.commit_offset.unwrap_or(end)));
+        let Some(Client { session: Some(session), watched, .. }) = self.caller_mut() else { return };
+
+        let keys = watched.iter().map(|watched| (watched.db, &watched.key[..], watched.was_there));
+        session.state.watches = since.and_then(|since| Watches::new(since, keys));
+        session.encoded = None;
     }
 
     /// Rule 44: the running client's subscriptions change. A replaced primary must not confirm that to a subscriber

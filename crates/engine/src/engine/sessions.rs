@@ -16,7 +16,7 @@ use crate::scripts::sha_of;
 use crate::table::Command;
 use crate::table::request::RequestFlags;
 use options::notify::Classes;
-use relay::{Login, REPLAY_BYTES_MAX, RestoreError, Script, SessionToken, State, Subscription};
+use relay::{Login, REPLAY_BYTES_MAX, RestoreError, Script, SessionToken, State, Subscription, WatchedKey, Watches};
 use resp::{Args, Protocol};
 use spec::{Flags, Unanswered};
 use std::cmp::Ordering;
@@ -83,11 +83,60 @@ impl Engine {
         if let Some(other) = earlier_link {
             self.close(other);
         }
+
+        let has_watched = state.transaction.has_watched;
+        let watches = state.watches.take();
         self.store.db = state.db;
         self.out.protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
         self.clients.adopt_session(key, state, token, &self.scripts);
+        if has_watched {
+            self.restore_watches(watches);
+        }
         self.store.no_touch = self.clients.caller_has(ClientFlags::NO_TOUCH);
         Ok(())
+    }
+
+    /// Rule 32: the running client is a session whose watched keys count as changed so far. It watches them again if the
+    /// stream has spared them, which `watches` says, and if nothing else speaks against it.
+    fn restore_watches(&mut self, watches: Option<Watches>) {
+        let Some(watches) = watches.filter(|watches| watches.keys().iter().all(|key| self.can_watch_again(key))) else {
+            self.clients.sessions.failed_watches += 1;
+            return;
+        };
+
+        self.unwatch_all(self.clients.current);
+        let selected = self.store.db;
+        for WatchedKey { db, name, .. } in watches.keys() {
+            self.store.db = *db;
+            self.watch(name);
+        }
+        self.store.db = selected;
+        self.note_watches();
+    }
+
+    fn can_watch_again(&self, WatchedKey { db, name, was_there }: &WatchedKey) -> bool {
+        let may_select = *db == self.store.db || self.may_run(&["select", &db.to_string()]);
+        let may_watch = self.clients.client().authenticated
+            && may_select
+            && self.client_may_send(self.clients.current, [b"watch", &name[..]].into_iter());
+
+        // Neither an expiry nor a change behind a deviation need be in the stream.
+        may_watch
+            && *db < self.store.keyspace.databases()
+            && self.store.kind_of(*db, name).is_some() == *was_there
+            && self.store.deviation.number() == 0
+    }
+
+    /// Rule 42: whether the command of the stream with this name and this first argument is known, and changes no key but
+    /// those among its arguments.
+    pub fn names_keys(&self, name: &[u8], first_argument: &[u8]) -> bool {
+        // A primary says `DEL` where a key has expired, whatever its clients call that command.
+        let Some(command) = self.table.find_renamed(name, &self.renamed).or(self.table.find(name)) else {
+            return false;
+        };
+        let command = command.subcommand(first_argument).unwrap_or(command);
+
+        !command.spec.keys.is_empty() && command.program.is_none()
     }
 
     /// Makes the running client the user of a session with this state.

@@ -4,6 +4,7 @@ use super::doubts::{self, Receipts};
 use super::liveness::{Liveness, Purpose, usable_tie};
 use super::replays::Replays;
 use super::server::{Bringer, Engine, LoginFailure};
+use super::watches::MovedWatches;
 use relay::mutants::{Mutant, breaks};
 use relay::{Answer, Code, Grant, Introduction, LinkDoubt, Resolution, Script, SessionToken, State, Support, Tie};
 use relay::{Heard, NoReplay, RestoreError, Transaction, Unproven};
@@ -34,6 +35,7 @@ pub struct Admission<'a, E: Engine> {
     pub liveness: &'a mut Liveness<E::Link, E::Socket>,
     pub receipts: &'a mut Receipts,
     pub replays: &'a mut Replays<E::Link>,
+    pub watches: &'a mut MovedWatches,
     pub engine: &'a mut E,
 }
 
@@ -129,6 +131,12 @@ impl<E: Engine> Admission<'_, E> {
             }
             resolution = Some(Box::new(found));
         }
+
+        // Rule 32: after the script the stream will tell, while the session's `EXEC` would have to fail now.
+        if state.transaction.has_watched && state.watches.is_some() && self.engine.is_script_suspended() {
+            return Err(Answer::Later("it is running a long script, and cannot check watched keys".into()));
+        }
+        self.watches.judge(self.now_ms, &mut state, self.receipts, self.engine);
 
         let mut replay = Vec::new();
         match &token.heard {

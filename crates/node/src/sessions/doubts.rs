@@ -1,10 +1,11 @@
 //! Rules 9 to 15: fences a lost link, and resolves its relay's doubt from the receipts in the backlog.
 //! `relay/src/primary/receipts/` has the format and the verdict.
 
+use super::backlogs::InMemory;
 use super::server::{Engine, Reader};
 use member::Member;
 use relay::mutants::{Mutant, breaks};
-use relay::{Backlog, Index, Inquiry, LinkDoubt, Owner, Resolution, State, Tag, Unproven};
+use relay::{Index, Inquiry, LinkDoubt, Owner, Resolution, State, Tag, Unproven};
 use repl::{Log, ReplicationId};
 
 /// Rule 9: closes the link with this tag, if it is here, and returns it.
@@ -22,22 +23,6 @@ fn close_link<E: Engine>(tag: Tag, engine: &mut E) -> Option<E::Link> {
 pub fn fence(tag: Tag, engine: &mut impl Engine) {
     if let Some(link) = close_link(tag, engine) {
         engine.free_id(link);
-    }
-}
-
-struct InMemory<'a>(&'a Log);
-
-impl Backlog for InMemory<'_> {
-    fn end(&self) -> u64 {
-        self.0.end()
-    }
-
-    fn boundary_before(&self, offset: u64) -> Option<u64> {
-        self.0.boundary_before(offset)
-    }
-
-    fn read(&self, offset: u64) -> &[u8] {
-        if (self.0.first_in_memory()..self.0.end()).contains(&offset) { self.0.read(offset) } else { &[] }
     }
 }
 

@@ -6,6 +6,8 @@
 //! | `carriers.rs` | which proxies are heard, by the sockets that carry their links |
 //! | `liveness.rs` | the same for all relays: whose links wait, and whose close |
 //! | `settling.rs` | when each link gets a later `SETTLED` |
+//! | `backlogs.rs` | the logs that the next three files search |
+//! | `watches.rs` | whether a session's watched keys are unchanged |
 //! | `doubts.rs` | fencing a lost link, and answering from the receipts |
 //! | `replays.rs` | the messages that a subscriber has missed |
 //! | `admission.rs` | an introduction comes in, and an answer goes out |
@@ -14,24 +16,27 @@
 //! sent or logged comes back as an [`Action`]. Comments cite the rules of `docs/developers/relay-protocol.md`.
 
 mod admission;
+mod backlogs;
 mod carriers;
 mod doubts;
 mod liveness;
 mod replays;
 mod server;
 mod settling;
+mod watches;
 
-pub use admission::{CLOSED_ON_PURPOSE, Response, resume};
+pub use admission::{CLOSED_ON_PURPOSE, Response};
 pub use server::{Bringer, Engine, LoginFailure, Options, Reader, Signs};
 
 use admission::Admission;
 use doubts::Receipts;
 use liveness::{Liveness, Purpose, usable_tie};
 use member::Member;
-use relay::{HostPort, Introduction, LinkDoubt, Refusal, Resolution, SessionToken, State, Tag, Tie};
+use relay::{HostPort, Introduction, LinkDoubt, Refusal, Resolution, RestoreError, SessionToken, State, Tag, Tie};
 use replays::Replays;
 use settling::Settling;
 use std::collections::VecDeque;
+use watches::MovedWatches;
 
 /// What happens to a primary's sessions, besides a request that needs an answer.
 #[derive(Clone, Copy, Debug)]
@@ -98,6 +103,7 @@ pub struct Sessions<L, S> {
     liveness: Liveness<L, S>,
     receipts: Receipts,
     replays: Replays<L>,
+    watches: MovedWatches,
     settling: Settling,
     settlements: VecDeque<Action<L, S>>,
 }
@@ -110,6 +116,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
             liveness: Liveness::default(),
             receipts: Receipts::default(),
             replays: Replays::default(),
+            watches: MovedWatches::default(),
             settling: Settling::default(),
             settlements: VecDeque::new(),
         }
@@ -132,10 +139,10 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         self.liveness.wake_ms()
     }
 
-    /// The memory that receipts and replays hold beyond the member's log, in bytes.
+    /// The memory that receipts, replays and watches hold beyond the member's log, in bytes.
     #[inline]
     pub fn memory_bytes(&self, member: &Member) -> usize {
-        self.receipts.memory_bytes(member) + self.replays.memory_bytes()
+        self.receipts.memory_bytes(member) + self.replays.memory_bytes() + self.watches.memory_bytes()
     }
 
     /// The next action. The driver takes all of them after [`Event::RoundEnds`].
@@ -161,6 +168,7 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         self.receipts.observe(now_ms, member, engine.options().timeout_ms);
         self.replays.observe(now_ms, self.receipts.inherited(), engine);
         self.replays.end_round();
+        self.watches.observe(now_ms, member);
 
         // A suspended script has taken its client's output away, so nothing is settled meanwhile.
         if member.is_replica() || member.group().is_none() {
@@ -182,8 +190,8 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         introduction: Introduction,
         engine: &mut impl Engine<Link = L, Socket = S>,
     ) -> Result<Response, LoginFailure> {
-        let Self { run_id, liveness, receipts, replays, .. } = self;
-        Admission { now_ms, run_id, liveness, receipts, replays, engine }.answer(introduction)
+        let Self { run_id, liveness, receipts, replays, watches, .. } = self;
+        Admission { now_ms, run_id, liveness, receipts, replays, watches, engine }.answer(introduction)
     }
 
     /// Makes the caller the contact link of a relay, whose links the process with the run ID `primary` has tied.
@@ -205,6 +213,23 @@ impl<L: Copy, S: Copy + Ord> Sessions<L, S> {
         self.liveness.admit(now_ms, &tie, engine).map_err(|_| NoContact::Lapsed)?;
         self.liveness.tie_caller(&tie, Purpose::Contact, engine);
         Ok(())
+    }
+
+    /// Makes the caller a session that this server itself has relayed.
+    ///
+    /// # Errors
+    /// If the session does not fit this server.
+    pub fn resume_own(
+        &mut self,
+        now_ms: i64,
+        token: &SessionToken,
+        engine: &mut impl Engine<Link = L, Socket = S>,
+    ) -> Result<(), RestoreError> {
+        let mut state = State::decode(&token.state).ok_or(RestoreError::Malformed)?;
+        self.watches.judge(now_ms, &mut state, &mut self.receipts, engine);
+
+        // This server has checked the client's certificate itself.
+        admission::resume((state, token), None, Bringer::Server { may_vouch: true }, engine)
     }
 
     /// Resolves the doubt of a session that this server itself has relayed. The caller becomes the session's user.

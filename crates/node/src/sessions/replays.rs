@@ -1,9 +1,10 @@
 //! Rules 39 to 41: which subscribers a new primary lets resume, and the memory that their replays take.
 //! `relay/src/primary/replay.rs` finds the messages.
 
+use super::backlogs::Joined;
 use super::server::Engine;
 use member::Member;
-use relay::{Backlog, Heard, Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESSAGES_BYTES_MAX, Subscription};
+use relay::{Heard, Horizon, Messages, Missed, NoReplay, REPLAY_OF_MESSAGES_BYTES_MAX, Subscription};
 use repl::Log;
 use resp::Protocol;
 use std::collections::VecDeque;
@@ -16,27 +17,6 @@ const MARK_MS: i64 = 1000;
 const SEARCHED_BYTES_MAX: u64 = 256 << 20;
 /// The most bytes that all unsent replays take together.
 const UNSENT_BYTES_MAX: usize = 64 << 20;
-
-/// The backlog that a winner has found, continued by its own log.
-struct Joined<'a> {
-    inherited: &'a Log,
-    own: &'a Log,
-}
-
-impl Backlog for Joined<'_> {
-    fn end(&self) -> u64 {
-        self.own.end()
-    }
-
-    fn boundary_before(&self, offset: u64) -> Option<u64> {
-        self.inherited.boundary_before(offset)
-    }
-
-    fn read(&self, offset: u64) -> &[u8] {
-        let log = if offset < self.inherited.end() { self.inherited } else { self.own };
-        if (log.first_in_memory()..log.end()).contains(&offset) { log.read(offset) } else { &[] }
-    }
-}
 
 /// What a primary keeps for as long as it has its inherited backlog.
 #[derive(Debug)]
@@ -121,7 +101,7 @@ impl<L: Copy> Replays<L> {
             return None;
         }
 
-        let backlog = Joined { inherited: inherited?, own: member.log() };
+        let backlog = Joined { inherited: Some(inherited?), own: member.log() };
         let had_events = engine.events_off_ms() < now_ms - promotion.at_ms + REACH_MS;
         let missed = Missed { heard: heard.offset, subscriptions, protocol, had_events };
         let room_bytes = promotion.room_bytes(engine);

@@ -75,6 +75,10 @@ pub trait Engine {
     /// Whether this script is cached.
     fn has_script(&self, sha: &Sha) -> bool;
 
+    /// Rule 42: whether the command of the stream with this name and this first argument is known, and changes no key but
+    /// those among its arguments.
+    fn names_keys(&self, name: &[u8], first_argument: &[u8]) -> bool;
+
     /// Whether protected mode refuses a client at this address.
     fn is_protected_from(&self, address: &str) -> bool;
 
@@ -160,6 +164,7 @@ pub trait Engine {
     fn admit_subscriber(&mut self, id: u64, subscriptions: &[Subscription], bringer: Bringer) -> bool;
 
     /// Makes the caller the session with this state and this token. Without an `address` the caller keeps its own.
+    /// The state has watched keys only if the stream has spared them.
     ///
     /// # Errors
     /// If the session does not fit this server. The caller may have lost its login then.

@@ -1,7 +1,8 @@
 //! The primary's end of the links. `framer.rs` wraps one link's replies, and `contacts.rs` watches the relays.
 //!
-//! Two parts let a session continue on the next primary. Both read that server's backlog (`backlog.rs`).
-//! `receipts/` finds the writes that have run. `reporter.rs` and `replay.rs` give a proxy's subscriber each message once:
+//! Three parts let a session continue on the next primary. All read that server's backlog (`backlog.rs`).
+//! `receipts/` finds the writes that have run, and `touches.rs` the changes of watched keys.
+//! `reporter.rs` and `replay.rs` give a proxy's subscriber each message once:
 //!
 //! ```text
 //!   old primary   Reporter ─► with each frame: the changes of the subscriptions, and the offset of the last message
@@ -16,3 +17,4 @@ pub mod framer;
 pub mod receipts;
 pub mod replay;
 pub mod reporter;
+pub mod touches;

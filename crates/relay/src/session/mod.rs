@@ -352,7 +352,8 @@ impl Session {
             // If the lost link has brought no frame, the state still names the history of the link before it.
             if let Some(state) = State::decode(&self.resume.token.state) {
                 let history = doubt.history.clone().into();
-                let state = State { history, transaction: Transaction::default(), stream_ends: None, ..state };
+                let state =
+                    State { history, transaction: Transaction::default(), watches: None, stream_ends: None, ..state };
                 self.resume.set_state(state.encode());
                 self.reads.state = None;
             }
@@ -750,7 +751,7 @@ impl Session {
         let unanswered = self.client.requests.in_flight(link.progress.executed).zip(settings.kind_of);
         let survey = unanswered.and_then(|(requests, kind_of)| Survey::of(requests, kind_of));
         let is_popping = survey.is_some_and(|survey| survey.has_pop);
-        // The `EXEC` after a `WATCH` would fail, and a subscriber resumes only on a successor.
+        // The `EXEC` after a `WATCH` could fail, and a subscriber resumes only on a successor.
         let is_bound = self.resume.standing.transaction.has_watched || link.listening.is_subscribed();
 
         !needs_receipt && !is_popping && !is_bound

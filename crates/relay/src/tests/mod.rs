@@ -5,6 +5,7 @@
 
 mod messages;
 mod reads;
+mod touches;
 
 use crate::api::{Action, Arrival, Event, LinkId, Origin, Place, Settings, View};
 use crate::links::api::Carrier;

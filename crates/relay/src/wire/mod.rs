@@ -15,4 +15,5 @@ pub mod stream_ends;
 pub mod subscriptions;
 pub mod tag;
 pub mod token;
+pub mod watches;
 pub mod whereabouts;

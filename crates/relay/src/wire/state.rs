@@ -1,6 +1,7 @@
 //! The part of a session that moves to the next primary. It is encoded as a RESP array of names and values; unknown names are skipped.
 
 use crate::wire::stream_ends::StreamEnds;
+use crate::wire::watches::Watches;
 use alloc::string::ToString;
 use alloc::vec::Vec;
 use base::num::parse_i64;
@@ -19,7 +20,7 @@ const STRICT: &[u8] = b"strict";
 /// What a session has begun with `WATCH` or `MULTI`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Transaction {
-    /// The session has watched keys. Nobody sees their changes during a move, so `EXEC` returns nil.
+    /// The session has watched keys. After a move `EXEC` returns nil, unless [`State::watches`] are found unchanged.
     pub has_watched: bool,
     /// After `MULTI`, the number of queued requests. They come first on the next link, and get no second reply.
     pub queued: Option<usize>,
@@ -93,6 +94,8 @@ pub struct State {
     pub id: u64,
     /// The transaction with which the session has left its last primary.
     pub transaction: Transaction,
+    /// The keys of [`Transaction::has_watched`], unless one has changed. Without that flag they mean nothing.
+    pub watches: Option<Watches>,
     /// The session gets invalidations, so its cache goes stale while its link is silent.
     pub is_tracking: bool,
     /// The session is blocked in a request that names the ends of streams.
@@ -106,13 +109,14 @@ impl State {
         let queued = self.transaction.queued.map(|count| count.to_string()).unwrap_or_default();
         let queued_from = self.transaction.queued_from.map(|position| position.to_string()).unwrap_or_default();
         let stream_ends = self.stream_ends.as_ref().map(StreamEnds::encode).unwrap_or_default();
+        let watches = self.watches.as_ref().map(Watches::encode).unwrap_or_default();
         let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
             Login::Password { user, password } => fields.extend([("user", &user[..]), ("password", password)]),
             Login::Certificate(user) => fields.push(("certified", user)),
         }
-        let others: [(&str, &[u8]); 17] = [
+        let others: [(&str, &[u8]); 18] = [
             ("admitted", if self.is_admitted { b"1" } else { b"" }),
             ("db", db.as_bytes()),
             ("protocol", if self.is_resp3 { b"3" } else { b"2" }),
@@ -125,6 +129,7 @@ impl State {
             ("small-cursors", if self.has_small_cursors { b"1" } else { b"" }),
             ("id", id.as_bytes()),
             ("watched", if self.transaction.has_watched { b"1" } else { b"" }),
+            ("watches", &watches),
             ("queued", queued.as_bytes()),
             ("queued-from", queued_from.as_bytes()),
             ("failed", if self.transaction.has_failed { b"1" } else { b"" }),
@@ -171,6 +176,7 @@ impl State {
                 b"small-cursors" => state.has_small_cursors = value == b"1",
                 b"id" => state.id = parse_i64(&value)?.try_into().ok()?,
                 b"watched" => state.transaction.has_watched = value == b"1",
+                b"watches" => state.watches = Some(Watches::decode(&value)?),
                 b"queued" => state.transaction.queued = Some(parse_i64(&value)?.try_into().ok()?),
                 b"queued-from" => state.transaction.queued_from = Some(parse_i64(&value)?.try_into().ok()?),
                 b"failed" => state.transaction.has_failed = value == b"1",

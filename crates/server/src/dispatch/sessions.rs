@@ -134,6 +134,10 @@ impl node::sessions::Engine for SessionHost<'_> {
         self.engine.scripts().get(sha).is_some()
     }
 
+    fn names_keys(&self, name: &[u8], first_argument: &[u8]) -> bool {
+        self.engine.names_keys(name, first_argument)
+    }
+
     fn is_protected_from(&self, address: &str) -> bool {
         accept::is_protected_from(self.engine, address)
     }

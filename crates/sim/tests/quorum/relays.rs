@@ -36,7 +36,7 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     assert!(all.relayed_calls >= 5000 && all.proxied_calls >= 1000, "{all:?}");
     assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
     assert!(all.relayed_elements >= 1000 && all.silent_proxies >= 10 && all.fenced_links >= 10, "{all:?}");
-    assert!(all.resumed_stream_readers >= 10, "{all:?}");
+    assert!(all.resumed_stream_readers >= 10 && all.kept_watches >= 5 && all.failed_watches >= 5, "{all:?}");
     assert!(all.heard_messages >= 500 && all.resumed_subscribers >= 20 && all.replays >= 5, "{all:?}");
 }
 
@@ -171,7 +171,11 @@ fn plan_with_waits_and_watches(seed: u64) -> Plan {
 
 #[test]
 fn each_broken_rule_of_stream_readers_and_watches_is_found() {
-    let faults = [(Mutant::RepeatsStreamEnd, sim::quorum::STREAM_END_IS_TAKEN_TWICE, 1)];
+    let faults = [
+        (Mutant::RepeatsStreamEnd, sim::quorum::STREAM_END_IS_TAKEN_TWICE, 1),
+        (Mutant::WatchesSkipOwnWrites, sim::quorum::WATCH_MISSES_CHANGE, 1),
+        (Mutant::WatchesTrustShortBacklog, sim::quorum::WATCH_MISSES_CHANGE, 1),
+    ];
     for (fault, finding, first) in faults {
         assert_found_in(plan_with_waits_and_watches, finding, first, |plan| with(fault, || run(&plan, false)));
     }

@@ -79,16 +79,10 @@ fn watch(e: &mut Engine, a: &Args) -> Result {
     if e.client().flags.any(ClientFlags::MULTI) {
         return Err(Error::fixed("ERR WATCH inside MULTI is not allowed"));
     }
-    let (key, db) = (e.clients.current, e.store.db);
     for name in a.iter_from(1) {
-        if e.store.watches(name, key) {
-            continue;
-        }
-        // Watching is no look: a key that is past its time is not there, and stays to be found by somebody who reads.
-        let was_there = e.store.kind_of(db, name).is_some();
-        e.client().watched.push(Watched { db, key: name.into(), was_there });
-        e.store.watch(name, key, was_there);
+        e.watch(name);
     }
+    e.note_watches();
     e.out.ok();
     Ok(())
 }
@@ -136,6 +130,25 @@ impl Engine {
             client.write_offset = self.store.propagation.end_offset;
         }
         true
+    }
+
+    /// The running client watches this key of the selected database.
+    pub(in crate::engine) fn watch(&mut self, name: &[u8]) {
+        let key = self.clients.current;
+        if self.store.watches(name, key) {
+            return;
+        }
+
+        // A key whose time is up counts as missing, and stays for the next reader to remove.
+        let db = self.store.db;
+        let was_there = self.store.kind_of(db, name).is_some();
+        self.client().watched.push(Watched { db, key: name.into(), was_there });
+        self.store.watch(name, key, was_there);
+    }
+
+    /// Puts the running client's watched keys into its state, if it is a session.
+    pub(in crate::engine) fn note_watches(&mut self) {
+        self.clients.note_watches(self.store.leads_quorum.then_some(self.store.propagation.end_offset));
     }
 
     /// Forgets the running client's transaction and what it watches.

@@ -33,14 +33,12 @@ use engine::engine::Engine;
 use limits::{Breach, Stalled};
 use links::Links;
 use net::{ConnId, DataSlot, PeerEnd, SendFlags};
-use node::sessions::Bringer;
 use options::values::PrimaryPortReads;
 use outflow::Outflow;
 use primary::Primary;
 use proxies::Proxies;
 use relay::{
-    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, RestoreError, SessionId, SessionToken, Settings, State,
-    View, Woken,
+    Action, Arrival, Event, HostPort, LinkEvent, LinkId, Place, SessionId, SessionToken, Settings, View, Woken,
 };
 use repl::ReplicationId;
 use reports::Reports;
@@ -515,11 +513,8 @@ impl Relay {
         cx.connections.set_reading(conn, true);
         cx.connections.touch(conn);
         engine.begin(key);
-        // This server has checked the certificate itself.
-        let bringer = Bringer::Server { may_vouch: true };
-        let host = &mut SessionHost::new(engine, cx.membership);
-        let state = State::decode(&token.state).ok_or(RestoreError::Malformed);
-        let resumed = state.and_then(|state| node::sessions::resume((state, token), None, bringer, host));
+        let now_ms = engine.steady_ms();
+        let resumed = self.primary.sessions.resume_own(now_ms, token, &mut SessionHost::new(engine, cx.membership));
         engine.end();
         engine.count_client_memory(key);
         if let Err(unfit) = resumed {

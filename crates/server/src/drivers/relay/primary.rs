@@ -41,6 +41,7 @@ impl Primary {
     /// All replies of the round are in their outputs.
     #[inline]
     pub fn end_round(&mut self, cx: &mut Context) {
+        cx.engine.sessions_mut().commit_offset = cx.membership.commit_offset();
         self.handle(cx, Event::RoundEnds);
         while let Some(action) = self.sessions.poll() {
             carry_out(cx, action);

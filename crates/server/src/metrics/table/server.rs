@@ -159,6 +159,10 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
         }
     }
     if source.services.membership.group().is_some() {
+        rows!(out,
+            "relay_failed_watches" => e.sessions().failed_watches,
+                Counter "rekindle_relay_failed_watches_total": "Clients that have moved to this server with watched keys that it could not prove unchanged.";
+        );
         super::proxy::on_member(source, out);
     }
 }

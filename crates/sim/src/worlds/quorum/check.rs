@@ -150,6 +150,10 @@ pub struct Counts {
     pub stopped_links: u64,
     /// Waits for the end of a stream that have continued on another link.
     pub resumed_stream_readers: u64,
+    /// Sessions that have moved with a watched key, which their next primary has found unchanged.
+    pub kept_watches: u64,
+    /// The other sessions that have moved with a watched key.
+    pub failed_watches: u64,
     /// Sessions with calls that a relay has closed after the loss of their primary, for each [`relay::Closure`].
     pub closures: [u64; relay::Closure::ALL.len()],
     /// Writes that ran, and whose clients never learned the outcome.
@@ -254,6 +258,8 @@ impl std::ops::AddAssign for Counts {
         self.cancelled_reads += other.cancelled_reads;
         self.stopped_links += other.stopped_links;
         self.resumed_stream_readers += other.resumed_stream_readers;
+        self.kept_watches += other.kept_watches;
+        self.failed_watches += other.failed_watches;
         for (own, others) in self.closures.iter_mut().zip(other.closures) {
             *own += others;
         }

@@ -18,7 +18,7 @@ pub enum Habit {
     Pipelines,
     /// A pop, sometimes after a write. Or a wait for the end of a stream.
     Pops,
-    /// `BEGIN`, some `QUEUE` and `COMMIT`, each after the reply to the one before.
+    /// Perhaps `WATCH`, then `BEGIN`, some `QUEUE` and `COMMIT`, each after the reply to the one before.
     Transactions,
 }
 
@@ -124,6 +124,10 @@ impl Caller {
 
     fn continue_transaction(&mut self, around: &mut Surroundings) {
         match self.queued {
+            None if around.relaying().waits_and_watches && around.wire.rng.below(2) == 0 => {
+                let key = around.wire.rng.below(KEYS as u64).to_string();
+                self.unanswered.push_back((None, request(&["WATCH", &key])));
+            }
             None => {
                 self.queued = Some(0);
                 self.unanswered.push_back((None, request(&["BEGIN", pick(&mut around.wire.rng, &["0", "1", "1"])])));

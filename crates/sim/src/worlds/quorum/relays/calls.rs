@@ -2,16 +2,18 @@
 //!
 //! ```text
 //!   GET|PUT|SAY|POP|COMMIT n PADDING DB QUEUED               n is the call's number in the history
-//!   USE DB | BEGIN 0|1 | QUEUE                               these get +OK
+//!   USE DB | WATCH KEY | BEGIN 0|1 | QUEUE                   these get +OK
 //!   TAIL n KEY $|VERSION                                     it blocks like `XREAD`, and then gets +OK
 //!   n TRY ANSWER|- [PADDING]\n                               TRY is the number of the run, or - for a read
 //! ```
 //! `SAY` publishes. `POP` is a write that first blocks for a while. `COMMIT` is a write that needs the `BEGIN` before it, and so many
 //! `QUEUE` in between. After `BEGIN 0` the transaction cannot move. Each call names the database that its client has chosen.
 
-use super::{ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WRITE_IS_DENIED, WRITE_RUNS_TWICE};
+use super::{
+    ANSWERS_LOST_WRITE, CALL_IS_OUT_OF_ORDER, Surroundings, WATCH_MISSES_CHANGE, WRITE_IS_DENIED, WRITE_RUNS_TWICE,
+};
 use crate::quorum::store::{Command, Value, Version};
-use relay::{Code, LinkDoubt, RequestKind, Resolution};
+use relay::{Code, LinkDoubt, RequestKind, Resolution, State};
 use resp::{Args, Out};
 use std::collections::BTreeMap;
 
@@ -36,7 +38,7 @@ pub fn kind_of(args: &Args) -> RequestKind {
         b"POP" => RequestKind::Blocking,
         b"PUT" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"PING" => RequestKind::Data,
         b"SAY" => RequestKind::Message,
-        b"USE" | b"LISTEN" | b"IGNORE" => RequestKind::SetUp,
+        b"USE" | b"WATCH" | b"LISTEN" | b"IGNORE" => RequestKind::SetUp,
         _ => RequestKind::Other,
     }
 }
@@ -184,6 +186,21 @@ impl Surroundings<'_> {
             } else {
                 self.find(ANSWERS_LOST_WRITE);
             }
+        }
+    }
+
+    /// This server takes a session that has watched a key. The session's name is the version of the data in which a
+    /// primary has last found that key unchanged.
+    pub(super) fn judge_watches(&mut self, state: &State) {
+        let Some(watches) = &state.watches else {
+            self.check.counts.failed_watches += 1;
+            return;
+        };
+
+        self.check.counts.kept_watches += 1;
+        let changed = self.server().store.changed[usize::from(watches.keys()[0].name[0])];
+        if !self.check.tree.includes(version_in(&state.name), changed) {
+            self.find(WATCH_MISSES_CHANGE);
         }
     }
 

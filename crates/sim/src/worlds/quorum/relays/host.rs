@@ -116,6 +116,10 @@ impl Engine for Host<'_, '_> {
         false
     }
 
+    fn names_keys(&self, name: &[u8], _: &[u8]) -> bool {
+        matches!(name, b"SET" | b"INCR" | b"DEL" | b"RESTORE")
+    }
+
     fn is_protected_from(&self, _: &str) -> bool {
         false
     }
@@ -236,6 +240,10 @@ impl Engine for Host<'_, '_> {
         _: Option<String>,
         _: Bringer,
     ) -> Result<(), RestoreError> {
+        if state.transaction.has_watched {
+            self.around.judge_watches(&state);
+        }
+
         self.restored = Some(SessionToken { state: state.encode(), ..token.clone() });
         Ok(())
     }

@@ -71,6 +71,8 @@ pub const TRANSACTION_IS_LOST: &str = "the end of a transaction runs without its
 pub const TRANSACTION_IS_WRONG: &str = "a request runs in the wrong transaction";
 /// A session has continued with a state from before or after that call.
 pub const STATE_IS_WRONG: &str = "a call runs in the wrong database";
+/// The session's `EXEC` would succeed.
+pub const WATCH_MISSES_CHANGE: &str = "a primary takes a watched key for unchanged although it has changed";
 /// The entries between the two runs are skipped.
 pub const STREAM_END_IS_TAKEN_TWICE: &str = "a stream reader waits for the end of its stream again";
 /// That ID may be higher than those of later entries.

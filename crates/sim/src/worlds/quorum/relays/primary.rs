@@ -201,7 +201,7 @@ impl Primary {
             match words[..] {
                 [
                     b"GET" | b"PUT" | b"SAY" | b"POP" | b"USE" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"LISTEN"
-                    | b"IGNORE" | b"TAIL",
+                    | b"IGNORE" | b"TAIL" | b"WATCH",
                     ..,
                 ] => {
                     let end = self.links[&socket.number()].received - (rest.len() - len) as u64;

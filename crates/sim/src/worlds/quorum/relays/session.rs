@@ -7,7 +7,7 @@ use crate::Time;
 use crate::quorum::store::{CHANNELS, Parser, Value};
 use relay::{
     Framer, Grant, Progress, RequestKind, SessionToken, State, StreamEnds, Subscription, SubscriptionKind, Tag,
-    Transaction, Written,
+    Transaction, Watches, Written,
 };
 use resp::Out;
 use std::collections::VecDeque;
@@ -158,7 +158,7 @@ impl Session {
 
     /// Whether it has no transaction and no subscription that only this primary knows.
     fn can_rest(&self) -> bool {
-        (self.queued.is_none() || self.rests_in_transactions && self.state.transaction.is_open())
+        (self.queued.is_none() || self.rests_in_transactions && self.state.transaction.queued.is_some())
             && !self.has_unreported_subscriptions()
     }
 
@@ -226,7 +226,7 @@ impl Session {
         };
 
         let args = parser.first(&request).expect("the request is whole");
-        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE" | b"LISTEN" | b"IGNORE" | b"TAIL") {
+        if matches!(&args[0], b"USE" | b"BEGIN" | b"QUEUE" | b"LISTEN" | b"IGNORE" | b"TAIL" | b"WATCH") {
             self.run_plain(around, &args);
             let is_answered = self.answered_requests > 0;
             self.answered_requests -= usize::from(is_answered);
@@ -264,6 +264,18 @@ impl Session {
             number: around.try_call(self.call),
             padding: number_in(&args[2]).expect("it is a number"),
         })
+    }
+
+    /// Watches this key instead of any other. Nothing tells the session of a change, so only the next primary finds one.
+    fn watch(&mut self, around: &Surroundings, key: &[u8]) {
+        let name = [number_in(key).expect("it is a number")];
+        let since = around.member().commit_offset().unwrap_or(around.member().offset());
+
+        self.change_state(|state| {
+            state.transaction.has_watched = true;
+            state.watches = Watches::new(since, [(0, &name[..], true)].into_iter());
+            state.name = word_of(around.server().store.version);
+        });
     }
 
     /// A `TAIL` blocks. The version in which its key has last changed stands for the last ID of a stream.
@@ -314,6 +326,8 @@ impl Session {
             (name @ (b"LISTEN" | b"IGNORE"), _) => {
                 self.listen(number_in(&args[1]).expect("it is a number"), name == b"LISTEN");
             }
+            (b"WATCH", _) if self.rests_in_transactions => self.watch(around, &args[1]),
+            (b"WATCH", _) => {}
             (b"TAIL", _) => {
                 self.owes_stream_ends = false;
                 self.change_state(|state| state.stream_ends = None);
@@ -322,7 +336,7 @@ impl Session {
                 self.queued = Some(0);
                 if self.rests_in_transactions && &args[1] == b"1" {
                     let queued_from = Some(self.framer.position_of(self.executed));
-                    let transaction = Transaction { queued: Some(0), queued_from, ..Transaction::default() };
+                    let transaction = Transaction { queued: Some(0), queued_from, ..self.state.transaction };
                     self.change_state(|state| state.transaction = transaction);
                 }
             }
@@ -330,7 +344,7 @@ impl Session {
             (_, None) => around.find(TRANSACTION_IS_LOST),
             (_, Some(queued)) => {
                 self.queued = Some(queued + 1);
-                if self.answered_requests == 0 && self.state.transaction.is_open() {
+                if self.answered_requests == 0 && self.state.transaction.queued.is_some() {
                     self.change_state(|state| state.transaction.queued = Some(queued + 1));
                 }
             }
