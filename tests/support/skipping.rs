@@ -1,8 +1,9 @@
 //! The only way in which a test may skip. The tests of several crates include this file.
 
 /// What a machine may lack even under `REQUIRE_PEERS=1`. No script can install any of these.
-const EXCUSED: [&str; 5] = [
-    // The kernel or the container's network decides these three.
+const EXCUSED: [&str; 6] = [
+    // The kernel or the container's network decides these four.
+    "Linux 6.15",
     "IPv6",
     "transparent huge pages",
     "a network interface besides the loopback",

@@ -55,8 +55,8 @@ pub use lent::Lent;
 pub use outgoing::{Outgoing, Watch};
 pub use secure::{Handshake, HandshakeTurn};
 pub use sock::{
-    listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile, refuse_new_connections, set_keepalive,
-    set_nodelay,
+    can_retransmit_each_second, listen_tcp, listen_unix, local_addr, peer_addr, queued_bytes, raise_nofile,
+    refuse_new_connections, retransmit_each_second, set_keepalive, set_nodelay,
 };
 pub use threads::{Link, Noted, Notes, Plan, ThreadCounts, Worker};
 #[cfg(feature = "fuzz")]

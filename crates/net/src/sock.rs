@@ -134,6 +134,37 @@ pub fn set_keepalive(fd: impl AsFd, secs: u64) -> io::Result<()> {
     Ok(())
 }
 
+/// Makes a TCP socket retransmit at least once a second, so that it resumes within a second of a cut's end. Otherwise
+/// the pauses between its attempts double, up to two minutes.
+///
+/// # Errors
+/// Before Linux 6.15. The socket is unchanged then.
+pub fn retransmit_each_second(fd: impl AsFd) -> io::Result<()> {
+    /// Not in `libc` yet.
+    const TCP_RTO_MAX_MS: i32 = 44;
+    /// The kernel would otherwise give up after 15 of these short pauses. The limit also ends a connection whose peer
+    /// reads nothing, so it must outlast a slow command.
+    const GIVE_UP_MS: i32 = 600_000;
+
+    let fd = fd.as_fd();
+    set_option(fd, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, GIVE_UP_MS)?;
+    let result = set_option(fd, libc::IPPROTO_TCP, TCP_RTO_MAX_MS, 1000);
+    if result.is_err() {
+        set_option(fd, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, 0)?;
+    }
+    result
+}
+
+/// Whether this kernel supports [`retransmit_each_second`].
+pub fn can_retransmit_each_second() -> bool {
+    static ANSWER: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
+
+    *ANSWER.get_or_init(|| {
+        let socket = rustix::net::socket(rustix::net::AddressFamily::INET, rustix::net::SocketType::STREAM, None);
+        socket.is_ok_and(|socket| retransmit_each_second(socket).is_ok())
+    })
+}
+
 /// The bytes that the kernel has taken for a socket and the peer has not acknowledged. It is 0 if the kernel does not tell.
 pub fn queued_bytes(fd: impl AsFd) -> usize {
     /// The same number on x86-64 and arm64.

@@ -85,6 +85,8 @@ pub struct Settings {
     pub is_proxy: bool,
     /// Without this, the time of a move adds to the timeout of a blocking command.
     pub shorten_timeout: Option<ShortenTimeout>,
+    /// Rule 24: a trunk resumes within a second of a cut's end.
+    pub retransmits_each_second: bool,
     /// The server's run ID.
     pub run_id: String,
     /// Where other servers reach this one. The host is empty unless the server announces one.

@@ -9,6 +9,7 @@
 //! | has lost its client | is closed and fenced | is closed and fenced | is closed and fenced |
 //! | waits for an element | keeps its link | keeps its link | moves |
 //! | is a subscriber, or cannot move | keeps its link | keeps its link | is closed |
+//! | has an unanswered write | moves, once its trunk has had the time to resume | keeps its link | moves |
 //! | any other | moves | moves with its next request, if it has none open | moves |
 
 use crate::api::{Action, LinkId, SessionId, Settings};
@@ -27,6 +28,8 @@ use alloc::vec::Vec;
 
 /// A silent link is given up after this time.
 const KEEP_MS: i64 = 30_000;
+/// A trunk that retransmits each second has resumed so long after the end of a cut, unless it is dead.
+const RESUME_MS: i64 = 1000 + BEAT_MS;
 
 /// What the relay does with a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -281,15 +284,18 @@ fn catch_up(now_ms: i64, session: &mut Session, carrier: Carrier) -> Option<i64>
 
 /// What becomes of a session whose link has missed its heartbeats.
 fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Settings) -> Option<Step> {
+    let before = session.hearing()?.silence;
+    if matches!(before, Silence::Overtaken(at_ms) if now_ms - at_ms < RESUME_MS) && awaits_trunk(session, settings) {
+        return None;
+    }
+
     let hearing = session.hearing()?;
     let silent_ms = now_ms - hearing.heard_ms;
-    let before = hearing.silence;
-
-    let is_passed_over = matches!(before, Silence::Overtaken | Silence::Kept);
+    let is_passed_over = matches!(before, Silence::Overtaken(_) | Silence::Kept);
     hearing.silence = if is_passed_over {
         Silence::Kept
     } else if finder.served_ms().is_some_and(|served_ms| served_ms - hearing.heard_ms >= MISSED_MS) {
-        Silence::Overtaken
+        Silence::Overtaken(now_ms)
     } else if silent_ms >= LAPSE_MS && !finder.is_vouched(now_ms) {
         Silence::CutOff
     } else {
@@ -303,9 +309,16 @@ fn judge(now_ms: i64, session: &mut Session, finder: &Finder, settings: &Setting
         Some(Step::End)
     } else if is_broken && session.is_tracking() && silent_ms >= LAPSE_MS {
         Some(Step::Cut("its link is silent, so its cache may be stale"))
-    } else if before == Silence::Overtaken && session.can_move(settings) {
+    } else if matches!(before, Silence::Overtaken(_)) && session.can_move(settings) {
         session.detach(settings, Loss::GivenUp).is_ok().then_some(Step::Move)
     } else {
         None
     }
+}
+
+/// Rule 24: whether a session waits for its trunk although the primary answers elsewhere. No receipt may hold the reply
+/// to its write, such as a long job that `RPOP` has taken.
+fn awaits_trunk(session: &mut Session, settings: &Settings) -> bool {
+    let can_wait = !session.client().has_ended && !session.is_tracking();
+    settings.retransmits_each_second && can_wait && session.has_open_write(settings)
 }

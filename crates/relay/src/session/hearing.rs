@@ -12,9 +12,9 @@ pub enum Silence {
     Unexplained,
     /// No machine of the group has answered either.
     CutOff,
-    /// The primary has answered over another connection. The link gets one more check, since after a slow command its
-    /// bytes may be just behind that answer.
-    Overtaken,
+    /// The primary has answered over another connection, as the proxy found at this time. The link gets at least one
+    /// more check, since after a slow command its bytes may be just behind that answer.
+    Overtaken(i64),
     /// The session has had its chance to move, and keeps the link.
     Kept,
 }

@@ -203,6 +203,11 @@ impl Connections {
         let Some(conn) = self.table.get_mut(id) else { return };
         self.net.begin_trunk(id, side, first_bytes, conn.sending.take().is_some());
         self.set_reading(id, true);
+
+        // On an older kernel the trunk works too, and only resumes later after a cut.
+        if let Some(fd) = self.net.fd(id) {
+            _ = net::retransmit_each_second(fd);
+        }
     }
 
     /// From now on the connection's input runs as this client's requests, beginning with `input`.

@@ -99,6 +99,63 @@ fn a_cut_of_five_seconds_closes_no_connection_and_loses_no_message_or_job() {
     assert_eq!(idle.call(&["GET", "n"]), bulk("1"));
 }
 
+/// Whether the kernel lets a trunk retransmit each second. The test says `skipped` otherwise.
+fn trunks_resume_quickly() -> bool {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let version: Vec<u32> = release.split(['.', '-']).take(2).map(|number| number.trim().parse().unwrap()).collect();
+    let is_recent = version >= vec![6, 15];
+    if !is_recent {
+        crate::support::missing("Linux 6.15");
+    }
+    is_recent
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_short_cut_loses_no_long_job_that_a_pop_has_taken() {
+    let Some(site) = trunks_resume_quickly().then(Site::found_patient).flatten() else { return };
+    let leader = site.settle();
+    let mut primary = site.admin(leader);
+    let proxy = calm_proxy(&site);
+    let job = "j".repeat(70_000);
+
+    // Whether the trunk or a new connection is first after a cut depends on its length.
+    for cut_ms in [1700, 2000, 2300, 3500, 4000, 7000] {
+        let mut worker = proxy.session();
+        primary.call(&["LPUSH", "jobs", &job]);
+        site.net.cut_one_way(&[leader], &[HOST]);
+        worker.send(&["RPOP", "jobs"]);
+        wait_for("the pop", || (primary.call(&["LLEN", "jobs"]) == Value::Int(0)).then_some(()));
+
+        site.isolate(HOST);
+        std::thread::sleep(Duration::from_millis(cut_ms));
+        site.net.heal();
+        assert!(worker.try_reply().is_ok_and(|reply| reply == bulk(&job)), "a cut of {cut_ms} ms has lost the job");
+    }
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn subscribers_and_new_connections_work_soon_after_a_long_cut() {
+    let Some(site) = trunks_resume_quickly().then(Site::found_patient).flatten() else { return };
+    let mut primary = site.admin(site.settle());
+    let proxy = calm_proxy(&site);
+    let mut subscriber = subscriber(&proxy, "news");
+
+    // With pauses that double, a trunk would resume after 26 s, and then after 52 s.
+    for cut_s in [15, 27] {
+        site.isolate(HOST);
+        primary.call(&["PUBLISH", "news", "in the cut"]);
+        std::thread::sleep(Duration::from_secs(cut_s));
+        site.net.heal();
+        let healed = Instant::now();
+
+        assert_eq!(texts(&subscriber.reply()), ["message", "news", "in the cut"]);
+        assert_eq!(proxy.session().text(&["PING"]), "PONG");
+        expect_within(Duration::from_secs(3), healed.elapsed(), "resuming after the cut");
+    }
+}
+
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn writers_continue_within_seconds_when_a_nat_forgets_its_flows() {
@@ -112,7 +169,7 @@ fn writers_continue_within_seconds_when_a_nat_forgets_its_flows() {
 
     for writer in writers {
         writer.wait_for_more(5);
-        expect_within(Duration::from_secs(4), writer.stop().longest_pause(), "the pause of the writes");
+        expect_within(Duration::from_secs(5), writer.stop().longest_pause(), "the pause of the writes");
     }
     proxy.process.wait_for("a trunk is silent");
 }

@@ -352,6 +352,7 @@ impl Relay {
             kind_of: knows_commands.then_some(engine::engine::kind_of_unanswered),
             is_proxy: config.kind() == options::Kind::Proxy,
             shorten_timeout: knows_commands.then_some(engine::engine::shorten_timeout),
+            retransmits_each_second: net::can_retransmit_each_second(),
             run_id: self.run_id.clone(),
             address: (config.replica_announce_ip.get().to_owned(), crate::config::member::announced_port(config)),
         }

@@ -72,6 +72,8 @@ impl Replica {
             address: (host.unwrap_or_default(), PORT),
             is_repeatable: Some(super::calls::is_repeatable),
             kind_of: Some(super::calls::kind_of),
+            // Like that of an older kernel, a trunk of these worlds may take longer.
+            retransmits_each_second: true,
             // The worlds have no timeouts, but a replaced request must not upset the count of bytes.
             shorten_timeout: Some(|args, _| Some(args.raw().to_vec())),
             ..Settings::default()
