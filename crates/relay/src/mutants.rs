@@ -67,6 +67,8 @@ pub enum Mutant {
     WatchesSkipOwnWrites,
     /// Rule 32: a primary takes what its backlog does not reach back to for unchanged.
     WatchesTrustShortBacklog,
+    /// Rule 32: a primary judges watched keys while a script is suspended.
+    WatchesIgnoreScript,
     /// Rule 33: a relay does not bring the queued requests to the next primary.
     ForgetsQueued,
     /// Rule 34: a transaction stays open although a receipt has ended it.
@@ -77,10 +79,14 @@ pub enum Mutant {
     ResumesBeyondHistory,
     /// Rule 40: a replay leaves out the messages that the new primary has published itself.
     ReplaysOnlyInherited,
+    /// Rule 42: the index of touched keys lacks the commands that came after its first use.
+    TouchesGoStale,
     /// Rule 43: a relay repeats a blocked `XREAD` with its `$`.
     RepeatsStreamEnd,
     /// Rule 44: a primary confirms a change of subscriptions without a probe.
     ConfirmsWithoutProbe,
+    /// Rule 46: a relay without a primary answers a login with an error.
+    AnswersLogin,
 }
 
 base::mutant_switch!(Mutant);

@@ -15,7 +15,7 @@ fn run(client: &mut Client, lines: &str) {
 }
 
 /// Whether a transaction runs. The session may have begun it already.
-fn commits(session: &mut Client) -> bool {
+pub(super) fn commits(session: &mut Client) -> bool {
     session.call(&["MULTI"]);
     session.call(&["INCR", "commits"]);
     match session.call(&["EXEC"]) {
@@ -134,5 +134,18 @@ fn exec_fails_after_a_crash_if_a_watched_key_has_expired_and_nobody_has_removed_
     });
 
     crash_behind(&proxy, &mut group, |_| std::thread::sleep(std::time::Duration::from_millis(3001)));
+    assert!(!commits(&mut session));
+}
+
+#[test]
+fn exec_fails_after_a_crash_if_a_script_that_still_runs_has_changed_a_watched_key() {
+    let (mut group, proxy) = start(&[]);
+    let mut session = session_after(&proxy, "WATCH k");
+    let script = "redis.call('SET', 'k', 1) redis.call('DEL', 'k') \
+                  local began = redis.call('TIME')[1] while redis.call('TIME')[1] - began < 3 do end";
+
+    let mut scripter = group.0[1].client();
+    crash_behind(&proxy, &mut group, |_| scripter.send(&["EVAL", script, "0"]));
+    assert_eq!(scripter.reply(), Value::Null);
     assert!(!commits(&mut session));
 }

@@ -4,7 +4,7 @@ use super::doubts::{self, Receipts};
 use super::liveness::{Liveness, Purpose, usable_tie};
 use super::replays::Replays;
 use super::server::{Bringer, Engine, LoginFailure};
-use super::watches::MovedWatches;
+use super::watches::{MovedWatches, hides_changes};
 use relay::mutants::{Mutant, breaks};
 use relay::{Answer, Code, Grant, Introduction, LinkDoubt, Resolution, Script, SessionToken, State, Support, Tie};
 use relay::{Heard, NoReplay, RestoreError, Transaction, Unproven};
@@ -133,7 +133,7 @@ impl<E: Engine> Admission<'_, E> {
         }
 
         // Rule 32: after the script the stream will tell, while the session's `EXEC` would have to fail now.
-        if state.transaction.has_watched && state.watches.is_some() && self.engine.is_script_suspended() {
+        if state.transaction.has_watched && state.watches.is_some() && hides_changes(self.engine) {
             return Err(Answer::Later("it is running a long script, and cannot check watched keys".into()));
         }
         self.watches.judge(self.now_ms, &mut state, self.receipts, self.engine);

@@ -46,9 +46,8 @@ impl MovedWatches {
         receipts.observe(now_ms, member, keep_ms);
         self.observe(now_ms, member);
 
-        // The changes of a suspended script are not in the stream yet.
         let leads = !member.is_replica() && member.group().is_some();
-        if !leads || engine.is_script_suspended() || !member.holds(&state.history, watches.since()) {
+        if !leads || hides_changes(engine) || !member.holds(&state.history, watches.since()) {
             return;
         }
 
@@ -62,4 +61,9 @@ impl MovedWatches {
             state.watches = Some(watches);
         }
     }
+}
+
+/// Whether the stream may lack changes of the data, as it does those of a suspended script.
+pub fn hides_changes(engine: &impl Engine) -> bool {
+    engine.is_script_suspended() && !breaks(Mutant::WatchesIgnoreScript)
 }

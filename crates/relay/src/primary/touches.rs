@@ -55,7 +55,8 @@ impl Touches {
         if self.parsed.end < first {
             *self = Self { parsed: first..first, ..Self::default() };
         }
-        for part in [first..self.parsed.start, self.parsed.end..end] {
+        let is_stale = !self.parsed.is_empty() && breaks(Mutant::TouchesGoStale);
+        for part in [first..self.parsed.start, if is_stale { end..end } else { self.parsed.end..end }] {
             if self.parse(backlog, part, &names_keys).is_none() {
                 self.words.clear();
                 self.all_until = end;

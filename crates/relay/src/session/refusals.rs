@@ -1,6 +1,7 @@
 //! Why a session gets no link: the errors for its client, and the reasons for the log.
 
 use crate::api::Origin;
+use crate::mutants::{Mutant, breaks};
 use crate::session::survey::waits_for_stream;
 use crate::wire::parser::{Front, Parser};
 use alloc::format;
@@ -51,7 +52,7 @@ impl Outage {
         }
 
         // Rule 46. A refusal lasts until an operator acts, so its cause is worth more than the program's patience.
-        if self == Self::NoPrimary && begins_with_login(requests) {
+        if self == Self::NoPrimary && begins_with_login(requests) && !breaks(Mutant::AnswersLogin) {
             return None;
         }
 

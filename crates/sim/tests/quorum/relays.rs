@@ -110,7 +110,7 @@ fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
         (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 8),
         (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 208),
-        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 578),
+        (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 889),
         (Mutant::AnswersBeforeCommit, "with data that no majority has", 106),
         (Mutant::TrustsShortBacklog, WRITE_RUNS_TWICE, 1),
         (Mutant::TrustsShortBacklog, CALL_IS_OUT_OF_ORDER, 1),
@@ -141,7 +141,7 @@ fn no_request_gets_the_reply_that_follows_a_cancelled_read() -> Verdict {
         verdict.is_err_and(|found| found.what.contains(CALLER_IS_OUT_OF_STEP))
     };
     // The search begins with the seed that found it last.
-    let seed = (69..SEEDS_MAX).find(is_out_of_step).expect("the planted fault puts a caller out of step");
+    let seed = (113..SEEDS_MAX).find(is_out_of_step).expect("the planted fault puts a caller out of step");
     eprintln!("{CALLER_IS_OUT_OF_STEP}: seed {seed}");
 
     let counts = reset_big_reads(seed)?;
@@ -154,7 +154,7 @@ fn each_broken_rule_of_state_and_transactions_is_found() {
     use sim::quorum::{STATE_IS_WRONG, TRANSACTION_IS_WRONG};
 
     let faults = [
-        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 64),
+        (Mutant::StateOvertakesReplies, STATE_IS_WRONG, 855),
         (Mutant::ForgetsQueued, TRANSACTION_IS_WRONG, 4),
         (Mutant::KeepsEndedTransaction, TRANSACTION_IS_WRONG, 4),
     ];
@@ -170,15 +170,46 @@ fn plan_with_waits_and_watches(seed: u64) -> Plan {
 }
 
 #[test]
-fn each_broken_rule_of_stream_readers_and_watches_is_found() {
+fn each_broken_rule_of_stream_readers_watches_and_logins_is_found() {
     let faults = [
-        (Mutant::RepeatsStreamEnd, sim::quorum::STREAM_END_IS_TAKEN_TWICE, 1),
-        (Mutant::WatchesSkipOwnWrites, sim::quorum::WATCH_MISSES_CHANGE, 1),
-        (Mutant::WatchesTrustShortBacklog, sim::quorum::WATCH_MISSES_CHANGE, 1),
+        (Mutant::RepeatsStreamEnd, sim::quorum::STREAM_END_IS_TAKEN_TWICE, 9),
+        (Mutant::WatchesSkipOwnWrites, sim::quorum::WATCH_MISSES_CHANGE, 25),
+        (Mutant::WatchesTrustShortBacklog, sim::quorum::WATCH_MISSES_CHANGE, 4),
+        (Mutant::TouchesGoStale, sim::quorum::WATCH_MISSES_CHANGE, 25),
+        (Mutant::AnswersLogin, sim::quorum::LOGIN_GETS_ERROR, 13),
     ];
     for (fault, finding, first) in faults {
         assert_found_in(plan_with_waits_and_watches, finding, first, |plan| with(fault, || run(&plan, false)));
     }
+}
+
+/// The proxy's trunks are reset now and then, while the primary runs one long script after another.
+fn reset_during_scripts(seed: u64) -> Verdict<Counts> {
+    let busy = Fault { at: 1000, waits_for: None, ms: 20_000, target: Target::Other(1), kind: FaultKind::SlowSyncs(1) };
+    let relaying = Some(Relaying { waits_and_watches: true, ..Relaying::USUAL });
+    let plan = Plan { seed: 4 * seed, relaying, faults: vec![busy], heal_at: 21_000, ..Plan::quiet(3, 3, ALWAYS) };
+
+    let mut stage = Stage::new(plan)?;
+    for _ in 0..8 {
+        stage.run_for(1000);
+        stage.strike(0, FaultKind::EndlessScript(60_000), 1500);
+        stage.send(0, sim::quorum::Command::Set(0))?;
+        stage.run_for(1500);
+    }
+    stage.finish()
+}
+
+#[test]
+fn no_watch_is_kept_while_a_script_hides_its_changes() -> Verdict {
+    let misses_change = |seed: &u64| {
+        let verdict = with(Mutant::WatchesIgnoreScript, || reset_during_scripts(*seed));
+        verdict.is_err_and(|found| found.what.contains(sim::quorum::WATCH_MISSES_CHANGE))
+    };
+    // The search begins with the seed that found it last.
+    let seed = (17..SEEDS_MAX).find(misses_change).expect("the planted fault keeps a watch");
+    eprintln!("a script hides a change: seed {seed}");
+
+    reset_during_scripts(seed).map(drop)
 }
 
 #[test]
@@ -186,7 +217,7 @@ fn each_broken_rule_of_messages_is_found() {
     use sim::quorum::MESSAGE_IS_MISSED;
 
     for (fault, first) in
-        [(Mutant::HeardOvertakesMessages, 25), (Mutant::ResumesBeyondHistory, 276), (Mutant::ReplaysOnlyInherited, 20)]
+        [(Mutant::HeardOvertakesMessages, 108), (Mutant::ResumesBeyondHistory, 412), (Mutant::ReplaysOnlyInherited, 20)]
     {
         assert_found(MESSAGE_IS_MISSED, first, |plan| with(fault, || run(&plan, false)));
     }
@@ -197,7 +228,7 @@ fn each_broken_rule_of_messages_is_found() {
 
 #[test]
 fn a_primary_that_is_cut_off_from_its_voters_confirms_no_change_of_subscriptions() -> Verdict {
-    assert_met(Mutant::ConfirmsWithoutProbe, sim::quorum::CONFIRMATION_IS_STALE, 4000, |ms| {
+    assert_met(Mutant::ConfirmsWithoutProbe, sim::quorum::CONFIRMATION_IS_STALE, 5400, |ms| {
         let cut = |places| FaultKind::Cut(places, Way::Both);
         meet_all(
             [1, 2]
@@ -319,7 +350,7 @@ fn a_primary_that_wakes_runs_no_write_that_its_relays_have_given_up() -> Verdict
 
 #[test]
 fn the_oldest_bytes_after_a_cut_get_no_job_for_a_worker_that_has_left() -> Verdict {
-    assert_met(Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, 13_180, |ms| {
+    assert_met(Mutant::ResumesAtFirstByte, JOB_GOES_TO_DEAD_SESSION, 13_950, |ms| {
         meet(FaultKind::Proxy(ProxyFault::CutOff), ms)
     })
 }

@@ -18,8 +18,7 @@ impl Driver<'_> {
         }
 
         let now = self.now();
-        let server =
-            Server { member: self.p.node.member(), store: &self.p.store, now, has_script: self.p.script.is_some() };
+        let server = Server { member: self.p.node.member(), store: &self.p.store, now, script_key: self.script_key() };
         let mut around = Surroundings {
             s: self.s,
             now_ms: self.p.now_ms,

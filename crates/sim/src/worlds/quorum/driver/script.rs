@@ -57,10 +57,14 @@ impl Driver<'_> {
         true
     }
 
+    /// The key that the suspended script has changed, if there is a script.
+    pub(super) fn script_key(&self) -> Option<usize> {
+        self.check.history.calls[self.p.script.as_ref()?.number as usize].command.key()
+    }
+
     /// The script, if there is one, makes further messages. Call it with each tick.
     pub(super) fn continue_script(&mut self) {
-        let Some(script) = &self.p.script else { return };
-        let key = self.check.history.calls[script.number as usize].command.key().expect("a script has a key");
+        let Some((script, key)) = self.p.script.as_ref().zip(self.script_key()) else { return };
         self.announce_script(key, script.is_lost);
     }
 

@@ -36,7 +36,7 @@ pub fn kind_of(args: &Args) -> RequestKind {
     match &args[0] {
         b"GET" | b"READ" | b"TAIL" if is_repeatable(args) => RequestKind::Read,
         b"POP" => RequestKind::Blocking,
-        b"PUT" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"PING" => RequestKind::Data,
+        b"PUT" | b"BEGIN" | b"QUEUE" | b"COMMIT" | b"PING" | b"AUTH" => RequestKind::Data,
         b"SAY" => RequestKind::Message,
         b"USE" | b"WATCH" | b"LISTEN" | b"IGNORE" => RequestKind::SetUp,
         _ => RequestKind::Other,
@@ -198,8 +198,9 @@ impl Surroundings<'_> {
         };
 
         self.check.counts.kept_watches += 1;
-        let changed = self.server().store.changed[usize::from(watches.keys()[0].name[0])];
-        if !self.check.tree.includes(version_in(&state.name), changed) {
+        let key = usize::from(watches.keys()[0].name[0]);
+        let changed = self.server().store.changed[key];
+        if !self.check.tree.includes(version_in(&state.name), changed) || self.server().script_key == Some(key) {
             self.find(WATCH_MISSES_CHANGE);
         }
     }

@@ -109,7 +109,7 @@ impl Engine for Host<'_, '_> {
     }
 
     fn is_script_suspended(&self) -> bool {
-        self.around.server().has_script
+        self.around.server().script_key.is_some()
     }
 
     fn has_script(&self, _: &Sha) -> bool {

@@ -77,6 +77,8 @@ pub const WATCH_MISSES_CHANGE: &str = "a primary takes a watched key for unchang
 pub const STREAM_END_IS_TAKEN_TWICE: &str = "a stream reader waits for the end of its stream again";
 /// That ID may be higher than those of later entries.
 const STREAM_END_IS_LOST: &str = "a stream reader waits at an entry that its primary lacks";
+/// Some libraries then end their program.
+pub const LOGIN_GETS_ERROR: &str = "a login gets an error in an outage";
 /// A relay has answered with an error.
 const WRITE_IS_DENIED: &str = "a client is told that a write has not run, although it may have";
 /// A reply is missing or doubled.
@@ -255,8 +257,8 @@ pub struct Server<'a> {
     pub member: &'a Member,
     pub store: &'a Store,
     pub now: Now,
-    /// A script is suspended.
-    pub has_script: bool,
+    /// The key that a suspended script has changed.
+    pub script_key: Option<usize>,
 }
 
 impl<'a> Surroundings<'a> {
@@ -270,7 +272,7 @@ impl<'a> Surroundings<'a> {
 
     /// The end of the stream, if that has all messages which this primary's subscribers have got.
     fn end_of_messages(&self) -> Option<u64> {
-        (!self.member().is_replica() && !self.server().has_script).then(|| self.member().offset())
+        (!self.member().is_replica() && self.server().script_key.is_none()).then(|| self.member().offset())
     }
 
     fn relaying(&self) -> Relaying {

@@ -522,7 +522,7 @@ impl Primary {
             self.send_heartbeats(around);
         }
 
-        self.timeline.note(around.wire.now, around.member().offset(), around.server().has_script);
+        self.timeline.note(around.wire.now, around.member().offset(), around.server().script_key.is_some());
         self.handle(around, hearing, Event::RoundEnds);
         if around.member().is_replica() {
             self.dropped.clear();

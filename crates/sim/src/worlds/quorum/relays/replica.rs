@@ -6,7 +6,7 @@ use super::reader::Reader;
 use super::sockets::Sockets;
 use super::stayers::{HASTY, LISTENER, PATIENCE_MS, SUBSCRIBER, Stayers, TRACKER};
 use super::{END_OF_INPUT, HANDSHAKE_HANGS, KEEP_MS, PROXY_RETURNS, STALL_MS, SUBSCRIBER_CONTINUES};
-use super::{Hearing, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
+use super::{Hearing, LOGIN_GETS_ERROR, READER_IS_LOST, RELAY_HANGS, Surroundings, process_named, request};
 use crate::Time;
 use crate::quorum::wire::{Parcel, Socket};
 use crate::replication::PORT;
@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 const WORKER: SessionId = 0;
 /// It sends `WRITE`, with the world's time at which it does so.
 const WRITER: SessionId = 1;
-/// It sends one `PING`.
+/// It logs in, and sends nothing more.
 const IDLER: SessionId = 2;
 /// It sends two reads at a time.
 const READER: SessionId = 3;
@@ -356,7 +356,7 @@ impl Replica {
     }
 
     fn let_clients_act(&mut self, around: &mut Surroundings) {
-        for (id, first) in [(WORKER, "BRPOP"), (WRITER, "PING"), (IDLER, "PING"), (READER, "")] {
+        for (id, first) in [(WORKER, "BRPOP"), (WRITER, "PING"), (IDLER, "AUTH"), (READER, "")] {
             if self.core.sessions().has(id) {
                 continue;
             }
@@ -459,6 +459,8 @@ impl Replica {
         let replies = self.core.sessions_mut().take_replies(id, Vec::new());
         if id == READER {
             self.reader.receive(around, &replies);
+        } else if id == IDLER && replies.starts_with(b"-LOADING No primary") {
+            around.find(LOGIN_GETS_ERROR);
         } else if id == LISTENER {
             self.listener.receive(around, &replies);
         } else if let Some(stayers) = self.stayers.as_mut().filter(|_| id >= SUBSCRIBER) {
