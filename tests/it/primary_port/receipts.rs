@@ -214,6 +214,25 @@ fn unanswered_writes_run_once_and_get_their_replies_on_the_winner_on_another_rel
     }
 }
 
+#[test]
+fn a_crash_closes_a_session_whose_lost_reply_has_left_just_before_its_write() {
+    let mut crash = Crash::prepare();
+    let mut session = Crash::session(crash.ports[2].0);
+    let primary = &crash.group.0[0];
+
+    crash.hold_replies();
+    session.send(&["ECHO", "lost"]);
+    wait_until(PATIENCE, || primary.text(&["CLIENT", "LIST"]).contains(" cmd=echo "));
+    session.send(&["INCR", "n"]);
+    wait_until(PATIENCE, || primary.call(&["GET", "n"]) == bulk("1"));
+    crash.strike();
+
+    // The manual states this limit. The client gets no reply at all, and the write is not repeated.
+    assert_cut(&mut session);
+    assert_eq!(crash.group.0[2].info("relay_closed_reply"), "clients=1");
+    assert_eq!(crash.group.0[1].call(&["GET", "n"]), bulk("1"));
+}
+
 /// Sessions that are in the middle of something: what each has had replies for, what is unanswered in the crash, what
 /// it sends afterwards, and the replies to the last two. `#` stands for a key of its own.
 const UNFINISHED: [(&str, &str, &str, &str); 10] = [

@@ -15,7 +15,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 /// Sends a request that blocks, and waits until it does.
-fn block(mut session: Client, primary: &Server, line: &str) -> Client {
+pub(super) fn block(mut session: Client, primary: &Server, line: &str) -> Client {
     let blocked = primary.number("blocked_clients");
     session.send(&words(line));
     wait_until(PATIENCE, || primary.number("blocked_clients") > blocked);
@@ -23,18 +23,18 @@ fn block(mut session: Client, primary: &Server, line: &str) -> Client {
 }
 
 /// Waits until a relay has all frames that its primary has sent. They share a trunk, and this one needs no commit.
-fn await_frames(mut session: Client) {
+pub(super) fn await_frames(mut session: Client) {
     for _ in 0..2 {
         assert_eq!(session.text(&["PING"]), "PONG");
     }
 }
 
 /// The IDs in the reply to an `XREAD` of one stream.
-fn ids(reply: &Value) -> Vec<String> {
+pub(super) fn ids(reply: &Value) -> Vec<String> {
     reply.elements()[0].elements()[1].elements().iter().map(|entry| text(&entry.elements()[0])).collect()
 }
 
-fn add(server: &Server, key: &str, ids: &[&str]) {
+pub(super) fn add(server: &Server, key: &str, ids: &[&str]) {
     for id in ids {
         assert_eq!(server.text(&["XADD", key, id, "field", "value"]), *id);
     }

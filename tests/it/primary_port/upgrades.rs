@@ -1,9 +1,11 @@
 //! What a commit quorum does only once all its members are upgraded.
 
 use super::failovers::{count_through, voters, voters_with};
-use super::messages::{assert_hears, publish, session_after};
+use super::messages::{COMMITS, assert_hears, crash_behind, publish, session_after};
 use super::proxy::{APP, Proxy};
 use super::receipts::{RECEIPTS, receipts_in_files, write_with_receipts};
+use super::stream_readers::{add, await_frames, block, ids};
+use super::watches::commits;
 use super::{assert_cut, runs_on};
 use crate::it::quorum::{Voters, state};
 use crate::it::sentinel::upgrades::start_earlier_release;
@@ -172,11 +174,11 @@ fn a_release_without_receipts_refuses_a_proxy_which_says_what_to_do() {
     Proxy::start(&ports, &[]).assert_refused("upgrade the group first");
 }
 
-/// Upgrades the servers of 22f73d74 one by one under the clients of a proxy, which is of either release.
-fn upgrade_behind(proxy_program: &str) -> (Voters, Proxy) {
+/// Three voters of `RELEASED_PROGRAM` that take proxies.
+fn released_group(more: &[&str]) -> Voters {
     let own = format!("{APP} --appendonly yes --replicate-config yes");
-    let options = [&own.split(' ').collect::<Vec<_>>(), &RECEIPTS[..]].concat();
-    let mut group = Voters(start_following(3, |_, role| {
+    let options = [&own.split(' ').collect::<Vec<_>>(), &RECEIPTS[..], more].concat();
+    let group = Voters(start_following(3, |_, role| {
         let mut server = Server::prepare(Product::Ours, &Voters::options(&[&options, role].concat()));
         // That release may have the same version as this one.
         let link = server.folder.path().join("redis-server");
@@ -186,6 +188,12 @@ fn upgrade_behind(proxy_program: &str) -> (Voters, Proxy) {
         server
     }));
     assert_eq!(group.settle(3), 0);
+    group
+}
+
+/// Upgrades the servers of 22f73d74 one by one under the clients of a proxy, which is of either release.
+fn upgrade_behind(proxy_program: &str) -> (Voters, Proxy) {
+    let mut group = released_group(&[]);
     assert_eq!(texts(&group.0[0].call(&["CONFIG", "GET", "quorum-commit-messages"])), [""; 0]);
 
     let ports: Vec<u16> = group.0.iter().map(|server| server.port).collect();
@@ -241,6 +249,67 @@ fn a_release_without_replays_is_upgraded_with_its_proxies_first_or_last() {
             assert_hears(&mut subscribers[0], 0..1);
         } else {
             assert_cut(&mut subscribers[0]);
+        }
+    }
+}
+
+/// Sessions that watch a calm key and a busy one, and a reader at the end of a stream.
+fn watch_and_wait(proxy: &Proxy, primary: &Server) -> [Client; 3] {
+    let reader = block(session_after(proxy, "PING"), primary, "XREAD BLOCK 0 STREAMS log $");
+    [session_after(proxy, "WATCH calm"), session_after(proxy, "WATCH n"), reader]
+}
+
+#[test]
+#[ignore = "needs the build of 3f8ca973, which .ci/nightly makes"]
+fn a_release_without_moved_watches_is_upgraded_with_its_proxies_first_or_last() {
+    for (program, is_upgraded) in [(crate::support::program().to_owned(), true), (released_program(), false)] {
+        let mut group = released_group(&COMMITS);
+        let ports: Vec<u16> = group.0.iter().map(|server| server.port).collect();
+        let proxy = Proxy::start_program(&program, &ports, &["--primary-port-timeout", "120000"]);
+        let mut subscribers = ["SUBSCRIBE news", "PSUBSCRIBE *"].map(|line| session_after(&proxy, line));
+        let mut writer = proxy.session();
+        let mut count = 0;
+
+        // After each step, both releases lead the others once, while there are both.
+        for (number, successors) in [(2, [2, 0]), (1, [2, 1]), (0, [2, 0])] {
+            let server = &mut group.0[number];
+            server.shutdown(&[]);
+            server.program = None;
+            server.restart();
+
+            for successor in successors {
+                let leader = &group.0[group.settle(3)];
+                let [mut calm, mut busy, mut reader] = watch_and_wait(&proxy, leader);
+                hand_over(&group, &group.0[successor]);
+
+                assert_eq!(writer.call(&["INCR", "n"]), Value::Int(i64::from(count) + 1));
+                publish(&mut writer, count..count + 1);
+                for subscriber in &mut subscribers {
+                    assert_hears(subscriber, count..count + 1);
+                }
+                count += 1;
+
+                let id = format!("{count}-1");
+                add(&group.0[successor], "log", &[&id]);
+                assert_eq!(ids(&reader.reply()), [id]);
+                assert_eq!(commits(&mut calm), leader.program.is_none() && group.0[successor].program.is_none());
+                assert!(!commits(&mut busy));
+            }
+        }
+
+        let [mut calm, mut busy, mut reader] = watch_and_wait(&proxy, &group.0[0]);
+        writer.ok(&["SET", "k", "v"]);
+        await_frames(proxy.session());
+        crash_behind(&proxy, &mut group, |primary| {
+            primary.call(&["INCR", "n"]);
+            add(primary, "log", &["100-1"]);
+        });
+
+        assert!(commits(&mut calm) && !commits(&mut busy));
+        if is_upgraded {
+            assert_eq!(ids(&reader.reply()), ["100-1"]);
+        } else {
+            assert_cut(&mut reader);
         }
     }
 }
