@@ -25,6 +25,8 @@ const LIMIT: &str = "300";
 pub enum Language {
     Js,
     Python,
+    /// With the packages that need an earlier redis-py.
+    PythonRedis5,
 }
 
 impl Language {
@@ -32,7 +34,7 @@ impl Language {
     fn program(self) -> &'static str {
         match self {
             Self::Js => "node",
-            Self::Python => "python3",
+            Self::Python | Self::PythonRedis5 => "python3",
         }
     }
 
@@ -42,6 +44,7 @@ impl Language {
         let (list, mut command) = match self {
             Self::Js => (jobs.join("js/package.json"), Command::new("npm")),
             Self::Python => (jobs.join("python/requirements.txt"), Command::new("python3")),
+            Self::PythonRedis5 => (jobs.join("python/requirements-redis5.txt"), Command::new("python3")),
         };
         match self {
             Self::Js => {
@@ -55,7 +58,7 @@ impl Language {
                     "--prefix",
                 ]);
             }
-            Self::Python => {
+            Self::Python | Self::PythonRedis5 => {
                 command.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r"]).arg(&list);
                 command.arg("--target");
             }
@@ -70,7 +73,9 @@ impl Language {
         command.args([limit, self.program()]);
         match self {
             Self::Js => command.arg(format!("{JOBS}/js/run.js")).env("NODE_PATH", packages.join("node_modules")),
-            Self::Python => command.args(["-B", &format!("{JOBS}/python/run.py")]).env("PYTHONPATH", packages),
+            Self::Python | Self::PythonRedis5 => {
+                command.args(["-B", &format!("{JOBS}/python/run.py")]).env("PYTHONPATH", packages)
+            }
         };
         command.args([job, &port.to_string()]);
         command
@@ -78,12 +83,13 @@ impl Language {
 
     /// The folder with the packages; nothing where they cannot be had.
     pub fn packages(self) -> Option<&'static Path> {
-        static FOLDERS: [OnceLock<Option<PathBuf>>; 2] = [OnceLock::new(), OnceLock::new()];
-        let folder = FOLDERS[usize::from(self == Self::Python)].get_or_init(|| {
+        static FOLDERS: [OnceLock<Option<PathBuf>>; 3] = [const { OnceLock::new() }; 3];
+        let folder = FOLDERS[self as usize].get_or_init(|| {
             if !have(self.program()) || (self == Self::Js && !have("npm")) {
                 return None;
             }
-            let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("ecosystem-{}", self.program()));
+            let suffix = if self == Self::PythonRedis5 { "-redis5" } else { "" };
+            let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("ecosystem-{}{suffix}", self.program()));
             std::fs::create_dir_all(&folder).unwrap();
             let (list, mut install) = self.installation(&folder);
             let (wanted, done) = (std::fs::read(list).unwrap(), folder.join("installed"));

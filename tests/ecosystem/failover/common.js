@@ -1,7 +1,8 @@
 // What the programs of Node share. tests/faults/whole_product/applications.rs reads the lines.
 const { readFileSync } = require('node:fs');
 const { setTimeout } = require('node:timers/promises');
-const Redis = require('ioredis');
+// A last argument `ioredis-5` chooses the version that Bull brings.
+const Redis = require(process.argv.at(-1) === 'ioredis-5' ? 'bull/node_modules/ioredis' : 'ioredis');
 
 const report = (error) => console.error(new Date().toISOString(), error.message);
 

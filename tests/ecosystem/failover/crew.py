@@ -1,4 +1,4 @@
-"""What once.py and messages.py share.
+"""What once.py, messages.py and async_workers.py share.
 
 tests/faults/whole_product/once/crew.rs explains the lines.
 """

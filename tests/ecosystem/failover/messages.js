@@ -1,8 +1,9 @@
-// Socket.IO with both libraries, and a publisher that also writes. All have their default settings.
+// Socket.IO with both libraries, a publisher that also writes, and BullMQ's events. All have their default settings.
 const { once } = require('node:events');
 const { createServer } = require('node:http');
 const { setTimeout } = require('node:timers/promises');
 const { createAdapter } = require('@socket.io/redis-adapter');
+const { Queue, QueueEvents } = require('bullmq');
 const { createClient } = require('redis');
 const { Server } = require('socket.io');
 const { io } = require('socket.io-client');
@@ -11,6 +12,8 @@ const { say, expect, heartbeat, connect, repeat, checkCounter, checkNumbers, fin
 const { REDIS_URL, PREFIX } = process.env;
 // How long the last message may take.
 const DRAIN_MS = 10_000;
+// A request that takes this long has probably waited for a new primary.
+const PAUSE_MS = 100;
 
 async function connectIoredis(workload) {
   const client = connect(workload);
@@ -80,7 +83,38 @@ async function incrAndPublish(workload) {
   await checkMessages(workload, numbers, count);
 }
 
+// A queue without events, whose `QueueEvents` waits in `XREAD … $`.
+async function idleQueue(workload, number) {
+  const name = `${PREFIX}-${workload}-${number}`;
+  const connection = connect(workload, { maxRetriesPerRequest: null });
+  // A crash closes a reader at the moment at which it renews its wait, so this one never does.
+  const events = new QueueEvents(name, { connection, blockingTimeout: 0 });
+  await events.waitUntilReady();
+  await setTimeout(PAUSE_MS);
+  return { queue: new Queue(name, { connection }), events };
+}
+
+// A job is added right after each pause, when the reader may not have reached the next primary yet.
+async function queueEvents(workload) {
+  const client = connect(workload);
+  let idle = await idleQueue(workload, 'first');
+
+  await repeat(workload, 20, async (number) => {
+    const beganMs = Date.now();
+    await client.ping();
+    if (Date.now() - beganMs < PAUSE_MS) {
+      return;
+    }
+
+    const added = once(idle.events, 'added').then(() => true);
+    await idle.queue.add('note', {});
+    say((await Promise.race([added, setTimeout(DRAIN_MS, false)])) ? 'writes' : 'missed', workload, 1);
+    idle = await idleQueue(workload, number);
+  });
+}
+
 finish([
+  queueEvents('bullmq-events'),
   socketIo('socket.io-ioredis', connectIoredis),
   socketIo('socket.io-node-redis', connectNodeRedis),
   incrAndPublish('ioredis-incr-publish'),

@@ -1,4 +1,4 @@
-// Two socket.io servers, joined by the Pub/Sub adapter: node socket-io-jobs.js worker|producer
+// Two socket.io servers, joined by the Pub/Sub adapter: node socket-io-jobs.js worker|producer [ioredis-5]
 // The producer broadcasts, and a browser of the worker receives.
 const { createServer } = require('node:http');
 const { createAdapter } = require('@socket.io/redis-adapter');
@@ -7,7 +7,7 @@ const { io } = require('socket.io-client');
 const { connect, produce } = require('./common.js');
 
 const http = createServer();
-const server = new Server(http, { adapter: createAdapter(connect(), connect()) });
+const server = new Server(http, { adapter: createAdapter(connect(), connect(), { key: process.argv[3] }) });
 if (process.argv[2] === 'worker') {
   http.listen(0, '127.0.0.1', () => {
     const browser = io(`http://127.0.0.1:${http.address().port}`, { transports: ['websocket'] });

@@ -104,6 +104,11 @@ const RECIPES: [Recipe; 4] = [
     ("BullMQ", true, "node bullmq-jobs.js worker", "node bullmq-jobs.js producer"),
     ("socket.io", false, "node socket-io-jobs.js worker", "node socket-io-jobs.js producer"),
 ];
+/// These use ioredis 5, and exit if a login gets an error.
+const LOGINS: [Recipe; 2] = [
+    ("Bull", true, "node bull-jobs.js worker", "node bull-jobs.js producer"),
+    ("socket.io-5", false, "node socket-io-jobs.js worker ioredis-5", "node socket-io-jobs.js producer ioredis-5"),
+];
 /// Its worker exits if it loses its connection during a job, as behind a load balancer it does.
 const RQ: Recipe = ("RQ", true, "python3 -B rq_jobs.py worker", "python3 -B rq_jobs.py producer");
 
@@ -243,6 +248,7 @@ fn no_worker_exits_behind_the_proxy_in_failovers_or_in_an_outage_of_the_whole_gr
     let url = fs::read_to_string(site.folder().file("shop/app/url")).unwrap();
     let Some(environment) = environment(&site, url.trim().into()) else { return };
     let Some(mut programs) = Program::start_all(&site, &environment) else { return };
+    programs.extend(LOGINS.map(|recipe| Program::start(&site, recipe, &environment)));
     programs.push(Program::start(&site, RQ, &environment));
     assert_work(&programs, "the start", now_ms(), now_ms() + 2 * RECOVERY_MS);
 

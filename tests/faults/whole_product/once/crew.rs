@@ -39,9 +39,18 @@ const WRITERS: [&str; 9] = [
 pub const SHARERS: [&str; 3] = ["shared-get", "shared-lrange", "shared-hgetall"];
 const SUBSCRIBERS: [&str; 2] = ["subscriber-ioredis", "subscriber-redis-py"];
 const PUBLISHER: &str = "publisher";
-/// The workloads of `messages.*`.
-const FRAMEWORKS: [&str; 6] =
-    ["socket.io-ioredis", "socket.io-node-redis", "ioredis-incr-publish", "redis-py-watch", "celery", "action-cable"];
+/// The workloads of `messages.*` and `async_workers.py`.
+const FRAMEWORKS: [&str; 9] = [
+    "socket.io-ioredis",
+    "socket.io-node-redis",
+    "ioredis-incr-publish",
+    "redis-py-watch",
+    "celery",
+    "action-cable",
+    "bullmq-events",
+    "arq",
+    "faststream",
+];
 
 /// Numbers by name. None is zero.
 pub type Counts = BTreeMap<String, u64>;
@@ -120,7 +129,7 @@ pub struct Crew {
 impl Crew {
     /// Installs the libraries, which a running group should not have to wait for. False where they cannot be had.
     pub fn is_available() -> bool {
-        Language::Js.packages().is_some() && Language::Python.packages().is_some()
+        [Language::Js, Language::Python, Language::PythonRedis5].iter().all(|language| language.packages().is_some())
     }
 
     /// Returns when each workload runs. All keys of the crew have its name.
@@ -135,7 +144,8 @@ impl Crew {
 
     /// The same for the frameworks that publish, subscribe and watch.
     pub fn of_frameworks(site: &Site, name: &str, entrance: &Entrance) -> Self {
-        let programs = ["node messages.js", "python3 -B messages.py", "ruby messages.rb"];
+        let programs =
+            ["node messages.js", "python3 -B messages.py", "ruby messages.rb", "python3 -B async_workers.py"];
         Self::of_programs(site, name, entrance, &programs, FRAMEWORKS.into())
     }
 
@@ -149,11 +159,12 @@ impl Crew {
         let errors = File::options().create(true).append(true).open(&errors_path).unwrap();
         let mut crew = Self { programs: Vec::new(), workloads, printed: Arc::default(), errors_path };
 
-        for words in lines.iter().map(|line| line.split(' ')) {
+        for line in lines {
+            let python = if line.ends_with("async_workers.py") { Language::PythonRedis5 } else { Language::Python };
             let mut command = Command::new("ip");
-            command.args(["netns", "exec", &site.net.namespace(HOST)]).args(words).current_dir(PROGRAMS);
+            command.args(["netns", "exec", &site.net.namespace(HOST)]).args(line.split(' ')).current_dir(PROGRAMS);
             command.env("NODE_PATH", Language::Js.packages().unwrap().join("node_modules"));
-            command.env("PYTHONPATH", Language::Python.packages().unwrap()).env("PREFIX", name);
+            command.env("PYTHONPATH", python.packages().unwrap()).env("PREFIX", name);
             match entrance {
                 Entrance::Machine(url) => {
                     command.env("REDIS_URL", url).env("REDIS_CA", site.folder().file("shop/admin/ca.crt"))
