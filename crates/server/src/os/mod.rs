@@ -10,6 +10,7 @@ pub mod hangs;
 pub mod hash_key;
 pub mod launch;
 pub mod log;
+pub mod memory;
 pub mod process;
 pub mod signals;
 pub mod worker;

@@ -1,0 +1,69 @@
+//! How much memory the machine has, and how much of it the process's container may use.
+
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// For how long a reading of the container's limit is used. The limit can change, but it takes several files to read.
+const LIMIT_KEPT: Duration = Duration::from_secs(5);
+
+/// Memory of the machine, bytes. It is 0 if the system does not tell.
+pub fn total_memory() -> u64 {
+    let text = datafiles::disk::read_text("/proc/meminfo").unwrap_or_default();
+    let line = text.lines().find_map(|l| l.strip_prefix("MemTotal:"));
+    line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).map_or(0, |kb| kb * 1024)
+}
+
+/// The lowest memory limit of the process's control groups, bytes.
+pub fn recent_container_limit() -> Option<u64> {
+    static LAST: Mutex<Option<(Instant, Option<u64>)>> = Mutex::new(None);
+    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+    last.take_if(|(at, _)| at.elapsed() >= LIMIT_KEPT);
+    last.get_or_insert_with(|| (Instant::now(), container_limit(&|path| datafiles::disk::read_text(path).ok()))).1
+}
+
+/// The lowest limit of the process's control group and those above it, in version 2 or version 1. A container may see its own group as
+/// the root of the file system although `/proc` has a longer path, so levels without a file are skipped.
+fn container_limit(read: &dyn Fn(&Path) -> Option<String>) -> Option<u64> {
+    let mut limits = Vec::new();
+    for line in read(Path::new("/proc/self/cgroup"))?.lines() {
+        let (root, files, group) = match line.splitn(3, ':').collect::<Vec<_>>()[..] {
+            // Above `memory.high` the kernel slows the process down until it is of no use.
+            ["0", "", group] => ("/sys/fs/cgroup", &["memory.max", "memory.high"][..], group),
+            [_, "memory", group] => ("/sys/fs/cgroup/memory", &["memory.limit_in_bytes"][..], group),
+            _ => continue,
+        };
+        for level in Path::new(group.trim_start_matches('/')).ancestors() {
+            for file in files {
+                let text = read(&Path::new(root).join(level).join(file));
+                limits.extend(text.and_then(|text| text.trim().parse::<u64>().ok()));
+            }
+        }
+    }
+    limits.into_iter().min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_above_the_process_counts() {
+        for (groups, files, limit) in [
+            ("0::/\n", &[("memory.max", "1000\n")][..], Some(1000)),
+            ("0::/pod/app\n", &[("pod/app/memory.max", "max\n"), ("pod/memory.max", "700\n")], Some(700)),
+            ("0::/pod/app\n", &[("pod/app/memory.max", "500\n"), ("pod/memory.max", "700\n")], Some(500)),
+            ("0::/app\n", &[("app/memory.max", "max\n"), ("other/memory.max", "5\n")], None),
+            ("5:cpu:/x\n4:memory:/docker/1f\n0::/\n", &[("memory/memory.limit_in_bytes", "900\n")], Some(900)),
+            ("0::/pod/app\n", &[("pod/app/memory.max", "500\n"), ("pod/memory.high", "400\n")], Some(400)),
+            ("0::/app\n", &[("app/memory.max", "500\n"), ("app/memory.high", "max\n")], Some(500)),
+            ("", &[], None),
+        ] {
+            let read = |path: &Path| match path.strip_prefix("/sys/fs/cgroup") {
+                Ok(path) => files.iter().find(|(name, _)| path == Path::new(name)).map(|(_, text)| (*text).to_owned()),
+                Err(_) => Some(groups.to_owned()),
+            };
+            assert_eq!(container_limit(&read), limit, "{groups} {files:?}");
+        }
+    }
+}
