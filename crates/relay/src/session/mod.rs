@@ -457,6 +457,11 @@ impl Session {
     pub fn accept(&mut self, now_ms: i64, accepted: Accepted) {
         let Phase::Opening { began_ms, .. } = self.phase else { unreachable!("only a handshake is accepted") };
 
+        // Rule 13: this primary's word that a write has not run holds only for its own successors.
+        if self.resume.is_repeating && self.resume.token.written > 0 {
+            self.resume.name_history(&accepted.history);
+        }
+
         // The subscriptions bind the session to the primary, until that reports them anew.
         let is_at_rest = core::mem::take(&mut self.resume.token.subscriptions).is_empty();
         let progress = Progress { executed: 0, written: self.resume.token.written, is_at_rest };
@@ -834,8 +839,7 @@ impl Session {
             if !is_at_rest || is_queueing || !link.may_repeat(settings, unanswered) && !breaks(Mutant::RepeatsWrites) {
                 let doubt =
                     link.doubt(settings, unanswered, self.resume.standing.transaction, self.resume.is_repeating)?;
-                self.resume.doubt =
-                    Some(OpenDoubt { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
+                self.resume.open_doubt(OpenDoubt { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
             } else if self.resume.is_repeating && !is_lone_stream_wait(unanswered) {
                 return Err(Closure::Repeated);
             }

@@ -109,6 +109,26 @@ impl Resume {
         self.standing.transaction.queued_from = None;
     }
 
+    /// Rule 13: the next primary may find that a write has not run, while the lost one still has it. `FORCE` can bring
+    /// that one back. So from now on the session counts as a writer, which only a successor of each primary takes.
+    pub(super) fn open_doubt(&mut self, open: OpenDoubt) {
+        if self.token.written == 0 {
+            self.name_history(&open.doubt.history);
+            self.token.written = 1;
+        }
+        self.doubt = Some(open);
+    }
+
+    /// The primary with this replication ID has taken the session. Until its first frame, the state names an earlier one.
+    pub(super) fn name_history(&mut self, history: &str) {
+        let Some(state) = State::decode(&self.token.state).filter(|state| state.history != history.as_bytes()) else {
+            return;
+        };
+
+        // The offset of the watches belongs to the earlier history.
+        self.set_state(State { history: history.into(), watches: None, ..state }.encode());
+    }
+
     pub(super) fn set_state(&mut self, state: Vec<u8>) {
         let decoded = State::decode(&state);
         self.standing = Standing::of(decoded.as_ref());

@@ -3,6 +3,7 @@
 //! A request is a line with its number, and its reply a line with the same number and the session's database. Every seventh request selects
 //! another database, and every fifth blocks for a while.
 
+mod doubts;
 mod messages;
 mod reads;
 mod touches;
