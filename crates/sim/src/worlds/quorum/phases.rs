@@ -152,6 +152,7 @@ impl World {
             self.sentinels.iter_mut().for_each(|sentinel| sentinel.stop(&mut self.wire));
         }
         let (healed_at, first_call) = (self.now(), self.check.history.calls.len() as u32);
+        let congested_ms = self.wire.congested_ms();
         // A stop that is under way may still take a majority's memory.
         let is_settled = |p: &Process| !p.member().is_starting() && p.member().stop_deadline_ms().is_none();
         self.run_until(AFTERMATH_MS, LOOK_MS, |world| {
@@ -162,6 +163,8 @@ impl World {
         });
         let is_manual = !is_automatic && (self.plan.sentinels == Sentinels::None || self.may_strand_sentinels());
         let bound_ms = if self.plan.sentinels == Sentinels::None { SELF_FAILOVER_BOUND_MS } else { SENTINEL_BOUND_MS };
+        // A real link would send its queue at full speed now. These keep their pace, so their repair ends later.
+        let bound_ms = bound_ms + congested_ms;
         let mut next_order_at = healed_at + 500;
         let serves = self.run_until(healed_at + bound_ms - self.now(), LOOK_MS, |world| {
             // Redis's sentinels may promote the next server that has missed the founding, and are then content.

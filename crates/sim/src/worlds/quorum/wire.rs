@@ -514,6 +514,11 @@ impl Wire {
         self.ends.iter().map(|end| end.last_at.saturating_sub(self.now)).max().unwrap_or(0)
     }
 
+    /// How long the streams that slow links have queued still delay other parcels.
+    pub fn congested_ms(&self) -> u64 {
+        self.full_until.iter().max().map_or(0, |until| until.saturating_sub(self.now))
+    }
+
     /// How long any other parcel from this end waits behind those streams.
     fn queued_ms(&self, from: Socket) -> u64 {
         self.full_until[self.node(from)].saturating_sub(self.now).min(self.queue_ms)
