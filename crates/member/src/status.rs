@@ -129,7 +129,7 @@ pub enum Reason {
     Handover,
     /// The server has stalled, and checks that its replicas still follow it.
     LeadershipCheck,
-    /// The primary of a commit quorum has not run for a while, and waits until a majority confirms it.
+    /// The primary of a commit quorum has not run for a while, and waits until a majority confirms it. Reads wait too.
     Waking,
     /// The server is stopping.
     Shutdown,
@@ -227,6 +227,11 @@ impl Status {
     pub fn writes(&self) -> Writes {
         let refusal = Reason::REFUSING.into_iter().find(|reason| self.has(*reason));
         refusal.map(Writes::Refuse).or(self.hold().map(Writes::Hold)).unwrap_or(Writes::Accept)
+    }
+
+    /// Rule 67: whether reads of the data wait too. A slow one would make the next gap.
+    pub fn holds_reads(&self) -> bool {
+        self.has(Reason::Waking) && !breaks(Mutant::QuorumReadsAfterGap)
     }
 
     /// The first reason why the stream must not grow. It also stops expiry and `PUBLISH`, whether or not writes are refused.

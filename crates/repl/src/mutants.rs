@@ -232,6 +232,8 @@ pub enum Mutant {
     QuorumWritesAfterGap,
     /// It appends heartbeats then.
     QuorumBeatsAfterGap,
+    /// It runs reads then.
+    QuorumReadsAfterGap,
     /// A lease is judged by the time before the batch.
     QuorumClockBeforeBatch,
     /// Output that answers no request waits for nothing.

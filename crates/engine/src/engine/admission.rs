@@ -120,6 +120,14 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
         return Postpone;
     }
 
+    // After a gap the reply to a read waits for a probe anyway. A slow read would make another gap, and so starve the writes.
+    if conditions.any(Conditions::PAUSED)
+        && request_flags.any.has(Flags::USES_DATA)
+        && now.pause.is_held_by(Holder::Waking, now.steady_ms)
+    {
+        return Postpone;
+    }
+
     // A session can move only with no reply that still waits for a commit quorum. The next primary has been told
     // how many subscribers to expect, so their number must not change either.
     if client.any(ClientFlags::SESSION)
@@ -218,6 +226,34 @@ mod tests {
 
     fn gate(gate: Conditions) -> Conditions {
         gate
+    }
+
+    #[test]
+    fn a_primary_that_has_woken_postpones_reads_of_the_data_too() {
+        let cases = [
+            (Holder::Waking, "lcs", Verdict::Postpone),
+            (Holder::Waking, "eval_ro", Verdict::Postpone),
+            (Holder::Waking, "ping", Verdict::Run),
+            (Holder::Waking, "info", Verdict::Run),
+            (Holder::Shutdown, "lcs", Verdict::Run),
+        ];
+        for (holder, name, expected) in cases {
+            let flags = server_commands().find_full(name.as_bytes()).unwrap().flags;
+            let mut pause = Pause::default();
+            pause.begin(holder, i64::MAX, true);
+
+            let now = Context {
+                disk_error: &error::MISCONF,
+                conditions: Conditions::PAUSED,
+                client: ClientFlags::default(),
+                protocol: Protocol::V2,
+                memory_fits: true,
+                pause,
+                follows: false,
+                steady_ms: 1,
+            };
+            assert_eq!(decide(name, flags, RequestFlags::of(flags), &now), expected, "{holder:?} {name}");
+        }
     }
 
     #[test]

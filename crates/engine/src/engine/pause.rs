@@ -13,6 +13,10 @@ impl Engine {
     /// Ends what one holder holds back.
     pub fn pause_end(&mut self, holder: Holder) {
         self.pause.end(holder);
+        // That holder also postpones reads, which another one's pause of writes does not.
+        if holder == Holder::Waking {
+            self.clients.actions.push_back(Action::ResumePostponed);
+        }
         self.pause_changed();
     }
 

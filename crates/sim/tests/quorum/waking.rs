@@ -85,3 +85,27 @@ fn a_write_that_waits_for_a_lost_majority_ends_without_having_run() -> Verdict {
     assert_eq!(stage.value(0, 1), before);
     stage.end()
 }
+
+#[test]
+pub fn slow_reads_without_a_pause_starve_no_write() -> Verdict {
+    const READ_MS: u64 = 600;
+    let mut stage = Stage::new(distant_group(5000))?;
+    stage.connect(1, 0);
+    stage.run_for(500);
+
+    // A read arrives during each earlier one, so each round has another.
+    let mut write = None;
+    for number in 0..12 {
+        let read = stage.call(1, Command::Get(0)).unwrap();
+        stage.slow_call_down(read, READ_MS);
+        stage.run_for(if number == 0 { READ_MS / 2 } else { READ_MS });
+
+        if number == 2 {
+            write = stage.call(0, Command::Set(1));
+        }
+    }
+
+    stage.expect(stage.answer(write.unwrap()).is_some(), "slow reads starve a write")?;
+    stage.run_for(3000);
+    stage.end()
+}

@@ -484,6 +484,11 @@ impl World {
         self.clients[client].call(&mut self.wire, &mut self.check, command)
     }
 
+    /// A call that has yet to run takes its server so many milliseconds.
+    pub fn slow_call_down(&mut self, number: u32, ms: u64) {
+        self.check.costs.insert(number, super::Cost { bytes: 0, ms });
+    }
+
     /// The answer to a call, if there was one and it was no error.
     pub fn answer(&self, number: u32) -> Option<Value> {
         if let End::Answered(value, _) = self.check.history.calls[number as usize].end { Some(value) } else { None }

@@ -33,7 +33,7 @@ impl Driver<'_> {
         if let Parcel::Call(number) = parcel {
             let command = self.check.history.calls[*number as usize].command;
             let is_held = command.key().is_some_and(|key| self.holds_key(key, command.is_write()));
-            return is_held || (command.is_write() && self.is_paused());
+            return is_held || (command.is_write() && self.is_paused()) || self.status().holds_reads();
         }
         let is_write = matches!(parcel, Parcel::Command(args) if args[0] == b"PUBLISH")
             || matches!(parcel, Parcel::Cluster(note) if note.is_write());
