@@ -75,7 +75,9 @@ fn expect_while(args: &[&str], want: &[&str], meanwhile: &dyn Fn()) -> Json {
         let name = |finding: &Json| {
             format!("{} {}", finding["severity"].as_str().unwrap(), finding["check"].as_str().unwrap())
         };
-        let found: Vec<String> = findings.iter().map(name).collect();
+        // Many of these faults also cause refusals, sooner or later. `group/defaults.rs` tests their notes.
+        let is_of_refusals = |name: &String| ["note logins-failing", "note commands-refused"].contains(&&**name);
+        let found: Vec<String> = findings.iter().map(name).filter(|name| !is_of_refusals(name)).collect();
         found.iter().all(|own| want.contains(&own.as_str()))
             && want.iter().all(|wanted| found.iter().any(|own| own == wanted))
     });

@@ -1,5 +1,6 @@
 //! What the rules know: the topology, and each server's settings, users and write rate. No password is among it.
 
+use super::refused::Refused;
 use super::rehearsal::Rehearsal;
 use super::users::{Credentials, User};
 use client::reply::text;
@@ -61,6 +62,8 @@ pub struct Facts {
     pub details: Vec<Option<Result<Details, Failure>>>,
     /// For each node, what it says of the logins and the commands of a failover.
     pub rehearsals: Vec<Rehearsal>,
+    /// What the servers have refused their clients lately.
+    pub refused: Vec<Refused>,
     /// The connections showed a client certificate.
     pub has_certificate: bool,
 }

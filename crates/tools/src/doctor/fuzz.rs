@@ -1,7 +1,7 @@
 //! Fuzzes the discovery of a topology, the rules and their output with replies of any content.
 
 use super::facts::{Details, Facts};
-use super::{output, rehearsal, rules};
+use super::{output, refused, rehearsal, rules};
 use client::Info;
 use client::topology::{Node, fuzz};
 use resp::Value;
@@ -30,14 +30,14 @@ pub fn facts(data: &[u8]) -> Facts {
         Some(Ok(Details::parse(report, &replies, Duration::from_secs(1))))
     };
     let details = topology.nodes.iter().map(details).collect();
-    let mut facts = Facts { rehearsals: Vec::new(), details, topology, has_certificate: false };
-    facts.rehearsals = rehearsal::rehearse(
-        &|node, commands| {
-            let report = node.report.as_ref().map_err(Clone::clone)?;
-            Ok(commands.iter().map(|words| rehearsed(&report.info, words)).collect())
-        },
-        &facts,
-    );
+    let mut facts = Facts { rehearsals: Vec::new(), refused: Vec::new(), details, topology, has_certificate: false };
+
+    let ask = |node: &Node, commands: Vec<Vec<String>>| {
+        let report = node.report.as_ref().map_err(Clone::clone)?;
+        Ok(commands.iter().map(|words| rehearsed(&report.info, words)).collect())
+    };
+    facts.refused = refused::read(&ask, &facts, "default");
+    facts.rehearsals = rehearsal::rehearse(&ask, &facts);
     facts
 }
 
@@ -46,6 +46,7 @@ pub fn facts(data: &[u8]) -> Facts {
 fn rehearsed(info: &Info, words: &[String]) -> Value {
     let (field, healthy) = match words[1].as_str() {
         "DRYRUN" => (words[3].as_str(), "OK"),
+        "LOG" => return log(info),
         _ if words[0] == "CLIENT" => ("CLIENT", "name=sentinel-1-pubsub user=default"),
         _ if info.get("ACL").is_empty() => return users(info),
         _ => ("ACL", ""),
@@ -57,6 +58,16 @@ fn rehearsed(info: &Info, words: &[String]) -> Value {
             None => Value::Bulk(text.replace(';', "\n").into()),
         },
     }
+}
+
+/// Each field such as `log0:reason,auth,count,:2` is an entry of `ACL LOG`.
+fn log(info: &Info) -> Value {
+    let value = |word: &str| match word.strip_prefix(':').and_then(|digits| digits.parse().ok()) {
+        Some(number) => Value::Int(number),
+        None => Value::Bulk(word.into()),
+    };
+    let entry = |field| Value::Array(info.get(field).split(',').map(value).collect());
+    Value::Array(info.numbered("log").map(|(_, field)| entry(field)).collect())
 }
 
 fn users(info: &Info) -> Value {

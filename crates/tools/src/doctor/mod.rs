@@ -1,12 +1,13 @@
 //! `rekindle doctor`: examines a whole group or cluster, and changes nothing.
 //!
-//! This file collects the facts (`facts.rs`, `rehearsal.rs`), `rules/` turns them into findings without any I/O, and `output.rs`
-//! prints those. The findings about the group's present state come from `client::health`, and the rules here add those about its set-up.
+//! This file collects the facts (`facts.rs`, `rehearsal.rs`, `refused.rs`), `rules/` turns them into findings without any I/O, and
+//! `output.rs` prints those. The findings about the group's present state come from `client::health`, and the rules here add those about its set-up.
 
 mod facts;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;
 mod output;
+mod refused;
 mod rehearsal;
 mod rules;
 pub(crate) mod users;
@@ -81,7 +82,11 @@ fn collect(discovery: &Discovery, topology: Topology, began: Instant) -> Facts {
     };
     let details = topology.nodes.iter().map(details).collect();
     let has_certificate = discovery.tls.as_ref().is_some_and(|tls| !tls.identity.certificate.is_empty());
-    let mut facts = Facts { topology, details, rehearsals: Vec::new(), has_certificate };
-    facts.rehearsals = rehearsal::rehearse(&|node, commands| discovery.call_all(&[node], commands).remove(0), &facts);
+    let mut facts = Facts { topology, details, rehearsals: Vec::new(), refused: Vec::new(), has_certificate };
+
+    let ask = |node: &Node, commands| discovery.call_all(&[node], commands).remove(0);
+    let user = discovery.login.as_ref().and_then(|login| login.user.as_deref());
+    facts.refused = refused::read(&ask, &facts, user.unwrap_or("default"));
+    facts.rehearsals = rehearsal::rehearse(&ask, &facts);
     facts
 }

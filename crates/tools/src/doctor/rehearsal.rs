@@ -27,7 +27,7 @@ const OF_SENTINELS: [Need; 8] = [
 ];
 
 /// Sends a node commands, and returns one reply for each.
-type Ask<'a> = &'a dyn Fn(&Node, Vec<Vec<String>>) -> Result<Vec<Value>, Failure>;
+pub type Ask<'a> = &'a dyn Fn(&Node, Vec<Vec<String>>) -> Result<Vec<Value>, Failure>;
 
 /// What one node has answered.
 #[derive(Debug, Default)]

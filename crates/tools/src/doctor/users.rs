@@ -98,6 +98,12 @@ impl Credentials {
 }
 
 impl User {
+    /// Whether this is one of the user's passwords.
+    pub fn has_password(&self, password: &[u8]) -> bool {
+        let Password::Known(digest) = Credentials::new("", password).password else { return false };
+        self.accepted.as_ref().is_some_and(|accepted| accepted.contains(&digest))
+    }
+
     /// The name and the user of a line such as `user app on #5e88… ~app:* &* +@all (~other +get)`.
     pub fn parse(line: &str) -> Option<(String, Self)> {
         let (name, rules) = line.strip_prefix("user ")?.split_once(' ')?;

@@ -8,6 +8,7 @@ mod cluster;
 mod failover;
 mod logins;
 mod nodes;
+mod refused;
 mod replication;
 mod server;
 mod sharing;
@@ -39,6 +40,7 @@ pub fn examine(facts: &Facts, health: &Health) -> Vec<Finding> {
         cluster::examine,
         sharing::examine,
         alike::examine,
+        refused::examine,
     ] {
         rules(facts, &mut found);
     }

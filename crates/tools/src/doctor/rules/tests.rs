@@ -18,6 +18,18 @@ fn found(nodes: &[&str]) -> Vec<String> {
 }
 
 #[test]
+fn only_recent_refusals_are_noted_and_guessed_names_crowd_out_no_command() {
+    let entry = |number, reason, user: &str, age_s| {
+        format!(" log{number}:count,:1,reason,{reason},object,config,username,{user},age-seconds,{age_s}")
+    };
+    assert_eq!(found(&[&format!("role:master{}", entry(0, "auth", "app", 86_401))]), [""; 0]);
+
+    let guesses: String = (1..100).map(|number| entry(number, "auth", &format!("u{number}"), 1)).collect();
+    let findings = found(&[&format!("role:master{}{guesses}", entry(0, "command", "app", 86_399))]);
+    assert_eq!(findings, [&["note logins-failing"; 9][..], &["note commands-refused"]].concat());
+}
+
+#[test]
 fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
     let leader = "role:master quorum_state:leading quorum_group:g quorum_voters:3 quorum-failover-after:1000";
     for (fields, want) in [
