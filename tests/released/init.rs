@@ -7,7 +7,7 @@ use crate::support::groups::shop::Running;
 use crate::support::session::replay;
 use crate::support::shell::Shell;
 use crate::support::{Folder, PATIENCE, free_range, have, program, wait_until};
-use client::admin_folder::GroupFile;
+use client::admin_folder::{Durability, GroupFile};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -225,4 +225,19 @@ fn only_a_group_that_was_written_with_committed_messages_gives_them_to_new_machi
 
     assert!(fixtures("messages.conf").into_iter().all(commits_messages));
     assert!(!commits_messages(fixtures("init")[0].join("admin/group.conf")));
+}
+
+#[test]
+fn only_a_group_that_was_written_with_a_limit_and_a_fallback_user_gives_them_to_new_machines() {
+    let read = |file| {
+        let group = GroupFile::parse(&fs::read(file).unwrap()).unwrap();
+        (group.memory_percent, group.fallback_user, group.durability)
+    };
+
+    for file in fixtures("defaults.conf") {
+        assert_eq!(read(file), (Some(45), Some("app".into()), Durability::Memory));
+    }
+    for file in fixtures("messages.conf") {
+        assert_eq!(read(file), (None, None, Durability::Disk));
+    }
 }

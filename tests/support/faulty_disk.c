@@ -90,6 +90,7 @@ int open64(const char *path, int flags, ...) {
     va_end(rest);
     if (on("hang-statfs")) hang_statfs();
     look_up(path);
+    if (strcmp(path, "/proc/sys/kernel/random/boot_id") == 0 && on("boot")) return openat(faults, "boot", flags);
     if ((flags & O_CREAT) && on("read-only")) return fail(EROFS);
     if ((flags & O_CREAT) && on("too-many-files")) return fail(EMFILE);
     return openat(AT_FDCWD, path, flags, mode);

@@ -34,13 +34,20 @@ impl FaultyDisk {
         wait_until(PATIENCE, || self.0.path().join("hanging").exists());
     }
 
+    /// The next server finds its machine rebooted.
+    pub fn reboot(&self) {
+        fs::copy("/proc/sys/kernel/random/uuid", self.0.file("uuid")).unwrap();
+        fs::rename(self.0.file("uuid"), self.0.file("boot")).unwrap();
+    }
+
     /// Drops every name and byte that a killed server had not synced in this directory of its append-only file.
     pub fn lose_power(&self, aof_dir: &Path) {
         fs::remove_dir_all(aof_dir).unwrap();
         fs::create_dir(aof_dir).unwrap();
         for entry in fs::read_dir(self.0.file("names")).unwrap().map(Result::unwrap) {
             let record = fs::metadata(self.0.file(&format!("len.{}", entry.metadata().unwrap().ino())));
-            let synced = record.map_or(0, |record| record.len());
+            // The record may be that of an earlier file with the same inode.
+            let synced = record.map_or(0, |record| record.len()).min(entry.metadata().unwrap().len());
             fs::File::options().write(true).open(entry.path()).unwrap().set_len(synced).unwrap();
             fs::hard_link(entry.path(), aof_dir.join(entry.file_name())).unwrap();
         }

@@ -5,6 +5,7 @@ pub mod admission;
 pub mod archive;
 pub mod certificates;
 pub mod client;
+pub mod container;
 pub mod data;
 pub mod faulty_disk;
 pub mod firewall;

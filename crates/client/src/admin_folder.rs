@@ -8,6 +8,10 @@
 //!                   data-dir DIR       the servers' data folder, if it is not the default
 //!                   script-time-limit MS   that option of new machines, if they get it
 //!                   save-points yes|no     with no, new machines get `save ""`; yes if the line is missing
+//!                   commit-messages yes|no     with yes, new machines get `quorum-commit-messages yes`
+//!                   maxmemory N%       what the servers of one host may use together, if new machines get a limit
+//!                   auth-fallback-user USER    that option of new machines, if they get it
+//!                   durability disk|memory     with memory, new machines get `appendfsync everysec`
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!                   shard N ID HOST…   one line for each shard, if the group has shards
 //!                   removed HOST…      with shards, the machines that have left the group or shard 1
@@ -59,6 +63,16 @@ pub fn address_of(machine: &Machine) -> Address {
     Address { host: machine.host().to_owned(), port: machine.port() }
 }
 
+/// Where a write must be before it is acknowledged.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum Durability {
+    /// On the disks of two machines. No power cut loses it.
+    #[default]
+    Disk,
+    /// In the memory of two machines, which is faster. If most machines lose power together, the last two seconds can be lost.
+    Memory,
+}
+
 /// The contents of `group.conf`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupFile {
@@ -80,6 +94,12 @@ pub struct GroupFile {
     pub has_save_points: bool,
     /// Whether the files of new machines have `quorum-commit-messages yes`. Groups from earlier releases lack that.
     pub commits_messages: bool,
+    /// The share of a host's memory that its new servers divide among them. Groups from earlier releases have no limit.
+    pub memory_percent: Option<u8>,
+    /// The `auth-fallback-user` in the files of new machines. Groups from earlier releases have none.
+    pub fallback_user: Option<String>,
+    /// What decides the `appendfsync` of new machines.
+    pub durability: Durability,
     /// The ID of the group that `rekindle group found` has finished founding.
     pub founded: Option<String>,
     /// The shards, in the order of their numbers. It is empty for a group without shards, and otherwise has shard 1.
@@ -210,6 +230,9 @@ impl GroupFile {
             script_time_limit_ms: None,
             has_save_points: true,
             commits_messages: false,
+            memory_percent: None,
+            fallback_user: None,
+            durability: Durability::Disk,
             founded: None,
             shards: Vec::new(),
             removed: Vec::new(),
@@ -361,6 +384,16 @@ impl GroupFile {
             }
             "save-points" => self.has_save_points = yes_or_no()?,
             "commit-messages" => self.commits_messages = yes_or_no()?,
+            "maxmemory" => {
+                let percent = only()?.strip_suffix('%').and_then(|digits| digits.parse().ok());
+                let percent = percent.filter(|percent| (1..=100).contains(percent));
+                self.memory_percent = Some(percent.ok_or("'maxmemory' takes a percentage here, such as 45%")?);
+            }
+            "auth-fallback-user" => self.fallback_user = Some(only()?),
+            "durability" => {
+                self.durability =
+                    clap::ValueEnum::from_str(&only()?, true).map_err(|_| "'durability' takes disk or memory")?;
+            }
             "founded" => self.founded = Some(only()?),
             "removed" => self.removed = parse_machines(values)?,
             "shard" => {
@@ -371,7 +404,8 @@ impl GroupFile {
                 self.shards.push(line);
             }
             _ => {
-                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points, founded, shard and removed";
+                let known = "group, tls, address, archive, data-dir, script-time-limit, save-points, commit-messages, \
+                             maxmemory, auth-fallback-user, durability, founded, shard and removed";
                 return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
             }
         }
@@ -413,10 +447,20 @@ impl fmt::Display for GroupFile {
         if self.commits_messages {
             writeln!(f, "commit-messages yes")?;
         }
-        let Self { address, archive, data_dir, founded, .. } = self;
-        for (keyword, value) in
-            [("address", address), ("archive", archive), ("data-dir", data_dir), ("founded", founded)]
-        {
+        if let Some(percent) = self.memory_percent {
+            writeln!(f, "maxmemory {percent}%")?;
+        }
+        if self.durability == Durability::Memory {
+            writeln!(f, "durability memory")?;
+        }
+        let Self { fallback_user, address, archive, data_dir, founded, .. } = self;
+        for (keyword, value) in [
+            ("auth-fallback-user", fallback_user),
+            ("address", address),
+            ("archive", archive),
+            ("data-dir", data_dir),
+            ("founded", founded),
+        ] {
             if let Some(value) = value {
                 writeln!(f, "{keyword} {}", as_word(value))?;
             }
@@ -662,6 +706,8 @@ mod tests {
             ("group shop db1 DB1:6379", 1, "db1 is named twice"),
             ("group shop db1\ntsl no", 2, "'tsl' is unknown"),
             ("group shop db1\nscript-time-limit 30s", 2, "milliseconds"),
+            ("group shop db1\nmaxmemory 4gb", 2, "takes a percentage"),
+            ("group shop db1\ndurability fast", 2, "disk or memory"),
             ("group shop db1\ntls off", 2, "yes or no"),
             ("group shop db1\nsave-points 60", 2, "'save-points' takes yes or no"),
             ("group shop db1\ntls yes\ntls no", 3, "a line 'tls' already"),

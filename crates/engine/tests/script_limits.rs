@@ -35,7 +35,7 @@ fn a_reply_that_no_script_can_hold_is_an_error() {
 #[test]
 fn the_memory_of_scripts_does_not_count_towards_maxmemory() {
     let mut s = Server::new();
-    s.configure(|config| config.maxmemory.0 = 20_000_000);
+    s.configure(|config| config.maxmemory = options::values::MemoryLimit::of_bytes(20_000_000));
     let script = "local t = {} for i = 1, 30 do t[i] = string.rep('y', 1000000 - i) end return #t";
     for _ in 0..2 {
         let reply = s.run_words(s.first, &[&words("EVAL")[..], &[script.into()], &words("0")[..]].concat());

@@ -10,6 +10,8 @@ const BYTES_MIN: i64 = 16 << 10;
 const IMPLIED_BYTES_MAX: i64 = 64 << 20;
 /// `maxmemory` divided by this is the implied backlog.
 const MAXMEMORY_DIVISOR: i64 = 32;
+/// The same for a percentage. A group from `rekindle init` has one, and needs its backlog for receipts.
+const PERCENTAGE_DIVISOR: i64 = 8;
 
 /// Whether a backlog leaves little room for keys. The default of 1 MB is never blamed, because `maxmemory` is too small then.
 pub fn crowds_out_keys(backlog_bytes: u64, maxmemory: u64) -> bool {
@@ -30,10 +32,11 @@ impl Config {
 
     /// Adapts an implied backlog to `maxmemory`, and raises any backlog to the minimum. Call it after each change of the options.
     pub fn fit_backlog(&mut self) {
+        let divisor = if self.maxmemory.percent().is_some() { PERCENTAGE_DIVISOR } else { MAXMEMORY_DIVISOR };
         let bytes = match self.maxmemory.get() {
             _ if !self.is_backlog_implied => self.repl_backlog_size.get(),
             0 => IMPLIED_BYTES_MAX,
-            maxmemory => (maxmemory / MAXMEMORY_DIVISOR).min(IMPLIED_BYTES_MAX),
+            maxmemory => (maxmemory / divisor).min(IMPLIED_BYTES_MAX),
         };
         self.repl_backlog_size.0 = bytes.max(BYTES_MIN);
     }

@@ -151,7 +151,7 @@ impl Config {
                 self.directive(name, values, &place).map_err(|reason| fail(line.explain(&reason, comment)))?;
                 has_saves |= name.eq_ignore_ascii_case(b"save");
                 if let Some(option) = (!outer.is_empty()).then(|| find(name)).flatten() {
-                    self.included.insert(option.name, option.show(self));
+                    self.included.insert(option.name, option.as_set(self));
                 }
                 continue;
             }
@@ -359,7 +359,7 @@ fn rewrite_with(old: &[u8], config: &Config, mut user_lines: Rewriting, all: boo
         // The included file would override a new value in this line at the next start, so the value goes further down.
         let overridden = config.included.get(option.name).filter(|_| last_include.is_some_and(|include| at < include));
         if is_ignored || overridden.is_some() {
-            settled.extend((is_ignored || overridden == Some(&option.show(config))).then_some(option.name));
+            settled.extend((is_ignored || overridden == Some(&option.as_set(config))).then_some(option.name));
             out.push(vec![line.bytes.to_vec()]);
             continue;
         }
@@ -376,7 +376,7 @@ fn rewrite_with(old: &[u8], config: &Config, mut user_lines: Rewriting, all: boo
     {
         let is_fixed = option.is_adaptive() && !config.adapts(option);
         let is_changed =
-            option.show(config) != option.show(&defaults) || config.is_implied_by_group(option) || is_fixed;
+            option.as_set(config) != option.as_set(&defaults) || config.is_implied_by_group(option) || is_fixed;
         if (all || is_changed || config.is_set_elsewhere(option)) && !config.is_left_to_group(option) {
             added.extend(lines_of(option, config, option.name));
         }

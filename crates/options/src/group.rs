@@ -540,7 +540,7 @@ mod tests {
     #[test]
     fn a_rewrite_writes_the_backlog_only_once_it_is_given() {
         let mut config = load(FROM_INIT).unwrap();
-        config.maxmemory.0 = 32 << 20;
+        config.maxmemory = crate::values::MemoryLimit::of_bytes(32 << 20);
         config.fit_backlog();
         let names_backlog =
             |config: &Config| rewritten(FROM_INIT, config, &config.users().unwrap()).contains(backlog::OPTION);

@@ -17,6 +17,7 @@ pub mod file_stem;
 mod flags;
 mod group;
 mod kind;
+mod memory_limit;
 pub mod missing;
 mod names;
 pub mod nearest;
@@ -99,6 +100,7 @@ pub struct OptionSpec {
     pub hook: Hook,
     marks: &'static [Mark],
     show: fn(&Config) -> String,
+    as_set: fn(&Config) -> String,
     parse: fn(&mut Config, &[&[u8]]) -> Result<(), String>,
     lines: fn(&Config, &str) -> Vec<String>,
     takes_many: fn() -> bool,
@@ -123,6 +125,11 @@ impl OptionSpec {
     /// Its value as `CONFIG GET` shows it.
     pub fn show(&self, config: &Config) -> String {
         (self.show)(config)
+    }
+
+    /// Its value as it was set. That differs from [`show`](Self::show) where a percentage stands for bytes.
+    pub fn as_set(&self, config: &Config) -> String {
+        (self.as_set)(config)
     }
 
     /// Parses a value into `config`. The error says what was expected.
@@ -240,6 +247,9 @@ impl Config {
         if let Some(missing) = self.lacking(option.name) {
             return Some(format!("{}. {}.", missing.reason(), missing.advice()));
         }
+        if let Some(why) = self.maxmemory.objection().filter(|_| option.name == "maxmemory") {
+            return Some(why.into());
+        }
         if let Some(conflict) = self.cluster_conflicts().find(|conflict| conflict.option == option.name) {
             return Some(conflict.to_string());
         }
@@ -350,7 +360,7 @@ pub fn fuzz_config(data: &[u8]) {
         let read = again.load(written.as_bytes(), &mut |_| Err("no files here".into()));
         assert!(read.is_ok(), "what was written must be readable: {read:?}\n{written}");
         for option in OPTIONS {
-            assert_eq!(option.show(&again), option.show(&config), "{}\n{written}", option.name);
+            assert_eq!(option.as_set(&again), option.as_set(&config), "{}\n{written}", option.name);
         }
         let again = again.users().expect("what was written must be readable");
         assert!(again.iter().eq(users.iter()), "{again:?}\n{written}");
@@ -358,7 +368,7 @@ pub fn fuzz_config(data: &[u8]) {
         let (mut again, shown) = (Config::default(), in_place.escape_ascii());
         again.load(&in_place, &mut |_| Err("no files here".into())).unwrap_or_else(|error| panic!("{error}\n{shown}"));
         for option in OPTIONS {
-            assert_eq!(option.show(&again), option.show(&config), "{}\n{shown}", option.name);
+            assert_eq!(option.as_set(&again), option.as_set(&config), "{}\n{shown}", option.name);
         }
         assert!(again.users().is_ok_and(|again| again.iter().eq(users.iter())), "{shown}");
     }

@@ -34,6 +34,7 @@ macro_rules! options {
             hook: [$(Hook::$hook,)? Hook::Nothing][0],
             marks: &[$($(Mark::$mark),+)?],
             show: |c| OptionValue::show(&c.options.$field),
+            as_set: |c| OptionValue::as_set(&c.options.$field),
             parse: |c, words| OptionValue::parse(&mut c.options.$field, words),
             lines: |c, name| OptionValue::lines(&c.options.$field, name),
             takes_many: || OptionValue::takes_many(&Options::default().$field),

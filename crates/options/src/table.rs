@@ -237,6 +237,8 @@ options! {
     replicate_acl: bool = false, "replicate-acl", Live, Works(Access), marks [Own];
     /// The users that belong to this server alone under `replicate-acl`. They are never sent or overwritten.
     replicate_acl_local: Names = Names(Vec::new()), "replicate-acl-local", Live, Works(Access), marks [Own];
+    /// While the user `default` is off, a login as `default` or with only a password means this user, if it has a password.
+    auth_fallback_user: Text = Text::default(), "auth-fallback-user", Live, Works(Access), marks [Own, Shared];
     /// Whether the group shares the options that describe the service: `CONFIG SET` on the primary reaches every replica that has this option, and wins over its file.
     replicate_config: bool = false, "replicate-config", Live, Works(Replication), marks [Own];
     /// The options that belong to this server alone under `replicate-config`, such as `maxmemory` of a shard of another size. They are never sent or overwritten.
@@ -484,9 +486,9 @@ options! {
     /// How long the reply to a wrong password, and that client's next requests, are delayed to slow down guessing. While it is above 0, `AUTH` is
     /// refused inside a transaction.
     auth_failure_delay: Int<0, 60_000> = Int(0), "auth-failure-delay", Live, Works(Access), unit "milliseconds", marks [Own, Sentinel, Shared];
-    /// The memory use at which `maxmemory-policy` applies; 0 for no limit. It leaves out Lua and most bytes in transit, so keep it below the
-    /// machine's limit.
-    maxmemory: Size = Bytes(0), "maxmemory", Live, Works(Memory), hook MaxMemory, marks [Shared];
+    /// The memory use at which `maxmemory-policy` applies, without Lua and most bytes in transit; 0 for no limit. A percentage refers to the
+    /// memory that the machine or container has at the start.
+    maxmemory: MemoryLimit = MemoryLimit::default(), "maxmemory", Live, Works(Memory), hook MaxMemory, marks [Shared];
     /// How much may wait to be sent to another node before the link is closed. 0 is no limit.
     cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, Works(Cluster), hook Cluster;
     /// The memory that the buffers of all clients may use together before the largest clients are closed; 0 for no limit. A percentage refers to

@@ -2,6 +2,7 @@
 
 use super::Form;
 pub use super::flags::{SHUTDOWN_WORDS, ShutdownMode, SlotStats};
+pub use super::memory_limit::MemoryLimit;
 pub use super::quorum::{FailoverAfter, QuorumGroup, Voters};
 
 /// A value of an option.
@@ -14,6 +15,11 @@ pub trait OptionValue: Clone {
 
     /// As `CONFIG GET` shows it.
     fn show(&self) -> String;
+
+    /// As `CONFIG SET` takes it to give another server the same setting.
+    fn as_set(&self) -> String {
+        self.show()
+    }
 
     /// The lines that `CONFIG REWRITE` writes; most options need one.
     fn lines(&self, name: &str) -> Vec<String> {

@@ -7,6 +7,7 @@
 mod applications;
 mod balancer;
 mod balancer_names;
+mod defaults;
 mod faults;
 mod lost_proxies;
 mod lost_relays;

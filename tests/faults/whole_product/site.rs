@@ -3,6 +3,8 @@
 use crate::faults::net::{Net, ip};
 use crate::faults::quorum::load::{Load, Reach};
 use crate::support::admission::admit;
+use crate::support::container::Container;
+use crate::support::faulty_disk::FaultyDisk;
 use crate::support::waiting::{SILENCE_LIMIT, is_late};
 use crate::support::{Client, Folder, Killed, client, have, missing, program};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,6 +66,10 @@ pub struct Site {
     archiver: Option<Killed>,
     /// The hosts that the operator counts as the group's machines.
     members: Arc<Mutex<BTreeSet<usize>>>,
+    /// One for each machine, or none.
+    pub containers: Vec<Container>,
+    /// The same.
+    disks: Vec<FaultyDisk>,
     pub net: Net,
     folder: Folder,
 }
@@ -80,12 +86,32 @@ impl Site {
         let net = have("ip").then(|| Net::new(OPERATOR + 1))?;
         let net = net.map_err(|why| missing(&format!("network namespaces ({})", why.trim()))).ok()?;
         let members = Arc::new(Mutex::new((0..3).collect()));
-        let site = Self { running: Arc::default(), archiver: None, members, net, folder: Folder::new() };
+        let site = Self {
+            running: Arc::default(),
+            archiver: None,
+            members,
+            containers: Vec::new(),
+            disks: Vec::new(),
+            net,
+            folder: Folder::new(),
+        };
         let ([a, b, c], archive) = ([0, 1, 2].map(|host| ip(host).to_string()), site.archive());
         let output =
             site.command(OPERATOR, &["init", "shop", &a, &b, &c, "--archive", &archive]).args(flags).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         Some(site)
+    }
+
+    /// Each server will run in a container with so much memory.
+    pub fn in_containers(mut self, bytes: u64) -> Option<Self> {
+        self.containers = MACHINE_HOSTS.map(|_| Container::new(bytes)).collect::<Option<_>>()?;
+        Some(self)
+    }
+
+    /// Each server will have a disk that [`Site::cut_power`] can take back to its last sync.
+    pub fn with_faulty_disks(mut self) -> Self {
+        self.disks = MACHINE_HOSTS.map(|_| FaultyDisk::new()).collect();
+        self
     }
 
     /// Also starts the servers, founds the group and starts the archiver.
@@ -111,7 +137,7 @@ impl Site {
         wait_for("three servers", || (0..3).all(|host| site.info(host).is_some()).then_some(()));
         site.run(&["group", "found"]).unwrap();
         let mut archiver =
-            site.logged(OPERATOR, &["archive", "run", "--spool", &site.folder.file("spool")], "archiver");
+            site.logged(site.command(OPERATOR, &["archive", "run", "--spool", &site.folder.file("spool")]), "archiver");
         site.archiver =
             Some(Killed(archiver.env("REKINDLE_GROUP", site.folder.file("shop/archiver")).spawn().unwrap()));
         site
@@ -149,17 +175,27 @@ impl Site {
         command
     }
 
-    fn logged(&self, host: usize, words: &[&str], log: &str) -> Command {
+    /// `ip netns exec` would hide the control groups from the server.
+    fn server_command(&self, host: usize, words: &[&str]) -> Command {
+        let Some(container) = self.containers.get(host) else { return self.command(host, words) };
+        let [shell, launcher @ ..] = container.launcher();
+
+        let mut command = Command::new(shell);
+        command.args(launcher).args(["nsenter", &format!("--net=/run/netns/{}", self.net.namespace(host)), program()]);
+        command.args(words).current_dir(self.folder.path()).stdin(Stdio::null());
+        command
+    }
+
+    fn logged(&self, mut command: Command, log: &str) -> Command {
         let log =
             std::fs::File::options().create(true).append(true).open(self.folder.file(&format!("{log}.log"))).unwrap();
-        let mut command = self.command(host, words);
         command.stdout(log.try_clone().unwrap()).stderr(log);
         command
     }
 
     /// The operator begins a command.
     pub fn begin(&self, words: &[&str]) -> Killed {
-        let mut command = self.logged(OPERATOR, words, "operator");
+        let mut command = self.logged(self.command(OPERATOR, words), "operator");
         Killed(command.env("REKINDLE_GROUP", self.folder.file("shop/admin")).spawn().unwrap())
     }
 
@@ -190,7 +226,8 @@ impl Site {
             // `.ci/nightly` runs the test again with I/O threads.
             words.extend(std::env::var("IO_THREADS").into_iter().flat_map(|count| ["--io-threads".into(), count]));
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
-            let mut command = self.logged(host, &words, &format!("server-{host}"));
+            let mut command = self.logged(self.server_command(host, &words), &format!("server-{host}"));
+            command.envs(self.disks.get(host).map(FaultyDisk::env).unwrap_or_default());
             Supervised { process: Killed(command.spawn().unwrap()), command }
         });
     }
@@ -209,6 +246,13 @@ impl Site {
     pub fn lose(&self, host: usize) {
         self.isolate(host);
         self.switch_off(host);
+    }
+
+    /// The same, and the machine also loses all that it has not synced. It needs [`Site::with_faulty_disks`].
+    pub fn cut_power(&self, host: usize) {
+        self.lose(host);
+        self.disks[host].lose_power(&std::path::Path::new(&self.data_of(host)).join("appendonlydir"));
+        self.disks[host].reboot();
     }
 
     /// Sets how long the voters wait for a silent primary, and the primary for its voters.

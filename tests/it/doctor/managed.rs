@@ -16,13 +16,13 @@ fn a_new_group_is_told_to_be_founded_and_then_has_no_finding_but_its_one_host() 
 
     shop.found();
     let text = shop.run_until(&["group"], 0, &["shop is healthy, and survives the loss of 1 machine.\n"]);
-    assert_eq!(text.lines().count(), 5, "{text}");
+    assert_eq!(text.lines().count(), 6, "{text}");
 
     // A certificate has all of its 365 days in the second in which it was made.
     wait_until(PATIENCE, || shop.run(&["group"]).printed.matches(" 364 days\n").count() == 3);
     let json: Json = serde_json::from_str(&shop.run(&["doctor", "--json"]).printed).unwrap();
     let checks: Vec<&Json> = json["findings"].as_array().unwrap().iter().map(|finding| &finding["check"]).collect();
-    assert_eq!(checks, ["servers-on-one-host", "voters-on-one-host", "no-memory-limit"], "{json:#}");
+    assert_eq!(checks, ["servers-on-one-host", "voters-on-one-host"], "{json:#}");
 
     let replica = (shop.primary() + 1) % 3;
     shop.kill(replica);

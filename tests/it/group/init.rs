@@ -96,12 +96,14 @@ fn each_folder_has_only_the_secrets_that_its_machine_needs() {
         "group-secrets .",
         "script-time-limit 30000",
         "quorum-commit-messages yes",
+        "maxmemory 45%",
+        "auth-fallback-user app",
         "save \"\"",
         "dir /var/lib/rekindle",
     ];
     assert_eq!(lines, [&[group, "group-machine db2.group.test"][..], &options].concat());
     // This is the longest file that init writes.
-    assert!(fs::read_to_string(Shop::init(3, &["--no-tls"]).file(0, "rekindle.conf")).unwrap().lines().count() <= 10);
+    assert!(fs::read_to_string(Shop::init(3, &["--no-tls"]).file(0, "rekindle.conf")).unwrap().lines().count() <= 12);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod app_folder;
 mod company_ca;
+mod defaults;
 mod folders;
 mod health;
 mod init;

@@ -174,7 +174,7 @@ fn help(role: &str, words: &str) -> (bool, String) {
 fn help_explains_an_option_however_it_is_spelt() {
     for (role, typed, parts) in [
         ("server", "appendfsync", &["Default: \"everysec\"", "everysec, always, no", "Changed by: CONFIG SET"][..]),
-        ("server", "--MaxMemory", &["maxmemory The memory", "bytes, 0 or more"]),
+        ("server", "--MaxMemory", &["maxmemory The memory", "bytes, or 1% to 100%"]),
         ("server", "slave_priority", &["replica-priority This", "Default: \"100\"", "Also called: slave-priority"]),
         ("server", "repltimeout", &["seconds, 1 to 2^31-1"]),
         ("server", "lua-memory-limit", &["Only in Rekindle", "Default: \"512mb\"", "4mb to 1024gb"]),

@@ -18,7 +18,7 @@ fn session(shop: &Shards, lines: &str) -> Outcome {
 fn the_tools_cover_all_shards_or_say_that_they_do_not() {
     let mut shop = Shards::founded(3, "--shards 2");
     let table = shop.run_until("group", 0, &["shop is healthy", "SHARD", "8192"]);
-    assert!(table.lines().count() == 8 && table.matches(&shop.host(3)).count() == 2, "{table}");
+    assert!(table.lines().count() == 10 && table.matches(&shop.host(3)).count() == 2, "{table}");
     shop.run_until("group --json", 0, &["[[8192,16383]]", "memory_bytes"]);
     shop.run_until("doctor", 0, &["shop is healthy"]);
     shop.run_until("top", 0, &["primaries 2", "shard 1 on 127.0.0.", "shard 2 on 127.0.0."]);

@@ -1,9 +1,9 @@
 //! Whether a machine has enough disk and memory left. With shards, its servers count together.
 
 use super::Severity::Warning;
-use super::{Findings, Release};
+use super::{Cure, Findings, Release};
 use crate::group::neighbours;
-use crate::server::{Room, Server};
+use crate::server::{Room, SAFE_MEMORY_PERCENT, Server};
 use crate::tool::size;
 use crate::topology::{Seen, Topology};
 
@@ -24,6 +24,56 @@ pub(super) fn examine(topology: &Topology, seen: Seen, found: &mut Findings) {
     if !found.has(&["memory-low"], seen.at) {
         memory(topology, seen, &servers, found);
     }
+    if !found.has(&["memory-overbooked"], seen.at) {
+        shared_machine(seen, &servers, found);
+    }
+    small_machine(topology, seen, found);
+}
+
+/// The command that gives all servers of a group this `maxmemory`.
+fn set_limit(value: &str) -> Cure {
+    Cure::OnPrimary(format!("config set maxmemory {value}"))
+}
+
+/// A replica takes all that its primary accepts, whatever its own limit.
+fn small_machine(topology: &Topology, seen: Seen, found: &mut Findings) {
+    let Some(primary) = seen.node.link.and_then(|link| topology.server(link.primary)) else { return };
+    let own = &seen.server.memory;
+    if !own.is_too_small_for(&primary.server.memory) {
+        return;
+    }
+
+    let reason = format!(
+        "The {} has {} of memory, which is too little for the primary's maxmemory of {}.",
+        own.ceiling_name(),
+        size(own.ceiling_bytes),
+        size(primary.server.memory.limit.unwrap_or(0))
+    );
+    let megabytes = (own.ceiling_bytes / 100 * SAFE_MEMORY_PERCENT) >> 20;
+    let cure = Cure::from("Add memory, or lower the limit with ").then(set_limit(&format!("{megabytes}mb"))).then(".");
+    found.add(Warning, "memory-too-small", &[seen.at], &reason, cure).summarize("A machine has too little memory");
+}
+
+/// No tool lowers a limit, so a machine that gains a shard has promised its memory twice.
+fn shared_machine(seen: Seen, servers: &[Seen], found: &mut Findings) {
+    let machine_bytes = seen.server.memory.machine_bytes;
+    let limits = servers.iter().map(|other| other.server.memory.limit.unwrap_or(0));
+    let together = limits.fold(0, u64::saturating_add);
+    let are_relative = servers.iter().all(|other| other.server.memory.is_limit_relative);
+    if servers.len() < 2 || !are_relative || together <= machine_bytes / 100 * SAFE_MEMORY_PERCENT {
+        return;
+    }
+
+    let reason = format!(
+        "The maxmemory of the machine's {} servers adds up to {} of its {}. The kernel may kill one before it is full.",
+        servers.len(),
+        size(together),
+        size(machine_bytes)
+    );
+    let percent = (SAFE_MEMORY_PERCENT / servers.len() as u64).max(1);
+    let cure = Cure::from("If each shard's data fits, run ").then(set_limit(&format!("{percent}%"))).then(".");
+    let nodes: Vec<usize> = servers.iter().map(|other| other.at).collect();
+    found.add(Warning, "memory-overbooked", &nodes, &reason, cure).summarize("A machine's memory is overbooked");
 }
 
 fn room_of(server: &Server) -> Option<Room> {

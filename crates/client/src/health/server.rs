@@ -194,7 +194,7 @@ fn maxmemory(seen: Seen, found: &mut Findings) {
         let reason = format!(
             "The server uses {used} of its maxmemory of {limit} and can evict nothing. At the limit a primary refuses writes."
         );
-        let cure = "Raise maxmemory, delete data, or choose a maxmemory-policy that evicts.";
+        let cure = "Raise the limit with CONFIG SET maxmemory, delete data, or choose a maxmemory-policy that evicts.";
         found.add(Warning, "memory-full", at, &reason, cure).summarize("Memory is nearly used up");
     }
 }

@@ -156,6 +156,11 @@ fn differences(topology: &Topology, servers: &[(Seen, &Settings)], found: &mut F
             continue;
         }
 
+        // Each machine's percentage depends on how many servers it has. `capacity.rs` judges the sizes.
+        if option == "maxmemory" && servers.iter().all(|(seen, _)| seen.server.memory.is_limit_relative) {
+            continue;
+        }
+
         let value_in = |settings: &Settings| settings.listed.get(option).map_or(default, |own| &own.value).clone();
         let values = servers.iter().map(|(seen, settings)| (seen.at, value_in(settings))).collect();
         if let Some((nodes, words)) = disagreement(topology, values) {

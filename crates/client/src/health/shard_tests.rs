@@ -141,6 +141,20 @@ fn each_fault_has_its_command() {
 }
 
 #[test]
+fn a_machine_that_has_gained_a_shard_is_reported_until_its_limits_fit() {
+    let with_limits = |first: u64, second: u64, is_relative: bool| {
+        let fields = |percent| format!("maxmemory:{percent}00 maxmemory_percent:{}", percent * u64::from(is_relative));
+        let changes = format!("012345 total_system_memory:10000; 012 {}; 345 {}", fields(first), fields(second));
+        verdict(HALVES, &format!("{FIRST}{SECOND}"), &changes).findings
+    };
+
+    let findings = with_limits(45, 22, true);
+    assert_eq!(findings.iter().map(|finding| finding.check).collect::<Vec<_>>(), ["memory-overbooked"]);
+    assert!(findings[0].cure.contains("rekindle cli config set maxmemory 22%"), "{findings:?}");
+    assert!(with_limits(22, 22, true).is_empty() && with_limits(45, 22, false).is_empty());
+}
+
+#[test]
 fn servers_count_together_only_on_one_machine_and_one_disk() {
     for changes in [
         "",

@@ -71,6 +71,8 @@ pub struct Memory {
     pub dataset_bytes: u64,
     /// `maxmemory`, where 0 is no limit.
     pub limit: Option<u64>,
+    /// Whether `maxmemory` is a percentage of [`Memory::ceiling_bytes`].
+    pub is_limit_relative: bool,
     /// Which keys the server can evict.
     pub eviction: Eviction,
     /// The resident memory of the process.
@@ -162,6 +164,12 @@ impl Disk {
     }
 }
 
+/// The share of a machine's memory that its data may take. What changes during a save or a full sync is in memory twice.
+/// If that takes long, all the data can change, whether the server forks or not. The allocator and the buffers need the rest.
+pub const SAFE_MEMORY_PERCENT: u64 = 45;
+/// Machines of one type differ a little. One with less than this share of another's memory is smaller.
+const SAME_SIZE_PERCENT: u64 = 90;
+
 impl Memory {
     pub(super) fn of(info: &Info) -> Self {
         let (used_bytes, policy) = (info.count("used_memory"), info.get("maxmemory_policy"));
@@ -176,12 +184,21 @@ impl Memory {
             used_bytes,
             counted_bytes: used_bytes.saturating_sub(info.count("mem_not_counted_for_evict")),
             limit: info.get("maxmemory").parse().ok(),
+            is_limit_relative: info.count("maxmemory_percent") > 0,
             eviction,
             dataset_bytes: info.count("used_memory_dataset"),
             resident_bytes: info.count("used_memory_rss"),
             machine_bytes: info.count("total_system_memory").max(info.count("memory_ceiling")),
             ceiling_bytes: info.get("memory_ceiling").parse().unwrap_or(info.count("total_system_memory")),
         }
+    }
+
+    /// Whether a percentage leaves this server clearly less room than a primary with this memory gives the data.
+    pub fn is_too_small_for(&self, primary: &Self) -> bool {
+        let is_relative = self.is_limit_relative || primary.is_limit_relative;
+        let is_smaller = self.ceiling_bytes < primary.ceiling_bytes / 100 * SAME_SIZE_PERCENT;
+
+        is_relative && is_smaller && primary.limit.unwrap_or(0) > self.ceiling_bytes / 100 * SAFE_MEMORY_PERCENT
     }
 
     /// What sets the ceiling: `container` or `machine`.

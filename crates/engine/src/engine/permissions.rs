@@ -184,6 +184,16 @@ impl Engine {
         )))
     }
 
+    /// The user that a login as `default` means, if that is another one.
+    pub(crate) fn fallback_user(&self) -> Option<&[u8]> {
+        let users = &self.acl.users;
+        let name = self.config.auth_fallback_user.get().as_bytes();
+
+        // Any password would otherwise let a client in that does not even know the user's name.
+        let takes_any_password = users.find(name).is_some_and(|user| users.get(user).needs_no_password());
+        (!name.is_empty() && !users.default_user().is_enabled() && !takes_any_password).then_some(name)
+    }
+
     /// Makes the running client this user if the password is right.
     pub(crate) fn log_in(&mut self, args: &Args, name: &[u8], password: &[u8]) -> error::Result {
         if self.clients.origin.is_nested() && self.config.auth_failure_delay.get() > 0 {

@@ -41,7 +41,7 @@ pub struct NextStart {
 }
 
 fn values(config: &Config) -> Values {
-    OPTIONS.iter().map(|option| option.show(config)).collect()
+    OPTIONS.iter().map(|option| option.as_set(config)).collect()
 }
 
 impl NextStart {
@@ -86,7 +86,7 @@ impl NextStart {
         let mut overridden = Vec::new();
         for (option, next) in OPTIONS.iter().zip(self.adapted_values(&config)) {
             let Some(Source::File(file)) = config.given.get(option.name).map(|place| &place.source) else { continue };
-            if config.file.as_ref() != Some(file) && next != option.show(e.config()) && is_left_to_files(e, option) {
+            if config.file.as_ref() != Some(file) && next != option.as_set(e.config()) && is_left_to_files(e, option) {
                 overridden.push((option.name, Path::new(file).components().collect()));
             }
         }

@@ -32,6 +32,7 @@ pub(super) fn read_again(args: &[String], base: &Path) -> Result<Config, String>
 /// Reads all sources, and adds what `group` implies. Relative paths begin at `base`.
 fn read_sources(args: &[String], base: &Path, mut config: Config) -> Result<Config, String> {
     let mut include = |pattern: &str| include(&base.join(pattern).to_string_lossy());
+    config.maxmemory.set_ceiling(crate::os::memory::ceiling());
     read_defaults(&mut config, &mut include)?;
     let mut args = args;
     if let Some(path) = args.first().filter(|a| !a.starts_with('-')) {
@@ -76,7 +77,8 @@ fn check(mut config: Config) -> Result<Config, String> {
     let of_quorum = config.quorum_conflicts().map(|conflict| (conflict.option(), conflict.to_string()));
     // The error quotes the option's line, so choose the option that names the file, and not the one that holds the password.
     let of_passwords = config.password_conflicts().into_iter().map(|([_, file], why)| (file, why));
-    let others = config.primary_port_conflict().into_iter().chain(of_passwords);
+    let of_memory = config.maxmemory.objection().map(|why| ("maxmemory", why.to_owned()));
+    let others = config.primary_port_conflict().into_iter().chain(of_passwords).chain(of_memory);
     if let Some((option, conflict)) = of_cluster.chain(of_quorum).chain(others).next() {
         return Err(at_line_of(option, &conflict, &config));
     }

@@ -7,6 +7,11 @@ use std::time::{Duration, Instant};
 /// For how long a reading of the container's limit is used. The limit can change, but it takes several files to read.
 const LIMIT_KEPT: Duration = Duration::from_secs(5);
 
+/// The machine's memory, or the container's limit if that is lower, bytes.
+pub fn ceiling() -> u64 {
+    total_memory().min(recent_container_limit().unwrap_or(u64::MAX))
+}
+
 /// Memory of the machine, bytes. It is 0 if the system does not tell.
 pub fn total_memory() -> u64 {
     let text = datafiles::disk::read_text("/proc/meminfo").unwrap_or_default();

@@ -233,6 +233,19 @@ impl Machine<'_> {
         Some(self.node.server()?.memory.used_bytes)
     }
 
+    fn memory_limit(&self) -> Option<u64> {
+        self.node.server()?.memory.limit.filter(|limit| *limit > 0)
+    }
+
+    /// How full a primary from `rekindle init` is, if it has a limit. Other groups keep their output, which scripts may read.
+    fn memory_line(&self) -> Option<String> {
+        let limit = self.memory_limit().filter(|_| self.role() == "primary")?;
+        let server = self.node.server().filter(|server| server.machine.is_some())?;
+        let used = size(server.memory.counted_bytes);
+        let of_shard = self.shard().map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+        Some(format!("Memory{of_shard}: {used} of the limit of {}\n", size(limit)))
+    }
+
     /// The role, or what keeps the server from filling it.
     fn role(&self) -> &'static str {
         let node = self.node;
@@ -310,6 +323,7 @@ impl Machine<'_> {
             ("zone", self.zone().map_or(Value::Null, string)),
             ("site", self.site.map_or(Value::Null, string)),
             ("progress", self.progress.map_or(Value::Null, progress_json)),
+            ("memory_limit_bytes", number(self.memory_limit())),
         ];
         if let Some(shard) = self.shard() {
             fields.push(("shard", Value::Int(shard.get().into())));
@@ -405,6 +419,9 @@ fn report(
             row.iter().zip(widths.iter().copied()).map(|(cell, width)| format!("{cell:width$}")).collect();
         out += cells.concat().trim_end();
         out.push('\n');
+    }
+    for line in machines.iter().filter_map(Machine::memory_line) {
+        out += &line;
     }
     // A group without proxies keeps its output, which scripts may read.
     if let Some(proxies @ 1..) = proxies(machines) {

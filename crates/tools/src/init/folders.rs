@@ -141,6 +141,9 @@ pub(super) fn of_new_group(
         script_time_limit_ms: None,
         has_save_points: true,
         commits_messages: false,
+        memory_percent: None,
+        fallback_user: None,
+        durability: client::admin_folder::Durability::Disk,
         ..group.clone()
     };
     let mut archiver = vec![Entry::public(GROUP_FILE, of_archiver.to_string())];

@@ -13,7 +13,7 @@ use base::machine::files::{ADMIN_HASH, ADMIN_TOKEN, AUTHORITY, CERTIFICATE, KEY,
 use base::rights::Role;
 use base::shard::ShardNumber;
 use client::AdminFolder;
-use client::admin_folder::{GroupFile, as_word, password_file};
+use client::admin_folder::{Durability, GroupFile, as_word, password_file};
 use std::path::{Path, PathBuf};
 
 const DATA_DIR: &str = "/var/lib/rekindle";
@@ -196,6 +196,15 @@ impl Kit {
         if group.commits_messages && file.shard.is_none() {
             text += "quorum-commit-messages yes\n";
         }
+        if let Some(percent) = group.memory_percent {
+            text += &format!("maxmemory {}%\n", (usize::from(percent) / servers_beside(group, machine)).max(1));
+        }
+        if let Some(user) = &group.fallback_user {
+            text += &format!("auth-fallback-user {}\n", as_word(user));
+        }
+        if group.durability == Durability::Memory {
+            text += "appendfsync everysec\n";
+        }
         if !group.has_save_points {
             text += "save \"\"\n";
         }
@@ -259,6 +268,17 @@ impl Kit {
         }
         Ok(changes)
     }
+}
+
+/// How many servers of the group share the memory of this machine's host, its own included.
+fn servers_beside(group: &GroupFile, machine: &Machine) -> usize {
+    let is_beside = |server: &&Machine| {
+        server.host() == machine.host() || machines::is_loopback(server) && machines::is_loopback(machine)
+    };
+
+    // A machine that is being added may not be listed yet.
+    let unlisted = usize::from(!group.machines.contains(machine));
+    (group.servers().iter().filter(is_beside).count() + unlisted).max(1)
 }
 
 /// What is about to be written into the machines' folders.

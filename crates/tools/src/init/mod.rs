@@ -47,7 +47,7 @@ use base::machine::Machine;
 use base::machine::files::{AUTHORITY, CERTIFICATE, KEY};
 use base::shard::ShardNumber;
 use base::text::as_line;
-use client::admin_folder::{GroupFile, VARIABLE};
+use client::admin_folder::{Durability, GroupFile, VARIABLE};
 use client::tool;
 pub(crate) use error::Error;
 use files::Entry;
@@ -105,6 +105,9 @@ pub struct Options {
     /// The zone of each host, in the same order, such as eu-1a,eu-1b,eu-1c. In three zones the group survives the loss of one.
     #[arg(long, value_name = "ZONE,…", value_delimiter = ',', conflicts_with = "renew")]
     zones: Vec<String>,
+    /// Where a write must be before it is acknowledged. Either way, the loss of one machine loses none.
+    #[arg(long, value_enum, default_value_t, ignore_case = true, conflicts_with = "renew")]
+    durability: Durability,
     /// Encrypt nothing. Passwords and data then cross the network in the clear.
     #[arg(long, conflicts_with_all = ["renew", "days", "ca", "key_type"])]
     no_tls: bool,
@@ -216,6 +219,10 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         has_save_points: false,
         // Shards have no proxy, and pass their messages over the cluster's bus.
         commits_messages: lines.is_empty(),
+        memory_percent: Some(client::server::SAFE_MEMORY_PERCENT as u8),
+        // Many programs can send no user.
+        fallback_user: Some(base::rights::Role::App.user().into()),
+        durability: options.durability,
         shards: lines,
         ..GroupFile::new(name, machines)
     };
@@ -435,12 +442,14 @@ mod tests {
         for (words, expected) in [
             ("shop a b c", "group shop a b c\ntls yes\n"),
             (
-                "shop a b c d e --no-tls --address LB:7000",
-                "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\naddress lb:7000\n",
+                "shop a b c d e --no-tls --address LB:7000 --durability memory",
+                "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\nmaxmemory 45%\n\
+                 durability memory\nauth-fallback-user app\naddress lb:7000\n",
             ),
             (
                 "shop a a:6382 b --archive s3://x/y --data-dir /d",
-                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\narchive s3://x/y\ndata-dir /d\n",
+                "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\nmaxmemory 45%\n\
+                 auth-fallback-user app\narchive s3://x/y\ndata-dir /d\n",
             ),
             ("_shop a b c", "BadName"),
             ("shop a b c,d", "BadHost"),

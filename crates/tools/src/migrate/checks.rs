@@ -172,7 +172,9 @@ fn memory(from: &Profile, to: &Profile, scope: Scope, verdict: &mut Verdict) {
         if is_limit_kept && to.setting("maxmemory-policy") != "noeviction" {
             verdict.notes.push(format!("{words}, so TO will evict keys after the switch."));
         } else {
-            verdict.obstacles.push(format!("{words}. Raise it, or TO would evict keys or refuse writes."));
+            verdict.obstacles.push(format!(
+                "{words}. Raise it with CONFIG SET maxmemory SIZE on TO, which would otherwise evict keys or refuse writes."
+            ));
         }
     }
     let memory = &to.report.server.memory;

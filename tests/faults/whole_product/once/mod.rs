@@ -20,9 +20,11 @@ enum Fault {
     Kill,
     Freeze,
     CutOff,
+    PowerCut,
 }
 
 impl Fault {
+    /// Those that need no special disk.
     const ALL: [Self; 3] = [Self::Kill, Self::Freeze, Self::CutOff];
 
     /// Begins and ends with a whole group. The machine returns only when the crews work without it.
@@ -31,6 +33,7 @@ impl Fault {
             Self::Kill => site.switch_off(host),
             Self::Freeze => site.signal(host, "STOP"),
             Self::CutOff => site.isolate(host),
+            Self::PowerCut => site.cut_power(host),
         }
 
         let others: Vec<usize> = site.machines().into_iter().filter(|other| *other != host).collect();
@@ -44,6 +47,10 @@ impl Fault {
             Self::Kill => site.switch_on(host),
             Self::Freeze => site.signal(host, "CONT"),
             Self::CutOff => site.net.heal(),
+            Self::PowerCut => {
+                site.net.heal();
+                site.switch_on(host);
+            }
         }
         site.settle();
         for crew in crews {

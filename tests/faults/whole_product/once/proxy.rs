@@ -195,6 +195,27 @@ fn clients_of_the_proxy_notice_no_loss_of_any_machine_and_no_operation() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
+fn with_durability_in_memory_they_notice_no_loss_of_one_machine_or_of_its_power() {
+    let Some(site) = Crew::is_available().then(|| Site::init_with(&["--durability", "memory"])).flatten() else {
+        return;
+    };
+    let site = site.with_faulty_disks().start();
+    let mut run = Run::new(&site, Crew::start);
+
+    for number in 0..fault_count() / 2 {
+        run.strike(number);
+
+        let host = (site.settle() + number % 2) % 3;
+        let name = if number % 2 == 0 { "PowerCut of the primary" } else { "PowerCut of a replica" };
+        run.step(name, number % 2 == 0, |crew| Fault::PowerCut.strike(&site, host, &[crew]));
+    }
+
+    run.report.note_end(&run.crew.finish());
+    run.report.assert_promise();
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
 fn frameworks_that_publish_subscribe_and_watch_notice_no_loss_of_the_primary() {
     let Some(site) = (Crew::is_available() && have("ruby")).then(Site::found).flatten() else { return };
     let mut run = Run::new(&site, Crew::of_frameworks);

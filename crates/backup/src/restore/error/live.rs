@@ -50,8 +50,8 @@ pub enum LiveError {
     Abandoned(String, Option<Pin>),
     /// The data takes about `needed` bytes on this server, whose `maxmemory` leaves `room`.
     #[error(
-        "the data takes about {} on {server}, whose maxmemory leaves {} for it. Nothing was deleted. Raise its maxmemory, \
-         or restore fewer keys with --keys. To try anyway, delete the keys yourself and leave out --replace",
+        "the data takes about {} on {server}, whose maxmemory leaves {} for it. Nothing was deleted. Raise its maxmemory \
+         with CONFIG SET maxmemory SIZE, or restore fewer keys with --keys. To try anyway, delete the keys yourself and leave out --replace",
         size(*needed), size(*room)
     )]
     TooSmall { server: Address, needed: u64, room: u64 },
@@ -59,7 +59,9 @@ pub enum LiveError {
     #[error("{0} lacks {1}")]
     Lacks(Address, String),
     /// This server has evicted this many keys during the restore.
-    #[error("{0} has evicted {1} keys meanwhile, so it may lack restored ones. Raise its maxmemory")]
+    #[error(
+        "{0} has evicted {1} keys meanwhile, so it may lack restored ones. Raise its maxmemory with CONFIG SET maxmemory SIZE"
+    )]
     Evicted(Address, u64),
     /// Another client has deleted the marker on this server.
     #[error("{0} was flushed meanwhile, by a client or another restore, so it may lack restored keys")]

@@ -120,7 +120,8 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     let mut run = Run { options, deletion, source, version, only_part, needs, shared, marker, target };
     run.repeat().inspect_err(|error| {
         let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
-            "Raise its maxmemory and run the same command again, or restore fewer keys with --keys"
+            "Raise its maxmemory with CONFIG SET maxmemory SIZE and run the same command again, \
+             or restore fewer keys with --keys"
         } else if matches!(error, RestoreError::Live(LiveError::Flushed(_))) {
             "Stop whatever has flushed it, and run the command again with --replace"
         } else {

@@ -110,6 +110,9 @@ fn select(e: &mut Engine, a: &Args) -> Result {
 /// Logs the running client in. What it is told where that fails may come late, so that nobody can try many passwords.
 /// False where the reply is not due yet.
 fn log_in(e: &mut Engine, a: &Args, user: &[u8], password: &[u8]) -> Result<bool> {
+    let fallback = e.fallback_user().filter(|_| user == DEFAULT_NAME).map(<[u8]>::to_vec);
+    let user = fallback.as_deref().unwrap_or(user);
+
     let delay_ms = e.config.auth_failure_delay.get();
     match e.log_in(a, user, password) {
         Err(error) if delay_ms > 0 && !e.clients.origin.is_nested() => {
@@ -122,7 +125,7 @@ fn log_in(e: &mut Engine, a: &Args, user: &[u8], password: &[u8]) -> Result<bool
 
 fn auth(e: &mut Engine, a: &Args) -> Result {
     let (user, password) = match a.len() {
-        2 if e.acl.users.default_user().needs_no_password() => {
+        2 if e.acl.users.default_user().needs_no_password() && e.fallback_user().is_none() => {
             if let Some(error) = e.refusal_of_early_login(DEFAULT_NAME) {
                 return Err(error);
             }

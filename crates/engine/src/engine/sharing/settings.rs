@@ -23,7 +23,7 @@ pub struct SharedSettings {
 /// What an option would be on this server, if the group did not share it.
 #[derive(Clone, Debug)]
 pub(super) enum OwnValue {
-    /// This value, as `CONFIG GET` shows it.
+    /// This value, as it was set.
     Fixed(String),
     /// The backlog that `group` implies, which follows `maxmemory`.
     ImpliedBacklog,
@@ -38,7 +38,7 @@ impl OwnValue {
         } else if config.adapts(option) {
             Self::Adaptive
         } else {
-            Self::Fixed(option.show(config))
+            Self::Fixed(option.as_set(config))
         }
     }
 
@@ -68,7 +68,7 @@ impl Sharing {
     }
 }
 
-/// Sets an option to a value as `CONFIG GET` shows it, unless `CONFIG SET` would refuse that.
+/// Sets an option to a value as it was set on some server, unless `CONFIG SET` would refuse that.
 fn set(config: &mut Config, option: &'static OptionSpec, value: &[u8]) -> std::result::Result<(), String> {
     let words = if option.takes_many() {
         resp::split_args(value).map_err(|_| "unbalanced quotes")?
@@ -93,7 +93,7 @@ impl Engine {
         let (mut changes, mut users, mut disowned) = (Vec::new(), UserChanges::default(), Vec::new());
         for option in chosen {
             // Tools set the same values on all servers.
-            let is_in_force = option.hook != Hook::Password && option.show(next) == option.show(&self.config);
+            let is_in_force = option.hook != Hook::Password && option.as_set(next) == option.as_set(&self.config);
             if is_in_force && self.store.is_replica && option.is(Mark::Shared) {
                 continue;
             }
@@ -111,7 +111,7 @@ impl Engine {
                 users = self.check_user_changes(vec![(DEFAULT_NAME.into(), Some(user))], Manner::Edit)?;
                 changes.append(&mut users.shared);
             } else if let Some(key) = entry_of(option).filter(|key| self.sharing.is_on(&key.kind)) {
-                let value = Some(option.show(next).as_bytes().into());
+                let value = Some(option.as_set(next).as_bytes().into());
                 match self.destination_if_followed(&key, &value)? {
                     Destination::Group => changes.push((key, value)),
                     Destination::Server => disowned.push(key),
@@ -205,9 +205,9 @@ impl Engine {
     }
 
     fn override_option(&mut self, option: &'static OptionSpec, value: &[u8]) -> std::result::Result<(), String> {
-        let (own, before) = (OwnValue::of(&self.config, option), option.show(&self.config));
+        let (own, before) = (OwnValue::of(&self.config, option), option.as_set(&self.config));
         set(&mut self.config, option, value)?;
-        let (name, after) = (option.name, option.show(&self.config));
+        let (name, after) = (option.name, option.as_set(&self.config));
         if after != before && !self.sharing.own_values.contains_key(name) {
             self.defer(Action::Notice(format!(
                 "{name} is {after:?}, as the group shares it. That wins over this server's own {before:?}; SHARED RESET {name} on the primary gives it back"
@@ -221,7 +221,7 @@ impl Engine {
     fn restore_option(&mut self, option: &'static OptionSpec) -> std::result::Result<(), String> {
         let Some(own) = self.sharing.own_values.remove(option.name) else { return Ok(()) };
         own.restore(&mut self.config, option)?;
-        let own = option.show(&self.config);
+        let own = option.as_set(&self.config);
         self.defer(Action::Notice(format!(
             "{} is no longer shared, and is this server's own {own:?} again",
             option.name

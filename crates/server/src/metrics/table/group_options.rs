@@ -8,6 +8,8 @@ use options::{Config, Hook, Mark, OPTIONS, OptionSpec, Support};
 
 /// Stands for the value of a secret.
 const HIDDEN: &str = "SECRET";
+/// Stands for a value that follows from the machine's memory.
+const IMPLIED: &str = "implied";
 
 pub(super) fn count_unsafe(Source { e, .. }: Source, out: &mut Snapshot) {
     if !e.config().group.is_set() {
@@ -38,7 +40,9 @@ pub(super) fn list(Source { services, e, .. }: Source, out: &mut Snapshot) {
     let defaults = Config::default();
     let mut count = 0;
     for (at, option) in OPTIONS.iter().enumerate().filter(|(_, option)| matches!(option.support, Support::Works(_))) {
-        let value = option.show(config);
+        // Machines of different sizes then have different backlogs, which is no difference of their options.
+        let follows_machine = config.follows_maxmemory(option) && config.maxmemory.percent().is_some();
+        let value = if follows_machine { IMPLIED.to_owned() } else { option.as_set(config) };
         let default = option.show(&defaults);
         let next = match &next_values {
             Some(Ok(values)) if is_left_to_files(e, option) => &values[at],

@@ -35,6 +35,11 @@ fn settings(facts: &Facts, servers: &[Server], names: &[&str], drifting: &[usize
     // A cluster does not use `databases`, and only Redis then reports it as 1.
     let is_cluster = facts.topology.is_cluster();
     for &name in names.iter().filter(|name| !is_cluster || **name != "databases") {
+        // The verdict has judged the sizes of the machines.
+        if name == "maxmemory" && servers.iter().all(|server| server.own.memory.is_limit_relative) {
+            continue;
+        }
+
         let value = |server: &Server| {
             let value = server.setting(name)?;
             // Products print these flags in different orders.

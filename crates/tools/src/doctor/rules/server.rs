@@ -6,14 +6,10 @@ use crate::doctor::facts::{Facts, Server};
 use client::Admission;
 use client::group::neighbours;
 use client::health::{Cure, how_to_set};
-use client::server::{Eviction, Memory};
+use client::server::{Eviction, Memory, SAFE_MEMORY_PERCENT};
 use client::tool::size;
 use client::topology::Role;
 use std::net::IpAddr;
-
-/// What changes during a save or a full sync is in memory twice. If that takes long, all the data can change, whether
-/// the server forks or not. The allocator and the buffers need the rest.
-const SAFE_PERCENT: u64 = 45;
 
 pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
@@ -130,8 +126,8 @@ fn machine_memory(facts: &Facts, server: Server, found: &mut Findings) {
     let plans = servers.iter().map(|other| other.server.memory.limit.unwrap_or(0).max(other.server.memory.used_bytes));
     let planned = plans.fold(0, u64::saturating_add);
     let machine = server.own.memory.machine_bytes;
-    let safe = machine / 100 * SAFE_PERCENT;
-    if servers.len() < 2 || machine == 0 || planned <= safe {
+    let safe = machine / 100 * SAFE_MEMORY_PERCENT;
+    if servers.len() < 2 || machine == 0 || planned <= safe || found.has(&["memory-overbooked"], server.at) {
         return;
     }
 
@@ -157,8 +153,8 @@ fn memory(server: Server, found: &mut Findings) {
         found.add(Note, "no-memory-limit", at, reason, "Set maxmemory, and a maxmemory-policy that suits the data.");
     }
 
-    let (planned, safe) = (limit.unwrap_or(0).max(used_bytes), machine / 100 * SAFE_PERCENT);
-    if machine > 0 && planned > safe && !found.has(&["memory-headroom"], server.at) {
+    let (planned, safe) = (limit.unwrap_or(0).max(used_bytes), machine / 100 * SAFE_MEMORY_PERCENT);
+    if machine > 0 && planned > safe && !found.has(&["memory-headroom", "memory-too-small"], server.at) {
         let reason = format!(
             "The data may take {} of the machine's {}. Under many writes, each slow save or full sync can keep another copy of it.",
             size(planned),

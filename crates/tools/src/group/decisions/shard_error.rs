@@ -88,7 +88,7 @@ pub enum ShardError {
     NumberTaken(ShardLine),
     /// The shard has refused a job, in these words.
     #[error(
-        "the data would not fit in shard {}: {}\nNo key is lost. Raise maxmemory, and repeat the command.",
+        "the data would not fit in shard {}: {}\nNo key is lost. Raise maxmemory with CONFIG SET maxmemory SIZE, and repeat the command.",
         .0, as_line(.1)
     )]
     NoRoom(ShardNumber, String),

@@ -187,6 +187,9 @@ fn add(remote: &mut Remote, checked: &Checked, hosts: &[String], notes: &mut Not
                 list(options)
             ));
         }
+        if let Some(warning) = lack_of_memory(&group, &address) {
+            warn(warning);
+        }
     }
     addition.check_zones(&group)
 }
@@ -378,6 +381,22 @@ pub fn accepts_server_password(group: &Picture, replies: &Replies, hash: &str) -
     }
 }
 
+/// Says so if a new machine is too small for the primary's limit. It copies the data anyway.
+fn lack_of_memory(group: &Picture, address: &Address) -> Option<String> {
+    let own = &group.node(address)?.server()?.memory;
+    let primary = &decision::primary(group).ok()?.server.memory;
+
+    own.is_too_small_for(primary).then(|| {
+        format!(
+            "{} has {} of memory, which is too little for the primary's maxmemory of {}. Add memory, or give all machines \
+             one limit with: rekindle cli config set maxmemory SIZE",
+            name(address),
+            client::tool::size(own.ceiling_bytes),
+            client::tool::size(primary.limit.unwrap_or(0))
+        )
+    })
+}
+
 /// The options in which the server at `address` differs from all earlier machines, each with both values. An option
 /// counts only if the machines outside `new` agree on it.
 pub fn differing_options(
@@ -386,9 +405,14 @@ pub fn differing_options(
     address: &Address,
     new: &[Address],
 ) -> Decision<Vec<String>> {
+    let is_relative = |member: client::topology::Member| member.server.memory.is_limit_relative;
+    let by_size: &[&str] = if group.members().all(is_relative) { &["maxmemory", "repl-backlog-size"] } else { &[] };
+
     // Each shard prefers one of its servers by that option.
     let is_compared = |option: &&options::OptionSpec| {
-        option.is_usually_alike() && (group.shard().is_none() || option.name != "replica-priority")
+        option.is_usually_alike()
+            && !by_size.contains(&option.name)
+            && (group.shard().is_none() || option.name != "replica-priority")
     };
     let names: Vec<&str> = options::OPTIONS.iter().filter(is_compared).map(|option| option.name).collect();
     let values_of = |address: &Address| match group.node(address).filter(|_| group.is_running(address)) {

@@ -39,6 +39,7 @@ fn verdict(shop: &Shop) -> Health {
 /// Each state of a group, with the exit status and the checks of its verdict.
 fn states() -> Vec<(String, u8, &'static str)> {
     let (silent, one_less) = (sightings("silent", "silent"), "db1 quorum_voters_up:2 quorum_survives_primary_loss:0");
+    let relative = "memory_ceiling:100000 maxmemory:45000 maxmemory_percent:45";
     let disk = "aof_enabled:1 disk_size_bytes:1000000";
     let two_full = "db1 quorum_voters_up:1 quorum_can_store:0 group_writes:NOREPLICAS; db2 full; db3 full";
     let removed = "all quorum_removed0:host=db3,port=6379 voters:db1,db2,db4; db4 follows:db1";
@@ -94,6 +95,10 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("all total_system_memory:9000 memory_ceiling:1000 used_memory:700 used_memory_rss:750 group-shard:0".into(), 1, "memory-low"),
         ("all maxmemory:1000 used_memory:900 maxmemory_policy:noeviction".into(), 1, "memory-full"),
         ("all maxmemory:1000 used_memory:1000 maxmemory_policy:allkeys-lru".into(), 0, ""),
+        (format!("all {relative}; db3 memory_ceiling:95000 maxmemory:42750"), 0, ""),
+        (format!("all {relative}; db3 memory_ceiling:50000 maxmemory:22500"), 1, "memory-too-small"),
+        (format!("all {relative}; db1 memory_ceiling:50000 maxmemory:22500"), 0, ""),
+        ("all memory_ceiling:100000 maxmemory:45000; db3 memory_ceiling:50000".into(), 0, ""),
         ("db1 group_writes:BUSY".into(), 2, "script-running"),
         ("db1 group_migration_lock:1".into(), 1, "migration-locked"),
         ("db1 group_writes:PAUSED".into(), 1, "writes-paused"),

@@ -48,10 +48,14 @@ pub fn lack_of_memory(from: &Store, to: &Store) -> Option<String> {
         let needed = from.shards.iter().map(|old| data_bytes(old) as f64 * old.overlap_with(shard)).sum::<f64>() as u64;
         let memory = &shard.report().server.memory;
         let ceiling = format!("{} has", memory.ceiling_name());
-        for (words, limit) in [("maxmemory is", shard.report().count("maxmemory")), (&ceiling, memory.ceiling_bytes)] {
+        let limits = [
+            ("maxmemory is", shard.report().count("maxmemory"), ", which CONFIG SET maxmemory SIZE raises"),
+            (&ceiling, memory.ceiling_bytes, ""),
+        ];
+        for (words, limit, cure) in limits {
             if limit > 0 && needed.saturating_add(shard.report().count("used_memory_startup")) > limit {
                 let (node, needed, limit) = (&shard.node, size(needed), size(limit));
-                return Some(format!("the data for {node} takes {needed} on FROM, and its {words} {limit}"));
+                return Some(format!("the data for {node} takes {needed} on FROM, and its {words} {limit}{cure}"));
             }
         }
     }

@@ -236,7 +236,7 @@ impl Move<'_> {
             };
             if shard.report().count("evicted_keys") != *evicted {
                 return Err(Halt::Refused(format!(
-                    "{node} has evicted keys. Raise its maxmemory, and run the tool again"
+                    "{node} has evicted keys. Raise its maxmemory with CONFIG SET maxmemory SIZE, and run the tool again"
                 )));
             }
         }

@@ -131,7 +131,7 @@ fn check_all(pair: &mut Pair, from: &Node, options: &Options) -> Result<Marker, 
     }
     match lack {
         Some(lack) if options.check => {
-            return Err(Halt::Refused(format!("{lack}. Raise it, or TO would evict keys or refuse them")));
+            return Err(Halt::Refused(format!("{lack}. TO would evict keys or refuse them")));
         }
         // Products need different amounts for the same data, and a copy that does not fit loses nothing.
         Some(lack) => say(&format!("Warning: {lack}. The copy fails if TO evicts keys or refuses them.")),
