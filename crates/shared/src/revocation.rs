@@ -44,7 +44,8 @@ impl Key {
         Self::new(Kind::User, b" forgotten")
     }
 
-    fn proposal() -> Self {
+    /// The key of the note that proposes the next horizon.
+    pub fn proposal() -> Self {
         Self::new(Kind::User, b" proposed")
     }
 

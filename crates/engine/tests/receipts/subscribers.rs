@@ -39,6 +39,12 @@ enum Step {
     Request(String),
     /// Another client sends this.
     Other(String),
+    /// The first primary begins to publish keyspace events.
+    EventsOn,
+}
+
+fn turn_events_on(server: &mut Server) {
+    server.configure(|config| options::find(b"notify-keyspace-events").unwrap().parse(config, &[b"KEA"]).unwrap());
 }
 
 fn run_other(server: &mut Server, lines: &str) {
@@ -54,6 +60,7 @@ fn uninterrupted(steps: &[Step]) -> Vec<u8> {
         match step {
             Step::Request(line) => _ = server.send(client, &crate::support::words(line)),
             Step::Other(lines) => run_other(&mut server, lines),
+            Step::EventsOn => turn_events_on(&mut server),
         }
     }
     server.take_output(client)
@@ -85,6 +92,7 @@ impl Run {
             match step {
                 Step::Request(line) => first.run_in_round(&encode(line), || false),
                 Step::Other(lines) => run_other(&mut first.server, lines),
+                Step::EventsOn => turn_events_on(&mut first.server),
             }
             first.stream.extend(first.server.take_stream());
             stream_ends.push(first.stream.len());
@@ -159,6 +167,7 @@ impl Run {
                     answered -= 1;
                     steps.push(step.clone());
                 }
+                Step::EventsOn => steps.push(step.clone()),
                 Step::Other(_) if *end <= stream_end => steps.push(step.clone()),
                 Step::Other(_) => {}
             }
@@ -203,16 +212,21 @@ fn a_subscriber_gets_the_bytes_of_one_uninterrupted_run_wherever_its_link_is_cut
 
 #[test]
 fn a_subscriber_is_closed_unless_both_streams_have_all_its_messages() {
-    let cases: [(&[&str], bool, Result<(), Closure>); 6] = [
+    const EVENTS_ON: &str = "events on";
+    let cases: [(&[&str], bool, Result<(), Closure>); 9] = [
         (&["SUBSCRIBE news"], false, Err(Closure::State)),
-        (&["SUBSCRIBE news __keyevent@0__:set"], true, Err(Closure::State)),
-        (&["PSUBSCRIBE *", "SUBSCRIBE news"], true, Err(Closure::State)),
+        (&[EVENTS_ON, "SUBSCRIBE news __keyevent@0__:set"], true, Err(Closure::State)),
+        (&[EVENTS_ON, "PSUBSCRIBE *", "SUBSCRIBE news"], true, Err(Closure::State)),
+        (&["SUBSCRIBE news __sentinel__:hello"], true, Err(Closure::State)),
+        (&["SUBSCRIBE news __keyevent@0__:set"], true, Ok(())),
+        (&["PSUBSCRIBE *", "SUBSCRIBE news"], true, Ok(())),
         (&["HELLO 3", "CLIENT TRACKING ON", "SUBSCRIBE news"], true, Err(Closure::State)),
         (&["PSUBSCRIBE *", "PUNSUBSCRIBE *", "SUBSCRIBE news"], true, Ok(())),
         (&["SUBSCRIBE night", "RESET", "SUBSCRIBE news"], true, Ok(())),
     ];
     for (lines, commits_messages, outcome) in cases {
-        let run = Run::new(lines.iter().map(|line| Step::Request((*line).into())).collect(), &mut Rng::new(0));
+        let step = |line: &&str| if *line == EVENTS_ON { Step::EventsOn } else { Step::Request((*line).into()) };
+        let run = Run::new(lines.iter().map(step).collect(), &mut Rng::new(0));
         assert_eq!(run.cut(0, run.first.wire.len(), commits_messages), outcome, "{lines:?}");
     }
 }
