@@ -33,8 +33,17 @@ pub fn is_repeatable(args: &Args) -> bool {
 
 /// The same request with its timeout shortened by the time for which it has waited. `None` if it has no timeout.
 pub fn shorten_timeout(args: &Args, waited_ms: i64) -> Option<Vec<u8>> {
-    let place = Handlers::of_server().table.resolve(args).ok()?.spec.timeout?;
-    with_timeout(place, args, timeout_ms(place, args)? - waited_ms)
+    let command = Handlers::of_server().table.resolve(args).ok()?;
+    with_time_left(command, args, timeout_ms(command.spec.timeout?, args)? - waited_ms)
+}
+
+/// A blocking request for the next primary, whose timeout has so much time left.
+fn with_time_left(command: &Command, args: &Args, left_ms: i64) -> Option<Vec<u8>> {
+    /// Rule 43: the writers resume with the reader. If it returned now, its next `$` would skip their first entries.
+    const STREAM_READ_MS_MIN: i64 = 250;
+
+    let least_ms = if command.flags.has(Flags::NAMES_STREAM_END) { STREAM_READ_MS_MIN } else { 0 };
+    with_timeout(command.spec.timeout?, args, left_ms.max(least_ms))
 }
 
 impl Engine {
@@ -250,8 +259,7 @@ impl Engine {
     fn with_rest_of_timeout(&self, key: ClientKey, args: &Args) -> Option<Vec<u8>> {
         let Some(deadline_ms) = self.blocking.deadline_of(key) else { return Some(args.raw().to_vec()) };
 
-        let place = self.resolve(args).ok()?.spec.timeout?;
-        with_timeout(place, args, deadline_ms - self.clock.steady_ms)
+        with_time_left(self.resolve(args).ok()?, args, deadline_ms - self.clock.steady_ms)
     }
 
     /// Drops the reply from `start` on, if the running request was queued and answered by the last primary.
@@ -386,5 +394,24 @@ impl Engine {
             && (request_flags.any.has(Flags::MAY_REPLICATE)
                 || request_flags.any.has(Flags::USES_DATA) && reports_misses()
                 || request_flags.any.has(Flags::WRITE) && (may_hide_message() || self.publishes_events()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::Kept;
+
+    #[test]
+    fn only_a_stream_reader_waits_a_moment_after_a_move_that_has_outlasted_its_timeout() {
+        for (request, expected) in [
+            ("XREAD BLOCK 100 STREAMS log 5-1", "XREAD BLOCK 250 STREAMS log 5-1"),
+            ("XREAD BLOCK 5000 STREAMS log 5-1", "XREAD BLOCK 4000 STREAMS log 5-1"),
+            ("BRPOP jobs 1.1", "BRPOP jobs 0.100"),
+        ] {
+            let [request, expected] = [request, expected]
+                .map(|line| Kept::of_words(line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter()));
+            assert_eq!(shorten_timeout(&request.args(), 1000).unwrap(), expected.args().raw());
+        }
     }
 }

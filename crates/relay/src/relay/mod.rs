@@ -697,7 +697,7 @@ impl Relay {
     /// Lets the session try to open a link. A new client is refused instead if its login has waited too long while no
     /// machine hears a primary.
     fn try_link_or_give_up(&mut self, now_ms: i64, id: SessionId) {
-        match self.sessions.get_mut(id).login_deadline_ms(&self.settings) {
+        match self.sessions.get_mut(id).login_deadline_ms(&self.settings, self.finder.searching_ms(now_ms)) {
             Some(deadline_ms) if now_ms < deadline_ms => self.sessions.wake_by(deadline_ms),
             Some(_) if !self.finder.is_vouched(now_ms) => return self.give_up(now_ms, id, Outage::NoPrimary),
             Some(_) | None => {}

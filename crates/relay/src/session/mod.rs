@@ -58,6 +58,8 @@ use base::HostPort;
 /// The default timeout of redis-py is 5 s. RQ stops listening for commands at that timeout, but retries after an
 /// earlier end.
 const LOGIN_WAIT_MS: i64 = 4000;
+/// A proxy's search for a primary may begin up to so much later than the wait of its sessions.
+const EARLY_MS: i64 = 1000;
 
 /// How a link has ended without a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -395,7 +397,7 @@ impl Session {
     }
 
     /// When a proxy's new client stops waiting in an outage, if it has begun with an opening request.
-    pub fn login_deadline_ms(&mut self, settings: &Settings) -> Option<i64> {
+    pub fn login_deadline_ms(&mut self, settings: &Settings, outage_ms: i64) -> Option<i64> {
         let is_waiting = matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. });
         let is_new = settings.is_proxy && self.client.origin == Origin::New && is_waiting;
         if !is_new {
@@ -403,7 +405,15 @@ impl Session {
         }
 
         let requests = self.client.requests.front();
-        let share_ms = if begins_with_login(requests) { 0 } else { settings.timeout_ms / 5 * 2 };
+        let is_login = begins_with_login(requests);
+
+        // Rule 46: ioredis 5 forgets the messages that it sends behind a login that fails. So by the time at which the open
+        // connections are closed, a new one ends at once, as with a stopped Redis.
+        if is_login && outage_ms >= LOGIN_WAIT_MS.max(settings.timeout_ms - EARLY_MS) {
+            return Some(self.client.asked_ms);
+        }
+
+        let share_ms = if is_login { 0 } else { settings.timeout_ms / 5 * 2 };
         begins_with_opening(requests).then_some(self.client.asked_ms + LOGIN_WAIT_MS.max(share_ms))
     }
 

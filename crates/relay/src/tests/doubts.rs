@@ -1,7 +1,7 @@
 //! What a session in doubt asks of its next primaries.
 
 use super::*;
-use crate::RequestKind;
+use crate::wire::doubt::RequestKind;
 
 #[test]
 fn a_session_whose_first_write_is_in_doubt_needs_the_history_of_the_lost_primary() {

@@ -4,6 +4,7 @@
 //! another database, and every fifth blocks for a while.
 
 mod doubts;
+mod logins;
 mod messages;
 mod reads;
 mod touches;
