@@ -262,7 +262,7 @@ const APART: &[(&str, &[&str], &str)] = &[
     ("tls-replication", &[], "the same"),
     ("tls-cluster", &[], "the same"),
     ("maxmemory-samples", &["65536"], "Redis 7.2 takes 64 at most"),
-    ("maxmemory", &["", "9223372036854775808"], "an empty word or too large a number is no amount of memory"),
+    ("maxmemory", &["", "9223372036854775808", "5%"], "only a percentage is an amount of memory here"),
     ("cluster-link-sendbuf-limit", &["9223372036854775808"], "too large a number is no amount of memory"),
     ("save", &[""], "an empty word is another case"),
     ("notify-keyspace-events", &["no"], "`o` is a class of Redis 8"),

@@ -30,6 +30,7 @@ const ONLY_OURS: &[&str] = &[
     "connected_archivers",
     "quorum_state",
     "memory_ceiling",
+    "maxmemory_percent",
     "disk_free_bytes",
     "disk_size_bytes",
     "total_blocking_keys",

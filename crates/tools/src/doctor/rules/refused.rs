@@ -21,19 +21,29 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
 
     // Guessed names must not crowd out the commands.
     let (logins, others): (Vec<_>, Vec<_>) = alike.into_values().partition(|entries| entries[0].kind == Kind::Login);
-    for (check, mut groups) in [("logins-failing", logins), ("commands-refused", others)] {
-        groups.sort_by_key(|entries| Reverse(total(entries)));
-        let rest = groups.split_off(groups.len().min(FINDINGS_MAX)).concat();
-
-        for entries in groups {
-            let (reason, cure) = describe(&entries);
-            found.add(Note, check, &nodes(&entries), &reason, cure);
-        }
-        if !rest.is_empty() {
-            let reason = format!("Further refusals of this kind: {}.", total(&rest));
-            found.add(Note, check, &nodes(&rest), &reason, "ACL LOG 128 lists them.");
-        }
+    for (nodes, reason, cure) in most_frequent(logins) {
+        found.add(Note, "logins-failing", &nodes, &reason, cure);
     }
+    for (nodes, reason, cure) in most_frequent(others) {
+        found.add(Note, "commands-refused", &nodes, &reason, cure);
+    }
+}
+
+/// The nodes, the reason and the cure of the largest groups of entries, and of all others together.
+fn most_frequent(mut groups: Vec<Vec<&Refused>>) -> Vec<(Vec<usize>, String, String)> {
+    groups.sort_by_key(|entries| Reverse(total(entries)));
+    let rest = groups.split_off(groups.len().min(FINDINGS_MAX)).concat();
+
+    let mut findings = Vec::new();
+    for entries in groups {
+        let (reason, cure) = describe(&entries);
+        findings.push((nodes(&entries), reason, cure));
+    }
+    if !rest.is_empty() {
+        let reason = format!("Further refusals of this kind: {}.", total(&rest));
+        findings.push((nodes(&rest), reason, "ACL LOG 128 lists them.".into()));
+    }
+    findings
 }
 
 fn total(entries: &[&Refused]) -> u64 {
@@ -42,6 +52,7 @@ fn total(entries: &[&Refused]) -> u64 {
 
 fn nodes(entries: &[&Refused]) -> Vec<usize> {
     let mut nodes: Vec<usize> = entries.iter().map(|entry| entry.at).collect();
+    nodes.sort_unstable();
     nodes.dedup();
     nodes
 }

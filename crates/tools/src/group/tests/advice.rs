@@ -15,7 +15,8 @@ use client::health::{Health, Level, SetUp, advise_for_pods};
 use std::collections::BTreeSet;
 
 /// The checks of the verdict that only sentinels, clusters and replicas without a commit quorum can have.
-const OF_OTHER_GROUPS: [&str; 14] = [
+const OF_OTHER_GROUPS: [&str; 15] = [
+    "memory-overbooked",
     "shards-not-founded",
     "shard-lost",
     "shard-unfinished",
