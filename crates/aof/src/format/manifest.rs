@@ -127,6 +127,15 @@ impl Manifest {
         self.files().next().is_none()
     }
 
+    /// Whether it would replay a file that its base has replaced. The very first increment has no position that could
+    /// show this, and one bit turns its `type h` into `type i`.
+    pub(crate) fn revives_history(&self) -> bool {
+        let Some(base_position) = self.base.as_ref().and_then(|base| base.position) else { return false };
+        let [first, later @ ..] = &self.increments[..] else { return false };
+
+        first.position.is_none() && later.iter().any(|entry| entry.position == Some(base_position))
+    }
+
     pub(crate) fn lists(&self, name: &str) -> bool {
         self.files().chain(&self.history).any(|entry| entry.name == name)
     }
@@ -175,6 +184,20 @@ mod tests {
         let manifest = Manifest::parse(text.as_bytes()).unwrap();
         assert_eq!(manifest.files().map(|entry| &entry.name).collect::<Vec<_>>(), ["a b\n", "i"]);
         assert_eq!(manifest.text(), text);
+    }
+
+    #[test]
+    fn a_replaced_increment_without_a_position_is_noticed_among_the_current_ones() {
+        let at = |offset| format!("repl-id {} repl-offset {offset}", "a".repeat(40));
+        let revives = |role, next| {
+            let text =
+                format!("file b seq 2 type b {}\nfile 1 seq 1 type {role}\nfile 2 seq 2 type i {}\n", at(50), at(next));
+            Manifest::parse(text.as_bytes()).unwrap().revives_history()
+        };
+
+        assert!(revives('i', 50));
+        // In the last case the first increment has led from the base to the second.
+        assert!(!revives('h', 50) && !revives('i', 70));
     }
 
     #[test]

@@ -48,14 +48,16 @@ pub struct Claim {
     pub stored_offset: u64,
 }
 
-/// A manifest has no checksum, and one flipped bit can hide a file from it.
+/// A manifest has no checksum, and one flipped bit can hide a file from it, or bring a replaced one back.
 pub(crate) fn check_manifest(directory: &Directory, claim: Claim) -> Result<(), AofError> {
     let Manifest { base, increments, history, .. } = directory.manifest();
     let has_later_file = match increments.last() {
         Some(last) => history.iter().any(|entry| entry.is_increment() && entry.seq > last.seq),
         None => claim.end == ClaimedEnd::LastMark,
     };
-    if base.is_none() || has_later_file { Err(gap_in_manifest(directory)) } else { Ok(()) }
+    let has_replaced_file = claim.end != ClaimedEnd::Unknown && directory.manifest().revives_history();
+
+    if base.is_none() || has_later_file || has_replaced_file { Err(gap_in_manifest(directory)) } else { Ok(()) }
 }
 
 pub(crate) fn gap_in_manifest(directory: &Directory) -> AofError {

@@ -169,6 +169,9 @@ impl World {
         let at = machine.aof.disk.flip_bit(path, rng);
         machine.has_bad_disk = true;
         self.wire.tell(|| format!("server {s}: a bit FLIPS in {} at {at:?}", path.display()));
+        if file == DamagedFile::Manifest {
+            self.wire.tell(|| format!("it is now: {}", machine.aof.disk.read(path).unwrap_or_default().escape_ascii()));
+        }
     }
 
     /// The last file of a stopped server loses up to `most` bytes.
