@@ -676,3 +676,31 @@ fn a_fork_in_the_base_in_a_write_or_in_another_history_cuts_nothing() {
         assert_eq!(opened.position.unwrap().0.offset, voter.node.offset(), "{fork:?}");
     }
 }
+
+#[test]
+fn a_rollback_ignores_an_earlier_history_that_has_used_the_same_offsets() {
+    let mut voter = Voter::new(false);
+    for _ in 0..3 {
+        voter.write(1);
+        voter.sync_all();
+    }
+
+    voter.disk = voter.disk.image().after_kill();
+    voter.directory = directory(&voter.disk);
+    let opened = aof::recover(&mut voter.directory, OPTIONS, &mut Data::default()).unwrap();
+    voter.node = Node::new([3; 20], repl::Settings::default());
+    voter.node.restore(ReplicationId::from_random([4; 20]), START);
+    let settings = Settings { enabled: true, fsync: Fsync::Always, ..Settings::default() };
+    voter.aof = Aof::resume(opened, settings, &mut voter.node, &Context::default());
+    for _ in 0..2 {
+        voter.write(1);
+        voter.sync_all();
+    }
+    assert_eq!(voter.directory.manifest().increments.len(), 1);
+
+    let (offset, len) = voter.versions[4];
+    let disk = voter.disk.image().after_kill();
+    let opened = roll_back(&disk, Forks::OfGroup(vec![fork_at(&voter, offset)])).unwrap();
+    assert!(matches!(opened.rollback, Rollback::Done { .. }));
+    assert_eq!(recover(&disk.image().after_kill()).1, voter.data[..len]);
+}

@@ -42,7 +42,7 @@ pub enum Rollback {
     Failed(AofError),
 }
 
-/// The first append that reaches a fork.
+/// The first append that reaches a fork, since the offsets have last begun anew.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     fork: Position,
@@ -82,6 +82,11 @@ impl Replay for Search<'_> {
     }
 
     fn appended(&mut self, append: Append) {
+        // A server that starts without a position begins a new history in the same file, and uses its offsets again.
+        if self.last_mark.is_some_and(|last| append.from < last.offset) {
+            self.places.clear();
+        }
+
         self.last_mark = Some(append.to);
         self.marked_len = Some(append.end);
 
