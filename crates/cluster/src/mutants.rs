@@ -37,6 +37,8 @@ pub enum Mutant {
     DropsHalfMovedSlot,
     /// The keys that a node has kept stay when their slot is closed.
     KeepsKeysOfClosedSlot,
+    /// A former source copies another shard's keys before its file says that it is a replica.
+    FollowsBeforeSave,
     /// A manual failover does not wait for the primary's offset.
     FailsOverBehind,
     /// The pause of a failed manual failover does not end.

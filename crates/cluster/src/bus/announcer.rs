@@ -4,6 +4,7 @@ use crate::api::Action;
 use crate::context::pings;
 use crate::context::{Context, Unbound};
 use crate::formats::wire::NodeId;
+use crate::mutants::{Mutant, breaks};
 use alloc::boxed::Box;
 use base::host::Host;
 use base::slots::SlotSet;
@@ -78,6 +79,17 @@ impl Announcer {
             }
             return;
         }
+
+        // After a crash, a primary would take its copies of another shard's keys for the rest of a half-moved slot.
+        let would_restart_with_slots = cx.saving.saved_state(cx.view.me()).is_some_and(|saved| saved.holds_slots);
+        if cx.has_foreign_data
+            && would_restart_with_slots
+            && !cx.saving.is_failing()
+            && !breaks(Mutant::FollowsBeforeSave)
+        {
+            return;
+        }
+
         let target = cx.view.my_primary().and_then(|primary| {
             let endpoint = &primary.endpoint;
             Some((

@@ -19,13 +19,17 @@ pub struct SavedState {
     pub current_epoch: u64,
     pub config_epoch: u64,
     pub slots: SlotSet,
+    /// It is a primary that owns a slot or has one open. After a restart it would keep the keys of those slots.
+    pub holds_slots: bool,
 }
 
 impl SavedState {
     pub fn of(view: &View) -> Self {
         let myself = view.myself();
         let config_epoch = if myself.is_replica() { 0 } else { myself.epoch() };
-        Self { id: view.me(), current_epoch: view.current_epoch(), config_epoch, slots: myself.slots().clone() }
+        let slots = myself.slots().clone();
+        let holds_slots = myself.is_primary() && !(slots.is_empty() && view.open_slots().is_empty());
+        Self { id: view.me(), current_epoch: view.current_epoch(), config_epoch, slots, holds_slots }
     }
 }
 

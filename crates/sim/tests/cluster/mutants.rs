@@ -44,6 +44,7 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::ReturnsImportedSlot, scenarios::a_new_epoch_of_the_source_takes_no_imported_slot_back, "keeps the slot"),
     (Mutant::DropsHalfMovedSlot, reshards::tools_lose_no_key, LOST_KEY),
     (Mutant::KeepsKeysOfClosedSlot, reshards::operators_revive_no_key, REVIVED_KEY),
+    (Mutant::FollowsBeforeSave, reshards::a_former_source_that_crashes_as_a_new_replica_revives_no_key, REVIVED_KEY),
     (Mutant::FailsOverBehind, scenarios::a_manual_failover_waits_for_the_last_write, "no write is lost"),
     (Mutant::StaysPaused, scenarios::a_failed_manual_failover_ends_its_pause, "the pause ends"),
     (Mutant::ServesEmpty, scenarios::a_primary_that_restarts_empty_stands_back, "the replica takes writes"),

@@ -22,3 +22,13 @@ pub fn tools_lose_no_key() -> Verdict {
 pub fn operators_revive_no_key() -> Verdict {
     (1..=SEEDS_MAX).try_for_each(|seed| ReshardPlan::from_seed(seed).run(false).map(drop))
 }
+
+/// The source loses its last slot, follows the target, and crashes before its file is saved. Then `fix` runs.
+#[test]
+fn a_crash_of_a_former_source_holds() -> Verdict {
+    a_former_source_that_crashes_as_a_new_replica_revives_no_key()
+}
+
+pub fn a_former_source_that_crashes_as_a_new_replica_revives_no_key() -> Verdict {
+    ReshardPlan::from_seed(8_441_432).run(false).map(drop)
+}
