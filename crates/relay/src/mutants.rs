@@ -41,6 +41,8 @@ pub enum Mutant {
     SkipsMissingReplies,
     /// Rule 13: a session continues in the middle of a transaction.
     ContinuesOutsideRest,
+    /// Rule 14: a session in doubt gets an error, as if its requests had not run.
+    RefusesInDoubt,
     /// Rule 6: a primary settles only when the stream has grown by a quarter of the backlog.
     SettlesOnlyByBytes,
     /// Rule 21: a primary serves the links of a proxy that it no longer hears.

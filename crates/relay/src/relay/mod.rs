@@ -375,7 +375,7 @@ impl Relay {
             self.scripts.share(script);
         }
 
-        self.sessions.insert(id, Session::new(arrival));
+        self.sessions.insert(id, Session::new(now_ms, arrival));
         self.counters.counts.sessions += 1;
 
         self.begin(now_ms, id);
@@ -767,7 +767,7 @@ impl Relay {
 
         // Rule 14: no request runs again after its client has closed.
         let is_in_doubt = session.resume().doubt().is_some();
-        let has_given_up = session.client().held_since_ms.is_some_and(|since_ms| now_ms - since_ms >= patience_ms);
+        let has_given_up = session.client().unanswered_ms(now_ms) >= patience_ms;
         match session.phase() {
             Phase::Waiting(_) | Phase::Opening { .. }
                 if !has_no_primary && !is_in_doubt && !has_given_up && !session.client().requests.is_empty() =>

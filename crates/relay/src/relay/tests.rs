@@ -176,6 +176,18 @@ fn a_lapse_excuses_a_lost_link_after_a_freeze_of_any_length() {
 }
 
 #[test]
+fn a_client_that_leaves_has_given_up_by_the_age_of_its_request_and_not_of_its_last_link() {
+    for (asked_ms, is_forwarded) in [(0, false), (590, true)] {
+        let mut relay = tied(true);
+        relay.handle(asked_ms, 0, Event::FromClient(b"INCR a\r\n"));
+        relay.handle(600, 0, Event::LinkLost("closed"));
+        relay.handle(610, 0, Event::ClientEnded);
+
+        assert_eq!(!relay.sessions().is_closing(0), is_forwarded, "{asked_ms}");
+    }
+}
+
+#[test]
 fn only_a_replication_link_from_before_the_silence_keeps_the_contact() {
     for was_linked in [true, false] {
         let mut relay = tied(was_linked);

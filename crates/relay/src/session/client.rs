@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 
 /// While this much waits to be sent to one side, the other side is not read.
 pub const BUFFER_BYTES: usize = 256 << 10;
-/// A client that leaves after its request has waited this long for a link has given up.
+/// A client that leaves after its request has waited this long for a reply has given up.
 pub const GIVEN_UP_MS: i64 = 500;
 
 /// Only its [`Session`](super::Session) changes a client. The rest of the relay reads it.

@@ -124,7 +124,8 @@ pub struct ReadParts<'a> {
 }
 
 impl Session {
-    pub fn new(Arrival { address, is_local, connected_ms, origin, token, requests, replies }: Arrival) -> Self {
+    pub fn new(now_ms: i64, arrival: Arrival) -> Self {
+        let Arrival { address, is_local, connected_ms, origin, token, requests, replies } = arrival;
         let client = Client {
             address,
             is_local,
@@ -134,8 +135,8 @@ impl Session {
             replies,
             has_ended: false,
             held_since_ms: None,
-            unanswered_since_ms: connected_ms,
-            asked_ms: connected_ms,
+            unanswered_since_ms: now_ms,
+            asked_ms: now_ms,
             drain: None,
             is_stopped: false,
         };
@@ -373,7 +374,7 @@ impl Session {
     /// Answers with an error. An error tells the client that its unanswered requests have not run, so a session in
     /// doubt gets none.
     pub fn refuse(&mut self, error: &str) {
-        if self.resume.doubt.is_none() {
+        if self.resume.doubt.is_none() || breaks(Mutant::RefusesInDoubt) {
             let mut out = resp::Out::default();
             out.error(error.as_bytes());
             self.client.replies.append(&mut out.buf);

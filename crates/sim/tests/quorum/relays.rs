@@ -117,6 +117,7 @@ fn each_broken_rule_of_the_receipts_is_found() {
         (Mutant::CountsCutReceipt, ANSWERS_LOST_WRITE, 77),
         (Mutant::SkipsMissingReplies, CALLER_IS_OUT_OF_STEP, 47),
         (Mutant::ContinuesOutsideRest, TRANSACTION_IS_LOST, 11),
+        (Mutant::RefusesInDoubt, sim::quorum::WRITE_IS_DENIED, 4),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));

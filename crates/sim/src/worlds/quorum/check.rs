@@ -769,6 +769,12 @@ impl Checker {
         }
     }
 
+    /// Whether the latest winner of some group has continued without this version.
+    pub(super) fn is_discarded(&self, version: Version) -> bool {
+        let mut winners = self.groups.iter().map(|group| self.records[group.latest_win].version);
+        winners.any(|won| !self.tree.includes(won, version) && !self.tree.includes(version, won))
+    }
+
     // The end.
 
     /// Judges the calls of each group.

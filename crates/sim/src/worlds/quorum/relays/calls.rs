@@ -221,11 +221,18 @@ impl Surroundings<'_> {
         }
     }
 
-    /// A relay has told a client that this call has not run.
+    /// A relay has told a client that this call has not run. Only a try that an election has discarded counts as none.
     pub(super) fn deny_call(&mut self, call: u32) {
         let Calls { all, writes } = &self.check.relays.calls;
-        if all[&call].tries.iter().any(|run| writes.contains_key(run)) {
-            self.find(WRITE_IS_DENIED);
+        let made = Vec::from_iter(all[&call].tries.iter().filter_map(|run| Some((*run, writes.get(run)?.1))));
+
+        for (run, version) in made {
+            if self.check.is_discarded(version) {
+                // The history proves at the end that the try has not returned.
+                self.check.answered(run, None);
+            } else {
+                self.find(WRITE_IS_DENIED);
+            }
         }
     }
 }

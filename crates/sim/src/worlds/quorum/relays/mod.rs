@@ -80,7 +80,7 @@ const STREAM_END_IS_LOST: &str = "a stream reader waits at an entry that its pri
 /// Some libraries then end their program.
 pub const LOGIN_GETS_ERROR: &str = "a login gets an error in an outage";
 /// A relay has answered with an error.
-const WRITE_IS_DENIED: &str = "a client is told that a write has not run, although it may have";
+pub const WRITE_IS_DENIED: &str = "a client is told that a write has not run, although it may have";
 /// A reply is missing or doubled.
 const READER_IS_OUT_OF_STEP: &str = "a reader gets the reply to another request";
 /// Only a second loss, a refusal or a timeout may close it.
