@@ -56,6 +56,8 @@ pub struct Summary {
     pub blessed_keys: u64,
     /// The data has an envelope, or opcodes of Redis Enterprise, so a server may know its version and still refuse it.
     pub has_extensions: bool,
+    /// The data defines search indexes, which a reader skips.
+    pub has_search_indexes: bool,
 }
 
 /// Reads one RDB file or stream.
@@ -114,6 +116,7 @@ impl<S: Source> Reader<S> {
         let mut metadata_fault = None;
         let mut blessed_keys = 0;
         let mut has_extensions = false;
+        let mut has_search_indexes = false;
         loop {
             let at = self.offset();
             let number = self.decoder.byte("a type or an opcode")?;
@@ -156,7 +159,7 @@ impl<S: Source> Reader<S> {
                         self.decoder.len("a slot's sizes")?;
                     }
                 }
-                opcode::MODULE_AUX => self.decoder.skip_module_aux()?,
+                opcode::MODULE_AUX => has_search_indexes |= self.decoder.skip_module_aux()?,
                 opcode::FUNCTION_PRE_GA => {
                     return Err(unsupported(at, "function library of a release candidate of 7.0", number));
                 }
@@ -184,7 +187,7 @@ impl<S: Source> Reader<S> {
             }
         }
         let checksum = self.checksum(version)?;
-        Ok(Summary { version, bytes: self.offset(), checksum, blessed_keys, has_extensions })
+        Ok(Summary { version, bytes: self.offset(), checksum, blessed_keys, has_extensions, has_search_indexes })
     }
 
     /// An import that a Valkey node had under way, as `NAME 0-5,7-7`.

@@ -61,6 +61,15 @@ pub(crate) struct Decoder<S> {
     templates: compact::Templates,
 }
 
+/// The type under which the module RediSearch saves the definitions of its indexes.
+const SEARCH_INDEXES: &str = "ft_index0";
+
+/// A module's id holds the name of its type, in nine digits of base 64, and then ten bits of version.
+fn type_name(id: u64) -> String {
+    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    (0..9).map(|i| char::from(DIGITS[(id >> (58 - 6 * i)) as usize & 63])).collect()
+}
+
 impl<S: Source> Decoder<S> {
     pub(crate) fn new(source: S, options: Options) -> Decoder<S> {
         Self::of_input(Input::new(source, options.checksum), options)
@@ -205,9 +214,11 @@ impl<S: Source> Decoder<S> {
         }
     }
 
-    pub(crate) fn skip_module_aux(&mut self) -> Result<()> {
-        self.len("a module's id")?;
-        self.skip_module_data()
+    /// Skips what a module keeps outside any key. Returns whether that defines a search index.
+    pub(crate) fn skip_module_aux(&mut self) -> Result<bool> {
+        let id = self.len("a module's id")?;
+        // Without an index, that module writes only numbers.
+        Ok(self.skip_module_data()? && type_name(id) == SEARCH_INDEXES)
     }
 
     /// Skips the metadata of a key. Returns the fault to report if a module has marked some of it as indispensable.
@@ -221,25 +232,28 @@ impl<S: Source> Decoder<S> {
         Ok(is_needed.then_some(fault))
     }
 
-    /// What a module's value is called. Its id holds the type's name, in nine digits of base 64, and then ten bits of version.
+    /// What a module's value is called.
     fn module_type(&mut self, number: u8) -> Cow<'static, str> {
-        const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
         let Ok(id) = self.len("a module's id") else { return kind_name(number).into() };
-        let name: String = (0..9).map(|i| char::from(DIGITS[(id >> (58 - 6 * i)) as usize & 63])).collect();
-        format!("{} {name}", kind_name(number)).into()
+        format!("{} {}", kind_name(number), type_name(id)).into()
     }
 
-    fn skip_module_data(&mut self) -> Result<()> {
+    /// Returns whether the data has a string.
+    fn skip_module_data(&mut self) -> Result<bool> {
+        let mut has_string = false;
         loop {
             let at = self.input.offset();
             match self.len("an annotation of module data")? {
-                0 => return Ok(()),
+                0 => return Ok(has_string),
                 1 | 2 => {
                     self.len("an integer of a module")?;
                 }
                 3 => self.input.skip(4, "a float of a module")?,
                 4 => self.input.skip(8, "a double of a module")?,
-                5 => self.skip_string("a string of a module")?,
+                5 => {
+                    self.skip_string("a string of a module")?;
+                    has_string = true;
+                }
                 other => return self.corrupt(at, format!("unknown annotation {other} of module data")),
             }
         }

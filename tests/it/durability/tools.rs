@@ -223,3 +223,16 @@ fn tools_that_change_the_data_delete_voter_files_and_restore_drops_the_record() 
         assert!(!own.exists());
     }
 }
+
+#[test]
+fn check_rdb_names_search_indexes_only_if_one_is_defined() {
+    let server = ours(&[]);
+    // The type `ft_index0`, saved before the keys. The number of indexes follows.
+    let start = b"REDIS0010\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x18\x02\x01";
+
+    for (indexes, is_named) in [(&b"\x02\x00"[..], false), (b"\x02\x01\x05\x03idx", true)] {
+        fs::write(server.folder.file("search.rdb"), [start, indexes, b"\x00\xff", &[0; 8]].concat()).unwrap();
+        let (is_good, report) = tool(&server, &["check-rdb", "search.rdb"]);
+        assert_eq!((is_good, report.contains("Search indexes")), (true, is_named), "{report}");
+    }
+}
