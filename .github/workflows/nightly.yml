@@ -18,6 +18,9 @@ jobs:
       image: rust:1.95-bookworm
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
       options: --privileged --init
+      # The job loads a module of the runner's kernel.
+      volumes:
+        - /lib/modules:/lib/modules:ro
     steps:
       - uses: actions/checkout@v7
         with:
@@ -38,6 +41,12 @@ jobs:
           # A process may have ended meanwhile.
           for process in "${processes[@]}"; do echo "$process" >job/cgroup.procs || true; done
           sed -E 's/[^ ]+/+&/g' cgroup.controllers >cgroup.subtree_control
+      # The part `kubelet` passes bridged packets through the firewall, and hosted runners do not load the module for that.
+      - name: Load br_netfilter
+        shell: bash
+        run: |
+          .ci/install kmod
+          modprobe br_netfilter
       - name: Run the share
         shell: bash
         env:
