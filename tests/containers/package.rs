@@ -103,3 +103,32 @@ fn the_package_takes_instances_over_and_gives_them_back() {
 fn the_package_upgrades_an_earlier_one_and_cleans_up_after_it() {
     replay("upgrade");
 }
+
+/// Ansible's `apt: deb=` runs `dpkg -i`, which removes Redis only after it has unpacked our files.
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_has_all_its_files_after_a_swap_by_dpkg_or_apt() {
+    let Some(engine) = Engine::start() else { return };
+
+    for install in ["dpkg -i", "apt-get install -y"] {
+        engine.run(BOOT);
+        let printed = on_host(&engine, &format!("redis-cli -e set key value; {install} /rekindle.deb"));
+
+        let state = on_host(&engine, "/tests/programs redis-server redis-sentinel; redis-cli get key");
+        assert_eq!(state, "rekindle rekindle\nvalue", "{install}:\n{printed}");
+        assert_eq!(on_host(&engine, r#"dpkg --verify rekindle; dpkg-divert --list "*redis*""#), "", "{install}");
+        engine.run("docker rm -f host");
+    }
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_drops_the_stock_modules_only_if_nothing_needs_them() {
+    replay("modules");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_goes_back_with_an_append_only_file_that_has_no_messages() {
+    replay("messages");
+}

@@ -6,6 +6,7 @@ mod faults;
 mod files;
 mod first_base;
 mod hash_keys;
+mod old_messages;
 mod rdb_files;
 mod received_bases;
 mod removals;
