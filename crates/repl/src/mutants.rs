@@ -424,6 +424,8 @@ pub enum Mutant {
     QuorumAddsUnreached,
     /// A primary does not probe a listed member of a site that has lost its data.
     QuorumLeavesEmptySite,
+    /// A primary stops probing such a member once that knows the group, although it has no data yet.
+    QuorumLeavesJoiningStandby,
     /// A server that is refused for the ID of a running voter keeps that ID.
     QuorumCloneKeepsId,
     /// A voter that has moved gives its ID up when it answers its own call.

@@ -328,6 +328,7 @@ const BY_SCENARIO: &[Directed] = &[
     ),
     (Mutant::QuorumStaysBehindOldPrimary, machines::a_spare_does_not_stay_behind_the_former_primary, "stays behind"),
     (Mutant::QuorumLeavesEmptySite, sites::an_old_site_that_returns_empty_joins_the_promoted_one, "stays outside"),
+    (Mutant::QuorumLeavesJoiningStandby, sites::an_empty_standby_that_knows_only_a_voter_gets_the_data, "stays empty"),
     (
         Mutant::QuorumKeepsOneFormerId,
         recoveries::a_member_resumes_across_32_elections_and_restarts_but_not_across_33,

@@ -224,6 +224,12 @@ pub fn a_new_site_gets_its_first_copy_after_an_election_and_a_break() -> Verdict
         stage.split(&HOME, &FAR);
         stage.run_for(4000);
         stage.heal_network();
+
+        // No probe reminds the standbys of the primary.
+        FAR.into_iter().for_each(|s| stage.strike(s, FaultKind::Uncallable { is_silent: true }, FOR_EVER));
+        let has_data = |world: &mut World| FAR.iter().any(|s| world.report(*s).is_some_and(|report| report.has_data));
+        stage.expect_soon(has_data, "not one copy crosses the link")?;
+        stage.heal_network();
         await_holder(&mut stage)?;
         stage.end()?;
     }
@@ -364,6 +370,25 @@ pub fn an_old_site_that_returns_empty_joins_the_promoted_one() -> Verdict {
     stage.expect_soon(|world| HOME.iter().all(|s| world.value(*s, 1) == value), "the old site stays outside")?;
     await_holder(&mut stage)?;
     assert_eq!((stage.crossed().1 - snapshots, stage.listed_servers()), (1, FAR.into()));
+    stage.end()
+}
+
+#[test]
+pub fn an_empty_standby_that_knows_only_a_voter_gets_the_data() -> Verdict {
+    let (mut stage, holder) = settled(plan(3, ALWAYS))?;
+    let empty = FAR.into_iter().find(|s| *s != holder).unwrap();
+    let value = stage.write(0, 1)?;
+
+    // The standby learns of the group from the voter, before the primary sees it outside.
+    stage.kill(empty, Loss::Disk);
+    stage.split(&[0], &[empty]);
+    stage.configure(empty, Some(1), 3);
+    stage.start(empty);
+    stage.expect_soon(|world| world.is(empty, State::Joining), "the standby does not join")?;
+
+    stage.heal_network();
+    stage.expect_soon(|world| world.value(empty, 1) == value, "the standby stays empty")?;
+    await_holder(&mut stage)?;
     stage.end()
 }
 

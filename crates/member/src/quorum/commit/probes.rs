@@ -141,6 +141,7 @@ impl Probes {
         let abandoned = local.addresses.abandoned().reachable().iter();
         addresses.extend(abandoned.filter(|address| local.peers.id_at(address) != Some(local.id())).cloned());
         // The seeds of a site that returns empty may name only that site. A probe tells it of the group (rule 27).
+        // A standby without a record may know only a voter, which does not serve it (rule 42).
         addresses.extend(local.empty_site_members().cloned());
         self.sent.retain(|address, _| addresses.contains(address));
 

@@ -225,15 +225,19 @@ impl LocalVoter {
         self.addresses.of_site_members(self.id(), &self.affiliation, &self.peers)
     }
 
-    /// Rule 48: the addresses of listed members of the sites at which a server answers that is in no group.
+    /// Rule 48: the addresses of listed members of the sites at which a server answers that is in no group, or has
+    /// none of this group's data.
     pub fn empty_site_members(&self) -> impl Iterator<Item = &HostPort> {
         let sites = self.affiliation.record().and_then(|record| record.sites.as_ref());
         let members =
             sites.filter(|_| !breaks(Mutant::QuorumLeavesEmptySite)).into_iter().flat_map(|sites| &sites.members);
         let addresses = members.map(|member| &member.server.address);
-        addresses.filter(
-            move |address| matches!(self.peers.contact(address), Contact::Answers(state) if state.group.is_none()),
-        )
+
+        addresses.filter(move |address| {
+            let Contact::Answers(state) = self.peers.contact(address) else { return false };
+            let is_joining = state.group == self.affiliation.group() && state.position.is_none();
+            state.group.is_none() || is_joining && !breaks(Mutant::QuorumLeavesJoiningStandby)
+        })
     }
 
     /// Where others reach this server, if it knows.
