@@ -74,7 +74,13 @@ pub struct Machine {
 }
 
 /// Rebuilds the data from an append-only file.
-struct Rebuild<'a>(&'a mut Checker, Store, Forks);
+struct Rebuild<'a> {
+    check: &'a mut Checker,
+    store: Store,
+    forks: Forks,
+    /// The reader passes a command on before it has seen the mark after it, so this counts only if the files load.
+    damaged_record: Option<String>,
+}
 
 impl Replay for Rebuild<'_> {
     fn preamble(&mut self, _: Cursor) -> Result<Preamble, Box<persist::RdbError>> {
@@ -82,11 +88,11 @@ impl Replay for Rebuild<'_> {
     }
 
     fn forks(&mut self) -> Forks {
-        self.2.clone()
+        self.forks.clone()
     }
 
     fn commands(&mut self, _: usize, commands: &[resp::Args]) -> Result<(), (usize, Refusal)> {
-        let Self(check, store, _) = self;
+        let Self { check, store, damaged_record, .. } = self;
         for (index, args) in commands.iter().enumerate() {
             store.table = check.tables.replay(store.table, args).map_err(|refusal| (index, refusal))?;
             if &args[0] == b"BASE" {
@@ -100,7 +106,7 @@ impl Replay for Rebuild<'_> {
             } else if let Some(text) = record_in(args) {
                 match check.find_record(text) {
                     Some(record) => store.take_record(&mut check.tree, record),
-                    None => check.fail(format!("a damaged record is replayed: {text}")),
+                    None => *damaged_record = Some(text.to_owned()),
                 }
             } else if let Some((command, number)) = Command::decode(args) {
                 store.run(&mut check.tree, command, number);
@@ -316,10 +322,14 @@ impl Machine {
             retention: plan.retention(),
             claim,
         };
-        let mut rebuild = Rebuild(check, Store::EMPTY, forks);
+        let mut rebuild = Rebuild { check, store: Store::EMPTY, forks, damaged_record: None };
         let opened = aof::recover(self.aof.directory().expect("the files were found"), options, &mut rebuild)?;
+        let Rebuild { store, damaged_record, .. } = rebuild;
+        if let Some(text) = damaged_record {
+            check.fail(format!("a damaged record is replayed: {text}"));
+        }
 
-        let snapshot = Snapshot { store: rebuild.1, position: opened.position.map(|(at, _)| (at.id, at.offset)) };
+        let snapshot = Snapshot { store, position: opened.position.map(|(at, _)| (at.id, at.offset)) };
         Ok(describe(snapshot, Loaded { aof: Some(opened), is_replayed: true, ..Loaded::default() }, check))
     }
 

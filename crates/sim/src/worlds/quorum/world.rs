@@ -15,6 +15,7 @@ use super::wire::{
 };
 use crate::net::Network;
 use crate::{Time, Violation};
+use aof::{AofError, Damage};
 use base::rng::Rng;
 use member::quorum::{Report, State};
 use persist::disk::Disk;
@@ -288,6 +289,7 @@ impl World {
         (self.wire.zones[s], self.wire.sites[s]) = (machine.options.zone, Some(machine.options.site));
         machine.repair_disk();
         self.check.full_disks.remove(&s);
+        let may_be_torn = machine.is_off && self.plan.has_padding;
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
         self.check.relays.note_start(s, &self.wire);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
@@ -297,7 +299,17 @@ impl World {
             machine.lose(Loss::Disk, &mut self.wire.rng);
             machine.is_off = false;
         }
-        match machine.load(s, &self.plan, &mut self.check) {
+
+        let mut files = machine.load(s, &self.plan, &mut self.check);
+        // So does a server whose padded write a power loss has torn, after a full disk has cost it the voter file.
+        let has_hole = matches!(files, Err(AofError::Damaged { damage: Damage::Hole | Damage::Checksum { .. }, .. }));
+        if has_hole && may_be_torn && machine.voter_file.is_none() {
+            machine.lose(Loss::Disk, &mut self.wire.rng);
+            machine.is_off = false;
+            files = machine.load(s, &self.plan, &mut self.check);
+        }
+
+        match files {
             Ok(files) => {
                 *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files, cluster)))
             }
