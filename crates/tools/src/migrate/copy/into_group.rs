@@ -194,7 +194,10 @@ impl Move<'_> {
         // An interrupted run may have left its fence.
         let unfenced = [if before[0] == FENCE[0].1 { "0" } else { &before[0] }, &before[1]];
         let undo = format!("CONFIG SET {} {}", FENCE[0].0, unfenced[0]);
-        say(&format!("Switching: {} refuses writes from now on. To give the move up, send it {undo}", self.from));
+        say(&format!(
+            "Switching: {} refuses writes from now on. To give the move up, send it {undo} and CONFIG REWRITE",
+            self.from
+        ));
         let began = Instant::now();
         let fenced = set(self.from, FENCE.map(|(_, value)| value)).map_err(Halt::from);
         if let Err(halt) = fenced.and_then(|_| self.copy_rest()) {

@@ -50,7 +50,8 @@ impl Marker {
                 "TO holds an unfinished copy of {other:.200}. Name that as FROM, or empty TO"
             ))),
             None if target_has_data => {
-                Err(Halt::Refused("TO holds data, which the copy would delete. Give an empty one".into()))
+                let advice = "Give an empty one, without keys and functions";
+                Err(Halt::Refused(format!("TO holds data, which the copy would delete. {advice}")))
             }
             known => Ok(Self { is_resumed: known.is_some(), source, fields }),
         }
