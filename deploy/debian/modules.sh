@@ -53,7 +53,8 @@ check_data_file() {
   [ -e "$2" ] || return 0
 
   if ! report=$(as_redis /usr/bin/rekindle "$1" --databases "$3" "$2" 2>&1); then
-    printf '%s\n' "$report" | grep -v '^\[info\]'
+    # The file is whole for Redis, and `--fix` would cut it.
+    printf '%s\n' "$report" | grep -v -e '^\[info\]' -e --fix
     return 1
   fi
   ! printf '%s\n' "$report" | grep '^\[info\] Search indexes'
@@ -85,9 +86,14 @@ drop_modules() {
     cause='The file cannot be changed.'
   fi
 
+  report_obstacle "$1 loads modules, and Rekindle has none. No file is changed, because:" "$cause"
+}
+
+# report_obstacle HEADLINE CAUSE
+report_obstacle() {
   cat >&2 <<END
-rekindle: $1 loads modules, and Rekindle has none. No file is changed, because:
-$cause
+rekindle: $1
+$2
 rekindle: to go back, run: apt-get remove rekindle && apt-get install -o Dpkg::Options::=--force-confold redis-server
 END
 }
