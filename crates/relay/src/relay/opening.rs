@@ -27,6 +27,7 @@ impl Relay {
         }
 
         for id in silent {
+            self.sessions.get_mut(id).insist_on_replay();
             let deadline_ms = self.sessions.get(id).deadline_ms().expect("a handshake has a deadline");
             self.enter(now_ms, id, Phase::Waiting(deadline_ms));
             self.try_link(now_ms, id);

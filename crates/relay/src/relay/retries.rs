@@ -80,7 +80,7 @@ pub fn repeatable(sessions: &SessionTable) -> impl Iterator<Item = SessionId> {
     sessions.pending().iter().copied().filter(|id| {
         let session = sessions.get(*id);
         matches!(session.phase(), Phase::Opening { .. })
-            && session.resume().can_repeat_handshake()
+            && (session.resume().can_repeat_handshake() || session.resume().can_ask_for_replay())
             && !session.client().has_ended
     })
 }

@@ -254,6 +254,11 @@ impl Session {
         self.resume.silent_handshakes += 1;
     }
 
+    /// A handshake is given up, and its primary may have sent messages already. The next one must send those again.
+    pub fn insist_on_replay(&mut self) {
+        self.resume.needs_replay |= self.resume.can_ask_for_replay();
+    }
+
     /// The group has another primary, so the link forwards nothing more, and waits for its primary's report.
     pub fn await_report(&mut self, wait: ReportWait) {
         let Phase::Framed(link) = &mut self.phase else { unreachable!("the session has a primary") };

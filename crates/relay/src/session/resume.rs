@@ -171,4 +171,9 @@ impl Resume {
     pub fn can_repeat_handshake(&self) -> bool {
         self.token.subscriptions.is_empty() || self.needs_replay
     }
+
+    /// Whether a primary could replay what the subscriber has missed since its last link.
+    pub fn can_ask_for_replay(&self) -> bool {
+        self.token.heard.is_some()
+    }
 }

@@ -18,6 +18,7 @@ use crate::session::requests::KEPT_BYTES_MAX;
 use crate::wire::frames::Progress;
 use crate::wire::introduction::{Answer, Introduction, Support};
 use crate::wire::state::State;
+use crate::wire::subscriptions::{Heard, Subscription, SubscriptionKind};
 use crate::wire::token::SessionToken;
 use alloc::collections::VecDeque;
 use base::HostPort;
@@ -498,6 +499,38 @@ fn another_relay_is_never_relayed_however_its_greeting_arrives() {
             relay.sessions().is_closing(0)
                 && !actions(&mut relay).iter().any(|action| matches!(action, Action::Connect(..)))
         );
+    }
+}
+
+#[test]
+fn a_moved_subscriber_leaves_a_silent_handshake_only_for_a_replay() {
+    for heard in [None, Some(Heard { history: "0".into(), offset: 10 })] {
+        let can_replay = heard.is_some();
+        let mut subscriber = arrival(Origin::Moved, b"");
+        subscriber.token.subscriptions = vec![Subscription { kind: SubscriptionKind::Channel, name: "news".into() }];
+        subscriber.token.heard = heard;
+
+        let mut relay = Relay::default();
+        relay.configure(settings());
+        relay.set_view(0, via(1, 0));
+        relay.add(0, 0, subscriber);
+        relay.handle(0, 0, Event::Connected);
+        assert!(forwarded(&mut relay).starts_with(GREETING));
+        actions(&mut relay);
+
+        for now_ms in (100..2500).step_by(100) {
+            relay.tick(now_ms);
+            relay.listen(now_ms, |_| Carrier::Trunk(0));
+        }
+        let tries_again = actions(&mut relay).iter().any(|action| matches!(action, Action::Connect(..)));
+        assert_eq!(tries_again, can_replay);
+
+        // This primary replays nothing, so it would not send again what the first handshake has got.
+        if tries_again {
+            relay.handle(2500, 0, Event::Connected);
+        }
+        relay.handle(2500, 0, Event::FromPrimary(b"+OK\r\n+OK\r\n*0\r\n+RELAYING run 0 - carried\r\n"));
+        assert_eq!(relay.sessions().is_closing(0), can_replay);
     }
 }
 
