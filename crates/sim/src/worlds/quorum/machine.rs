@@ -51,6 +51,8 @@ pub struct Machine {
     pub hangs_until: Time,
     /// Its files may have lost data that it has acknowledged.
     pub has_bad_disk: bool,
+    /// The server has removed its voter file because its disk was full.
+    pub has_dropped_voter_file: bool,
     /// Since the last run, that disk has put padding in the place of synced writes.
     pub has_lost_writes: bool,
     /// A fault of the disk has spoiled a rollback of the running process.
@@ -140,6 +142,7 @@ impl Machine {
             slow_sync_ms: None,
             hangs_until: 0,
             has_bad_disk: false,
+            has_dropped_voter_file: false,
             has_lost_writes: false,
             has_failed_rollback: false,
             refuses_node_file: false,
@@ -230,6 +233,7 @@ impl Machine {
         let needs_no_room = text.is_none() && self.disk_fault == disk::Fault::Full;
         let (is_changed, is_stored) = if needs_no_room { (true, true) } else { self.try_write(rng) };
         if is_changed {
+            self.has_dropped_voter_file = needs_no_room;
             self.voter_file = text;
         }
         self.is_claim_stuck = !is_changed;

@@ -303,7 +303,7 @@ impl World {
         let mut files = machine.load(s, &self.plan, &mut self.check);
         // So does a server whose padded write a power loss has torn, after a full disk has cost it the voter file.
         let has_hole = matches!(files, Err(AofError::Damaged { damage: Damage::Hole | Damage::Checksum { .. }, .. }));
-        if has_hole && may_be_torn && machine.voter_file.is_none() {
+        if has_hole && may_be_torn && machine.has_dropped_voter_file {
             machine.lose(Loss::Disk, &mut self.wire.rng);
             machine.is_off = false;
             files = machine.load(s, &self.plan, &mut self.check);
