@@ -226,7 +226,9 @@ pub fn a_new_site_gets_its_first_copy_after_an_election_and_a_break() -> Verdict
         stage.heal_network();
 
         // No probe reminds the standbys of the primary.
-        FAR.into_iter().for_each(|s| stage.strike(s, FaultKind::Uncallable { is_silent: true }, FOR_EVER));
+        for s in FAR {
+            stage.strike(s, FaultKind::Uncallable { is_silent: true }, FOR_EVER);
+        }
         let has_data = |world: &mut World| FAR.iter().any(|s| world.report(*s).is_some_and(|report| report.has_data));
         stage.expect_soon(has_data, "not one copy crosses the link")?;
         stage.heal_network();
