@@ -89,6 +89,25 @@ pub fn a_better_priority_wins_from_further_away() -> Verdict {
     Ok(())
 }
 
+/// The better voter gets the last probe later, and its clock is slow, so it has not yet lost the primary when it is asked.
+#[test]
+fn a_better_priority_wins_with_a_slow_clock() -> Verdict {
+    for seed in 1..=40 {
+        let servers = [(0, 200), (1, 50), (1, 200), (2, 100), (2, 10)];
+        let mut plan = Plan { seed, failover_after_ms: 800, zone_delays_ms: [1, 30, 1], ..plan(5, &servers) };
+        plan.servers[1].clock_rate = 1045;
+        plan.servers[4].clock_rate = 955;
+
+        let mut stage = Stage::new(plan)?;
+        stage.run_for(1000 + 17 * seed);
+        stage.kill(0, Loss::Power);
+        stage.wait(|world| (1..5).any(|s| world.is(s, State::Leading)))?;
+        stage.expect(stage.is(4, State::Leading), "a fast clock beats priority")?;
+        stage.end()?;
+    }
+    Ok(())
+}
+
 /// Their files still say that server 0 is the primary.
 #[test]
 pub fn servers_that_restart_near_a_majority_find_the_distant_primary() -> Verdict {

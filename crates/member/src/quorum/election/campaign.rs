@@ -716,8 +716,13 @@ impl Election {
         }
 
         let is_contender = |state: &PeerState| {
-            let is_about_to_poll = poll.suspects_crash(state) && is_nearly_silent(state, Timer::Crash.ms());
-            can_lead(state) && (has_lost_primary(state) || is_about_to_poll)
+            // A distant voter with a slow clock may need another probe's time. The deferral below lasts longer than that.
+            let limit_ms = if poll.suspects_crash(state) {
+                Timer::Crash.ms()
+            } else {
+                settings.failover_after_ms - Timer::Probe.ms()
+            };
+            can_lead(state) && is_nearly_silent(state, limit_ms)
         };
         let rank = |state: &PeerState| (state.priority, Reverse(state.position), state.id);
         let better = poll.states().filter(|state| is_contender(state) && rank(state) < rank(&own_state)).count();
