@@ -301,6 +301,8 @@ pub struct Record {
     pub voters: Vec<(String, usize)>,
     /// The data that ends with it.
     pub version: Version,
+    /// The same when it was first appended. A list can return to an earlier one, whose text it then has.
+    first_version: Version,
     /// The offset there.
     end: u64,
 }
@@ -502,7 +504,8 @@ impl Checker {
             self.fail(format!("server {server} is the second primary of epoch {epoch}"));
         }
         let (text, version, group) = (text.to_owned(), store.version, group.unwrap_or(self.groups.len()));
-        let record = Record { text, group, epoch, size, voters, version, end };
+        let first_version = known.map_or(version, |known| self.records[known].first_version);
+        let record = Record { text, group, epoch, size, voters, version, first_version, end };
         match known {
             Some(known) => self.records[known] = record,
             None => self.records.push(record),
@@ -611,7 +614,7 @@ impl Checker {
         let won = &self.records[latest_win];
         let is_committed = |(number, record): (usize, &Record)| {
             let needed = if epoch == first_epoch { record.voters.len().max(1) } else { record.voters.len() / 2 + 1 };
-            (record.group, record.epoch) == (group, epoch) && self.copies(number, record.version) >= needed
+            (record.group, record.epoch) == (group, epoch) && self.copies(number, record.first_version) >= needed
         };
         let what = if epoch != answered_in && !self.records.iter().enumerate().any(is_committed) {
             "before its first record is committed"
