@@ -36,6 +36,9 @@ fn a_group_is_set_up_and_operated_as_documented() {
         return;
     }
     let mut page = document("docs/production.md");
+    let (before_migration, _) = page.split_once("\n$ rekindle migrate").unwrap();
+    assert!(before_migration.contains(" rekindle archive run "), "the backup must begin before the data moves in");
+
     for (command, step) in BY_HAND {
         assert_eq!(page.matches(&format!("\n$ {command}")).count(), 1, "{command}");
         page = page.replace(&format!("\n$ {command}"), &format!("\n$ {step}\n$ {command}"));
