@@ -46,13 +46,18 @@ impl World {
         let primary = self.view(node).and_then(|view| server_at(&view.host));
         let asked_since = |at: Time| self.now > at + self.plan.info_ms * 3;
         let has_lost = |server: &Server| server.has_lost || server.regained_at.is_some_and(|at| !asked_since(at));
-        if text.contains("came back with less data")
-            && !primary.is_some_and(|p| has_lost(&self.servers[p]) || self.has_loaded_less(node, p))
-        {
+        let lacks_data =
+            |p: usize| has_lost(&self.servers[p]) || self.has_loaded_less(node, p) || self.has_copied_less(p);
+        if text.contains("came back with less data") && !primary.is_some_and(lacks_data) {
             let what =
                 format!("sentinel {node} takes {primary:?} for one that has lost data, which it has not: {text}");
             self.checker.violations.push(Violation { at: self.now, what });
         }
+    }
+
+    /// Whether a full sync has replaced what a server had loaded at its start with data that lacks some of it.
+    fn has_copied_less(&self, server: usize) -> bool {
+        !self.group.tree.includes(self.group.servers[server].data, self.servers[server].loaded)
     }
 
     /// Whether another server is further in the very history of the file that this one has started from. That happens without a loss
