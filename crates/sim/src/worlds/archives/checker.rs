@@ -12,6 +12,7 @@ use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_cuts, rea
 use archive::tips::Tip;
 use archive::{Name, Position, ReplicationId, SLACK_MS, Scope, Store};
 use base::rng::Rng;
+use base::slots::SlotSet;
 use std::io::Read;
 use std::ops::ControlFlow;
 
@@ -265,11 +266,26 @@ impl<'a> Checker<'a> {
             let is_offered = |span: &Span| span.first_ms <= shard.cut_ms && shard.cut_ms + SLACK_MS < span.last_ms;
             let is_unseen = last.drained_ms.is_some() && !self.catalog.spans().iter().any(is_offered);
             seen.note("unseen removal", is_unseen && !is_unlinked);
-            if !is_unlinked && !is_unseen {
+            let is_taker_unlinked = last.drained_ms.is_some() && self.has_taker_begun_anew(plan, &shard);
+            if !is_unlinked && !is_unseen && !is_taker_unlinked {
                 return Err(Broken::NotLost(Box::new(shard)));
             }
         }
         Ok(())
+    }
+
+    /// Whether a shard that has these slots in the plan has had an earlier chain, which ended no sooner than that of
+    /// the slots' former owner. Nothing links it to the present one, so the archive cannot show that the two ran together.
+    fn has_taker_begun_anew(&self, plan: &Plan, shard: &LostShard) -> bool {
+        let life_of = |id| self.source.history(id).map(|primary| primary.life);
+        let has_any = |slots: &SlotSet| slots.iter().any(|slot| shard.slots.contains(slot));
+        let mut takers = plan.parts.iter().filter(|part| part.slots.as_ref().is_some_and(has_any));
+
+        takers.any(|part| {
+            let present = part.route.end().id;
+            let is_earlier = |id| id != present && life_of(id) == life_of(present);
+            self.catalog.tips().iter().any(|tip| is_earlier(tip.position.id) && tip.last_ms >= shard.last_ms)
+        })
     }
 
     /// Whether a cluster's moment now stands for other positions than these.
