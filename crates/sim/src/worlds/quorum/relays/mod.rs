@@ -220,6 +220,7 @@ impl RelayChecker {
 /// What a process has read from its sockets, by its own clock.
 #[derive(Debug, Default)]
 struct Hearing {
+    first_ms: BTreeMap<ProcessId, i64>,
     last_ms: BTreeMap<ProcessId, i64>,
     /// For each socket's number, when its first parcel came and how many have come.
     parcels: BTreeMap<u64, (i64, u64)>,
@@ -238,6 +239,15 @@ impl Hearing {
     /// Whether a running process must have given this peer up.
     fn has_lost(&self, peer: ProcessId, now_ms: i64) -> bool {
         self.last_ms.get(&peer).is_some_and(|at_ms| now_ms - at_ms > PROMISE_MS) && now_ms - self.woke.0 > STALL_MS
+    }
+
+    /// Until when a primary may take a relay for alive. If a late parcel of the relay comes after those of the next
+    /// process on its machine, the primary takes that process's replication link for the relay's (rule 1 of the contact).
+    fn seems_alive_until_ms(&self, relay: ProcessId) -> Option<i64> {
+        let last_ms = *self.last_ms.get(&relay)?;
+        let (node, run) = relay;
+        let is_overtaken = self.first_ms.get(&(node, run + 1)).is_some_and(|first_ms| *first_ms <= last_ms);
+        Some(if is_overtaken { last_ms + KEEP_MS } else { last_ms })
     }
 }
 
@@ -376,7 +386,9 @@ impl Relays {
 
     /// Notes any parcel that the process reads. `is_stream` says that it belongs to the server's replication link.
     pub fn note_parcel(&mut self, around: &Surroundings, socket: Socket, is_stream: bool) {
-        self.hearing.last_ms.insert(around.check.relays.peer_of(socket, around.wire), around.now_ms);
+        let peer = around.check.relays.peer_of(socket, around.wire);
+        self.hearing.first_ms.entry(peer).or_insert(around.now_ms);
+        self.hearing.last_ms.insert(peer, around.now_ms);
         self.hearing.parcels.entry(socket.number()).or_insert((around.now_ms, 0)).1 += 1;
 
         // The server does not count the replies of a handshake either.

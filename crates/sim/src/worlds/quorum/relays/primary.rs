@@ -335,7 +335,7 @@ impl Primary {
 
         if session.address.is_none() {
             around.judge_element(hearing, socket, self.heard_ms_of_carrier(around, socket), PROMISE_MS);
-        } else if let Some(&heard_ms) = hearing.last_ms.get(&around.check.relays.peer_of(socket, around.wire)) {
+        } else if let Some(heard_ms) = hearing.seems_alive_until_ms(around.check.relays.peer_of(socket, around.wire)) {
             around.judge_element(hearing, socket, heard_ms, around.promise_for_closed_session());
         }
     }
@@ -559,12 +559,13 @@ impl Primary {
     fn judge_link(&self, around: &mut Surroundings, hearing: &Hearing, socket: Socket, session: &Session) {
         let now_ms = around.now_ms;
         let Session { is_covered: true, address, .. } = session else { return };
+        let relay = around.check.relays.peer_of(socket, around.wire);
 
         if address.is_none() {
             if now_ms - self.heard_ms_of_carrier(around, socket) > ABANDON_MS && now_ms - hearing.woke.0 > STALL_MS {
                 around.find(DEAD_RELAY_IS_SERVED);
             }
-        } else if hearing.has_lost(around.check.relays.peer_of(socket, around.wire), now_ms) {
+        } else if hearing.has_lost(relay, now_ms) && hearing.seems_alive_until_ms(relay) < Some(now_ms - PROMISE_MS) {
             around.find(DEAD_RELAY_IS_SERVED);
         } else if around.is_long_dead(socket) {
             around.find(DEAD_TRUNK_IS_SERVED);
