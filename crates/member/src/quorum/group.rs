@@ -868,10 +868,8 @@ impl Quorum {
             cx.node.drop_link(now.ms, Some(0));
         }
 
-        // Rules 38 and 61: the primary cannot close a link inside a standby site, or behind another node.
-        if (self.role_state.local.is_standby_by_record() || cx.node.is_clustered())
-            && let Some(removed) = self.voters.removed_replica(&self.role_state.local, &cx.node)
-        {
+        // Rules 38 and 61: the primary cannot close a link behind another server.
+        if let Some(removed) = self.voters.removed_replica(&self.role_state.local, &cx.node) {
             cx.push(api::Action::Replication(repl::Action::CloseReplica(removed)));
         }
 

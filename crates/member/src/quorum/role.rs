@@ -550,7 +550,10 @@ impl RoleState {
 
     /// Rule 8: answers a candidate's request for a promise. `None` is a refusal.
     pub fn promise(&mut self, now: Now, epoch: u64, candidate: Id, cx: &mut Context) -> Option<PeerAnswer> {
-        if candidate == self.local.id() {
+        let directory = self.local.addresses.directory();
+        let is_removed =
+            self.local.affiliation.record().is_some_and(|record| directory.is_removed_unawares(candidate, record));
+        if candidate == self.local.id() || is_removed {
             return None;
         }
 

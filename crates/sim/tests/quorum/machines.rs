@@ -99,6 +99,47 @@ pub fn a_removed_machine_with_all_the_data_wins_no_election() -> Verdict {
     stage.end()
 }
 
+/// The primary has never seen the machine's ID, so the record has only its address, which the machine does not know.
+#[test]
+fn a_removed_machine_behind_a_replica_gets_no_data_and_wins_no_election() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    stage.order(3, Order::Follow(1));
+    stage.run_for(3000);
+    assert_eq!(stage.follows(3), Some(1));
+
+    remove(&mut stage, 0, 3)?;
+    stage.run_for(1000);
+    let value = stage.write(0, 1)?;
+    stage.run_for(1000);
+    assert_ne!(stage.value(3, 1), value);
+
+    stage.kill(0, Loss::Process);
+    stage.order(3, Order::Promote);
+    stage.run_for(3000);
+    stage.finish()?;
+    stage.elect(1)?;
+    stage.end()
+}
+
+/// The same, but the machine has the record and is promoted before any member has refused it.
+#[test]
+fn a_machine_that_does_not_know_its_removed_address_gets_no_promise() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    stage.order(3, Order::Follow(1));
+    stage.run_for(3000);
+
+    stage.order(0, Order::Remove(3));
+    stage.wait(|world| world.report(3).is_some_and(|report| !report.removed.is_empty()))?;
+    stage.kill(0, Loss::Process);
+    stage.order(3, Order::Promote);
+    stage.run_for(3000);
+
+    stage.finish()?;
+    assert!(stage.report(3).is_some_and(|report| report.counts.elections > 0 && report.counts.elections_won == 0));
+    stage.elect(1)?;
+    stage.end()
+}
+
 /// The machine is down while it is removed, so its own record still lists it as a voter.
 #[test]
 fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {

@@ -105,6 +105,11 @@ impl Directory {
         hinted.filter(|member| !record.lists(member.id) && !record.has_removed(member.id, &member.address))
     }
 
+    /// Rule 38: whether the record removes a member by its address alone. That member may not know its own address.
+    pub fn is_removed_unawares(&self, id: Id, record: &Record) -> bool {
+        !record.lists(id) && self.hints.get(&id).is_some_and(|told| record.removed.has_only_address(&told.what))
+    }
+
     /// Whether the other voters could elect one of themselves and commit, if this server were lost now.
     pub fn survives_loss_of(&self, own_id: Id, record: &Record, peers: &Peers) -> bool {
         let mut others = Vec::new();
