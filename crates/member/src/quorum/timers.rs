@@ -14,6 +14,9 @@ pub enum Timer {
     VoterUp,
     /// A voter assumes for this long after a probe that the primary is alive. A primary that steps down gives its successor as long.
     PrimaryAlive,
+    /// After a short cut, TCP can need twice the cut's length to resume a connection. So a primary waits at least this
+    /// long for its voters, and they wait as long for the probes of a primary that answers their polls.
+    Resumption,
 
     // Elections.
     /// A voter whose calls show the primary's process gone has lost that primary after this silence.
@@ -181,6 +184,7 @@ impl Timer {
             Self::LeaseWait => Self::Lease.ms() + Self::Lease.ms() / 10 + 2,
             Self::VoterUp => 2500,
             Self::PrimaryAlive => 1000,
+            Self::Resumption => 1000,
             Self::Crash => 250,
             Self::Poll => 700,
             Self::Stragglers => 20,

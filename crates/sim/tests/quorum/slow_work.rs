@@ -56,6 +56,31 @@ fn a_source_that_prepares_a_full_sync_makes_progress() {
 }
 
 #[test]
+fn under_a_short_timer_a_stream_may_still_stand_for_a_second() -> Verdict {
+    for (lag_ms, elections) in [(900, 0), (1500, 1)] {
+        let mut stage = Stage::new(Plan { failover_after_ms: 800, ..Plan::quiet(3, 3, ALWAYS) })?;
+        stage.run_for(2000);
+        stage.strike(0, FaultKind::Lag, lag_ms);
+        stage.try_write(Cost::default());
+        stage.run_for(5000);
+        assert_eq!(stage.finish()?.elections, elections, "{lag_ms} ms");
+    }
+    Ok(())
+}
+
+#[test]
+fn under_a_short_timer_the_probes_of_a_primary_that_answers_may_be_a_second_late() -> Verdict {
+    for (late_ms, elections) in [(800, 0), (1500, 1)] {
+        let mut stage = Stage::new(Plan { failover_after_ms: 700, ..Plan::quiet(3, 3, ALWAYS) })?;
+        stage.run_for(2000);
+        stage.delay_calls(0, late_ms);
+        stage.run_for(5000);
+        assert_eq!(stage.finish()?.elections, elections, "{late_ms} ms");
+    }
+    Ok(())
+}
+
+#[test]
 fn bytes_that_arrive_are_progress() {
     a_big_write_on_a_slow_link_is_answered().unwrap();
     a_candidate_fetches_a_big_write_over_a_slow_link().unwrap();

@@ -669,10 +669,10 @@ impl Leader {
         self.stuck_after(0, 0)
     }
 
-    /// Rule 53: the same, less the time that slow disks explain.
-    pub fn stuck_despite_slow_disks(&self, patience: Patience) -> Option<(FreshTime, &'static str)> {
+    /// Rule 53: the same, less the time that slow disks explain. A primary that serves gets `grace_ms` more.
+    pub fn stuck_despite_slow_disks(&self, patience: Patience, grace_ms: i64) -> Option<(FreshTime, &'static str)> {
         match self.commit {
-            Some(_) => self.stuck_after(self.commit_times.for_store_ms(), self.slow_disks_ms()),
+            Some(_) => self.stuck_after(self.commit_times.for_store_ms() + grace_ms, self.slow_disks_ms() + grace_ms),
             None => self.stuck_after(patience.for_first_commit_ms(), patience.for_first_commit_ms()),
         }
     }

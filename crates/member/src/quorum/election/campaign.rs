@@ -715,6 +715,12 @@ impl Election {
             return None;
         }
 
+        let has_primary_answered =
+            poll.states().any(|state| state.role == PeerRole::Primary && state.promised >= record.epoch);
+        if has_primary_answered && own_state.silent_ms < Timer::Resumption.ms() as u64 {
+            return None;
+        }
+
         let is_contender = |state: &PeerState| {
             // A distant voter with a slow clock may need another probe's time. The deferral below lasts longer than that.
             let limit_ms = if poll.suspects_crash(state) {

@@ -142,7 +142,7 @@ pub fn give_way(now: Now, role_state: &mut RoleState, voters: &Voters, cx: &mut 
     };
     let successor = fit_voters.iter().find(|voter| can_take_over(now.fresh(), voter, leader, local, voters, cx));
     let outlook = Outlook {
-        stuck: stuck_since(leader, local),
+        stuck: stuck_since(leader, local, cx),
         limit_ms: limit_ms(leader, local, cx),
         has_fit_voter: !fit_voters.is_empty() || breaks(Mutant::QuorumLeavesForNobody),
         has_successor: successor.is_some() && !cx.engine.script_suspended && !cx.engine.is_paused_by_sentinel,
@@ -170,11 +170,12 @@ fn is_successor_due(now_ms: FreshTime, leader: &Leader, local: &LocalVoter, cx: 
 
 /// Rule 53: since when the primary has made no progress, and why. Slow disks excuse a delay only if no other primary
 /// would be faster. Otherwise a disk that slows down before it hangs would earn itself a later failover.
-fn stuck_since(leader: &Leader, local: &LocalVoter) -> Option<(FreshTime, &'static str)> {
+fn stuck_since(leader: &Leader, local: &LocalVoter, cx: &Context) -> Option<(FreshTime, &'static str)> {
     if local.fitness.has_only_slow_disk() && is_replaceable(local) {
         leader.stuck_as_on_fast_disks(local.patience)
     } else {
-        leader.stuck_despite_slow_disks(local.patience)
+        let grace_ms = (Timer::Resumption.ms() - cx.settings.quorum.failover_after_ms).max(0);
+        leader.stuck_despite_slow_disks(local.patience, grace_ms)
     }
 }
 

@@ -496,6 +496,15 @@ impl World {
         self.clients[client].call(&mut self.wire, &mut self.check, command)
     }
 
+    /// The connections that a server has opened to other servers deliver nothing for a time, as when TCP backs off.
+    pub fn delay_calls(&mut self, caller: usize, ms: u64) {
+        for socket in self.wire.sockets(caller) {
+            if self.wire.is_called_by_server(socket.peer()) {
+                self.wire.delay(socket.peer(), ms);
+            }
+        }
+    }
+
     /// A call that has yet to run takes its server so many milliseconds.
     pub fn slow_call_down(&mut self, number: u32, ms: u64) {
         self.check.costs.insert(number, super::Cost { bytes: 0, ms });
