@@ -57,7 +57,7 @@ fn count(mut client: Client, others: &'static [&str]) -> JoinHandle<(BTreeSet<St
 #[track_caller]
 fn move_in(shop: &Shop, old: &str, client: Client, others: &'static [&str], login: &[&str]) {
     let counter = count(client, others);
-    shop.run(&[&["migrate", old, "--yes"], login].concat()).expect(0, &["Switched", "shop/admin/app.url"]);
+    shop.run(&[&["migrate", old, "--yes"], login].concat()).expect(0, &["Switched", "shop/app/url"]);
     let (acknowledged, refusal) = counter.join().unwrap();
     assert!(refusal.starts_with("NOREPLICAS") && acknowledged.len() > 1, "{refusal}");
     assert_eq!(BTreeSet::from_iter(texts(&shop.app(1).call(&["SMEMBERS", "counted"]))), acknowledged);
@@ -152,7 +152,7 @@ fn the_group_refuses_each_other_write_until_the_switch_also_after_a_failover() {
         assert!(text(&shop.app(1).call(&["SET", "early", "1"])).contains("migration-lock"));
         assert_eq!(text(&shop.app(1).call(&["GET", "copied"])), "1");
 
-        migrate("--yes").expect(0, &["app.url"]);
+        migrate("--yes").expect(0, &["shop/app/url"]);
         assert_eq!(shop.app(1).call(&["DBSIZE"]), Value::Int(2));
         admin.ok(&["FLUSHALL"]);
     }

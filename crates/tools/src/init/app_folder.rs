@@ -4,7 +4,7 @@
 
 use super::Error;
 use super::files::{self, Entry};
-use super::folders::{app_url, name_of, root_of, secret_file};
+use super::folders::{APP_URL, app_url, name_of, root_of, secret_file};
 use super::proxy_port::ProxyPort;
 use base::config_file::Text;
 use base::machine::files::{APP_PASSWORD, AUTHORITY, PROXY_OPTIONS, PROXY_URL};
@@ -71,6 +71,20 @@ pub(super) fn is_at(folder: &Path) -> bool {
 /// The folder beside this admin folder, if there is one.
 pub fn find(admin: &AdminFolder) -> Option<PathBuf> {
     [APP, OTHER_NAME].map(|name| root_of(admin).join(name)).into_iter().find(|folder| is_at(folder))
+}
+
+/// That folder, if applications are meant to use the proxy. An operator who has named a load balancer means them to use it.
+pub fn find_if_used(admin: &AdminFolder) -> Option<PathBuf> {
+    let has_other_way = admin.file().address.is_some() || admin.file().has_shards();
+    if has_other_way { None } else { find(admin) }
+}
+
+/// The file with the URL that applications are meant to use.
+pub fn url_file(admin: &AdminFolder) -> PathBuf {
+    match find_if_used(admin) {
+        Some(folder) => folder.join(URL),
+        None => admin.path().join(APP_URL),
+    }
 }
 
 /// The name for a new folder. It must not mix with the files of a present or a removed machine, or with the operator's.

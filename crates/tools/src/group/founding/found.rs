@@ -21,7 +21,7 @@ use crate::group::servers::newcomers::have_files;
 use crate::group::servers::parts::{self, Deployment};
 use crate::group::servers::remote::Remote;
 use crate::group::servers::voters;
-use crate::init::folders::{self, APP_URL};
+use crate::init::folders;
 use crate::init::{app_folder, updates};
 use crate::set_up::{self, Passwords, SHARED_ROLES};
 use crate::wording::{count, list, progress, say, warn};
@@ -126,15 +126,10 @@ fn record_shards(admin: &AdminFolder, Founded { lines, emptied }: Founded) -> Re
 fn record(admin: &AdminFolder, id: &str, parts: &str) -> Result<(), Error> {
     updates::record_founding(admin, id)?;
 
-    // An operator who has named a load balancer means the applications to use it.
-    let proxy = if admin.file().address.is_none() { app_folder::find(admin) } else { None };
-    let url = match &proxy {
-        Some(folder) => folder.join(app_folder::URL),
-        None => admin.path().join(APP_URL),
-    };
+    let url = app_folder::url_file(admin);
     say(format_args!("Founded {} with {parts}. The application's URL is in {}.", admin.name(), url.display()));
 
-    if let Some(folder) = proxy {
+    if let Some(folder) = app_folder::find_if_used(admin) {
         say(format_args!(
             "It leads to the proxy, so run this beside each application:\n     rekindle proxy {}",
             folder.display()

@@ -14,6 +14,7 @@ use super::marker::Marker;
 use super::store::Store;
 use super::stream::Stream;
 use super::{PASSES_MAX, await_yes, check_all, copy_all, copy_changed, other_writers, verify};
+use crate::init::app_folder::url_file;
 use crate::migrate::checks::release;
 use crate::migrate::node::Node;
 use crate::migrate::survey::with_other_way;
@@ -128,7 +129,7 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     }
     say(&format!(
         "To do: Point all clients at the URL in {}. Those that write to {from} get NOREPLICAS, and those that read there get old data.",
-        folder.path().join("app.url").display()
+        url_file(folder).display()
     ));
     Ok(())
 }

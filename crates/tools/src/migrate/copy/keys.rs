@@ -133,8 +133,10 @@ impl Pair {
             })))
         })?;
         if let Some((key, error)) = keys.iter().zip(&replies).find(|(_, reply)| matches!(reply, Value::Error(_))) {
+            let is_full = text(error).starts_with("OOM ");
+            let cure = if is_full { " Run CONFIG SET maxmemory SIZE on TO, and run the tool again." } else { "" };
             return Err(Halt::Failed(format!(
-                "TO refuses the key {:.200} of database {db}: {:.300}",
+                "TO refuses the key {:.200} of database {db}: {:.300}{cure}",
                 quoted(key),
                 text(error)
             )));

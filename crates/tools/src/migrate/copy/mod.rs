@@ -25,6 +25,7 @@ pub use fuzz::fuzz_copy;
 use super::checks::{KNOWN_TYPES, release, version};
 use super::node::Node;
 use super::{Halt, Options, progress_bar, say};
+use crate::init::app_folder::url_file;
 use client::topology::Product;
 use events::Events;
 use indicatif::ProgressBar;
@@ -107,8 +108,7 @@ pub fn run(options: &Options, from: &Node, to: &Node, folder: Option<&client::Ad
         } else if after.from.covers_as(&pair.from) && after.to.covers_as(&pair.to) {
             other_writers::end(&mut pair.to)?;
             say(&format!("Verified: no key differs. Keys compared: {keys}."));
-            let to = folder
-                .map_or(to.to_string(), |folder| format!("the URL in {}", folder.path().join("app.url").display()));
+            let to = folder.map_or(to.to_string(), |folder| format!("the URL in {}", url_file(folder).display()));
             say(&format!(
                 "To do: Point all clients at {to}. {from} does not follow it, and later writes there are not copied."
             ));
