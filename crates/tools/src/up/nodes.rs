@@ -331,7 +331,7 @@ impl Node {
         self.process.try_wait().ok().flatten().is_some()
     }
 
-    /// Kills it as a power cut would.
+    /// Kills its process, as `kill -9` does.
     pub fn kill(&mut self) {
         // A process that has already exited needs no killing.
         let _ = self.process.kill();

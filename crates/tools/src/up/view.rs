@@ -34,7 +34,7 @@ const EVENTS_MIN: u16 = 6;
 
 const HELP: &[&str] = &[
     "↑ ↓ Tab     choose a node; until then it is a frozen or cut off one, else the primary",
-    "k           kill it as a power cut would (SIGKILL)",
+    "k           kill its process (SIGKILL); f is more like a lost machine",
     "f           freeze it (SIGSTOP), and resume it",
     "c           cut a server off the network, and reconnect it; with --quorum its clients still reach it",
     "h           hand over to the chosen replica, else to any; no write is lost",
