@@ -702,7 +702,7 @@ options! {
     group_shard: Int<0, { base::shard::SHARDS_MAX as i64 }> = Int(0), "group-shard", Fixed, Works(Quorum), marks [Own];
     /// Whether `group-secrets` switches TLS on. Use `no` only on a trusted network.
     group_tls: bool = true, "group-tls", Fixed, Works(Quorum), marks [Own];
-    /// Whether the group should have an archiver, so that its verdict and its alerts report a missing one. `rekindle group found` sets it
+    /// Whether the group should have an archiver, so that its health and its alerts report a missing one. `rekindle group found` sets it
     /// for a group with `--archive`.
     archive_expected: bool = false, "archive-expected", Live, Works(Replication), marks [Own, Shared];
     /// Whether only `rekindle migrate` may write. That tool sets it while it copies into a group, since it would undo other writes.
