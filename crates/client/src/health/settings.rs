@@ -93,7 +93,7 @@ fn overrides(seen: Seen, settings: &Settings, trades: &mut Vec<&'static str>, fo
                     "weaker-promise",
                     &[seen.at],
                     &reason,
-                    Cure::from("None, if that is intended. ").then(cure),
+                    Cure::from("None, if that is intended. The next step undoes it. ").then(cure),
                 );
                 if !trades.contains(&row.effect) {
                     trades.push(row.effect);

@@ -32,6 +32,9 @@ use base::shard::{ShardIntent, ShardNumber};
 /// The longest name that DNS allows.
 const HOST_BYTES_MAX: usize = 253;
 
+const REFUSAL_FIELDS: [&str; 4] =
+    ["acl_access_denied_auth", "acl_access_denied_cmd", "acl_access_denied_key", "acl_access_denied_channel"];
+
 /// For this long after a change, the other servers may not have caught up with it, milliseconds.
 const SETTLING_MS: u64 = 5000;
 
@@ -60,6 +63,8 @@ pub struct Server {
     pub unchanged_ms: Option<u64>,
     /// Commands per second, over the last second or two.
     pub ops_per_s: u64,
+    /// The logins and commands that its users' rights have refused since its start.
+    pub refusals: u64,
     /// The keys in all databases.
     pub keys: u64,
     /// The databases that have keys.
@@ -192,6 +197,7 @@ impl Server {
             clock_us: info.count("server_time_usec"),
             unchanged_ms: last_event_ms.map(|at_ms: u64| (info.count("server_time_usec") / 1000).saturating_sub(at_ms)),
             ops_per_s: info.count("instantaneous_ops_per_sec"),
+            refusals: REFUSAL_FIELDS.iter().map(|field| info.count(field)).fold(0, u64::saturating_add),
             keys: info.sum_of_databases("keys"),
             databases: info.numbered("db").map(|(number, _)| number).collect(),
             group_name: info.text("group_name"),

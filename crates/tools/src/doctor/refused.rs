@@ -18,6 +18,8 @@ pub enum Kind {
     Command(String),
     Key,
     Channel,
+    /// Anything that the server has refused since its start. The doctor's user may not read the log.
+    Unread,
 }
 
 /// One entry of a server's log.
@@ -42,7 +44,9 @@ pub fn read(ask: Ask, facts: &Facts, user: &str) -> Vec<Refused> {
 
         // A refused `ACL LOG` would itself be in the log, and look like an attack.
         let may_read = call(&["ACL", "DRYRUN", user, "ACL", "LOG"]).is_some_and(|reply| text(&reply) == "OK");
-        if may_read && let Some(entries) = call(&["ACL", "LOG", ENTRIES]) {
+        if !may_read {
+            all.extend(Refused::unread(server));
+        } else if let Some(entries) = call(&["ACL", "LOG", ENTRIES]) {
             all.extend(entries.elements().iter().filter_map(|entry| Refused::parse(server, entry)));
         }
     }
@@ -50,6 +54,19 @@ pub fn read(ask: Ask, facts: &Facts, user: &str) -> Vec<Refused> {
 }
 
 impl Refused {
+    /// Stands for a log that cannot be read, if the server has refused anything.
+    fn unread(server: Server) -> Option<Self> {
+        let count = server.own.refusals;
+        (count > 0).then_some(Self {
+            at: server.at,
+            kind: Kind::Unread,
+            user: None,
+            count,
+            age_s: 0.0,
+            host: String::new(),
+        })
+    }
+
     /// `None` if the entry is old, or of an unknown kind.
     fn parse(server: Server, entry: &Value) -> Option<Self> {
         let pairs = entry.pairs();

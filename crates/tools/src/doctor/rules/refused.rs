@@ -86,6 +86,10 @@ fn describe(entries: &[&Refused]) -> (String, String) {
             format!("Access of the user {user} to a channel"),
             format!("ACL LOG names the channel. To allow it, run {}.", command("&PATTERN")),
         ),
+        Kind::Unread => {
+            let reason = format!("Refusals since the start, which this user may not read: {}.", total(entries));
+            return (reason, "Run the doctor as a user with the right +acl|log, such as admin.".into());
+        }
     };
 
     let times = if total(entries) == 1 { "once".into() } else { format!("{} times", total(entries)) };
