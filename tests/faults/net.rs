@@ -114,6 +114,15 @@ impl Net {
         self.cut_one_way(b, a);
     }
 
+    /// Closes a host's port of the switch for a time. The steps run at the highest priority, so that a busy machine
+    /// hardly prolongs that time.
+    pub fn interrupt(&self, host: usize, length: Duration) {
+        let set_state = format!("bridge -n {}-switch link set dev v{host} state", self.name);
+        // The state 0 drops all packets, and 3 forwards them.
+        let steps = format!("{set_state} 0 && sleep {} && {set_state} 3", length.as_secs_f64());
+        assert!(Command::new("nice").args(["-n", "-20", "sh", "-c", &steps]).status().unwrap().success());
+    }
+
     /// The near and the far end of each connection that `host` has with one of `others`.
     pub fn flows(&self, host: usize, others: &[usize]) -> Vec<[SocketAddr; 2]> {
         let mut command = Command::new("ss");

@@ -26,9 +26,11 @@ __attribute__((constructor)) static void start(void) { faults = openat(AT_FDCWD,
 
 static int on(const char *fault) { return faccessat(faults, fault, F_OK, 0) == 0; }
 
-/* The size of the file `slow` is the time of a sync, in milliseconds. */
+/* The size of the file `slow` is the time of a sync, in milliseconds. That of `slow-once` is for one sync. */
 static void dawdle(void) {
     struct stat slow;
+    if (fstatat(faults, "slow-once", &slow, 0) == 0 && unlinkat(faults, "slow-once", 0) == 0)
+        usleep(slow.st_size * 1000);
     if (fstatat(faults, "slow", &slow, 0) == 0) usleep(slow.st_size * 1000);
 }
 
@@ -146,7 +148,8 @@ int fsync(int fd) {
     dawdle();
     if (on("skip-directory-sync")) return 0;
     if (on("no-directory-sync") && faccessat(fd, ".", F_OK, 0) == 0) return fail(EINVAL);
-    if (faccessat(fd, "appendonly.aof.lock", F_OK, 0) != 0) return syscall(SYS_fsync, fd);
+    /* The links keep each deleted file, so a long test that loses no power does without them. */
+    if (on("no-mirror") || faccessat(fd, "appendonly.aof.lock", F_OK, 0) != 0) return syscall(SYS_fsync, fd);
     snprintf(name, sizeof name, "names.%d.%d", getpid(), count++);
     mkdirat(faults, name, 0700);
     int copy = openat(faults, name, O_DIRECTORY);

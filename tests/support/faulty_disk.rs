@@ -30,6 +30,12 @@ impl FaultyDisk {
         fs::File::create(self.0.file("slow")).unwrap().set_len(sync_ms).unwrap();
     }
 
+    /// Only the next sync takes so many milliseconds.
+    pub fn delay_next_sync(&self, sync_ms: u64) {
+        fs::File::create(self.0.file("delay")).unwrap().set_len(sync_ms).unwrap();
+        fs::rename(self.0.file("delay"), self.0.file("slow-once")).unwrap();
+    }
+
     pub fn wait_for_hanging_sync(&self) {
         wait_until(PATIENCE, || self.0.path().join("hanging").exists());
     }

@@ -11,6 +11,7 @@
 //!                   commit-messages yes|no     with yes, new machines get `quorum-commit-messages yes`
 //!                   maxmemory N%       what the servers of one host may use together, if new machines get a limit
 //!                   auth-fallback-user USER    that option of new machines, if they get it
+//!                   quorum-failover-after MS   that option of new machines, if they get it
 //!                   durability disk|memory     with memory, new machines get `appendfsync everysec`
 //!                   founded ID         the group ID, once `rekindle group found` has finished
 //!                   shard N ID HOST…   one line for each shard, if the group has shards
@@ -98,6 +99,8 @@ pub struct GroupFile {
     pub memory_percent: Option<u8>,
     /// The `auth-fallback-user` in the files of new machines. Groups from earlier releases have none.
     pub fallback_user: Option<String>,
+    /// The `quorum-failover-after` in the files of new machines, milliseconds. Groups from earlier releases have none.
+    pub failover_after_ms: Option<i64>,
     /// What decides the `appendfsync` of new machines.
     pub durability: Durability,
     /// The ID of the group that `rekindle group found` has finished founding.
@@ -232,6 +235,7 @@ impl GroupFile {
             commits_messages: false,
             memory_percent: None,
             fallback_user: None,
+            failover_after_ms: None,
             durability: Durability::Disk,
             founded: None,
             shards: Vec::new(),
@@ -390,6 +394,12 @@ impl GroupFile {
                 self.memory_percent = Some(percent.ok_or("'maxmemory' takes a percentage here, such as 45%")?);
             }
             "auth-fallback-user" => self.fallback_user = Some(only()?),
+            "quorum-failover-after" => {
+                // A server would not start with a value that is shorter than its lease.
+                let after_ms = only()?.parse::<i32>().ok().filter(|ms| *ms == 0 || *ms >= 500);
+                let after_ms = after_ms.ok_or("'quorum-failover-after' takes 0, or 500 milliseconds or more")?;
+                self.failover_after_ms = Some(after_ms.into());
+            }
             "durability" => {
                 self.durability =
                     clap::ValueEnum::from_str(&only()?, true).map_err(|_| "'durability' takes disk or memory")?;
@@ -405,7 +415,7 @@ impl GroupFile {
             }
             _ => {
                 let known = "group, tls, address, archive, data-dir, script-time-limit, save-points, commit-messages, \
-                             maxmemory, auth-fallback-user, durability, founded, shard and removed";
+                             maxmemory, auth-fallback-user, quorum-failover-after, durability, founded, shard and removed";
                 return Err(format!("'{}' is unknown. The file may have {known}", as_line(keyword)));
             }
         }
@@ -449,6 +459,9 @@ impl fmt::Display for GroupFile {
         }
         if let Some(percent) = self.memory_percent {
             writeln!(f, "maxmemory {percent}%")?;
+        }
+        if let Some(after_ms) = self.failover_after_ms {
+            writeln!(f, "quorum-failover-after {after_ms}")?;
         }
         if self.durability == Durability::Memory {
             writeln!(f, "durability memory")?;
@@ -707,6 +720,7 @@ mod tests {
             ("group shop db1\ntsl no", 2, "'tsl' is unknown"),
             ("group shop db1\nscript-time-limit 30s", 2, "milliseconds"),
             ("group shop db1\nmaxmemory 4gb", 2, "takes a percentage"),
+            ("group shop db1\nquorum-failover-after 499", 2, "500 milliseconds or more"),
             ("group shop db1\ndurability fast", 2, "disk or memory"),
             ("group shop db1\ntls off", 2, "yes or no"),
             ("group shop db1\nsave-points 60", 2, "'save-points' takes yes or no"),

@@ -18,6 +18,7 @@ mod proxy;
 mod proxy_names;
 mod replies;
 mod site;
+mod timers;
 
 use super::net::ip;
 use super::quorum::history::{Call, KEYS, Step};

@@ -255,6 +255,11 @@ impl Site {
         self.disks[host].reboot();
     }
 
+    /// A machine's disk. It needs [`Site::with_faulty_disks`].
+    pub fn disk(&self, host: usize) -> &FaultyDisk {
+        &self.disks[host]
+    }
+
     /// Sets how long the voters wait for a silent primary, and the primary for its voters.
     pub fn set_patience(&self, patience: Duration) {
         let ms = patience.as_millis().to_string();

@@ -82,6 +82,9 @@ fn an_operators_limit_wins_over_the_percentage_and_a_later_machine_gets_the_defa
     expect_limits(&shop, &[new], |ceiling| ceiling / 100 * 11);
     let options = texts(&shop.admin(new).call(&["CONFIG", "GET", "appendfsync"]));
     assert_eq!(options, ["appendfsync", "everysec"]);
+
+    // The harness overrides the timer, so only the file shows it.
+    assert!(fs::read_to_string(shop.file(new, "rekindle.conf")).unwrap().contains("\nquorum-failover-after 700\n"));
 }
 
 /// The user that these words log in as, or the error's code.
@@ -160,4 +163,7 @@ fn the_doctor_names_refused_commands_and_logins_but_no_password() {
     ];
     let output = shop.run_until(&["doctor"], 1, &expected);
     assert!(!output.contains(&password) && !output.contains('\x1b'), "{output}");
+
+    let as_monitor = ["doctor", &shop.host(0), "--user", "monitor", "-a", &shop.read("monitor.password")];
+    shop.run_until(&as_monitor, 1, &["which this user may not read: 6."]);
 }

@@ -98,12 +98,13 @@ fn each_folder_has_only_the_secrets_that_its_machine_needs() {
         "quorum-commit-messages yes",
         "maxmemory 45%",
         "auth-fallback-user app",
+        "quorum-failover-after 700",
         "save \"\"",
         "dir /var/lib/rekindle",
     ];
     assert_eq!(lines, [&[group, "group-machine db2.group.test"][..], &options].concat());
     // This is the longest file that init writes.
-    assert!(fs::read_to_string(Shop::init(3, &["--no-tls"]).file(0, "rekindle.conf")).unwrap().lines().count() <= 12);
+    assert!(fs::read_to_string(Shop::init(3, &["--no-tls"]).file(0, "rekindle.conf")).unwrap().lines().count() <= 13);
 }
 
 #[test]

@@ -19,6 +19,9 @@ use std::time::Duration;
 /// The options with which a busy machine causes no failover, and no timeout of a commit.
 pub const PATIENT_TIMERS: &str = "--quorum-failover-after 20000 --quorum-timeout 20000";
 
+/// The `quorum-failover-after` that `rekindle init` writes.
+pub const INIT_FAILOVER_AFTER_MS: u64 = 700;
+
 /// A command takes its steps once for each shard, or for each job of a move.
 const COMMAND_LIMIT: Duration = Duration::from_secs(240);
 
@@ -84,12 +87,13 @@ impl<L: Layout> Deployment<L> {
     }
 
     /// Gives the running servers, and those that start later, the timers of `rekindle init`. The voters then replace
-    /// a primary that is silent for a second, so a busy machine can cause a failover.
+    /// a primary that is silent for less than a second, so a busy machine can cause a failover.
     #[track_caller]
     pub fn use_default_timers(&mut self) {
         self.timers = "";
 
-        let request = ["CONFIG", "SET", "quorum-failover-after", "1000", "quorum-timeout", "5000"];
+        let after_ms = INIT_FAILOVER_AFTER_MS.to_string();
+        let request = ["CONFIG", "SET", "quorum-failover-after", &after_ms, "quorum-timeout", "5000"];
         for server in self.running() {
             wait_until(PATIENCE, || self.ask(server, &request).is_some_and(|reply| text(&reply) == "OK"));
         }

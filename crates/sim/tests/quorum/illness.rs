@@ -11,7 +11,7 @@ const LARGE: Cost = Cost { bytes: 3000, ms: 0 };
 /// A group with the timers of `init`.
 pub fn plan(voters: u8) -> Plan {
     let quiet = Plan::quiet(voters, voters.into(), ALWAYS);
-    Plan { failover_after_ms: 1000, replication_timeout_ms: 60_000, rewrites_by_size: false, store_ms: 4, ..quiet }
+    Plan { failover_after_ms: 700, replication_timeout_ms: 60_000, rewrites_by_size: false, store_ms: 4, ..quiet }
 }
 
 /// The same under load. Server 0 has the best priority, and gets the role back whenever it is fit.

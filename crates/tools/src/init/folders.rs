@@ -143,6 +143,7 @@ pub(super) fn of_new_group(
         commits_messages: false,
         memory_percent: None,
         fallback_user: None,
+        failover_after_ms: None,
         durability: client::admin_folder::Durability::Disk,
         ..group.clone()
     };

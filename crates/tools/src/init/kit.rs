@@ -202,6 +202,9 @@ impl Kit {
         if let Some(user) = &group.fallback_user {
             text += &format!("auth-fallback-user {}\n", as_word(user));
         }
+        if let Some(after_ms) = group.failover_after_ms {
+            text += &format!("quorum-failover-after {after_ms}\n");
+        }
         if group.durability == Durability::Memory {
             text += "appendfsync everysec\n";
         }

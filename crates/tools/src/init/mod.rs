@@ -66,6 +66,8 @@ const DAYS: u32 = 365;
 const DAYS_MAX: u32 = 36_500;
 /// The `script-time-limit` of a new group.
 const SCRIPT_TIME_LIMIT_MS: u32 = 30_000;
+/// The `quorum-failover-after` of a new group. Ruby's libraries send a write again after a pause of one second.
+const FAILOVER_AFTER_MS: i64 = 700;
 
 /// Writes all that a group of servers needs for production: configuration, certificates and passwords.
 #[derive(clap::Parser, Debug)]
@@ -222,6 +224,7 @@ fn describe(options: &Options) -> Result<(GroupFile, Zones), Error> {
         memory_percent: Some(client::server::SAFE_MEMORY_PERCENT as u8),
         // Many programs can send no user.
         fallback_user: Some(base::rights::Role::App.user().into()),
+        failover_after_ms: Some(FAILOVER_AFTER_MS),
         durability: options.durability,
         shards: lines,
         ..GroupFile::new(name, machines)
@@ -444,12 +447,12 @@ mod tests {
             (
                 "shop a b c d e --no-tls --address LB:7000 --durability memory",
                 "group shop a b c d e\ntls no\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\nmaxmemory 45%\n\
-                 durability memory\nauth-fallback-user app\naddress lb:7000\n",
+                 quorum-failover-after 700\ndurability memory\nauth-fallback-user app\naddress lb:7000\n",
             ),
             (
                 "shop a a:6382 b --archive s3://x/y --data-dir /d",
                 "group shop a a:6382 b\ntls yes\nscript-time-limit 30000\nsave-points no\ncommit-messages yes\nmaxmemory 45%\n\
-                 auth-fallback-user app\narchive s3://x/y\ndata-dir /d\n",
+                 quorum-failover-after 700\nauth-fallback-user app\narchive s3://x/y\ndata-dir /d\n",
             ),
             ("_shop a b c", "BadName"),
             ("shop a b c,d", "BadHost"),

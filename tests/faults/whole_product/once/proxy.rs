@@ -243,6 +243,20 @@ fn a_kill_of_the_primary_is_over_before_redis_rb_resends() {
 }
 
 #[test]
+#[ignore = "compares a pause with a timeout, so it needs a calm machine"]
+fn a_freeze_of_the_primary_is_over_before_redis_rb_resends() {
+    let Some(site) = (Crew::is_available() && have("ruby")).then(Site::found).flatten() else { return };
+    let mut run = Run::new(&site, Crew::of_redis_rb);
+
+    for _ in 0..fault_count() / 2 {
+        run.strike_primary(Fault::Freeze);
+    }
+
+    run.report.note_end(&run.crew.finish());
+    run.report.assert_promise();
+}
+
+#[test]
 #[ignore = "runs in .ci/nightly"]
 fn without_committed_messages_subscribers_miss_some() {
     let Some(site) = Crew::is_available().then(Site::found).flatten() else { return };

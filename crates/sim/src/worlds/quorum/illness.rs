@@ -249,7 +249,8 @@ impl World {
     fn use_default_timers(&mut self) {
         self.lurking.clear();
         self.plan.heal_at = Time::MAX;
-        self.plan.failover_after_ms = 1000;
+        // A new group has the shorter time, and an earlier one the longer. Half of the random plans get each.
+        self.plan.failover_after_ms = if self.plan.failover_after_ms.is_multiple_of(2) { 700 } else { 1000 };
         self.plan.timeout_ms = 5000;
         self.plan.replication_timeout_ms = 60_000;
         self.plan.backlog_bytes = 1 << 20;
