@@ -241,3 +241,12 @@ fn only_a_group_that_was_written_with_a_limit_and_a_fallback_user_gives_them_to_
         assert_eq!(read(file), (None, None, Durability::Disk));
     }
 }
+
+#[test]
+fn only_a_group_that_was_written_with_a_shorter_timer_gives_it_to_new_machines() {
+    for (name, expected) in [("timer.conf", Some(700)), ("defaults.conf", None)] {
+        for file in fixtures(name) {
+            assert_eq!(GroupFile::parse(&fs::read(file).unwrap()).unwrap().failover_after_ms, expected);
+        }
+    }
+}
