@@ -152,13 +152,16 @@ enum Run {
         #[arg(long)]
         journal: bool,
     },
-    /// The group of `rekindle init` far below full load, beside peers with `appendfsync everysec`
+    /// The group of `rekindle init` far below full load, with both durabilities, beside peers with `appendfsync everysec`
     Everyday {
         #[command(flatten)]
         common: Common,
         /// Only the case with this name, such as "600 SET"; may be given several times
         #[arg(long)]
         only: Vec<String>,
+        /// Where the clients of Rekindle connect
+        #[arg(long, default_value = "proxy")]
+        entry: runs::production::Entry,
         /// Put the data on an ext4 with a journal, on a loop device; needs root
         #[arg(long)]
         journal: bool,
@@ -364,10 +367,10 @@ fn measure(name: &str, run: Run, limit: Option<Duration>) -> Result<Vec<Figure>>
             let _journal = journal.then(Journal::mount).transpose()?;
             runs::production::run(&plan, &only, entry, turns)
         }
-        Run::Everyday { common, only, journal } => {
+        Run::Everyday { common, only, entry, journal } => {
             let plan = plan(common)?;
             let _journal = journal.then(Journal::mount).transpose()?;
-            runs::everyday::run(&plan, &only)
+            runs::everyday::run(&plan, &only, entry)
         }
         Run::Shards(common) => runs::shards::run(&plan(common)?),
         Run::Recovery { common, selection } => runs::recovery::run(&plan(common)?, &selection),

@@ -143,6 +143,18 @@ impl Control {
     }
 }
 
+/// A connection with or without TLS.
+pub trait Stream: Read + Write + Send {}
+
+impl<S: Read + Write + Send> Stream for S {}
+
+impl<S: Stream + 'static> Control<S> {
+    /// Hides the kind of the connection. No answer may be outstanding.
+    pub fn boxed(self) -> Control<Box<dyn Stream>> {
+        Control::over(Box::new(self.stream.into_inner()))
+    }
+}
+
 impl<S: Read + Write> Control<S> {
     /// Takes any connection, such as an encrypted one.
     pub fn over(stream: S) -> Self {

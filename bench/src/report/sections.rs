@@ -83,11 +83,12 @@ pub const SECTIONS: &[Section] = &[
     section(
         "everyday",
         "Far below full load",
-        "The set-ups are those above, with two changes. A third of Rekindle's clients connect to each machine's `primary-port`, and\n\
-         a peer has `appendfsync everysec`: it answers before any disk has a write. Each sync takes 1 ms longer,\n\
-         as on a cloud volume. A case names its requests a second. Each kind comes from 12 connections, at random times, over 100,000 keys.\n\
-         The latency is that of the first kind. CPU, wake-ups and syncs are those of three servers and HAProxy, for each request of either kind.\n\n\
-         A script reads two keys, and `MGET` four. \"Relayed\" is `primary-port-reads primary`. Nobody subscribes to the messages.\n\
+        "Rekindle's clients connect to `rekindle proxy`, which speaks TLS to the group of `rekindle init`. That group has its default durability,\n\
+         unless a case names `--durability memory`. A peer has two replicas and `appendfsync everysec`: it answers before a replica or a disk\n\
+         has a write. Its clients connect straight to its primary, with TLS. Each sync takes 1 ms longer, as on a cloud volume.\n\n\
+         A case names its requests a second. Each kind comes from 12 connections, at random times, over 100,000 keys.\n\
+         The latency is that of the first kind. CPU, wake-ups and syncs are those of three servers and the proxy, for each request of either kind.\n\
+         A script reads two keys, and `MGET` four. Nobody subscribes to the messages.\n\
          A BullMQ job does nothing, and is alone in its queue. All processes share the cores, so CPU time also shows as latency.",
     ),
     section(

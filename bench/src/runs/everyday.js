@@ -1,5 +1,5 @@
 // Prints the time of each BullMQ job from `add` to its end, in milliseconds.
-// Its arguments are CA_FILE PASSWORD PRODUCER_PORT WORKER_PORT JOBS
+// Its arguments are CA_FILE PASSWORD PRODUCER_PORT WORKER_PORT JOBS. The file `-` means no TLS.
 const { once } = require('node:events');
 const { readFileSync } = require('node:fs');
 const timers = require('node:timers/promises');
@@ -10,7 +10,7 @@ const WARM_UP_JOBS = 20;
 
 /** @param {string} port */
 function optionsFor(port) {
-  const tls = { ca: readFileSync(caFile) };
+  const tls = caFile === '-' ? undefined : { ca: readFileSync(caFile) };
   return { connection: { host: '127.0.0.1', port: Number(port), username: 'app', password, tls } };
 }
 

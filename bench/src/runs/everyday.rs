@@ -1,16 +1,20 @@
 //! The group of `rekindle init` far below full load, beside a peer with `appendfsync everysec`.
 //!
-//! The set-ups are those of `production.rs`. Each sync takes 1 ms longer, as on a cloud volume. Requests arrive at
-//! random times, because evenly spaced reads would always meet a write in the same stage.
+//! ```text
+//!   Rekindle   all clients ─► rekindle proxy ─TLS─► the primary ─► two voters
+//!   a peer     all clients ─────────────────TLS─► the primary ─► two replicas
+//! ```
+//! Each sync takes 1 ms longer, as on a cloud volume. Requests arrive at random times, because evenly spaced reads
+//! would always meet a write in the same stage.
 
-use super::init::{Client, Folders, Running, start_ours};
-use super::production::start_peer;
+use super::init::{Folders, MACHINES, Running, start_ours, start_proxy};
+use super::production::{Entry, start_peer_servers};
 use super::results::Results;
 use super::waits::Waits;
 use super::{Plan, note};
 use crate::figure::Better::Less;
 use crate::figure::Figure;
-use crate::resp;
+use crate::resp::{self, Control, Stream};
 use crate::server::Helper;
 use crate::table::{median, percentile};
 use anyhow::{Context, Result, anyhow, ensure};
@@ -31,6 +35,33 @@ const JOBS: u64 = 120;
 const VALUE: &[u8] = &[b'v'; 64];
 const SCRIPT: &str = "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2])}";
 
+type Client = Control<Box<dyn Stream>>;
+
+/// The value of `rekindle init --durability`. A peer has one set-up, whose figures stand beside both.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Durability {
+    Disk,
+    Memory,
+}
+
+impl Durability {
+    /// An earlier release knows only the default.
+    fn flags(self) -> &'static [&'static str] {
+        match self {
+            Self::Disk => &[],
+            Self::Memory => &["--durability", "memory"],
+        }
+    }
+
+    /// The name of a case in the results, if the case runs with this durability.
+    fn name_of(self, case: &str) -> Option<String> {
+        match self {
+            Self::Disk => Some(case.to_owned()),
+            Self::Memory => CASES_IN_MEMORY.contains(&case).then(|| format!("{case}, durability memory")),
+        }
+    }
+}
+
 /// Requests at a rate. In their words, `KEY` stands for a random key, `VALUE` for a value, and `SHA` for the script.
 #[derive(Clone, Copy)]
 struct Flow {
@@ -44,19 +75,22 @@ const fn flow(per_second: f64, words: &'static str) -> Flow {
 
 const WRITES: Flow = flow(600.0, "SET KEY VALUE");
 const RELAYED: &str = "1,500 relayed GET beside 600 SET";
+const MIXED: &str = "3,000 GET beside 600 SET";
+const MESSAGES: &str = "600 PUBLISH";
 const ONLY_WRITES: &str = "600 SET";
 const IDLE: &str = "idle";
 const BULLMQ: &str = "a BullMQ job, from add to its end";
 /// The latency of a case is that of its first flow.
 const CASES: &[(&str, &[Flow])] = &[
     ("3,000 GET", &[flow(3000.0, "GET KEY")]),
-    ("3,000 GET beside 600 SET", &[flow(3000.0, "GET KEY"), WRITES]),
+    (MIXED, &[flow(3000.0, "GET KEY"), WRITES]),
     ("1,500 reading scripts beside 600 SET", &[flow(1500.0, "EVALSHA SHA 2 KEY KEY"), WRITES]),
     ("1,500 MGET beside 600 SET", &[flow(1500.0, "MGET KEY KEY KEY KEY"), WRITES]),
     (RELAYED, &[flow(1500.0, "GET KEY"), WRITES]),
-    ("600 PUBLISH", &[flow(600.0, "PUBLISH channel VALUE")]),
+    (MESSAGES, &[flow(600.0, "PUBLISH channel VALUE")]),
     (ONLY_WRITES, &[WRITES]),
 ];
+const CASES_IN_MEMORY: [&str; 4] = [MIXED, MESSAGES, ONLY_WRITES, BULLMQ];
 
 /// What the processes of a group have used so far.
 #[derive(Clone, Copy, Default)]
@@ -71,31 +105,66 @@ struct Usage {
 struct Trial<'a> {
     plan: &'a Plan,
     product: usize,
+    /// The durabilities under which the figures are reported.
+    durabilities: &'a [Durability],
     group: Running,
     folders: Folders,
     sha: String,
 }
 
 impl<'a> Trial<'a> {
-    fn start(plan: &'a Plan, product: usize) -> Result<Self> {
+    fn start(plan: &'a Plan, product: usize, entry: Entry, durabilities: &'a [Durability]) -> Result<Self> {
         let program = &plan.products[product];
-        let folders = Folders::write(if program.is_ours() { program } else { &plan.products[0] })?;
-        let group = if program.is_ours() {
-            start_ours(program, &folders, &[])?
+        let (folders, group) = if program.is_ours() {
+            let folders = Folders::with_flags(program, 1, durabilities[0].flags())?;
+            let mut group = start_ours(program, &folders, &[])?;
+            if entry == Entry::Proxy {
+                let (proxy, port) = start_proxy(program, &folders)?;
+                group.proxy = Some(proxy);
+                group.ports.fill(port);
+            }
+            (folders, group)
         } else {
-            start_peer(program, &folders, &["--appendfsync", "everysec"])?
+            let folders = Folders::write(&plan.products[0])?;
+            let group = start_peer_servers(program, &folders, &["--appendfsync", "everysec"])?;
+            (folders, group)
         };
+        let mut trial = Self { plan, product, durabilities, group, folders, sha: String::new() };
 
-        let mut client = folders.client(group.ports[0])?;
+        let mut client = trial.connect(0)?;
         let value = str::from_utf8(VALUE)?;
         for first in (0..KEYS).step_by(2000) {
             let pairs: String = (first..first + 2000).map(|number| format!(" key:{number} {value}")).collect();
             client.ask(&format!("MSET{pairs}"))?;
         }
-        let sha = client.ask_args(&["SCRIPT", "LOAD", SCRIPT])?;
+        trial.sha = client.ask_args(&["SCRIPT", "LOAD", SCRIPT])?;
 
-        folders.syncs.delay(SYNC_DELAY)?;
-        Ok(Self { plan, product, group, folders, sha })
+        trial.folders.syncs.delay(SYNC_DELAY)?;
+        Ok(trial)
+    }
+
+    fn is_ours(&self) -> bool {
+        self.plan.products[self.product].is_ours()
+    }
+
+    /// Opens the connection with this number. Only the proxy takes it without TLS.
+    fn connect(&self, number: usize) -> Result<Client> {
+        let port = self.group.ports[number % MACHINES];
+        if self.group.proxy.is_some() {
+            return Ok(self.folders.plain_client(port)?.boxed());
+        }
+        Ok(self.folders.client(port)?.boxed())
+    }
+
+    /// The names under which a case is reported. There is none if this trial does not run it.
+    fn names_of(&self, case: &str) -> Vec<String> {
+        self.durabilities.iter().filter_map(|durability| durability.name_of(case)).collect()
+    }
+
+    fn add(&self, case: &str, unit: &str, value: f64, results: &mut Results) {
+        for name in self.names_of(case) {
+            results.add(&name, unit, Less, self.product, value);
+        }
     }
 
     /// The times in /proc/PID/stat have steps of 10 ms, which is too coarse for so little work.
@@ -165,7 +234,7 @@ impl<'a> Trial<'a> {
         let after = self.usage()?;
 
         let requests = times.iter().map(Vec::len).sum::<usize>() as f64;
-        let mut add = |unit: &str, value: f64| results.add(name, unit, Less, self.product, value);
+        let mut add = |unit: &str, value: f64| self.add(name, unit, value, results);
         add("p50 ms", median(&times[..CLIENTS].concat()));
         add("CPU µs", (after.cpu_ns - before.cpu_ns) / 1e3 / requests);
         add("wake-ups", (after.wake_ups - before.wake_ups) / requests);
@@ -175,16 +244,16 @@ impl<'a> Trial<'a> {
 
         if name == ONLY_WRITES {
             add("p95 ms", percentile(&times.concat(), 0.95));
-            if self.group.proxy.is_none() {
-                self.split_writes(&times.concat(), results)?;
+            if self.is_ours() && self.durabilities == [Durability::Disk] {
+                self.split_writes(&times.concat(), &mut clients[..MACHINES], results)?;
             }
         }
         Ok(())
     }
 
     /// Compares these times of writes with the floor, and says what their median waits for.
-    fn split_writes(&self, times: &[f64], results: &mut Results) -> Result<()> {
-        let waits = Waits::measure(&self.folders, &self.group, SYNC_DELAY)?;
+    fn split_writes(&self, times: &[f64], clients: &mut [Client], results: &mut Results) -> Result<()> {
+        let waits = Waits::measure(&self.folders, clients, SYNC_DELAY)?;
         let floor_ms = waits.floor_ms();
 
         for (unit, value) in [
@@ -202,9 +271,9 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// HAProxy relays all reads anyway.
+    /// A peer's primary answers all reads anyway.
     fn set_reads(&self, place: &str) -> Result<()> {
-        if self.group.proxy.is_none() {
+        if self.is_ours() {
             for port in &self.folders.ports {
                 let mut admin = self.folders.client_as("admin", *port, Duration::from_secs(10))?;
                 admin.ask_args(&["CONFIG", "SET", "primary-port-reads", place])?;
@@ -213,26 +282,25 @@ impl<'a> Trial<'a> {
         Ok(())
     }
 
-    /// The producer and the worker each connect to a replica's machine.
+    /// Without the proxy, our producer and worker each connect to a replica's machine.
     fn measure_jobs(&self, results: &mut Results) -> Result<()> {
         let jobs = self.plan.scaled(JOBS);
         let numbers = format!("{} {} {jobs}", self.group.ports[1], self.group.ports[2]);
-        let authority = self.folders.file("admin/ca.crt");
+        let authority = if self.group.proxy.is_some() { "-".into() } else { self.folders.file("admin/ca.crt") };
         let mut words = vec!["--eval", include_str!("everyday.js"), &authority, &self.folders.password];
         words.extend(numbers.split(' '));
 
         let output = Helper::start("node", &words).context("this needs Node.js")?.output(Duration::from_secs(60))?;
         let times: Vec<f64> = output.lines().filter_map(|line| line.strip_prefix("took ")?.parse().ok()).collect();
         ensure!(times.len() as u64 == jobs, "the jobs have failed. NODE_PATH must name a folder with bullmq: {output}");
-        results.add(BULLMQ, "p50 ms", Less, self.product, median(&times));
+        self.add(BULLMQ, "p50 ms", median(&times), results);
         Ok(())
     }
 }
 
-fn measure(plan: &Plan, product: usize, is_wanted: impl Fn(&str) -> bool, results: &mut Results) -> Result<()> {
-    let trial = Trial::start(plan, product)?;
-    let ports = trial.group.ports.iter().cycle().take(2 * CLIENTS);
-    let mut clients = ports.map(|port| trial.folders.client(*port)).collect::<Result<Vec<_>>>()?;
+fn measure(trial: &Trial, is_wanted: impl Fn(&str) -> bool, results: &mut Results) -> Result<()> {
+    let is_wanted = |case: &str| is_wanted(case) && !trial.names_of(case).is_empty();
+    let mut clients = (0..2 * CLIENTS).map(|number| trial.connect(number)).collect::<Result<Vec<_>>>()?;
 
     for (name, flows) in CASES.iter().filter(|(name, _)| is_wanted(name)) {
         if *name == RELAYED {
@@ -247,8 +315,9 @@ fn measure(plan: &Plan, product: usize, is_wanted: impl Fn(&str) -> bool, result
 }
 
 /// Idle groups hardly disturb each other, so they run at the same time, and a slow spell of the machine hits all.
-fn measure_idle(plan: &Plan, results: &mut Results) -> Result<()> {
-    let trials = (0..plan.products.len()).map(|product| Trial::start(plan, product)).collect::<Result<Vec<_>>>()?;
+fn measure_idle(plan: &Plan, entry: Entry, results: &mut Results) -> Result<()> {
+    let start = |product| Trial::start(plan, product, entry, &[Durability::Disk]);
+    let trials = (0..plan.products.len()).map(start).collect::<Result<Vec<_>>>()?;
     let usages = || trials.iter().map(Trial::usage).collect::<Result<Vec<_>>>();
     std::thread::sleep(SETTLING_TIME);
 
@@ -269,11 +338,26 @@ fn measure_idle(plan: &Plan, results: &mut Results) -> Result<()> {
     Ok(())
 }
 
+/// The durabilities for which each of a product's trials stands.
+fn trials_of(plan: &Plan, product: usize) -> &'static [&'static [Durability]] {
+    if product == 0 {
+        &[&[Durability::Disk], &[Durability::Memory]]
+    } else if plan.products[product].is_ours() {
+        &[&[Durability::Disk]]
+    } else {
+        &[&[Durability::Disk, Durability::Memory]]
+    }
+}
+
 /// Measures the cases with these names, or all, and prints them.
-pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
+pub fn run(plan: &Plan, only: &[String], entry: Entry) -> Result<Vec<Figure>> {
     let names: Vec<&str> = CASES.iter().map(|(name, _)| *name).chain([IDLE, BULLMQ]).collect();
     ensure!(only.iter().all(|name| names.contains(&name.as_str())), "the cases are {names:?}");
-    let is_wanted = |name: &str| only.is_empty() || only.iter().any(|own| own == name);
+    let is_wanted = |name: &str| {
+        // The proxy relays all reads, so that case would only repeat another.
+        let is_usual = name != RELAYED || entry == Entry::PrimaryPorts;
+        only.is_empty() && is_usual || only.iter().any(|own| own == name)
+    };
 
     let mut results = Results::new(plan);
     let has_load = names.iter().any(|name| *name != IDLE && is_wanted(name));
@@ -281,13 +365,17 @@ pub fn run(plan: &Plan, only: &[String]) -> Result<Vec<Figure>> {
     for round in 0..rounds {
         note(&format!("everyday, round {} of {}", round + 1, plan.rounds));
         for product in plan.order(round) {
-            measure(plan, product, is_wanted, &mut results).context(plan.products[product].name.clone())?;
+            for durabilities in trials_of(plan, product) {
+                let trial = Trial::start(plan, product, entry, durabilities);
+                let outcome = trial.and_then(|trial| measure(&trial, is_wanted, &mut results));
+                outcome.context(plan.products[product].name.clone())?;
+            }
         }
     }
 
     if is_wanted(IDLE) {
         note("everyday, idle");
-        measure_idle(plan, &mut results)?;
+        measure_idle(plan, entry, &mut results)?;
     }
     Ok(results.print(plan, "Requests a second in the group of rekindle init; the peers have appendfsync everysec"))
 }

@@ -57,6 +57,11 @@ impl Folders {
 
     /// One shard stands for a group without shards.
     pub fn with_shards(ours: &Product, shards: u16) -> Result<Folders> {
+        Self::with_flags(ours, shards, &[])
+    }
+
+    /// The same with further flags of `init`.
+    pub fn with_flags(ours: &Product, shards: u16, flags: &[&str]) -> Result<Folders> {
         let folder = Folder::new()?;
         let first = free_ports(SHARD_STEP * shards)?;
         let ports: Vec<u16> = (first..).step_by(3).take(MACHINES).collect();
@@ -67,6 +72,7 @@ impl Folders {
         if shards > 1 {
             words.extend(["--shards", &count]);
         }
+        words.extend(flags);
 
         let output = output_of(Path::new("env"), &words)?;
         let password = std::fs::read_to_string(folder.path().join("group/admin/app.password")).context(output)?;

@@ -58,7 +58,18 @@ const WRITES: [Case; 3] = [
 const READS: [Case; 2] =
     [Case { command: "GET", clients: 16, pipeline: 1 }, Case { command: "GET", clients: 16, pipeline: 16 }];
 
+/// Starts a peer's servers, and HAProxy before its primary.
 pub(super) fn start_peer(product: &Product, folders: &Folders, more: &[&str]) -> Result<Running> {
+    let mut group = start_peer_servers(product, folders, more)?;
+    let port = folders.ports[0] + 1;
+
+    group.proxy = Some(haproxy::start(port, folders.ports[0])?);
+    group.ports.fill(port);
+    Ok(group)
+}
+
+/// Starts a peer's primary, to which all clients connect, and two replicas.
+pub(super) fn start_peer_servers(product: &Product, folders: &Folders, more: &[&str]) -> Result<Running> {
     let [certificate, key, authority] = ["server.crt", "server.key", "ca.crt"].map(|name| folders.of_machine(0, name));
     let tls = ["--tls-cert-file", &certificate, "--tls-key-file", &key, "--tls-ca-cert-file", &authority];
     let options =
@@ -77,12 +88,10 @@ pub(super) fn start_peer(product: &Product, folders: &Folders, more: &[&str]) ->
     control.ask_args(&["CONFIG", "SET", "client-output-buffer-limit", "slave 0 0 0"])?;
     until("the full syncs", || Ok(control.ask("INFO replication")?.matches("state=online").count() == 2))?;
     control.await_fed_replicas(2)?;
-    let port = folders.ports[0] + 1;
-    let proxy = haproxy::start(port, folders.ports[0])?;
     Ok(Running {
-        ports: vec![port; MACHINES],
+        ports: vec![folders.ports[0]; MACHINES],
         servers: servers.iter().map(Server::id).collect(),
-        proxy: Some(proxy),
+        proxy: None,
         _processes: (Vec::new(), servers),
     })
 }

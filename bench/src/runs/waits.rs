@@ -2,7 +2,8 @@
 //!
 //! The *floor* is what the first three waits add up to: no commit quorum on these disks can answer sooner.
 
-use super::init::{Client, Folders, Running};
+use super::init::Folders;
+use crate::resp::{Control, Stream};
 use crate::table::median;
 use anyhow::Result;
 use std::fs::File;
@@ -37,7 +38,7 @@ fn median_ms(mut sample: impl FnMut(usize) -> Result<()>) -> Result<f64> {
     Ok(median(&times))
 }
 
-fn time_requests(clients: &mut [Client], request: &str) -> Result<f64> {
+fn time_requests(clients: &mut [Control<impl Stream>], request: &str) -> Result<f64> {
     median_ms(|number| clients[number % clients.len()].ask(request).map(drop))
 }
 
@@ -54,14 +55,13 @@ fn time_syncs(folders: &Folders, delay: Duration) -> Result<f64> {
 }
 
 impl Waits {
-    /// Measures an otherwise idle group, each of whose syncs takes `delay` longer.
-    pub fn measure(folders: &Folders, group: &Running, delay: Duration) -> Result<Self> {
-        let mut clients = group.ports.iter().map(|port| folders.client(*port)).collect::<Result<Vec<_>>>()?;
+    /// Measures an otherwise idle group, each of whose syncs takes `delay` longer. The clients take turns.
+    pub fn measure(folders: &Folders, clients: &mut [Control<impl Stream>], delay: Duration) -> Result<Self> {
         Ok(Self {
-            request_ms: time_requests(&mut clients, "SET absent value XX")?,
+            request_ms: time_requests(clients, "SET absent value XX")?,
             sync_ms: time_syncs(folders, delay)?,
             round_trip_ms: time_requests(&mut [folders.client(folders.ports[1])?], "PING")?,
-            lone_write_ms: time_requests(&mut clients, "SET lone value")?,
+            lone_write_ms: time_requests(clients, "SET lone value")?,
         })
     }
 

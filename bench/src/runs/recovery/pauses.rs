@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// `quorum-failover-after` of `rekindle init`, and of the Helm chart.
-const TIMERS_MS: [u64; 2] = [1000, 1500];
+const TIMERS_MS: [u64; 2] = [700, 1500];
 const WRITE_PAUSE: Duration = Duration::from_millis(2);
 /// So many writes succeed before a fault, and after it.
 const WRITES: u64 = 100;
