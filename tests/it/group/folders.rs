@@ -87,9 +87,9 @@ fn a_server_outside_a_founded_group_gets_no_password_of_its_folder() {
     let other = ours(&[]);
     other.ok(&["ACL", "SETUSER", "admin", "on", "nopass", "allcommands"]);
     shop.run(&["cli", "-p", &other.port.to_string(), "acl", "whoami"]).expect(0, &["default"]);
-    let (host, url) = (format!("127.0.0.1:{}", other.port), "shop/app/url");
+    let host = format!("127.0.0.1:{}", other.port);
     other.ok(&["SET", "k", "v"]);
-    shop.run(&["migrate", &host, "--by-copy", "--yes"]).expect(0, &[&format!("Point all clients at the URL in {url}")]);
+    shop.run(&["migrate", &host, "--by-copy", "--yes"]).expect(0, &["Point all clients at the URL in shop/app/url"]);
 }
 
 #[test]
