@@ -7,7 +7,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::proxy::machines::Machines;
 use crate::proxy::news::News;
 use crate::proxy::watch::{Watch, Word};
-use crate::wire::contact::{LAPSE_MS, SILENT_MS};
+use crate::wire::contact::LAPSE_MS;
 use crate::wire::whereabouts::{Part, Whereabouts};
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -147,9 +147,9 @@ impl Finder {
         if self.primary.as_ref()?.index == index { self.watch(index).map(Watch::address) } else { None }
     }
 
-    /// Whether this machine has not answered for longer than a running primary would take.
-    pub fn is_silent(&self, now_ms: i64, address: &HostPort) -> bool {
-        self.all().any(|watch| watch.address() == address && now_ms - watch.heard_ms() >= SILENT_MS)
+    /// When this machine last answered, if the proxy watches it.
+    pub fn heard_ms(&self, address: &HostPort) -> Option<i64> {
+        self.all().find(|watch| watch.address() == address).map(Watch::heard_ms)
     }
 
     /// The epoch of the primary. A session must not run in a lower one, whatever answers at that primary's address.

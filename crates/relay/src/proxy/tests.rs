@@ -421,7 +421,7 @@ fn a_silent_primary_lapses_once_and_later_if_the_others_hear_it() {
         world.machines = vec![Machine::Silent, says(others, 5), says(others, 5)];
         world.pass(limit_ms - 600);
         assert_eq!(world.lapses, 0);
-        assert!(world.finder.is_silent(world.now_ms, &address(0)));
+        assert!(world.now_ms - world.finder.heard_ms(&address(0)).unwrap() >= limit_ms - 600);
 
         world.pass(1200);
         assert_eq!(world.lapses, 1);

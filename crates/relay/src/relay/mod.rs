@@ -32,6 +32,7 @@ use crate::session::script_texts::ScriptTexts;
 use crate::session::table::SessionTable;
 use crate::session::{Loss, News, Phase, Session};
 use crate::wire::closure::{Closure, Refusal};
+use crate::wire::contact::SILENT_MS;
 use crate::wire::doubt::{Resolution, Unproven};
 use crate::wire::introduction::Answer;
 use alloc::boxed::Box;
@@ -620,8 +621,16 @@ impl Relay {
     fn leave_soon(&mut self, now_ms: i64, id: SessionId) {
         let session = self.sessions.get_mut(id);
         let link = session.link().expect("the session has a primary");
-        let is_silent = self.contact.is_silent(now_ms, &link.run_id) || self.finder.is_silent(now_ms, &link.target);
-        session.await_report(self.contact.leave(now_ms, &link.run_id));
+        let primary_heard_ms = self.contact.heard_ms(&link.run_id).or(self.finder.heard_ms(&link.target));
+        let mut wait = self.contact.leave(now_ms, &link.run_id);
+
+        // On a slow network a proxy's questions can wait behind the bytes of its trunk.
+        let link_heard_ms = link.hearing.as_ref().map_or(i64::MIN, |hearing| hearing.heard_ms);
+        let heard_ms = primary_heard_ms.map_or(now_ms, |heard_ms| heard_ms.max(link_heard_ms));
+        let is_silent = now_ms - heard_ms >= SILENT_MS;
+
+        wait.allow_for_silence(now_ms, heard_ms);
+        session.await_report(wait);
         if !session.expects_report(now_ms, is_silent) {
             return self.move_or_cut(now_ms, id, "the group has another primary, and its former one sends no report");
         }

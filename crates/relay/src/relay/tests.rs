@@ -221,6 +221,26 @@ fn a_link_to_a_dead_primary_ends_within_four_seconds_whenever_the_next_one_is_kn
     }
 }
 
+#[test]
+fn a_primary_that_has_missed_a_beat_holds_a_session_only_until_it_counts_as_silent() {
+    // With `quorum-failover-after 500`, the next primary can be known 400 ms after the last one has frozen.
+    for known_ms in (0..1500).step_by(10) {
+        let mut relay = tied(true);
+        relay.handle(0, 0, Event::FromClient(b"INCR a\r\n"));
+        relay.sessions_mut().take_requests(0, &mut Vec::new());
+
+        let mut now_ms = known_ms;
+        relay.note_tie(now_ms, &(String::from("next"), 1), "second-run");
+        while !relay.sessions().is_closing(0) {
+            now_ms = now_ms.max(relay.wake_ms().expect("the wait has a deadline"));
+            relay.tick(now_ms);
+        }
+
+        let expected_ms = if known_ms < 400 { known_ms + 1000 } else { known_ms.max(700) };
+        assert_eq!(now_ms, expected_ms, "{known_ms}");
+    }
+}
+
 /// A relay that has become the primary itself. Its only session has written in the history `first`, and has then lost a
 /// link to the history `second` with a write in flight, and before any frame.
 fn winner_in_doubt() -> Relay {

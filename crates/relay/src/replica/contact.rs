@@ -4,7 +4,7 @@ use crate::api::{Action, Event, LinkId, Settings};
 use crate::links::greeting::{ANSWER_BYTES_MAX, log_in};
 use crate::mutants::{Mutant, breaks};
 use crate::session::report_wait::ReportWait;
-use crate::wire::contact::{BEAT, BEAT_MS, CONTACT_OPTION, LAPSE_MS, LAST_CHANCE_MS, SILENT_MS, Silence, Tie};
+use crate::wire::contact::{BEAT, BEAT_MS, CONTACT_OPTION, LAPSE_MS, LAST_CHANCE_MS, Silence, Tie};
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -81,10 +81,9 @@ impl Contact {
         self.primary().is_some_and(|(_, primary)| primary == run_id)
     }
 
-    /// Whether the contact is with this process, and that has missed its last beats.
-    pub fn is_silent(&self, now_ms: i64, run_id: &str) -> bool {
-        let has_missed_beats = |primary: &Primary| now_ms - primary.silence.heard_ms >= SILENT_MS;
-        self.is_with(run_id) && self.primary.as_ref().is_some_and(has_missed_beats)
+    /// When this process was last heard, if the contact is with it.
+    pub fn heard_ms(&self, run_id: &str) -> Option<i64> {
+        self.primary.as_ref().filter(|_| self.is_with(run_id)).map(|primary| primary.silence.heard_ms)
     }
 
     /// Begins the wait for the report of the process with this run ID.

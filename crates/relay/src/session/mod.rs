@@ -711,9 +711,6 @@ impl Session {
             return false;
         }
 
-        // On a slow network a proxy's questions can wait behind the bytes of its trunk.
-        let is_primary_silent =
-            is_primary_silent && self.hearing().is_none_or(|hearing| hearing.has_missed_beats(now_ms));
         if breaks(Mutant::AwaitsSilentPrimary) {
             return !is_primary_silent || !self.has_receipts() || !self.is_at_rest();
         }
