@@ -10,10 +10,10 @@
 
 use crate::SLACK_MS;
 use crate::catalog::Catalog;
-use crate::format::name::{Base, Name, Position, Scope};
+use crate::format::name::{Base, Name, Period, Position, Scope};
 use crate::format::store::Store;
 use crate::mutants::{Mutant, breaks};
-use crate::restore::lost_shard::{around_damaged_merges, former_owners};
+use crate::restore::lost_shard::{FormerOwner, around_damaged_merges, former_owners};
 use crate::restore::{Goal, Part, Plan, View};
 use base::slots::{SLOTS, Slot};
 use repl::ReplicationId;
@@ -84,13 +84,23 @@ pub fn successor(
     let histories = Histories::of(catalog);
     let with_successor = |part: &Part| {
         let owners_before = |before_ms| {
-            if let Some(group) = undone_conversion(catalog, before_ms) {
-                return Some(vec![group]);
+            let group = undone_conversion(catalog, before_ms);
+            if let Some((position, group_ms)) = group
+                && !has_cuts_between(catalog, group_ms, before_ms)
+            {
+                return Some(vec![position]);
             }
+
             let slots = part.slots.clone().unwrap_or_else(|| (0..SLOTS as Slot).collect());
             let owners = around_damaged_merges(catalog, |rest| former_owners(store, rest, slots.clone(), before_ms));
             let owners = owners.ok().filter(|owners| !owners.is_empty())?;
-            Some(owners.iter().map(|owner| owner.position).collect())
+
+            // The later cuts may all lack the slots, or come after that time.
+            let last_owner = |owner: &FormerOwner| match group {
+                Some((position, group_ms)) if group_ms > owner.until_ms => position,
+                Some(_) | None => owner.position,
+            };
+            Some(owners.iter().map(last_owner).collect())
         };
         let end = part.route.end();
         Some((end, histories.successor(end, &|| latest.clone(), &owners_before, forks_of)?))
@@ -98,15 +108,21 @@ pub fn successor(
     plan.parts.iter().filter_map(with_successor).min_by_key(|(_, successor)| successor.fork.is_none())
 }
 
-/// The position of a group that was a shard before, if its moments follow the last cuts before a time. That group had
-/// all slots then.
-fn undone_conversion(catalog: &Catalog, before_ms: i64) -> Option<Position> {
+/// The position and the time of a group's last moment before a time, if that group was a shard before. It had all slots then.
+fn undone_conversion(catalog: &Catalog, before_ms: i64) -> Option<(Position, i64)> {
     let names = catalog.entries().iter().map(|entry| entry.name).filter(|name| name.period().first_ms < before_ms);
-    let moments = names.filter(|name| matches!(name, Name::Cuts(_)) || catalog.offered(name).is_some());
-    let (end, _) = moments.max_by_key(|name| name.period().last_ms)?.end()?;
+    let moments = names.filter(|name| !matches!(name, Name::Cuts(_)) && catalog.offered(name).is_some());
+    let last = moments.max_by_key(|name| name.period().last_ms)?;
+    let (end, _) = last.end()?;
 
     let mut shards = catalog.segments().rev().filter(|segment| segment.scope == Scope::Shard);
-    shards.any(|segment| catalog.leads(segment.last(), end)).then_some(end)
+    shards.any(|segment| catalog.leads(segment.last(), end)).then_some((end, last.period().last_ms))
+}
+
+/// Whether an object with cuts reaches into the time between these two.
+fn has_cuts_between(catalog: &Catalog, after_ms: i64, before_ms: i64) -> bool {
+    let reaches_in = |period: Period| period.last_ms > after_ms && period.first_ms < before_ms;
+    catalog.entries().iter().any(|entry| matches!(entry.name, Name::Cuts(period) if reaches_in(period)))
 }
 
 /// The IDs that continue a position, also across a full sync under one of them.
@@ -223,7 +239,7 @@ impl Histories {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::name::{Period, Segment};
+    use crate::format::name::Segment;
     use crate::format::store::Entry;
 
     /// `a5` is the offset 5 of the history `a`.

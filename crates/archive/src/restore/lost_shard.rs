@@ -26,7 +26,7 @@ pub struct LostShard {
 pub(super) struct FormerOwner {
     pub(super) position: Position,
     slots: SlotSet,
-    until_ms: i64,
+    pub(super) until_ms: i64,
 }
 
 /// The lost shards whose slots a plan takes from another chain. A shard that has moved its slots away is not lost.

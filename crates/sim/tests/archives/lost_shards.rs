@@ -1,6 +1,7 @@
 //! A shard loses all its disks, and an empty one takes its slots.
 
 use super::directed::{Directed, WRITE, time};
+use archive::abandoned::successor;
 use archive::catalog::Catalog;
 use archive::lost_shard::lost_shards;
 use archive::restore::{Goal, View};
@@ -192,4 +193,38 @@ fn a_shard_that_gives_slots_away_between_a_failover_and_a_full_sync_is_not_lost(
 
     assert_eq!(latest.parts.len(), 3);
     assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), []);
+}
+
+/// The old shard is removed while the archiver hears nothing. The cluster becomes a group, and then a cluster again. A
+/// new shard begins before that cluster has its first cut.
+#[test]
+fn a_new_shard_does_not_replace_one_that_was_removed_before_an_undone_conversion() {
+    let all: SlotSet = (0..SLOTS as Slot).collect();
+    let mut archiver = Directed::new(Scope::Shard);
+    for step in 1..=LOSS {
+        for shard in [OLD, OTHER] {
+            feed(&mut archiver, step, shard, position(shard, step), slots_of(shard), step == 1);
+        }
+        archiver.core.handle_tick(time(step));
+    }
+
+    archiver.core.remove_shard(time(LOSS + 1), ShardId(OLD.into()));
+    assert!(archiver.core.change_scope(time(LOSS + 1), Scope::Server));
+    for step in LOSS + 1..REBUILD {
+        feed(&mut archiver, step, OTHER, position(OTHER, step), all.clone(), false);
+        archiver.core.handle_tick(time(step));
+    }
+
+    assert!(archiver.core.change_scope(time(REBUILD - 1), Scope::Shard));
+    for step in REBUILD..=END {
+        feed(&mut archiver, step, NEW, position(NEW, step), SlotSet::default(), step == REBUILD);
+        feed(&mut archiver, step, OTHER, position(OTHER, step), all.clone(), false);
+        archiver.core.handle_tick(time(step));
+    }
+
+    let store = archiver.stop(time(END));
+    let catalog = Catalog::load(&store).unwrap();
+    let plan = View::new(&store, catalog.without(&[])).plan(Goal::Time(time(LOSS - 4).ms), None).unwrap();
+    assert_eq!(plan.parts.len(), 2);
+    assert_eq!(successor(&store, &catalog, &plan, &|_| Vec::new()), None);
 }
