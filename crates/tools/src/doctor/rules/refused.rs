@@ -5,6 +5,7 @@ use super::Severity::Note;
 use crate::doctor::facts::Facts;
 use crate::doctor::refused::{Kind, LATELY_HOURS, Refused};
 use base::text::quoted;
+use spec::{Flags, SPECS};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -74,8 +75,9 @@ fn describe(entries: &[&Refused]) -> (String, String) {
         Kind::Command(name) => (
             format!("The command {} of the user {user}", shown(name)),
             format!(
-                "See whether docs/programs.md has that program. Otherwise, if you trust it with the command, run {}.",
-                command(&format!("+{}", plain(name, b"-_|").unwrap_or("COMMAND")))
+                "See whether docs/programs.md has that program. Otherwise, if you trust it with the command, run {}.{}",
+                command(&format!("+{}", plain(name, b"-_|").unwrap_or("COMMAND"))),
+                caution(name)
             ),
         ),
         Kind::Key => (
@@ -99,6 +101,15 @@ fn describe(entries: &[&Refused]) -> (String, String) {
         shown(&last.host)
     );
     (reason, cure)
+}
+
+/// A sentence for a command that gives more than access to the data.
+fn caution(command: &str) -> &'static str {
+    if SPECS.iter().any(|spec| spec.name == command && spec.flags.has(Flags::ADMIN)) {
+        " Take care: that command is meant for administrators, and can affect the whole server."
+    } else {
+        ""
+    }
 }
 
 /// The name, if it has only letters, digits and the `allowed` bytes. A cure may be pasted into a shell.

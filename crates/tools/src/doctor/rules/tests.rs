@@ -30,6 +30,18 @@ fn only_recent_refusals_are_noted_and_guessed_names_crowd_out_no_command() {
 }
 
 #[test]
+fn only_the_right_to_an_administrators_command_comes_with_a_caution() {
+    for (command, is_cautioned) in [("debug", true), ("config|set", true), ("function|list", false), ("get", false)] {
+        let text = format!("role:master\nlog0:count,:1,reason,command,object,{command},username,app,age-seconds,1");
+        let facts = facts(text.as_bytes());
+        let findings = examine(&facts, &health(&facts, &SetUp::default()));
+
+        assert!(findings[0].cure.contains(&format!("'+{command}'")), "{}", findings[0].cure);
+        assert_eq!(findings[0].cure.contains("for administrators"), is_cautioned, "{command}");
+    }
+}
+
+#[test]
 fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
     let leader = "role:master quorum_state:leading quorum_group:g quorum_voters:3 quorum-failover-after:1000";
     for (fields, want) in [
