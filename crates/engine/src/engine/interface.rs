@@ -1,17 +1,17 @@
-//! What the server may see of the engine, and what it reports to it, besides requests and the [`Status`](crate::engine::status::Status).
+//! What the server may see of the engine, and what it reports to it, besides requests and the [`Status`](crate::engine::core::status::Status).
 
 use crate::clients::action::Action;
 use crate::clients::blocking::Blocking;
 use crate::clients::memory::ClientMemory;
 use crate::clients::{ClientFlags, ClientKey, Clients};
-use crate::engine::conditions::Conditions;
+use crate::engine::core::conditions::Conditions;
 use crate::rdb::{Position, SaveOptions};
 
 use crate::clients::pause::Pause;
 use crate::clients::pubsub::PubSub;
 use crate::clients::sessions::Sessions;
 use crate::engine::Engine;
-use crate::engine::permissions::Acl;
+use crate::engine::core::permissions::Acl;
 use crate::scripts::Scripts;
 use crate::stats::Stats;
 use crate::store::Store;

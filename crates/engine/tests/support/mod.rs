@@ -66,7 +66,7 @@ impl Server {
     pub fn with_config(config: Config, monotonic_ns: fn() -> u64) -> Self {
         crate::watchdog::watch();
         let mut engine = Engine::new(config, 1, monotonic_ns);
-        engine.apply(engine::engine::status::Status { records: true, ..engine.status().clone() });
+        engine.apply(engine::engine::core::status::Status { records: true, ..engine.status().clone() });
         engine.set_time(START_MS);
         let first = engine.clients_mut().add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, START_MS);
         Self { engine, first, listener: None }
@@ -184,7 +184,7 @@ impl Server {
     }
 
     /// Gives the engine a changed status.
-    pub fn change_status(&mut self, change: impl FnOnce(&mut engine::engine::status::Status)) {
+    pub fn change_status(&mut self, change: impl FnOnce(&mut engine::engine::core::status::Status)) {
         let mut status = self.engine.status().clone();
         change(&mut status);
         self.engine.apply(status);

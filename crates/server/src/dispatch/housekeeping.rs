@@ -8,7 +8,7 @@ use crate::os::freer::{Freer, Size};
 use crate::os::log::log;
 use base::restart_timers::Timer;
 use engine::clients::{ClientFlags, ClientKey};
-use engine::engine::memory::Room;
+use engine::engine::core::memory::Room;
 use engine::engine::{Conditions, Engine};
 use engine::store::defrag::Defragmenter;
 

@@ -207,7 +207,7 @@ impl Membership {
     }
 
     /// The member's status in the engine's terms.
-    fn status_for(&self, engine: &Engine, status: Status) -> engine::engine::status::Status {
+    fn status_for(&self, engine: &Engine, status: Status) -> engine::engine::core::status::Status {
         let mut pauses = Vec::new();
         for (holder, holds) in [
             (Holder::Failover, status.has(Reason::Handover) || status.has(Reason::LeadershipCheck)),
@@ -240,7 +240,7 @@ impl Membership {
             conditions.set(condition, holds);
         }
 
-        engine::engine::status::Status {
+        engine::engine::core::status::Status {
             is_replica: matches!(status.role, Role::Replica { .. }),
             primary: self.primary().cloned(),
             replication_id: self.history().id.to_string(),

@@ -6,7 +6,6 @@ mod import_room;
 mod moves;
 mod outside;
 mod succession;
-mod usage;
 
 pub use holds::{Decoding, HoldId};
 pub use import_room::announce_size;
@@ -30,7 +29,7 @@ pub(super) struct Cluster {
     dropping: SlotSet,
     /// The primary's open slots that a full sync has brought, until the server takes them.
     synced_slots: Option<String>,
-    pub meter: usage::Meter,
+    pub meter: super::core::slot_usage::Meter,
     pub holds: holds::Holds,
     pub turns: Turns,
     pub succession: Succession,

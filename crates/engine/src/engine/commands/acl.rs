@@ -2,8 +2,8 @@
 
 use crate::commands::options::{int, is};
 use crate::engine::Engine;
+use crate::engine::core::permissions;
 use crate::engine::handlers::Run;
-use crate::engine::permissions;
 use crate::engine::sharing::Manner;
 use crate::error::{Error, Result};
 use crate::table::request::Request;

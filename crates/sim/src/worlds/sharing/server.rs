@@ -1,9 +1,9 @@
 //! One server of the world of revocations: a real engine, and its files in memory. It does around the engine what `crates/server` does.
 
 use engine::clients::{ClientFlags, ClientKey};
+use engine::engine::core::status::Status;
 use engine::engine::host::{Host, HostCommand};
 use engine::engine::sharing::{Place, Rewrite};
-use engine::engine::status::Status;
 use engine::engine::{Conditions, Engine};
 use engine::error::{Error, Result};
 use options::Config;

@@ -1,12 +1,12 @@
 //! The engine's part in `primary-port-reads local`. A replica runs a read for a session that is no client of its own, and the primary
 //! states its terms. The rules for when that may happen are in the crate `relay`.
 
-use super::handlers::{Handlers, Run};
-use super::{Conditions, Engine};
 use crate::clients::pause::Holder;
 use crate::clients::sessions::NO_TOUCH_SWITCH;
 use crate::clients::{ClientFlags, OUTPUT_LIMIT_BYTES_MIN};
 use crate::commands::{Call, Handler};
+use crate::engine::handlers::{Handlers, Run};
+use crate::engine::{Conditions, Engine};
 use crate::store::{Lookup, Reader};
 use crate::table::Command;
 use crate::table::request::Request;
@@ -220,7 +220,7 @@ impl Engine {
     }
 
     /// Replicas show that a session is active only as often as the old `timeout` needed, so under a new one its idle time begins again.
-    pub(super) fn apply_timeout_to_sessions(&mut self) {
+    pub(crate) fn apply_timeout_to_sessions(&mut self) {
         if self.clients.timeout_told.take_if(|told| *told != self.config.timeout.get()).is_some() {
             let sessions = self.clients.iter().filter(|(_, client)| client.flags.any(ClientFlags::SESSION));
             for key in sessions.map(|(key, _)| key).collect::<Vec<_>>() {

@@ -1,9 +1,9 @@
 //! The sessions of `rekindle proxy`. Whoever may run `CLIENT RELAY` can write any introduction. So by rule 18 of the
 //! relay, a proxy gets only what the session's user could set up over a connection of its own.
 
-use super::{Action, Engine};
 use crate::clients::sessions::{is_name_of_sentinel, request_for_switch};
 use crate::clients::{ClientFlags, ClientKey};
+use crate::engine::{Action, Engine};
 use crate::error::{Error, Result};
 use relay::{Login, RestoreError, SessionToken, State};
 use resp::Args;

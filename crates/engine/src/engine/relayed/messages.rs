@@ -1,14 +1,14 @@
 //! `quorum-commit-messages`: a message is committed like a write, so that a subscriber can resume from the stream of the
 //! next primary. Comments cite the rules of `docs/developers/relay-protocol.md`.
 
-use super::Engine;
+use crate::engine::Engine;
 use crate::table::Command;
 use relay::HELLO_CHANNEL;
 use resp::Args;
 
 /// What a primary remembers of its messages until it loses its role.
 #[derive(Debug, Default)]
-pub(super) struct MessageLog {
+pub(crate) struct MessageLog {
     /// A link relies on committed messages, whatever becomes of the option.
     is_promised: bool,
     /// A message has been answered without its commit.
@@ -52,13 +52,13 @@ impl Engine {
 
     /// Whether the running client's request publishes a message that is committed.
     #[inline]
-    pub(super) fn is_committed_message(&self, command: &Command, args: &Args) -> bool {
+    pub(crate) fn is_committed_message(&self, command: &Command, args: &Args) -> bool {
         command.spec.publishes() && self.commits_message_on(&args[1])
     }
 
     /// Sentinels must find each other while nothing commits. A receipt must never be ahead of its commit, though.
     #[inline]
-    pub(super) fn commits_message_on(&self, channel: &[u8]) -> bool {
+    pub(crate) fn commits_message_on(&self, channel: &[u8]) -> bool {
         self.commits_messages()
             && (channel != HELLO_CHANNEL || self.clients.caller().is_some_and(|client| client.has_receipts()))
     }

@@ -66,7 +66,7 @@ conditions! {
 }
 
 impl Conditions {
-    /// The conditions that follow from the server's [`Status`](crate::engine::status::Status). The engine sets the others itself.
+    /// The conditions that follow from the server's [`Status`](crate::engine::core::status::Status). The engine sets the others itself.
     pub const OF_STATUS: Self = Self(
         Self::LOADING.0
             | Self::READ_ONLY.0

@@ -1,7 +1,7 @@
 //! How a primary writes and uses the [notes](crate::notes): its script cache belongs to the group, and so does
 //! the form of its cursors.
 
-use super::{Conditions, Engine};
+use crate::engine::{Conditions, Engine};
 use crate::error::Result;
 use crate::notes::{GroupScript, Note, Notes};
 use crate::scripts::Sha;
@@ -15,7 +15,7 @@ impl Engine {
     }
 
     /// The primary's stream has brought a note.
-    pub(super) fn receive_note(&mut self, note: Note) {
+    pub(crate) fn receive_note(&mut self, note: Note) {
         if note == Note::Flush {
             self.scripts.flush_scripts();
         }
@@ -59,7 +59,7 @@ impl Engine {
     }
 
     /// The script of the group that has this SHA-1. As in Redis, a replica's clients see only the scripts that they load.
-    pub(super) fn group_script(&self, sha: &Sha) -> Option<&GroupScript> {
+    pub(crate) fn group_script(&self, sha: &Sha) -> Option<&GroupScript> {
         if self.store.is_replica { None } else { self.notes.script(sha) }
     }
 
@@ -69,7 +69,7 @@ impl Engine {
     /// # Errors
     /// If the group's script cannot be compiled for lack of memory.
     #[inline]
-    pub(super) fn rely_on_script(&mut self, sha: &Sha) -> Result {
+    pub(crate) fn rely_on_script(&mut self, sha: &Sha) -> Result {
         if (self.shares_scripts() || self.has_group_scripts()) && !self.scripts.is_offered(sha) {
             self.exchange_script(sha)?;
         }
@@ -119,7 +119,7 @@ impl Engine {
     }
 
     /// `SCRIPT FLUSH`.
-    pub(super) fn flush_scripts(&mut self) {
+    pub(crate) fn flush_scripts(&mut self) {
         self.scripts.flush_scripts();
         self.clients.forget_scripts();
         if self.has_group_scripts() {

@@ -1,7 +1,7 @@
 //! Which [footprints](crate::store::footprints) a command leaves.
 
-use super::status::Status;
 use crate::clients::{ClientFlags, Clients};
+use crate::engine::core::status::Status;
 use crate::store::Store;
 use crate::store::footprints::Footprint;
 use crate::table::Command;
@@ -11,14 +11,14 @@ use options::values::AppendFsync;
 use spec::{Begin, Flags, KeyParser};
 
 /// Records footprints only where replies regularly wait: for the voters, for the disk, or for a replica's stream.
-pub(super) fn choose_recording(store: &mut Store, status: &Status, config: &Config) {
+pub(crate) fn choose_recording(store: &mut Store, status: &Status, config: &Config) {
     let may_wait = config.appendfsync == AppendFsync::Always || status.is_replica;
     store.footprints.set_recording(status.leads_quorum || status.appends && may_wait);
 }
 
 /// A command has run, and its effects are not propagated yet.
 #[inline(always)]
-pub(super) fn note_run(store: &mut Store, clients: &Clients, request: &Request) {
+pub(crate) fn note_run(store: &mut Store, clients: &Clients, request: &Request) {
     if request.command.uses_single_key {
         note_key(store, request, request.command.first_key.into());
     } else {
@@ -116,7 +116,7 @@ fn note_keys(store: &mut Store, request: &Request) {
 
 /// A request was queued or refused, or has gone to a debugger or an import.
 #[cold]
-pub(super) fn note_diverted(store: &mut Store, clients: &Clients, command: &Command) {
+pub(crate) fn note_diverted(store: &mut Store, clients: &Clients, command: &Command) {
     let is_queued =
         clients.caller_has(ClientFlags::MULTI) && !clients.caller_has(ClientFlags::DIRTY_EXEC | ClientFlags::IMPORT);
     if !is_queued {
@@ -128,7 +128,7 @@ pub(super) fn note_diverted(store: &mut Store, clients: &Clients, command: &Comm
 
 /// The reply to `EXEC` shows whether the running client's watched keys have changed.
 #[inline]
-pub(super) fn note_watched(store: &mut Store, clients: &Clients) {
+pub(crate) fn note_watched(store: &mut Store, clients: &Clients) {
     if store.footprints.is_recording() {
         for watched in &clients.client().watched {
             store.footprints.note(Footprint::Read(store.keyspace.hash(&watched.key)));

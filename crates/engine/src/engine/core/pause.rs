@@ -1,7 +1,7 @@
 //! What the beginning and the end of a pause change in the engine.
 
-use super::{Action, Conditions, Engine};
 use crate::clients::pause::Holder;
+use crate::engine::{Action, Conditions, Engine};
 
 impl Engine {
     /// Holds commands back until `until_ms`: all, or those that may write. Expiry and eviction write, and wait too.

@@ -1,9 +1,6 @@
 //! The steps of a [session](crate::clients::sessions) that need more than its client: its login, its scripts, its subscriptions, and
 //! leaving a blocking command.
 
-use super::commands::connection::check_name;
-use super::handlers::Handlers;
-use super::{Action, Conditions, Engine};
 use crate::clients::moving_subscribers::{ANNOUNCEMENT, PROXIED, name_of_proxied};
 use crate::clients::pause::Holder;
 use crate::clients::pubsub::commands_of;
@@ -12,6 +9,9 @@ use crate::clients::sessions::{Leaving, LinkTerms, is_bound, is_movable_subscrib
 use crate::clients::timeouts::{timeout_ms, with_timeout};
 use crate::clients::{Client, ClientKey};
 use crate::engine::ClientFlags;
+use crate::engine::commands::connection::check_name;
+use crate::engine::handlers::Handlers;
+use crate::engine::{Action, Conditions, Engine};
 use crate::scripts::sha_of;
 use crate::table::Command;
 use crate::table::request::RequestFlags;
@@ -168,7 +168,7 @@ impl Engine {
         if is_known { Ok(()) } else { Err(RestoreError::Login) }
     }
 
-    pub(super) fn may_subscribe_to_all(&self, subscriptions: &[Subscription]) -> bool {
+    pub(crate) fn may_subscribe_to_all(&self, subscriptions: &[Subscription]) -> bool {
         subscriptions.iter().all(|Subscription { kind, name }| {
             let words = [commands_of(*kind).0, name].into_iter();
             self.clients.client().authenticated && self.client_may_send(self.clients.current, words)
@@ -264,7 +264,7 @@ impl Engine {
 
     /// Drops the reply from `start` on, if the running request was queued and answered by the last primary.
     #[inline]
-    pub(super) fn drop_repeated_reply(&mut self, start: usize) {
+    pub(crate) fn drop_repeated_reply(&mut self, start: usize) {
         if self.client().session.as_mut().is_some_and(|session| session.take_answered_request()) {
             self.out.truncate(start);
         }
@@ -273,7 +273,7 @@ impl Engine {
     /// Whether a request that this server's disk would refuse waits for the next primary instead. A script that declares
     /// no flags may write too.
     #[inline]
-    pub(super) fn waits_for_successor(&self, command: &Command, request_flags: RequestFlags) -> bool {
+    pub(crate) fn waits_for_successor(&self, command: &Command, request_flags: RequestFlags) -> bool {
         self.conditions.any(Conditions::AWAITS_SUCCESSOR)
             && self.clients.client().has_receipts()
             && (request_flags.any.any(Flags::WRITE | Flags::MAY_REPLICATE) || command.flags.has(Flags::HEALTH))
@@ -323,7 +323,7 @@ impl Engine {
     }
 
     /// The server's role has changed.
-    pub(super) fn expect_subscribers(&mut self) {
+    pub(crate) fn expect_subscribers(&mut self) {
         if self.store.is_replica {
             self.clients.sessions.subscribers.demote();
         } else {
@@ -375,18 +375,18 @@ impl Engine {
     }
 
     /// Whether a change of the data can publish a keyspace event.
-    pub(super) fn publishes_events(&self) -> bool {
+    pub(crate) fn publishes_events(&self) -> bool {
         self.store.event_classes.any(Classes::KEYSPACE) || self.store.event_classes.any(Classes::KEYEVENT)
     }
 
     /// Whether nothing may cause a keyspace event, because the former primary's subscribers are on their way.
-    pub(super) fn holds_events(&self) -> bool {
+    pub(crate) fn holds_events(&self) -> bool {
         self.conditions.any(Conditions::AWAITS_SUBSCRIBERS) && self.publishes_events()
     }
 
     /// Whether a request has to wait, because it could publish a message before the former primary's subscribers are here.
     #[inline]
-    pub(super) fn waits_for_subscribers(&self, command: &Command, request_flags: RequestFlags) -> bool {
+    pub(crate) fn waits_for_subscribers(&self, command: &Command, request_flags: RequestFlags) -> bool {
         // A script that declares its flags counts as a write, and so does a transaction with such a script.
         let may_hide_message = || command.program.is_some() || command.flags.has(Flags::RUNS_QUEUED);
         let reports_misses = || self.publishes_events() && self.store.event_classes.any(Classes::KEY_MISS);

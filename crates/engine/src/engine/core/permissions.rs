@@ -27,7 +27,7 @@ pub struct Acl {
     /// What was refused.
     pub log: Log,
     /// How often users may have been removed.
-    pub(super) removals: u64,
+    pub(crate) removals: u64,
     /// `requirepass` as the default user has last been given it.
     requirepass: String,
 }
@@ -279,7 +279,7 @@ impl Engine {
     }
 
     /// What a user, or a new one of this name, would be after these rules.
-    pub(super) fn user_after(&self, name: &[u8], rules: &[&[u8]]) -> Result<User, RulesError> {
+    pub(crate) fn user_after(&self, name: &[u8], rules: &[&[u8]]) -> Result<User, RulesError> {
         let terms = self.config.terms();
         match self.acl.users.find(name) {
             Some(id) => self.acl.users.get(id).with(rules, terms),
@@ -288,7 +288,7 @@ impl Engine {
     }
 
     /// Replaces, creates and deletes users. It looks at the clients a few times, however many users change.
-    pub(super) fn put_users(&mut self, changes: Vec<(Box<[u8]>, Option<User>)>) {
+    pub(crate) fn put_users(&mut self, changes: Vec<(Box<[u8]>, Option<User>)>) {
         let (mut changed, mut narrowed, mut deleted) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for (name, user) in changes {
             let Some(user) = user else {
@@ -336,7 +336,7 @@ impl Engine {
     }
 
     /// Closes a client; the running one still gets its reply.
-    pub(super) fn cut_off(&mut self, key: ClientKey) {
+    pub(crate) fn cut_off(&mut self, key: ClientKey) {
         if key == self.clients.current { self.clients.close_after_reply(key) } else { self.close(key) }
     }
 

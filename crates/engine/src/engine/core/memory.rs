@@ -29,7 +29,7 @@ fn time_limit_ns(tenacity: i64) -> u64 {
 
 /// The server's own memory, as it has reported it, and the state of eviction.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(crate) struct Memory {
     /// Memory that `maxmemory` does not count: what slow replicas have not read yet, the parsed batch, and the buffer
     /// of the append-only file.
     pub uncounted_bytes: usize,
@@ -64,7 +64,7 @@ pub enum Room {
 
 impl Engine {
     /// Fits the backlog to `maxmemory`, and warns if it leaves little room for keys.
-    pub(super) fn apply_backlog(&mut self) {
+    pub(crate) fn apply_backlog(&mut self) {
         self.config.fit_backlog();
         let (backlog, maxmemory) = (self.config.repl_backlog_size.get() as u64, self.config.maxmemory.get() as u64);
         // The log shrinks only at the end of the round, and no key may be evicted for it until then.
@@ -82,7 +82,7 @@ impl Engine {
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
         !self.pause.holds_writes(self.clock.steady_ms)
-            && !self.conditions.any(super::Conditions::NO_QUORUM | super::Conditions::NO_STORAGE)
+            && !self.conditions.any(crate::engine::Conditions::NO_QUORUM | crate::engine::Conditions::NO_STORAGE)
             && !self.holds_events()
     }
 

@@ -77,7 +77,7 @@ impl Meter {
     }
 
     /// A slot that comes back starts at 0.
-    pub(super) fn forget_lost(&mut self, routes: &Routes) {
+    pub(crate) fn forget_lost(&mut self, routes: &Routes) {
         for (_, usage) in (0..).zip(&mut self.slots).filter(|(slot, _)| !routes.is_here(*slot)) {
             *usage = Usage::default();
         }

@@ -2,19 +2,19 @@
 //!
 //! The lock guards against a mistake, and is no right: the tool is known only by its client name.
 
-use super::{Conditions, Engine};
 use crate::clients::ClientFlags;
+use crate::engine::{Conditions, Engine};
 use crate::error::Error;
 use spec::Flags;
 
-pub(super) const LOCKED: Error = Error::fixed(
+pub(crate) const LOCKED: Error = Error::fixed(
     "ERR rekindle migrate is copying data into this group, and would undo this write. Finish the move, or give it \
      up with CONFIG SET migration-lock no",
 );
 
 impl Engine {
     /// A client that waits for a key would take its element out of the copy, so it is refused too.
-    pub(super) fn apply_migration_lock(&mut self) {
+    pub(crate) fn apply_migration_lock(&mut self) {
         let was_locked = self.conditions.any(Conditions::MIGRATION_LOCK);
         self.conditions.set(Conditions::MIGRATION_LOCK, self.config.migration_lock);
         if was_locked || !self.config.migration_lock {
@@ -31,7 +31,7 @@ impl Engine {
     }
 
     /// Whether the running client must not run commands with these flags.
-    pub(super) fn is_locked_out(&self, flags: Flags) -> bool {
+    pub(crate) fn is_locked_out(&self, flags: Flags) -> bool {
         if !self.conditions.any(Conditions::MIGRATION_LOCK) || !flags.has(Flags::WRITE) {
             return false;
         }

@@ -1,8 +1,8 @@
 //! The server's role and what it may do, as the engine is told by [`Engine::apply`]. The engine decides none of it.
 
 use crate::clients::pause::Holder;
-use crate::engine::conditions::Conditions;
-use crate::engine::messages::MessageLog;
+use crate::engine::core::conditions::Conditions;
+use crate::engine::relayed::messages::MessageLog;
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::store::effects::Readers;
@@ -122,7 +122,7 @@ impl Engine {
         self.freeze_while_paused();
         let begins_handover = status.hands_over && !self.status.hands_over;
         self.status = status;
-        super::footprints::choose_recording(&mut self.store, &self.status, &self.config);
+        crate::engine::core::footprints::choose_recording(&mut self.store, &self.status, &self.config);
         if begins_handover {
             self.store.propagation.append_deferred_messages();
             self.announce_subscribers();

@@ -2,7 +2,7 @@
 
 /// The time of the running batch, and the durations of its commands.
 #[derive(Debug)]
-pub(super) struct Clock {
+pub(crate) struct Clock {
     /// Reads the clock of durations, in nanoseconds.
     pub monotonic_ns: fn() -> u64,
     /// When the running command began, on that clock.

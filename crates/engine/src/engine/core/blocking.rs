@@ -1,9 +1,9 @@
 //! How [blocked clients](crate::clients::blocking) get their replies.
 
-use super::Engine;
 use crate::clients::blocking::{Acknowledgements, End};
 use crate::clients::{ClientKey, Origin};
 use crate::engine::ClientFlags;
+use crate::engine::Engine;
 use crate::engine::host::Host;
 use crate::error::Error;
 use crate::table::request::Request;
@@ -11,7 +11,7 @@ use resp::Args;
 
 impl Engine {
     /// Whether the command that has just run, for the first time or again, has to wait.
-    pub(super) fn waits(&self) -> bool {
+    pub(crate) fn waits(&self) -> bool {
         match self.clients.origin {
             Origin::Script => false,
             // In a transaction only a suspended script waits.
@@ -36,7 +36,7 @@ impl Engine {
     }
 
     /// The running client waits for its suspended script.
-    pub(super) fn block_for_script(&mut self, args: &Args) {
+    pub(crate) fn block_for_script(&mut self, args: &Args) {
         // A transaction may have several scripts that take long.
         if !self.blocking.has(self.clients.current) {
             self.blocking.wait_for(&mut self.clients, args, End::Script);
@@ -129,7 +129,7 @@ impl Engine {
 
     /// Begins to follow a primary: clients that wait would wait in the wrong place. They are told, and closed, since
     /// only then do their libraries look for the new primary.
-    pub(super) fn dismiss_blocked(&mut self) {
+    pub(crate) fn dismiss_blocked(&mut self) {
         const ROLE_CHANGED: Error = Error::fixed(
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
         );
@@ -144,7 +144,7 @@ impl Engine {
 
     /// The role of this server has changed: sentinels are to come and ask anew, which they otherwise do every ten seconds. One whose
     /// command has changed the role knows it.
-    pub(super) fn dismiss_sentinels(&mut self) {
+    pub(crate) fn dismiss_sentinels(&mut self) {
         let knows = self.clients.running.map(|_| self.clients.current);
         let sentinels =
             self.clients.iter().filter(|(key, c)| c.flags.any(ClientFlags::SENTINEL) && Some(*key) != knows);

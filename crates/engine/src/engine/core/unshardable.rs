@@ -1,7 +1,7 @@
 //! Counts what the applications of a group do that a second shard would break, so that `rekindle group` can warn of it.
 
-use super::Engine;
 use crate::commands::sort;
+use crate::engine::Engine;
 use crate::table::Command;
 use crate::table::names::{RoutedBy, each_name};
 use base::slots::{Slot, slot_of};
@@ -10,7 +10,7 @@ use spec::{Flags, KeyParser};
 
 /// The slot to which a cluster client would send a script: that of its first declared key, if it has one.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ScriptHome(Option<Slot>);
+pub(crate) struct ScriptHome(Option<Slot>);
 
 impl Engine {
     /// A replica leaves the counting of its primary's writes to that server.
@@ -20,7 +20,7 @@ impl Engine {
 
     /// Looks at a client's request that is about to run. A cluster has refused such a request instead.
     #[inline]
-    pub(super) fn note_unshardable(&mut self, command: &Command, args: &Args) {
+    pub(crate) fn note_unshardable(&mut self, command: &Command, args: &Args) {
         let has_one_slot = matches!(command.routed_by, RoutedBy::Nothing | RoutedBy::OneKey | RoutedBy::Payload);
         if !has_one_slot && !self.is_cluster() && self.counts_unshardable() {
             self.count_request(command, args);
@@ -52,12 +52,12 @@ impl Engine {
     }
 
     /// A script begins. Returns `None` if nothing is counted.
-    pub(super) fn home_of_script(&self, first_key: Option<&[u8]>) -> Option<ScriptHome> {
+    pub(crate) fn home_of_script(&self, first_key: Option<&[u8]>) -> Option<ScriptHome> {
         self.counts_unshardable().then(|| ScriptHome(first_key.map(slot_of)))
     }
 
     /// Looks at a command that a script is about to run. Returns whether the script is counted, and needs no further look.
-    pub(super) fn note_call_of_script(&mut self, home: ScriptHome, command: &Command, args: &Args) -> bool {
+    pub(crate) fn note_call_of_script(&mut self, home: ScriptHome, command: &Command, args: &Args) -> bool {
         let mut leaves_home = is_sort_across_slots(command, args);
         if !command.flags.has(Flags::PUBSUB) {
             each_name(command, args, |name| leaves_home = leaves_home || Some(slot_of(name)) != home.0);
