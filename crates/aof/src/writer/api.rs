@@ -5,6 +5,8 @@ use crate::format::padding::Padding;
 use crate::format::record::Position;
 use crate::jobs::Job;
 use persist::disk::Handle;
+use repl::Level;
+use std::collections::VecDeque;
 
 /// When the file is synced: `appendfsync`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -112,7 +114,7 @@ pub enum Action {
     /// Drop these handles off the event loop: the last close of a large unlinked file is slow.
     Close(Vec<Handle>),
     /// Write a line to the log.
-    Log(repl::Level, String),
+    Log(Level, String),
 }
 
 /// Figures for `INFO`.
@@ -156,4 +158,18 @@ pub enum Unsuitable {
     /// It lists the primary's open slots.
     #[error("it lists slots that are moving")]
     OpenSlots,
+}
+
+/// The actions that the driver has yet to poll.
+#[derive(Debug, Default)]
+pub(super) struct Actions(pub VecDeque<Action>);
+
+impl Actions {
+    pub fn push(&mut self, action: Action) {
+        self.0.push_back(action);
+    }
+
+    pub fn log(&mut self, level: Level, text: impl Into<String>) {
+        self.push(Action::Log(level, text.into()));
+    }
 }

@@ -8,9 +8,13 @@
 //!   each round:   observe ─► the driver holds replies ─► job_done ─► advance ─► actions ─► replicas and replies
 //! ```
 //! Under `always` the changes that arrive during one sync share the next write and the next sync (group commit). A failed sync is never
-//! retried, because the kernel may have dropped the pages: only a new base ends the failure. `rewrites.rs` has the stages of a rewrite.
+//! retried, because the kernel may have dropped the pages: only a new base ends the failure.
+//!
+//! [`Aof`] passes each event to its parts: `appender.rs` has the open file, `syncer.rs` the policy, `rewrites.rs` the stages of a
+//! rewrite, and `upkeep.rs` the old files and the scrubs.
 
 pub(crate) mod api;
+mod appender;
 mod automatic_rewrites;
 pub(crate) mod group_commit;
 mod leftovers;
@@ -20,75 +24,49 @@ mod rewrites;
 mod running;
 mod scrub_schedule;
 mod state;
+mod syncer;
+mod upkeep;
 
-use crate::files::directory::{Keep, NextIncrement, ReceivedFile};
-use crate::files::increment::{Batch, OpenIncrement};
+use crate::files::directory::{NextIncrement, ReceivedFile};
+use crate::files::increment::OpenIncrement;
 use crate::format::error::AofError;
 use crate::format::padding::Padding;
-use crate::format::record::Position;
 use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
-use api::{Action, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
-use automatic_rewrites::Growth;
+use api::{Action, Actions, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
+use appender::{Appender, is_append_single, position};
 use leftovers::Leftovers;
 use persist::SinkError;
-use persist::disk::Handle;
 use progress::Progress;
 use repl::mutants::{Mutant, breaks};
 use repl::{AofReader, Level, Node};
-use retention::Retention;
 use rewrites::Rewrites;
 use running::{HANG_MS, Jobs};
-use scrub_schedule::Schedule;
-use state::State;
-use std::collections::VecDeque;
+use state::{Failure, State};
+use syncer::{Promise, Syncer, feed_limit};
+use upkeep::Upkeep;
 
-/// The period of syncs under `everysec`, and of checks that the files still exist, milliseconds.
-const PERIOD_MS: i64 = 1000;
-/// Under `everysec` writers wait once a change has been unsynced for this long, milliseconds.
-const UNSYNCED_MS_MAX: i64 = 2000;
-/// The pause between attempts to write to a full disk, milliseconds.
-const RETRY_MS: i64 = 100;
 /// A replica's stream continues while its disk is full. Beyond this many unwritten bytes it waits for a new base instead.
 const UNWRITTEN_BYTES_MAX: u64 = 64 << 20;
-const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
 
 /// The append-only file of a running server.
 #[derive(Debug, Default)]
 pub struct Aof {
     settings: Settings,
     state: State,
-    increment: Option<OpenIncrement>,
-    stream_index: StreamIndex,
-    retention: Retention,
-    rewrites: Rewrites,
+    failure: Failure,
     progress: Progress,
-    /// The size of the files before the open file, bytes.
-    closed_bytes: u64,
-    failure: Option<AofError>,
-    stats: Stats,
-    actions: VecDeque<Action>,
-    /// Files may be waiting for removal, or the directory for its release.
-    needs_cleanup: bool,
+    appender: Appender,
+    syncer: Syncer,
+    rewrites: Rewrites,
+    upkeep: Upkeep,
     jobs: Jobs,
-    /// The synced offset of the listed files, while they fail only for lack of space.
-    full_at: Option<u64>,
-    leftovers: Leftovers,
-    /// The replication offset of the data in the listed base.
-    base_offset: u64,
+    actions: Actions,
     /// A load is using the directory, so no job may start.
     is_lent: bool,
-    scrubs: Schedule,
     /// [`Node::gaps`] at the last call.
     gaps: u64,
-    /// Writers are waiting for a late sync under `everysec`.
-    is_delayed: bool,
-    /// The next sync is due at once, whatever the policy.
-    is_flushing: bool,
-    next_sync_ms: i64,
-    next_verify_ms: i64,
-    next_retry_ms: i64,
 }
 
 impl Aof {
@@ -107,31 +85,27 @@ impl Aof {
 
         self.state = State::On;
         self.is_lent = false;
-        self.increment = Some(increment);
-        self.stream_index = stream_index;
-        self.closed_bytes = closed_bytes;
-        self.base_offset = base_offset;
-        self.stats.base_bytes = base_bytes;
+        self.appender.resume(increment, stream_index, (closed_bytes, base_bytes), base_offset);
         self.rewrites.automatic.note_load(context.now_ms, base_bytes);
-        self.needs_cleanup = true;
-        self.leftovers = Leftovers::new(!opened.doubt.is_none(), opened.has_old_cuts);
+        self.upkeep.request_cleanup();
+        self.upkeep.leftovers = Leftovers::new(!opened.doubt.is_none(), opened.has_old_cuts);
 
         // The load has synced the files.
         self.gaps = node.gaps();
         self.progress.resume_at(node.offset());
 
         if is_disjointed {
-            self.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them".into());
+            self.actions.log(Level::Warning, "The append only files do not join at the offsets in their manifest: no partial resync continues from them");
             self.request_rewrite();
         }
-        self.retention.is_in_quorum = node.is_elective();
+        self.upkeep.note_membership(node.is_elective(), self.state);
         self.register(node, context);
     }
 
     /// Whether a [rollback](crate::Rollback) can reach this offset: the files are sound, and their base has nothing later.
     pub fn can_roll_back_to(&self, offset: u64, node: &Node) -> bool {
         let is_sound = self.is_healthy() && self.settings.enabled && self.gaps == node.gaps() && !self.hangs();
-        is_sound && self.base_offset <= offset
+        is_sound && self.appender.base_offset() <= offset
     }
 
     /// Leaves the directory to a load, until [`Aof::take_files`] or [`Aof::abandon_files`].
@@ -146,7 +120,7 @@ impl Aof {
     /// The data of that load is not used, so the files wait for a new base. `error` is what the load has failed with.
     pub fn abandon_files(&mut self, error: Option<AofError>) {
         self.is_lent = false;
-        self.leftovers.assume_doubt();
+        self.upkeep.leftovers.assume_doubt();
         if let Some(error) = error.filter(AofError::loses_data) {
             self.fail(error);
         }
@@ -154,11 +128,9 @@ impl Aof {
 
     /// Takes new settings. They apply from the next [`Aof::observe`].
     pub fn configure(&mut self, settings: Settings) {
-        let retention =
-            |settings: &Settings| (settings.keeps_history, self.retention.bytes(settings, self.stats.base_bytes));
-        self.needs_cleanup |= retention(&settings) != retention(&self.settings);
+        self.upkeep.note_settings(&self.settings, &settings, &self.appender);
         if self.settings.enabled && !settings.enabled {
-            self.cancel_request();
+            self.rewrites.cancel_request(&mut self.actions);
         }
         self.settings = settings;
     }
@@ -168,7 +140,7 @@ impl Aof {
     pub fn is_idle(&self) -> bool {
         self.state == State::Off
             && !self.settings.enabled
-            && !self.needs_cleanup
+            && !self.upkeep.needs_cleanup()
             && self.jobs.is_empty()
             && !self.is_rewriting()
     }
@@ -204,7 +176,7 @@ impl Aof {
 
         // This comes first: a power loss that tears an overwrite and stores the cut could leave a hole without a sign.
         self.remove_unwanted_padding(node, context);
-        let gathers = context.expects_writers && !self.is_flushing;
+        let gathers = context.expects_writers && !self.syncer.is_flushing();
         let waits_for_group = (self.jobs.is_busy(Lane::Commit) || gathers) && self.syncs_first(context);
         if !waits_for_group && !self.rewrites.is_preparing() {
             self.append(node, context, false);
@@ -214,23 +186,19 @@ impl Aof {
             && !self.settings.enabled
             && (!self.is_healthy() || self.progress.synced() == self.progress.seen() && !self.uses_padding())
         {
-            self.failure = None;
-            self.full_at = None;
+            self.failure.end();
             self.enter(State::Off);
         }
 
         self.start_jobs(node, context);
         self.release_replies(context);
 
-        let was_in_quorum = std::mem::replace(&mut self.retention.is_in_quorum, node.is_elective());
-        if was_in_quorum && !node.is_elective() {
-            self.needs_cleanup |= self.state != State::Off;
-        }
+        self.upkeep.note_membership(node.is_elective(), self.state);
         self.register(node, context);
 
         self.progress.check_invariants();
         assert!(
-            self.state != State::On || self.increment.is_some(),
+            self.state != State::On || self.appender.increment().is_some(),
             "a complete append-only file has an open incremental file"
         );
     }
@@ -240,7 +208,7 @@ impl Aof {
         let has_gap = std::mem::replace(&mut self.gaps, node.gaps()) != node.gaps();
         if self.state != State::Off && (has_gap || node.lineage().is_missing() && self.follows_log()) {
             self.progress.refuse_waiting_replies();
-            self.full_at = None;
+            self.failure.forget_offset();
             self.start_over();
         }
     }
@@ -257,14 +225,14 @@ impl Aof {
         if received.is_rdb != self.settings.rdb_base {
             return Err(Unsuitable::Format);
         }
-        let own = Self::position(node).zip(context.stream_db);
+        let own = position(node).zip(context.stream_db);
         if (own.is_none() || received.position != own) && !breaks(Mutant::AofAdoptsAnyPosition) {
             return Err(Unsuitable::Position);
         }
 
         self.observe(node, &mut Vec::new(), context);
         self.give_up_files_at_gap(node);
-        assert!(self.increment.is_none() && !self.rewrites.is_running(), "a full sync leaves a gap");
+        assert!(self.appender.increment().is_none() && !self.rewrites.is_running(), "a full sync leaves a gap");
 
         self.progress.skip_to_end();
         self.rewrites.begin_with_file(received, context.now_ms);
@@ -280,7 +248,7 @@ impl Aof {
     /// Whether a rewrite is running or requested.
     #[inline]
     pub fn is_rewriting(&self) -> bool {
-        self.rewrites.is_running() || self.rewrites.is_requested()
+        self.rewrites.is_under_way()
     }
 
     /// Whether `appendonly` is on and the files still need a new base.
@@ -307,25 +275,31 @@ impl Aof {
     pub fn job_done(&mut self, outcome: Outcome, context: &Context) {
         let running = self.jobs.end(outcome.lane);
         if !outcome.removed.is_empty() {
-            self.actions.push_back(Action::Close(outcome.removed));
+            self.actions.push(Action::Close(outcome.removed));
         }
         if running.hangs && !self.jobs.hangs() {
-            self.log(Level::Notice, format!("The disk answers again, after {} ms", running.waited_ms));
+            self.actions.log(Level::Notice, format!("The disk answers again, after {} ms", running.waited_ms));
         }
 
         match outcome.result {
             // A scrub of files that were given up still has to end.
-            Ok(Done::Planned(scrub)) => return self.actions.push_back(Action::Scrub(scrub)),
+            Ok(Done::Planned(scrub)) => return self.actions.push(Action::Scrub(scrub)),
             _ if running.is_stale => return,
             Ok(Done::Nothing) => return,
             Ok(Done::Synced(padded)) => {
-                self.stats.fsyncs += 1;
-                self.open_increment().end_sync(padded);
+                self.syncer.count_sync();
+                self.appender.open_increment().end_sync(padded);
             }
-            Ok(Done::Prepared { base, increment }) => self.prepared(base, increment.map(|increment| *increment)),
-            Ok(Done::Adopted { increment }) => self.adopted(increment.map(|increment| *increment)),
+            Ok(Done::Prepared { base, increment }) => {
+                self.appender.switch_to(increment.map(|increment| *increment), self.rewrites.prepared());
+                self.actions.push(Action::WriteBase { rewrite: self.rewrites.number(), file: base });
+            }
+            Ok(Done::Adopted { increment }) => {
+                self.appender.begin_with(increment.map(|increment| *increment), self.rewrites.adopted());
+                self.actions.log(Level::Notice, "The file of the full sync becomes the base of the append only file");
+            }
             Ok(Done::Installed { base_bytes, base_offset, cleanup }) => {
-                self.base_offset = base_offset;
+                self.appender.note_base(base_bytes, base_offset);
                 self.installed(base_bytes, cleanup, context);
             }
             Err(error) if self.needs_new_base(&error) => {
@@ -334,7 +308,9 @@ impl Aof {
             }
             Err(error) if self.rewrites.is_adopting() => return self.adoption_failed(&error),
             Err(error) if self.rewrites.awaits_job() => return self.rewrite_failed(&error, context),
-            Err(error) => return self.log(Level::Warning, format!("Can't tidy the append only directory: {error}")),
+            Err(error) => {
+                return self.actions.log(Level::Warning, format!("Can't tidy the append only directory: {error}"));
+            }
         }
 
         if outcome.lane == Lane::Commit {
@@ -345,42 +321,42 @@ impl Aof {
 
     fn watch_jobs(&mut self, context: &Context) {
         let has_begun_to_hang =
-            self.jobs.watch(context.now_ms, self.retention.is_in_quorum && !breaks(Mutant::QuorumHungDiskCounts));
+            self.jobs.watch(context.now_ms, self.upkeep.is_in_quorum() && !breaks(Mutant::QuorumHungDiskCounts));
         if has_begun_to_hang {
             let text =
                 format!("The disk has not answered for {HANG_MS} ms, so this server counts for no write until it does");
-            self.log(Level::Warning, text);
+            self.actions.log(Level::Warning, text);
         }
     }
 
     /// Takes the result of [`Action::Scrub`], and returns whether the present files are damaged. A rewrite then replaces them.
     pub fn scrub_ended(&mut self, result: Result<(), AofError>, context: &Context) -> bool {
-        let is_current = self.scrubs.end(context.now_ms, self.rewrites.number()) && self.state == State::On;
+        let is_current = self.upkeep.scrubs.end(context.now_ms, self.rewrites.number()) && self.state == State::On;
         let Err(error) = result else { return false };
         if !is_current {
             return false;
         }
 
         let text = format!("The append only file is damaged, and is rewritten from memory. Check the disk: {error}");
-        self.log(Level::Warning, text);
+        self.actions.log(Level::Warning, text);
         self.request_rewrite();
         true
     }
 
     /// A reader has met damage, so the next scrub does not wait for its time.
     pub fn scrub_soon(&mut self) {
-        self.scrubs.hurry();
+        self.upkeep.scrubs.hurry();
     }
 
     /// The files lack nothing that the server has acknowledged, so a stored [`FileDoubt`](crate::FileDoubt) is removed.
     #[inline]
     pub fn end_doubt(&mut self) {
-        self.leftovers.outdate_doubt();
+        self.upkeep.leftovers.outdate_doubt();
     }
 
     /// The server has all that its commit quorum has committed, so only the newest few cut files stay.
     pub fn remove_old_cuts(&mut self) {
-        self.leftovers.outdate_old_cuts();
+        self.upkeep.leftovers.outdate_old_cuts();
     }
 
     /// Whether a job's error makes the current files unusable. A failed sync does, because the kernel may have dropped the pages.
@@ -393,19 +369,19 @@ impl Aof {
 
     /// The next thing for the driver to do.
     pub fn poll_action(&mut self) -> Option<Action> {
-        self.actions.pop_front()
+        self.actions.0.pop_front()
     }
 
     /// Whether there is anything to poll.
     #[inline]
     pub fn has_actions(&self) -> bool {
-        !self.actions.is_empty()
+        !self.actions.0.is_empty()
     }
 
     /// Whether the driver has yet to poll [`Action::Snapshot`]. The data and its position must not change until then.
     #[inline]
     pub fn awaits_snapshot(&self) -> bool {
-        self.actions.iter().any(|action| matches!(action, Action::Snapshot { .. }))
+        self.actions.0.iter().any(|action| matches!(action, Action::Snapshot { .. }))
     }
 
     /// What to do with a reply that depends on the changes up to `seq`.
@@ -421,9 +397,9 @@ impl Aof {
 
     /// Asks for everything to be verified, written and synced now, whatever the policy.
     pub fn flush(&mut self) {
-        self.is_flushing = true;
-        self.next_retry_ms = 0;
-        self.next_verify_ms = 0;
+        self.syncer.flush();
+        self.appender.retry_now();
+        self.upkeep.verify_now();
     }
 
     /// Whether there is an append-only file, complete or not.
@@ -444,7 +420,7 @@ impl Aof {
 
     /// Whether the files are complete and take writes.
     pub fn is_healthy(&self) -> bool {
-        self.state == State::On && self.failure.is_none()
+        self.state == State::On && self.failure().is_none()
     }
 
     /// Whether the disk of a member of a commit quorum has stopped answering.
@@ -460,12 +436,12 @@ impl Aof {
 
     /// The offset that a restart would find, if nothing but a lack of space keeps the files from growing.
     pub fn offset_on_full_disk(&self, node: &Node) -> Option<u64> {
-        if self.gaps == node.gaps() { self.full_at } else { None }
+        if self.gaps == node.gaps() { self.failure.full_at() } else { None }
     }
 
     /// Why writes must be refused.
     pub fn failure(&self) -> Option<&AofError> {
-        self.failure.as_ref()
+        self.failure.error()
     }
 
     /// The replication offset up to which the data survives a power loss.
@@ -491,47 +467,44 @@ impl Aof {
     /// The memory of the buffer that each append passes through. It keeps the size that the longest append has needed.
     #[inline]
     pub fn buffer_bytes(&self) -> usize {
-        self.increment.as_ref().map_or(0, OpenIncrement::buffer_bytes)
+        self.appender.increment().map_or(0, OpenIncrement::buffer_bytes)
     }
 
     /// The size of the base and the incremental files, bytes.
     pub fn size(&self) -> u64 {
-        self.closed_bytes + self.increment.as_ref().map_or(0, OpenIncrement::len)
+        self.appender.size()
     }
 
     /// Figures for `INFO`.
-    pub fn stats(&self) -> &Stats {
-        &self.stats
+    #[inline]
+    pub fn stats(&self) -> Stats {
+        let (rewrites, failed_rewrites, last_rewrite_ms) = self.rewrites.counts();
+        let (fsyncs, delayed_fsyncs) = self.syncer.counts();
+        let base_bytes = self.appender.base_bytes();
+        Stats { base_bytes, rewrites, failed_rewrites, last_rewrite_ms, fsyncs, delayed_fsyncs }
     }
 
     /// `CONFIG RESETSTAT`.
     pub fn reset_stats(&mut self) {
-        self.stats.rewrites = 0;
-        self.stats.fsyncs = 0;
-        self.stats.delayed_fsyncs = 0;
+        self.rewrites.reset_count();
+        self.syncer.reset_counts();
     }
 
     /// The part of the stream that the files hold.
     pub fn stream_index(&mut self) -> &mut StreamIndex {
-        &mut self.stream_index
+        self.appender.stream_index_mut()
     }
 
     /// The bytes of the stream that old files hold for replicas.
     pub fn retained_bytes(&self) -> u64 {
-        if !self.retention.is_on(&self.settings) {
-            return 0;
-        }
-        self.stream_index.bytes_before(self.increment.as_ref().map(OpenIncrement::path))
+        if self.upkeep.retains(&self.settings) { self.appender.old_stream_bytes() } else { 0 }
     }
 
     /// The disk has this much more free space than a rewrite needs. Report it regularly while [`Aof::retained_bytes`] is above 0.
     pub fn note_disk_room(&mut self, spare_bytes: u64) {
-        let was_short = self.retention.is_disk_short;
-        self.retention.measure_disk(spare_bytes, self.retained_bytes());
-        if self.retention.is_disk_short && !was_short {
-            self.needs_cleanup = true;
+        if self.upkeep.measure_disk(spare_bytes, self.retained_bytes()) {
             let text = "The disk is short of room, so the old append-only files that repl-backlog-disk keeps for replicas are deleted";
-            self.log(Level::Warning, text.into());
+            self.actions.log(Level::Warning, text);
         }
     }
 
@@ -549,35 +522,26 @@ impl Aof {
         let is_due = self.take_due_sync(context);
         if is_due {
             let padding = self.wanted_padding(node, context);
-            let sync = self.open_increment().begin_sync(padding);
+            let sync = self.appender.open_increment().begin_sync(padding);
             self.start(Work::Sync(sync), Lane::Commit, context);
         }
     }
 
     fn start(&mut self, work: Work, lane: Lane, context: &Context) {
         self.jobs.start(lane, context.now_ms, self.progress.written(), matches!(work, Work::Sync(_)));
-        self.actions.push_back(Action::Run(Job { work, lane }));
-    }
-
-    fn open_increment(&mut self) -> &mut OpenIncrement {
-        self.increment.as_mut().expect("a complete append-only file has an open incremental file")
+        self.actions.push(Action::Run(Job { work, lane }));
     }
 
     /// Whether the open file has padding, or a power loss could bring some back.
     #[inline]
     pub fn uses_padding(&self) -> bool {
-        self.increment.as_ref().is_some_and(|increment| increment.room().is_in_use())
-    }
-
-    /// Whether the next append ends in its only mark. Padding needs that, since only the mark shows a hole.
-    fn is_append_single(&self, node: &Node) -> bool {
-        self.progress.local().is_empty() && Self::position(node).is_some()
+        self.appender.uses_padding()
     }
 
     /// The padding that the open file should have. Only a member of a commit quorum recovers from a hole by itself.
     fn wanted_padding(&self, node: &Node, context: &Context) -> Option<Padding> {
         let syncs_each = self.is_healthy() && self.configured_policy(context) == Fsync::Always;
-        if !syncs_each || !node.is_elective() || context.lacks_voter_file || !self.is_append_single(node) {
+        if !syncs_each || !node.is_elective() || context.lacks_voter_file || !is_append_single(&self.progress, node) {
             return None;
         }
 
@@ -590,7 +554,7 @@ impl Aof {
         if !self.uses_padding() || self.jobs.is_busy(Lane::Commit) || self.wanted_padding(node, context).is_some() {
             return;
         }
-        if let Err(error) = self.open_increment().remove_padding() {
+        if let Err(error) = self.appender.open_increment().remove_padding() {
             self.fail(error);
             self.start_over();
         }
@@ -603,34 +567,7 @@ impl Aof {
         if let Some(work) = self.next_rewrite_job(node, context) {
             return Some(work);
         }
-        if self.needs_cleanup && !self.rewrites.is_running() {
-            self.needs_cleanup = false;
-            return Some(if self.state == State::Off { Work::Release } else { Work::Tidy(self.kept_history()) });
-        }
-
-        if self.state != State::On {
-            return None;
-        }
-        if let Some(work) = self.leftovers.take_job() {
-            return Some(work);
-        }
-
-        if context.now_ms >= self.next_verify_ms {
-            if let Some(increment) = &self.increment
-                && self.retention.is_in_quorum
-                && !self.is_rewriting()
-            {
-                let has_begun = self.scrubs.begin(context.now_ms, self.rewrites.number());
-                if has_begun {
-                    return Some(Work::PlanScrub(increment.len(), increment.checksum()));
-                }
-            }
-
-            self.next_verify_ms = context.now_ms + PERIOD_MS;
-            self.needs_cleanup |= self.has_needless_history();
-            return Some(Work::Verify(self.increment.as_ref().map_or(0, OpenIncrement::len)));
-        }
-        None
+        self.upkeep.next_job((self.state, &mut self.appender, &self.rewrites), &self.settings, context.now_ms)
     }
 
     /// Whether a sync is due. If so, the caller starts it.
@@ -638,59 +575,22 @@ impl Aof {
         if self.state != State::On {
             return false;
         }
-        if self.open_increment().room().awaits_sync() {
+        if self.appender.open_increment().room().awaits_sync() {
             return true;
         }
 
-        let is_due = match self.policy(context) {
-            Fsync::Always => true,
-            Fsync::EverySec => context.now_ms >= self.next_sync_ms,
-            Fsync::No => false,
-        };
-        let was_flushing = std::mem::take(&mut self.is_flushing);
-        let is_urgent = was_flushing || !self.settings.enabled;
-        let syncs = (is_due || is_urgent) && self.progress.synced() != self.progress.written();
-        if syncs {
-            self.next_sync_ms = context.now_ms + PERIOD_MS;
-        }
-        syncs
-    }
-
-    /// The position to write down. A history that no other server knows needs none, so a standalone server's files equal those of Redis.
-    fn position(node: &Node) -> Option<Position> {
-        let (id, offset) = node.lineage().position()?;
-        node.is_shared().then_some(Position { id, offset })
+        self.syncer.take_due_sync(&self.progress, self.policy(context), !self.settings.enabled, context.now_ms)
     }
 
     /// Writes all changes to the open file. With `is_last` the open file ends with a mark of the current position in any case.
     fn append(&mut self, node: &Node, context: &Context, is_last: bool) {
-        let Some(increment) = &self.increment else { return };
-
-        let position = Self::position(node);
-        // A restarted primary keeps its old id on disk until it uses the new one, so a second restart does not strand its replicas.
-        let uses_id = is_last || increment.len() == 0 || node.is_replica() || node.replicas().has_readers();
-        if self.progress.written() == self.progress.seen() && uses_id && increment.marked() != position {
+        if self.progress.is_all_written() && self.appender.lacks_mark(node, is_last) {
             self.note_change(self.progress.seen().offset, &mut Vec::new(), context);
         }
 
-        if self.progress.written() == self.progress.seen() || context.now_ms < self.next_retry_ms {
-            return;
-        }
-
-        let is_single = self.is_append_single(node);
-        if !self.open_increment().room().takes_append(is_single) {
-            return;
-        }
-
         let unix_s = self.settings.timestamps.then_some(context.unix_s);
-        let batch = Batch {
-            log: node.log(),
-            from: self.progress.written().offset,
-            local: self.progress.local(),
-            id: position.map(|at| at.id),
-            unix_s,
-        };
-        match self.increment.as_mut().expect("checked above").append(&batch, &mut self.stream_index) {
+        let Some(result) = self.appender.append(&self.progress, node, unix_s, context.now_ms) else { return };
+        match result {
             Ok(()) => {
                 self.progress.skip_to_end();
                 if self.state == State::On {
@@ -700,7 +600,7 @@ impl Aof {
             Err(error) if self.state != State::On => self.rewrite_failed(&error, context),
             Err(error) => {
                 let can_retry = error.is_disk_full() && self.unwritten_bytes() <= UNWRITTEN_BYTES_MAX;
-                self.next_retry_ms = context.now_ms + RETRY_MS;
+                self.appender.delay_retry(context.now_ms);
                 self.fail(error);
                 if !can_retry {
                     self.start_over();
@@ -716,7 +616,7 @@ impl Aof {
 
     /// Whether a file waits for the bytes of the log.
     fn follows_log(&self) -> bool {
-        self.increment.is_some() || self.state != State::Off && self.rewrites.is_preparing()
+        self.appender.increment().is_some() || self.state != State::Off && self.rewrites.is_preparing()
     }
 
     /// After a change of the options, each append is still synced until the padding is gone.
@@ -729,79 +629,26 @@ impl Aof {
         if is_suspended { Fsync::No } else { self.settings.fsync }
     }
 
+    fn promise(&self, context: &Context) -> Promise {
+        self.is_healthy().then(|| self.policy(context))
+    }
+
     fn syncs_first(&self, context: &Context) -> bool {
-        self.is_healthy() && self.policy(context) == Fsync::Always
+        self.promise(context) == Some(Fsync::Always)
     }
 
-    /// Releases the replies that the policy allows.
     fn release_replies(&mut self, context: &Context) {
-        let is_delayed = self.is_sync_overdue(context);
-        let was_delayed = std::mem::replace(&mut self.is_delayed, is_delayed);
-        if !was_delayed && is_delayed {
-            self.stats.delayed_fsyncs += 1;
-            self.log(
-                Level::Notice,
-                "Asynchronous AOF fsync is taking too long (disk is busy?). Writers wait until it completes.".into(),
-            );
-        }
-
-        if self.policy(context) == Fsync::No || !self.is_healthy() {
-            // The two seconds start when the promise does.
-            self.progress.restart_wait(context.now_ms);
-        }
-
-        let allowed = if is_delayed || self.replies_wait_for_sync(context) {
-            self.progress.synced()
-        } else if self.replies_wait_for_write() {
-            self.progress.written()
-        } else {
-            self.progress.seen()
-        };
-        self.progress.release_replies(allowed);
-    }
-
-    /// Under `everysec` writers wait once a change has been unsynced for [`UNSYNCED_MS_MAX`].
-    fn is_sync_overdue(&self, context: &Context) -> bool {
-        if breaks(Mutant::AofNoBackPressure) {
-            return false;
-        }
-        let is_late = self.progress.unsynced_ms(context.now_ms) >= UNSYNCED_MS_MAX;
-        is_late && self.is_healthy() && self.policy(context) == Fsync::EverySec
-    }
-
-    /// Under `always` a reply leaves only after the sync of its change.
-    fn replies_wait_for_sync(&self, context: &Context) -> bool {
-        if breaks(Mutant::AofReplyBeforeSync) {
-            return false;
-        }
-        self.syncs_first(context)
-    }
-
-    /// While a rewrite switches files nothing is written, so a killed process would lose the writes that it acknowledged meanwhile.
-    fn replies_wait_for_write(&self) -> bool {
-        if breaks(Mutant::AofReplyBeforeWrite) {
-            return false;
-        }
-        self.rewrites.is_preparing() && self.is_healthy()
-    }
-
-    /// The offset up to which replicas may be fed. While the files are incomplete the replicas hold the only other copy, so there is no limit.
-    fn feed_limit(&self, context: &Context) -> Option<u64> {
-        if breaks(Mutant::AofFeedsBeforeWrite) {
-            return None;
-        }
-        let limit = if self.syncs_first(context) { self.progress.synced() } else { self.progress.written() };
-        self.is_healthy().then_some(limit.offset)
+        let terms = (self.promise(context), self.rewrites.is_preparing());
+        self.syncer.release_replies(&mut self.progress, terms, context.now_ms, &mut self.actions);
     }
 
     fn register(&self, node: &mut Node, context: &Context) {
-        let retained = self
-            .stream_index
-            .offsets()
-            .filter(|offsets| self.retention.is_on(&self.settings) && offsets.end >= node.log().first());
+        let offsets = self.appender.stream_index().offsets();
+        let retained =
+            offsets.filter(|offsets| self.upkeep.retains(&self.settings) && offsets.end >= node.log().first());
         let reader = AofReader {
             unwritten: self.follows_log().then_some(self.progress.written().offset),
-            released: self.feed_limit(context),
+            released: feed_limit(&self.progress, self.promise(context)),
             retained: retained.map(|offsets| offsets.start),
         };
         node.set_aof_reader((self.state != State::Off).then_some(reader));
@@ -814,7 +661,7 @@ impl Aof {
         }
         if self.rewrites.is_written() {
             self.rewrites.begin_installation();
-            return Some(Work::Install(self.kept_history()));
+            return Some(Work::Install(self.upkeep.kept_history(&mut self.appender, &self.settings)));
         }
         if self.rewrites.is_running() || !context.can_snapshot || self.uses_padding() || !self.is_rewrite_due(context) {
             return None;
@@ -823,7 +670,7 @@ impl Aof {
         let unsynced_bytes = self.progress.written().offset.saturating_sub(self.progress.synced().offset);
         let syncs_first = self.rewrites.take_early_sync(if self.is_healthy() { unsynced_bytes } else { 0 });
         Some(if syncs_first {
-            Work::Sync(self.open_increment().begin_sync(None))
+            Work::Sync(self.appender.open_increment().begin_sync(None))
         } else {
             self.begin_rewrite(node, context)
         })
@@ -835,39 +682,36 @@ impl Aof {
             return false;
         }
 
-        let is_in_quorum = self.retention.is_in_quorum;
+        let is_in_quorum = self.upkeep.is_in_quorum();
         self.rewrites.is_requested()
             || match self.state {
                 State::Off => false,
                 State::Starting { .. } => self.rewrites.may_retry(context.now_ms),
-                State::On if self.failure.is_some() => false,
-                State::On => self.rewrites.automatic.is_due(self.growth(), is_in_quorum, &self.settings, context),
+                State::On if self.failure().is_some() => false,
+                State::On => {
+                    self.rewrites.automatic.is_due(self.appender.growth(), is_in_quorum, &self.settings, context)
+                }
             }
-    }
-
-    fn growth(&self) -> Growth {
-        Growth { bytes: self.size(), base_bytes: self.stats.base_bytes }
     }
 
     fn begin_rewrite(&mut self, node: &Node, context: &Context) -> Work {
         let requested_rdb = self.rewrites.take_request();
         if requested_rdb.is_none() && self.state == State::On {
-            let percent = self.growth().percent();
-            self.log(Level::Notice, format!("Starting automatic rewriting of AOF on {percent}% growth"));
+            let percent = self.appender.growth().percent();
+            self.actions.log(Level::Notice, format!("Starting automatic rewriting of AOF on {percent}% growth"));
         }
 
         self.append(node, context, true);
-        if self.state == State::On && self.failure.is_some() {
+        if self.state == State::On && self.failure().is_some() {
             // The old open file cannot be completed, so the next file does not continue it.
             self.start_over();
         }
 
         self.rewrites.begin_with_snapshot(context.stream_db, context.now_ms);
-        self.stats.rewrites += 1;
-        let position = Self::position(node);
+        let position = position(node);
         let rdb = requested_rdb.unwrap_or(self.settings.rdb_base);
-        self.actions.push_back(Action::Snapshot { position, rdb });
-        self.log(Level::Notice, "Background append only file rewriting started by thread rk-rewrite".into());
+        self.actions.push(Action::Snapshot { position, rdb });
+        self.actions.log(Level::Notice, "Background append only file rewriting started by thread rk-rewrite");
 
         let next = match self.state {
             State::Off => NextIncrement::None,
@@ -877,33 +721,11 @@ impl Aof {
         Work::Prepare { next, rdb, position }
     }
 
-    fn prepared(&mut self, base: Handle, increment: Option<OpenIncrement>) {
-        let db = self.rewrites.prepared();
-        self.closed_bytes = self.size();
-        self.increment = increment;
-        self.select_database(db);
-        self.actions.push_back(Action::WriteBase { rewrite: self.rewrites.number(), file: base });
-    }
-
-    /// A new incremental file begins by selecting the database that the stream had selected at the snapshot.
-    fn select_database(&mut self, db: Option<usize>) {
-        if breaks(Mutant::AofForgetsDatabase) {
-            return;
-        }
-        if let Some(increment) = &mut self.increment {
-            increment.select_first(db);
-        }
-    }
-
     fn installed(&mut self, base_bytes: u64, cleanup: Result<(), AofError>, context: &Context) {
-        self.end_rewrite(context);
-        self.closed_bytes = base_bytes;
-        self.stats.base_bytes = self.size();
-        self.stats.failed_rewrites = 0;
-        self.rewrites.note_success(context.now_ms, base_bytes);
-        self.log(Level::Notice, "Background AOF rewrite finished successfully".into());
+        self.rewrites.succeed(base_bytes, context.now_ms, &mut self.actions);
+        self.upkeep.request_cleanup();
         if let Err(error) = cleanup {
-            self.log(Level::Warning, format!("Can't remove the replaced append only files: {error}"));
+            self.actions.log(Level::Warning, format!("Can't remove the replaced append only files: {error}"));
         }
         if matches!(self.state, State::Starting { .. }) {
             self.state = State::On;
@@ -912,73 +734,17 @@ impl Aof {
     }
 
     fn rewrite_failed(&mut self, error: &AofError, context: &Context) {
-        self.end_rewrite(context);
-        self.actions.push_back(Action::CancelBase);
-        self.log(Level::Warning, format!("Background AOF rewrite terminated with error: {error}"));
-        self.stats.failed_rewrites += 1;
-
-        let failures = self.stats.failed_rewrites;
-        match self.state {
-            State::Off => {}
-            State::Starting { .. } => {
-                self.rewrites.delay_retry(failures, context.now_ms);
-                self.start_over();
-            }
-            State::On => {
-                if let Some(minutes) = self.rewrites.automatic.back_off(failures, context.now_ms) {
-                    self.log(Level::Warning, format!("Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"));
-                }
-            }
+        self.rewrites.fail(error, self.state, context.now_ms, &mut self.actions);
+        self.upkeep.request_cleanup();
+        if matches!(self.state, State::Starting { .. }) {
+            self.start_over();
         }
-    }
-
-    fn end_rewrite(&mut self, context: &Context) {
-        self.stats.last_rewrite_ms = Some(self.rewrites.finish(context.now_ms));
-        self.needs_cleanup = true;
-    }
-
-    /// The client was told that the rewrite had started, so it ends like one that has.
-    fn cancel_request(&mut self) {
-        let request = self.rewrites.take_request();
-        if request.is_some() {
-            self.log(Level::Notice, CANCELLED.into());
-        }
-    }
-
-    fn cancel_rewrite(&mut self) {
-        let was_running = self.rewrites.end();
-        if was_running {
-            self.actions.push_back(Action::CancelBase);
-            self.log(Level::Notice, CANCELLED.into());
-        }
-    }
-
-    /// Whether the later files have all that replicas may ask for, so that an old one can go before the next rewrite.
-    fn has_needless_history(&self) -> bool {
-        let bytes = self.retention.bytes(&self.settings, self.stats.base_bytes);
-        !self.rewrites.is_running()
-            && self.stream_index.has_surplus(bytes, self.increment.as_ref().map(OpenIncrement::path))
-    }
-
-    fn kept_history(&mut self) -> Keep {
-        let bytes = self.retention.bytes(&self.settings, self.stats.base_bytes);
-        let needed = self.stream_index.trim(bytes, self.increment.as_ref().map(OpenIncrement::path));
-        // The next measurement decides anew.
-        self.retention.is_disk_short = false;
-        if self.settings.keeps_history { Keep::All } else { Keep::Only(needed) }
-    }
-
-    fn adopted(&mut self, increment: Option<OpenIncrement>) {
-        let db = self.rewrites.adopted();
-        self.increment = increment;
-        self.select_database(db);
-        self.log(Level::Notice, "The file of the full sync becomes the base of the append only file".into());
     }
 
     /// This is no failed rewrite, for which a voter would give up its durability: the disk may be fine.
     fn adoption_failed(&mut self, error: &AofError) {
         self.rewrites.end();
-        self.log(
+        self.actions.log(
             Level::Notice,
             format!("The file of the full sync can't be the base of the append only file: {error}"),
         );
@@ -986,24 +752,19 @@ impl Aof {
     }
 
     fn fail(&mut self, error: AofError) {
-        let lacks_only_space = error.is_append_without_space() && (self.failure.is_none() || self.full_at.is_some());
-        self.full_at = lacks_only_space.then_some(self.progress.synced().offset);
-
-        if self.failure.is_none() {
-            self.log(
+        if self.failure().is_none() {
+            self.actions.log(
                 Level::Warning,
                 format!("Error writing to the AOF file: {error}. Writes are refused until the file is complete again."),
             );
             self.progress.refuse_waiting_replies();
         }
-        self.failure = Some(error);
+        self.failure.note(error, self.progress.synced().offset);
     }
 
     fn end_failure(&mut self) {
-        self.full_at = None;
-        if self.failure.is_some() {
-            self.failure = None;
-            self.log(Level::Notice, "AOF write error looks solved, Redis can write again.".into());
+        if self.failure.end() {
+            self.actions.log(Level::Notice, "AOF write error looks solved, Redis can write again.");
         }
     }
 
@@ -1013,17 +774,11 @@ impl Aof {
     }
 
     fn enter(&mut self, state: State) {
-        self.cancel_rewrite();
+        self.rewrites.cancel(&mut self.actions);
         self.jobs.make_stale();
         self.state = state;
-        self.increment = None;
-        self.next_retry_ms = 0;
-        self.needs_cleanup = true;
-        self.stream_index.clear();
+        self.appender.close();
+        self.upkeep.request_cleanup();
         self.progress.skip_to_end();
-    }
-
-    fn log(&mut self, level: Level, text: String) {
-        self.actions.push_back(Action::Log(level, text));
     }
 }

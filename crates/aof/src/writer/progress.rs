@@ -46,6 +46,11 @@ impl Progress {
     }
 
     #[inline]
+    pub fn is_all_written(&self) -> bool {
+        self.written == self.seen
+    }
+
+    #[inline]
     pub fn decided(&self) -> CommitSeq {
         self.decided
     }

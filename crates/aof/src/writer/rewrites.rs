@@ -15,7 +15,11 @@
 //! If the file cannot be moved, a rewrite writes the base from memory.
 
 use crate::files::directory::ReceivedFile;
+use crate::format::error::AofError;
+use crate::writer::api::{Action, Actions};
 use crate::writer::automatic_rewrites::AutomaticRewrites;
+use crate::writer::state::State;
+use repl::Level;
 use repl::mutants::{Mutant, breaks};
 
 /// The longest pause between attempts while there is no usable base, seconds.
@@ -24,6 +28,7 @@ const RETRY_S_MAX: u32 = 5;
 const SWITCH_BYTES_MAX: u64 = 1 << 20;
 /// A rewrite starts after this many such syncs even if the writers are faster than the disk.
 const EARLY_SYNCS_MAX: u8 = 3;
+const CANCELLED: &str = "Killing running AOF rewrite child: thread rk-rewrite";
 
 #[derive(Debug)]
 enum Stage {
@@ -55,6 +60,11 @@ pub(super) struct Rewrites {
     retry_ms: i64,
     /// The received files that are no longer wanted, and that no job has removed yet.
     abandoned: Vec<ReceivedFile>,
+    /// How many rewrites have begun with a snapshot.
+    begun: u64,
+    /// How many have failed since the last one that succeeded.
+    failures: u32,
+    last_took_ms: Option<i64>,
 }
 
 impl Rewrites {
@@ -84,6 +94,21 @@ impl Rewrites {
     #[inline]
     pub fn is_running(&self) -> bool {
         self.stage.is_some()
+    }
+
+    #[inline]
+    pub fn is_under_way(&self) -> bool {
+        self.is_running() || self.is_requested()
+    }
+
+    /// The rewrites that have begun, the failures in a row, and how long the last one took.
+    #[inline]
+    pub fn counts(&self) -> (u64, u32, Option<i64>) {
+        (self.begun, self.failures, self.last_took_ms)
+    }
+
+    pub fn reset_count(&mut self) {
+        self.begun = 0;
     }
 
     pub fn running_since_ms(&self) -> Option<i64> {
@@ -131,6 +156,7 @@ impl Rewrites {
 
     pub fn begin_with_snapshot(&mut self, stream_db: Option<usize>, now_ms: i64) {
         self.begin(Stage::Preparing(stream_db), now_ms);
+        self.begun += 1;
     }
 
     pub fn begin_with_file(&mut self, received: ReceivedFile, now_ms: i64) {
@@ -185,22 +211,56 @@ impl Rewrites {
         was_running
     }
 
-    /// Ends a rewrite that has succeeded or failed, and returns how long it has taken.
-    pub fn finish(&mut self, now_ms: i64) -> i64 {
+    /// The client was told that the rewrite had started, so its request ends like a rewrite that has.
+    pub fn cancel_request(&mut self, actions: &mut Actions) {
+        if self.take_request().is_some() {
+            actions.log(Level::Notice, CANCELLED);
+        }
+    }
+
+    pub fn cancel(&mut self, actions: &mut Actions) {
+        if self.end() {
+            actions.push(Action::CancelBase);
+            actions.log(Level::Notice, CANCELLED);
+        }
+    }
+
+    fn finish(&mut self, now_ms: i64) {
         self.end();
 
         let took_ms = now_ms - self.began_ms;
         self.automatic.note_rewrite(now_ms, took_ms);
-        took_ms
+        self.last_took_ms = Some(took_ms);
     }
 
-    /// The finished rewrite has installed a base of this size.
-    pub fn note_success(&mut self, now_ms: i64, base_bytes: u64) {
+    /// The rewrite has installed a base of this size.
+    pub fn succeed(&mut self, base_bytes: u64, now_ms: i64, actions: &mut Actions) {
+        self.finish(now_ms);
+        self.failures = 0;
         self.automatic.end_backoff();
 
         // Adopting a file says nothing about the time that it takes to write one.
         if self.has_received_base {
             self.automatic.note_load(now_ms, base_bytes);
+        }
+        actions.log(Level::Notice, "Background AOF rewrite finished successfully");
+    }
+
+    /// Ends the rewrite, and delays the next one.
+    pub fn fail(&mut self, error: &AofError, state: State, now_ms: i64, actions: &mut Actions) {
+        self.finish(now_ms);
+        self.failures += 1;
+        actions.push(Action::CancelBase);
+        actions.log(Level::Warning, format!("Background AOF rewrite terminated with error: {error}"));
+
+        match state {
+            State::Off => {}
+            State::Starting { .. } => self.retry_ms = now_ms + i64::from(self.failures.min(RETRY_S_MAX)) * 1000,
+            State::On => {
+                if let Some(minutes) = self.automatic.back_off(self.failures, now_ms) {
+                    actions.log(Level::Warning, format!("Background AOF rewrite has repeatedly failed and triggered the limit, will retry in {minutes} minutes"));
+                }
+            }
         }
     }
 
@@ -211,10 +271,5 @@ impl Rewrites {
 
     pub fn may_retry(&self, now_ms: i64) -> bool {
         now_ms >= self.retry_ms
-    }
-
-    /// Delays the next attempt at a missing base, after so many failures in a row.
-    pub fn delay_retry(&mut self, failures: u32, now_ms: i64) {
-        self.retry_ms = now_ms + i64::from(failures.min(RETRY_S_MAX)) * 1000;
     }
 }
