@@ -429,6 +429,39 @@ fn the_folders_of_sentinel_replication_relay_group_and_restore_import_only_those
     }
 }
 
+/// The compiler keeps private fields apart, so it is enough that the parts have no others, and cannot name the `Engine`.
+#[test]
+fn the_parts_of_the_engine_keep_their_fields_to_themselves() {
+    let rows = table_in("crates/engine/src/engine/mod.rs", "| part | owns");
+    let parts: Vec<_> = rows.iter().map(|cells| cells[0].trim_matches(['`', '/']).trim_end_matches(".rs")).collect();
+    let sources = sources_of("engine");
+
+    let mut wrong = Vec::new();
+    for (name, text) in &sources {
+        let is_of_part = |name: &&str| parts.contains(&name.split(['/', '.']).next().unwrap());
+        if let Some(name) = name.strip_prefix("engine/").filter(is_of_part) {
+            let code = text.split("\n#[cfg(test)]\nmod ").next().unwrap();
+            let code = code.replace("crate::", "outside::").replace("outside::engine::", "crate::");
+            wrong.extend(wrong_imports(&parts, name, &code));
+        }
+    }
+    complain("a part of the engine imports only the parts before it", wrong);
+
+    for part in ["Sharing", "Cluster", "Workers", "Relayed"] {
+        let head = format!("pub struct {part} {{\n");
+        let of_engine = sources.iter().filter(|(name, _)| name.starts_with("engine/"));
+        let (_, rest) = of_engine.filter_map(|(_, text)| text.split_once(&head)).next().expect(part);
+        let fields = rest.lines().take_while(|line| *line != "}");
+        complain(
+            "these fields must be private",
+            fields.filter(|line| line.starts_with("    pub")).map(Into::into).collect(),
+        );
+    }
+
+    let files = sources.iter().filter(|(_, text)| text.contains("impl Engine {")).count();
+    assert!((1..=20).contains(&files), "`Engine` has methods in {files} files: give a feature its own part");
+}
+
 /// A type whose methods are spread over many files shares its fields with all of them.
 #[test]
 fn no_type_of_sentinel_or_replication_has_methods_in_more_than_four_files() {

@@ -10,10 +10,10 @@ fn waiting(s: &mut Server, offset: u64) -> ClientKey {
     let (client, request, mut spans) = (s.client(), b"*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$3\r\n100\r\n", Vec::new());
     s.run_as(client, "PING");
     RequestParser::default().parse(request, Limits { bulk_bytes_max: 100, authenticated: true }, &mut spans).unwrap();
-    s.engine.begin(client);
+    s.engine.core.begin(client);
     let wanted = Acknowledgements { offset, replicas: 1, have: 0, local: None };
-    s.engine.block_for_replicas(&Args::new(request, &spans), wanted, 100);
-    s.engine.end();
+    s.engine.core.block_for_replicas(&Args::new(request, &spans), wanted, 100);
+    s.engine.core.end();
     client
 }
 
@@ -26,8 +26,8 @@ fn an_acknowledgement_looks_only_at_the_clients_in_wait() {
     }
     let [served, late, gone] = [10, 20, 30].map(|offset| waiting(&mut s, offset));
     assert_eq!(s.engine.blocking().awaiting_acknowledgements(), 3);
-    s.engine.replicas_acknowledged(&[10]);
-    s.engine.give_up_request(gone);
+    s.engine.core.replicas_acknowledged(&[10]);
+    s.engine.core.give_up_request(gone);
     assert_eq!(s.engine.blocking().awaiting_acknowledgements(), 1);
     s.pass(101);
     assert_eq!([served, late].map(|client| s.shown_replies(client)), [["1"], ["0"]]);

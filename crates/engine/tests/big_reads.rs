@@ -106,7 +106,7 @@ fn fill(server: &mut Server, digit: u8, count: usize) {
 /// An engine that always has a free worker.
 fn with_workers(threshold: i64) -> Server {
     let mut server = Server::new();
-    server.engine.enable_big_reads(usize::MAX);
+    server.engine.workers.enable_big_reads(&mut server.engine.core, usize::MAX);
     server.configure(|config| config.big_read_threshold.0 = threshold);
     server
 }
@@ -115,11 +115,11 @@ fn with_workers(threshold: i64) -> Server {
 #[track_caller]
 fn admit(server: &mut Server, client: ClientKey, line: &str) -> BigRead {
     assert_eq!(server.send(client, &words(line)), Flow::Blocked, "{line}");
-    server.engine.take_big_reads().pop().unwrap()
+    server.engine.workers.take_big_reads().pop().unwrap()
 }
 
 fn work(server: &mut Server, mut read: BigRead) -> Finish {
-    server.engine.finish_big_read(read.id(), read.run(), 0)
+    server.engine.workers.finish_big_read(&mut server.engine.core, read.id(), read.run(), 0)
 }
 
 /// What the two engines have done besides replying.
@@ -161,7 +161,7 @@ proptest! {
                         client
                     });
                     readers.push((clients, line.clone()));
-                    waiting.extend(servers[0].engine.take_big_reads());
+                    waiting.extend(servers[0].engine.workers.take_big_reads());
                 }
                 Step::Write(line) => {
                     let [ours, model] = servers.each_mut().map(|server| server.run(line));
@@ -172,7 +172,7 @@ proptest! {
                 Step::Work(index) if !waiting.is_empty() => {
                     prop_assert_eq!(work(&mut servers[0], waiting.remove(index.index(waiting.len()))), Finish::Send);
                 }
-                Step::HalfClose if !waiting.is_empty() => _ = servers[0].engine.begin_big_reply(waiting[0].id().client),
+                Step::HalfClose if !waiting.is_empty() => _ = engine::engine::big_reads::begin_big_reply(&mut servers[0].engine.core, waiting[0].id().client),
                 Step::Work(_) | Step::HalfClose => {}
             }
             let [ours, model] = servers.each_mut().map(effects);
@@ -199,11 +199,11 @@ fn the_property_has_a_worker_run_every_command_with_the_flag() {
         let line = shape.replace('#', "0");
         if server.send(server.first, &words(&line)) == Flow::Blocked {
             handed_over.insert(line.split(' ').next().unwrap().to_lowercase());
-            let read = server.engine.take_big_reads().pop().unwrap();
+            let read = server.engine.workers.take_big_reads().pop().unwrap();
             work(&mut server, read);
         }
     }
-    let flagged = server.engine.table().iter_all().filter(|command| command.flags.has(Flags::BIG_READ));
+    let flagged = server.engine.core.table().iter_all().filter(|command| command.flags.has(Flags::BIG_READ));
     assert_eq!(handed_over, flagged.map(|command| command.spec.name.to_owned()).collect());
 }
 
@@ -226,7 +226,7 @@ fn a_count_with_a_limit_is_big_only_if_its_first_elements_do_not_reach_the_limit
         fill(&mut server, 0, 100);
         server.run("SADD others a b c d e f g h i j k l");
         server.check(&[(&format!("{command} 2 s0 s0 LIMIT 10"), "10")]);
-        assert!(!server.engine.has_big_reads());
+        assert!(!server.engine.workers.has_big_reads());
         for rest in ["2 s0 s0 LIMIT 11", "2 s0 others LIMIT 1"] {
             let client = server.client();
             admit(&mut server, client, &format!("{command} {rest}"));
@@ -250,7 +250,7 @@ fn transactions_scripts_and_clients_that_cannot_wait_read_on_the_event_loop() {
         for line in lines {
             assert_eq!(server.send(server.first, &words(line)), Flow::Done, "{lines:?}");
         }
-        assert_eq!((server.engine.store().stats.hits, server.engine.has_big_reads()), (1, false), "{lines:?}");
+        assert_eq!((server.engine.store().stats.hits, server.engine.workers.has_big_reads()), (1, false), "{lines:?}");
     }
 }
 
@@ -268,7 +268,7 @@ fn beyond_the_queue_a_read_runs_on_the_event_loop() {
 /// An engine with so many workers, of which one has a read. The data has changed since.
 fn with_one_busy(workers: usize) -> (Server, BigRead) {
     let mut server = with_workers(3);
-    server.engine.enable_big_reads(workers);
+    server.engine.workers.enable_big_reads(&mut server.engine.core, workers);
     for digit in 0..6 {
         fill(&mut server, digit, 8);
     }
@@ -327,7 +327,7 @@ fn a_client_that_has_left_cancels_its_read_and_the_next_in_its_place_gets_nothin
     let next = server.client();
     assert_eq!(next, gone);
     let new = admit(&mut server, next, "SINTERCARD 1 s0");
-    assert_eq!(server.engine.finish_big_read(old.id(), reply, 0), Finish::Nothing);
+    assert_eq!(server.engine.workers.finish_big_read(&mut server.engine.core, old.id(), reply, 0), Finish::Nothing);
     assert_eq!(work(&mut server, new), Finish::Send);
     assert_eq!(server.shown_replies(next), ["8"]);
     assert_eq!(server.engine.stats().big_reads_cancelled, 1);
@@ -360,7 +360,7 @@ fn the_slow_log_has_the_time_of_the_worker_and_the_latency_events_do_not() {
     fill(&mut server, 0, 8);
     let client = server.first;
     let mut read = admit(&mut server, client, "HGETALL h0");
-    server.engine.finish_big_read(read.id(), read.run(), 25_000_000);
+    server.engine.workers.finish_big_read(&mut server.engine.core, read.id(), read.run(), 25_000_000);
     server.take_output(client);
     let entry = format!(r#"[[0, {}, 25000, ["HGETALL", "h0"], "127.0.0.1:1", ""]]"#, START_MS / 1000);
     server.check(&[("SLOWLOG GET", &entry), ("LATENCY LATEST", "[]")]);

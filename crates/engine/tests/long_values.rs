@@ -37,7 +37,7 @@ fn replies_that_share_a_value_are_those_that_copy_it() {
             }
             let client = &s.engine.clients()[s.first];
             assert_eq!(client.out.shared_len() > 0, takes_shared, "{program:?}");
-            assert!(s.engine.client_memory_bytes(s.first) >= client.output_bytes());
+            assert!(s.engine.core.client_memory_bytes(s.first) >= client.output_bytes());
             (client.output_bytes(), s.take_output(s.first))
         });
         assert!(copied == shared, "{program:?} with {len} bytes");
@@ -62,9 +62,9 @@ fn send(s: &mut Server, line: &str, value: &[u8], apart: bool) -> Flow {
     assert_eq!(parser.parse(&request, limits, &mut spans), Ok(Status::Complete { len: request.len() }));
     let args = Args::new(&request, &spans);
     let mut left_out = Some(LeftOut { index, allocated: arriving.allocated(), value: arriving.finish() });
-    s.engine.begin(s.first);
-    let flow = s.engine.execute_long(&mut Nowhere, s.engine.find_plain(&args), &args, &mut left_out);
-    s.engine.end();
+    s.engine.core.begin(s.first);
+    let flow = s.engine.execute_long(&mut Nowhere, s.engine.core.find_plain(&args), &args, &mut left_out);
+    s.engine.core.end();
     assert_eq!(left_out.is_some(), flow == Flow::Postponed);
     flow
 }

@@ -65,7 +65,7 @@ fn without_a_quorum_no_request_reaches_the_data_whatever_else_is_closed() {
     for others in [Conditions::default(), Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS] {
         let mut s = without_quorum();
         s.change_status(|status| status.conditions.set(others, true));
-        s.engine.pause_begin(Holder::Failover, START_MS + 1000, false);
+        s.engine.core.pause_begin(Holder::Failover, START_MS + 1000, false);
         for line in [
             "SET k w",
             "GET k",
@@ -189,7 +189,7 @@ fn deferred_messages_keep_their_place_among_the_writes() {
         ("EVAL redis.call('INCR','k') 0", "PUBLISH c 1; INCR k"),
     ] {
         let mut s = Server::new();
-        s.engine.allow_deferred_messages(true);
+        s.engine.relayed.allow_deferred_messages(&mut s.engine.core, true);
         for line in ["PUBLISH c 1"].into_iter().chain(lines.split("; ")) {
             s.run(line);
         }
@@ -200,7 +200,7 @@ fn deferred_messages_keep_their_place_among_the_writes() {
 #[test]
 fn deferred_messages_are_bounded_and_wait_out_a_pause() {
     let mut s = Server::new();
-    s.engine.allow_deferred_messages(true);
+    s.engine.relayed.allow_deferred_messages(&mut s.engine.core, true);
     let long = format!("PUBLISH c {}", "x".repeat(40_000));
     for propagated in [0, 2, 0] {
         s.run(&long);
@@ -209,7 +209,7 @@ fn deferred_messages_are_bounded_and_wait_out_a_pause() {
 
     for (line, propagated) in [("CLIENT PAUSE 10000 WRITE", 0), ("CLIENT UNPAUSE", 1)] {
         s.run(line);
-        s.engine.propagate_deferred_messages();
+        s.engine.core.propagate_deferred_messages();
         assert_eq!(s.effects().len(), propagated, "{line}");
     }
 }
@@ -219,7 +219,7 @@ fn committing_messages() -> Server {
     let mut s = Server::new();
     s.configure(|config| config.quorum_commit_messages = true);
     s.change_status(|status| status.leads_quorum = true);
-    s.engine.allow_deferred_messages(true);
+    s.engine.relayed.allow_deferred_messages(&mut s.engine.core, true);
     s
 }
 

@@ -468,7 +468,7 @@ impl Run {
     /// Runs a request on both; what they answered if that differs.
     fn step(&mut self, words: &[Vec<u8>], same: Same) -> Option<(String, String)> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("it is after 1970");
-        self.ours.engine.set_time(now.as_millis() as i64);
+        self.ours.engine.core.set_time(now.as_millis() as i64);
         self.ours.send(self.ours.first, words);
         let ours = self.ours.take_output(self.ours.first);
         let theirs = self.theirs.run(words);

@@ -163,7 +163,7 @@ impl Pair {
     /// Runs a request and lets the replica replay what it passes on. What the replica says of it if that is an error.
     fn run(&mut self, words: &[Vec<u8>]) -> Option<String> {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("it is after 1970");
-        self.ours.engine.set_time(now.as_millis() as i64);
+        self.ours.engine.core.set_time(now.as_millis() as i64);
         self.ours.send(self.ours.first, words);
         self.ours.take_output(self.ours.first);
         let effects = self.ours.take_stream();

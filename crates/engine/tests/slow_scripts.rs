@@ -23,7 +23,7 @@ fn server() -> Server {
 fn begin(s: &mut Server, client: ClientKey, script: &str, rest: &str) {
     let line = [&words("EVAL")[..], &[script.into()], &words(rest)[..]].concat();
     assert_eq!(s.send(client, &line), Flow::Blocked, "{script}");
-    assert!(s.engine.script_suspended());
+    assert!(s.engine.core.script_suspended());
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn nobody_is_served_in_the_middle_of_a_script() {
 fn an_export_of_slots_gets_the_writes_of_a_script_only_at_its_end() {
     let exported = |s: &mut Server| {
         let mut writes = 0;
-        s.engine.take_slot_writes(true, |_, _, _| writes += 1);
+        engine::engine::cluster::take_slot_writes(&mut s.engine.core, true, |_, _, _| writes += 1);
         writes
     };
     let mut s = server();
@@ -151,7 +151,7 @@ fn scripts_are_kept_from_old_data_unless_they_want_it() {
 fn expired_keys_go_on_replicas_whatever_a_script_keeps_from_them() {
     let mut s = Server::new();
     s.run("SET k old PX 5");
-    s.engine.set_time(crate::support::START_MS + 10);
+    s.engine.core.set_time(crate::support::START_MS + 10);
     s.take_stream();
     s.run_words(
         s.first,
@@ -167,7 +167,7 @@ fn keys_do_not_expire_in_a_script_that_has_become_busy() {
     s.configure(|config| config.lua_time_limit.0 = 1);
     let caller = s.client();
     begin(&mut s, caller, "redis.call('set', 'k', 7, 'px', 5) redis.call('ping') return redis.call('incr', 'k')", "0");
-    s.engine.set_time(s.engine.store().now_ms + 1000);
+    s.engine.core.set_time(s.engine.store().now_ms + 1000);
     s.finish_scripts();
     assert_eq!(s.shown_replies(caller), ["8"]);
 }

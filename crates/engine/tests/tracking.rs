@@ -19,7 +19,7 @@ fn id_of(server: &Server, client: ClientKey) -> u64 {
 /// What a client has got, after the messages of the batch have been sent.
 #[track_caller]
 fn gets(server: &mut Server, client: ClientKey, expected: &[&str]) {
-    server.engine.broadcast_invalidations();
+    server.engine.core.broadcast_invalidations();
     assert_eq!(server.shown_replies(client), expected);
 }
 
@@ -58,7 +58,7 @@ fn time_memory_and_flushes_change_keys() {
     server.run("GET k");
     server.pass(20);
     server.engine.store_mut().expire_some(0, 10);
-    server.engine.propagate(0, b"");
+    server.engine.core.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"k\"]]"]);
 
     server.run("GET k");
@@ -69,7 +69,7 @@ fn time_memory_and_flushes_change_keys() {
     server.run_as(writer, "SET big xxxxxxxx");
     server.run("GET big");
     assert!(server.engine.store_mut().evict(b"big"));
-    server.engine.propagate(0, b"");
+    server.engine.core.propagate(0, b"");
     gets(&mut server, reader, &[">[\"invalidate\", [\"big\"]]"]);
 }
 
@@ -209,7 +209,7 @@ fn a_lowered_limit_is_reached_in_portions_and_reads_add_nothing_meanwhile() {
     let left = server.engine.store().tracking.keys();
     server.send(reader, &["MGET", "a", "b", "c"]);
     assert!((KEYS / 2..=left).contains(&server.engine.store().tracking.keys()));
-    while server.engine.limit_tracked_keys(100) {}
+    while server.engine.core.limit_tracked_keys(100) {}
     let told = server.shown_replies(reader).iter().filter(|line| line.contains("invalidate")).count();
     assert_eq!((told, server.engine.store().tracking.keys()), (KEYS + 3 - 10, 10));
 }
@@ -227,10 +227,10 @@ fn the_table_forgets_clients_that_have_left_while_its_keys_change() {
     }
     for (leaver, written) in leavers.into_iter().zip(["shared0", "shared99"]) {
         server.engine.remove_client(leaver);
-        assert!(server.engine.forget_departed_readers(50));
+        assert!(server.engine.core.forget_departed_readers(50));
         server.send(writer, &["SET", written, "1"]);
     }
-    while server.engine.forget_departed_readers(50) {}
+    while server.engine.core.forget_departed_readers(50) {}
     assert_eq!((server.engine.store().tracking.keys(), server.engine.store().tracking.items), (98, 98));
 }
 

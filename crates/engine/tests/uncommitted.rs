@@ -254,8 +254,8 @@ fn furnished_primary() -> Server {
 
     let option = [options::find(b"maxmemory-samples").unwrap()];
     let config = server.engine.config().clone();
-    let shared = server.engine.prepare_shared_settings(&option, &config).unwrap();
-    server.engine.set_options(&option, &config, shared);
+    let shared = server.engine.sharing.prepare_shared_settings(&mut server.engine.core, &option, &config).unwrap();
+    server.engine.sharing.set_options(&mut server.engine.core, &option, &config, shared);
     server
 }
 
@@ -292,7 +292,7 @@ impl Trial {
             footprints: server.engine.store().footprints.complete().unwrap().to_vec(),
             key: server.engine.store().keyspace.hash(b"k"),
             is_unprompted: server.engine.clients()[client].in_dirty_list,
-            uses_data: has_data_flag || server.engine.flags_for_notes(command).is_some(),
+            uses_data: has_data_flag || server.engine.core.flags_for_notes(command).is_some(),
         }
     }
 

@@ -72,7 +72,7 @@ fn who_waits_is_looked_at_when_served() {
 #[test]
 fn who_loses_a_channel_or_its_user_is_cut_off() {
     let mut s = Server::new();
-    let closed = |s: &mut Server| std::iter::from_fn(|| s.engine.next_action()).collect::<Vec<_>>();
+    let closed = |s: &mut Server| std::iter::from_fn(|| s.engine.core.next_action()).collect::<Vec<_>>();
     let news = user(&mut s, "u", "+@all &news &sport");
     let sport = user(&mut s, "u", "+@all");
     let idle = user(&mut s, "u", "+@all");
@@ -96,7 +96,7 @@ fn new_clients_are_the_default_user() {
     let mut s = Server::new();
     s.run("ACL SETUSER default >pw -del");
     let client = s.client();
-    s.engine.become_default_user(client);
+    s.engine.core.become_default_user(client);
     assert_eq!(show(&s.run_as(client, "PING")), "-NOAUTH Authentication required.");
     assert_eq!(show(&s.run_as(client, "AUTH x")), "-WRONGPASS invalid username-password pair or user is disabled.");
     assert_eq!(show(&s.run_as(client, "AUTH pw")), "+OK");
@@ -106,7 +106,7 @@ fn new_clients_are_the_default_user() {
     assert_eq!(show(&s.run_as(client, "AUTH pw")), "-WRONGPASS invalid username-password pair or user is disabled.");
     // Where no password is needed any more nobody is kept out.
     let other = s.client();
-    s.engine.become_default_user(other);
+    s.engine.core.become_default_user(other);
     s.configure(|c| c.requirepass.0 = String::new());
     assert_eq!(show(&s.run_as(other, "PING")), "+PONG");
 }
@@ -145,7 +145,7 @@ fn a_moment_without_a_password_lets_nobody_in_for_good() {
     let mut s = Server::new();
     s.run("ACL SETUSER default resetpass >foo");
     let client = s.client();
-    s.engine.become_default_user(client);
+    s.engine.core.become_default_user(client);
     assert!(show(&s.run_as(client, "PING")).starts_with("-NOAUTH"));
     s.run("ACL SETUSER default nopass");
     assert_eq!(show(&s.run_as(client, "PING")), "+PONG");

@@ -3,7 +3,8 @@
 //! Why: the tries are ordered by hash, and a hash that strangers can predict lets them fill one leaf. So it is keyed, once
 //! for the process, with numbers that the caller draws from a real random source; this crate has none.
 //!
-//! Limits: before [`seed`] is called (in tests) a fixed key is used. Hashes differ between processes and must not be stored.
+//! Limits: before [`seed`] is called (in tests) a fixed key is used. A server keeps its key across restarts, in the file `.hash-key`.
+//! But each server has its own, and a build may hash in another way, so no hash may be stored or sent.
 
 use ahash::RandomState;
 use base::slots::{Slot, slot_of};

@@ -7,6 +7,7 @@
 
 mod events;
 
+use engine::engine::relayed;
 pub use events::WorkerEvent;
 
 use crate::admin::AdminPort;
@@ -80,7 +81,7 @@ impl EventLoop {
         launch: Launch,
     ) -> Self {
         let dispatcher = Dispatcher::default();
-        let timers = Timers::new(engine.steady_ms());
+        let timers = Timers::new(engine.core.steady_ms());
         Self {
             connections,
             dispatcher,
@@ -110,8 +111,8 @@ impl EventLoop {
                 return ExitCode::FAILURE;
             }
 
-            self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
-            let now_ms = self.engine.steady_ms();
+            self.engine.core.set_clocks(clock::unix_us(), clock::steady_ms());
+            let now_ms = self.engine.core.steady_ms();
             round::begin(&mut self, now_ms);
             self.services.relay.primary.begin_round(context!(self));
 
@@ -162,8 +163,8 @@ impl EventLoop {
     }
 
     fn start(&mut self, quorum: member::quorum::Start) {
-        self.engine.set_clocks(clock::unix_us(), clock::steady_ms());
-        self.engine.decode_on_threads();
+        self.engine.core.set_clocks(clock::unix_us(), clock::steady_ms());
+        self.engine.cluster.decode_on_threads();
         self.hang_guard.update(self.engine.config());
 
         let claim = quorum.claim();
@@ -267,7 +268,7 @@ impl EventLoop {
         self.dispatcher.end_batch(context!(self));
 
         self.engine.resume_script(&mut self.services);
-        if !self.held.is_empty() && !self.engine.script_suspended() {
+        if !self.held.is_empty() && !self.engine.core.script_suspended() {
             self.take_reports();
         }
 
@@ -279,7 +280,7 @@ impl EventLoop {
     fn has_work_for_member(&self) -> bool {
         !self.services.membership.is_linked() && self.engine.config().kind().runs_requests()
             || self.dispatcher.has_input()
-            || self.engine.script_suspended()
+            || self.engine.core.script_suspended()
             || self.services.membership.has_actions()
     }
 
@@ -301,7 +302,7 @@ impl EventLoop {
     /// failover's write pause does not hold those deletions back.
     fn advance_migrations(&mut self) {
         let is_awaited = self.node().cluster_state().is_some_and(clustered::ClusterState::owes_offset);
-        let may_write = !self.engine.script_suspended() && (self.engine.may_remove_keys() || is_awaited);
+        let may_write = !self.engine.core.script_suspended() && (self.engine.core.may_remove_keys() || is_awaited);
         for ended in self.services.migration.end_round(&mut self.engine, may_write) {
             self.in_cluster(|driver, cx| {
                 let host = &mut driver.host(cx.engine, cx.membership);
@@ -316,7 +317,7 @@ impl EventLoop {
     fn run_timers(&mut self) {
         self.engine.end_waits();
         let is_in_quorum = self.services.membership.group().is_some();
-        let is_tick = self.timers.begin_tick(self.engine.steady_ms(), is_in_quorum);
+        let is_tick = self.timers.begin_tick(self.engine.core.steady_ms(), is_in_quorum);
         if !is_tick {
             if self.has_effects() || self.has_departures() {
                 self.end_round();
@@ -330,16 +331,16 @@ impl EventLoop {
 
         clock::adjust();
         let began_ns = clock::monotonic_ns();
-        if !self.engine.script_suspended() {
+        if !self.engine.core.script_suspended() {
             self.run_data_timers();
         }
 
         housekeeping::sample(&mut self.engine);
-        if self.engine.conditions().any(Conditions::PAUSED) {
-            self.engine.pause_changed();
+        if self.engine.core.conditions().any(Conditions::PAUSED) {
+            self.engine.core.pause_changed();
         }
-        self.engine.tick_subscribers();
-        self.engine.propagate_deferred_messages();
+        relayed::tick_subscribers(&mut self.engine.core);
+        self.engine.core.propagate_deferred_messages();
         let Services { membership, sockets, .. } = &self.services;
         dispatch::sessions::choose_cursors(&mut self.engine, membership, sockets.has_primary_port());
 
@@ -350,7 +351,7 @@ impl EventLoop {
         }
 
         self.services.note_history(&self.engine);
-        if let Some(seconds) = self.timers.begin_second(self.engine.steady_ms()) {
+        if let Some(seconds) = self.timers.begin_second(self.engine.core.steady_ms()) {
             self.each_second(seconds);
         }
 
@@ -367,7 +368,7 @@ impl EventLoop {
         self.timers.tidy_tracking(&mut self.engine);
         housekeeping::expire_stream_state(&mut self.engine);
         crate::config::update_sharing(&mut self.engine);
-        self.engine.wake_heard_links();
+        self.engine.relayed.wake_heard_links(&mut self.engine.core);
 
         // A stream that has expired or was evicted wakes its blocked consumers.
         if self.engine.store().has_ready() {
@@ -392,7 +393,7 @@ impl EventLoop {
 
         self.services.relay.each_second(context!(self));
         self.renew_logins();
-        self.services.migration.targets.close_idle(self.engine.steady_ms());
+        self.services.migration.targets.close_idle(self.engine.core.steady_ms());
         self.hang_guard.update(self.engine.config());
         datafiles::mounted::watch();
         process::reap_orphans();
@@ -459,7 +460,7 @@ impl EventLoop {
             admin.answer(&self.services, &mut self.engine);
         }
 
-        let is_suspended = self.engine.script_suspended();
+        let is_suspended = self.engine.core.script_suspended();
         let held = if is_suspended { Vec::new() } else { std::mem::take(&mut self.held) };
         for report in held.into_iter().chain(self.workers.try_iter().collect::<Vec<_>>()) {
             round::input(self, |this| this.route_report(report, is_suspended));
@@ -602,7 +603,7 @@ impl EventLoop {
             EngineAction::CloseAfterReply(key) => {
                 let Some(id) = cx.conn_of(key) else { return };
                 // With I/O threads the client may have its last reply before it is closed here. `PUBLISH` must not count it then.
-                cx.engine.forget_subscriptions(key);
+                cx.engine.core.forget_subscriptions(key);
                 cx.connections.close_when_sent(id);
                 cx.connections.touch(id);
             }
@@ -625,7 +626,7 @@ impl EventLoop {
             EngineAction::Heartbeat(sent_ms) => {
                 let age_ms = cx.engine.store().now_ms.saturating_sub(sent_ms).max(0);
                 cx.handle(Event::Heartbeat { sent_ms, age_ms });
-                cx.engine.note_lag(age_ms as u64);
+                cx.engine.core.note_lag(age_ms as u64);
             }
             EngineAction::Publish { sharded, channel, message } => {
                 let published = member::Published { is_sharded: sharded, channel, message };
@@ -638,8 +639,8 @@ impl EventLoop {
             EngineAction::ReloadAof(key) => {
                 round::flush_aof(self);
                 match persistence::loading::reload_aof(&mut self.engine) {
-                    Ok(()) => self.engine.answer(key, resp::Out::ok),
-                    Err::<(), Error>(error) => _ = self.engine.unblock_with(key, Some(&error)),
+                    Ok(()) => self.engine.core.answer(key, resp::Out::ok),
+                    Err::<(), Error>(error) => _ = self.engine.core.unblock_with(key, Some(&error)),
                 }
             }
             EngineAction::Stop(mode) => {
@@ -676,7 +677,7 @@ impl EventLoop {
             Hook::AofHistory => round::flush_aof(self),
             Hook::ReplTimeout => self.services.replication.transfers.set_timeout(config),
             Hook::CrashLog => sys::stacks::enable(config.crash_log_enabled),
-            Hook::MaxMemory => _ = self.engine.make_room(),
+            Hook::MaxMemory => _ = self.engine.core.make_room(),
             Hook::Watchdog => process::set_watchdog(config.watchdog_period.get()),
             Hook::Allocator => keyspace::memory::free_in_background(config.jemalloc_bg_thread),
             Hook::Password => log!(Notice, "The password of the default user has changed"),
@@ -760,7 +761,7 @@ impl RoundHost for EventLoop {
                 self.services.sockets.apply(cx.connections, cx.encryption);
                 process::notify_systemd(cx.engine.config(), "STATUS=Ready to accept connections\nREADY=1\n");
                 self.in_cluster(|driver, cx| {
-                    let slots_with_keys = cx.engine.slots_with_keys();
+                    let slots_with_keys = cx.engine.core.slots_with_keys();
                     clustered::loaded(&mut driver.host(cx.engine, cx.membership), &slots_with_keys);
                 });
                 self.services.sockets.announce(self.engine.config());
@@ -814,15 +815,15 @@ impl RoundHost for EventLoop {
 
     #[inline]
     fn has_effects(&self) -> bool {
-        !self.engine.actions().is_empty() || self.engine.has_unprompted_output()
+        !self.engine.actions().is_empty() || self.engine.core.has_unprompted_output()
     }
 
     fn apply_effects(&mut self, run_actions: impl Fn(&mut Self)) {
-        if self.engine.has_unprompted_output() {
+        if self.engine.core.has_unprompted_output() {
             self.dispatcher.note_unprompted_output(context!(self));
         }
 
-        while let Some(action) = self.engine.next_action() {
+        while let Some(action) = self.engine.core.next_action() {
             // If a stop fails, a later `SHUTDOWN` of the same batch gets its own try.
             let is_stop = matches!(action, EngineAction::Stop(_));
             self.run_engine_action(action);
@@ -851,7 +852,7 @@ impl RoundHost for EventLoop {
 
     #[inline]
     fn finish_commands(&mut self) {
-        if self.engine.is_cluster() || self.engine.has_decodings() {
+        if self.engine.core.is_cluster() || self.engine.cluster.has_decodings() {
             self.advance_migrations();
         }
 

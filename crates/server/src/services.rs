@@ -204,7 +204,7 @@ impl NotReady {
 impl Services {
     /// Adds to the history what has changed since the last tick.
     pub fn note_history(&mut self, engine: &Engine) {
-        self.history.observe(engine.store().now_ms, engine.steady_ms(), &self.membership, &self.replication.link);
+        self.history.observe(engine.store().now_ms, engine.core.steady_ms(), &self.membership, &self.replication.link);
     }
 
     /// Tells the engine how much memory `maxmemory` does not count, and how much is overhead that no eviction frees. `batch_bytes` is the
@@ -215,13 +215,13 @@ impl Services {
             + self.membership.aof().buffer_bytes()
             + self.replication.spilling_bytes(self.membership.log())
             + engine.debug_copies_bytes()
-            + engine.held_bytes()
+            + engine.cluster.held_bytes()
             + self.mode.cluster_mut().map_or(0, cluster::Driver::exempt_bytes)
             + self.relay.memory_bytes()
             + self.relay.primary.sessions.memory_bytes(&self.membership)
             + batch_bytes;
         let backlog_bytes = self.membership.log().memory_bytes().min(engine.config().repl_backlog_size.get() as usize);
-        engine.set_server_memory(uncounted_bytes, self.facts.startup_memory, backlog_bytes);
+        engine.core.set_server_memory(uncounted_bytes, self.facts.startup_memory, backlog_bytes);
     }
 
     /// What `/readyz` reports.
@@ -261,10 +261,11 @@ impl Services {
     /// All reasons why the process is not ready, the most telling first.
     pub fn obstacles(&self, engine: &Engine) -> impl Iterator<Item = NotReady> + use<> {
         let member = &self.membership;
-        let status = member.status(engine.steady_ms());
+        let status = member.status(engine.core.steady_ms());
         let core = self.membership.data_node().cluster();
         let quorum = member.quorum_report(membership::now(engine));
-        let is_searching = matches!(self.mode, Mode::Proxy) && !self.relay.core().search(engine.steady_ms()).is_ready;
+        let is_searching =
+            matches!(self.mode, Mode::Proxy) && !self.relay.core().search(engine.core.steady_ms()).is_ready;
         let reasons = [
             (member.stop_deadline_ms().is_some(), NotReady::Stopping),
             (member.is_asking_sentinels() || status.has(Reason::Fenced), NotReady::AskingSentinels),

@@ -308,7 +308,7 @@ fn start(
     fill_random(&mut entropy);
     let run_id = repl::ReplicationId::from_random(run_id).to_string();
     let mut engine = Engine::new(config, u64::from_le_bytes(seed), clock::stopwatch_ns);
-    engine.set_clocks(clock::unix_us(), clock::steady_ms());
+    engine.core.set_clocks(clock::unix_us(), clock::steady_ms());
     if !engine.config().aclfile.get().is_empty() {
         crate::commands::acl::start(&mut engine)
             .map_err(|e| format!("Aborting Redis startup because of ACL errors: {e}"))?;
@@ -340,7 +340,7 @@ fn start(
         freer,
         history: Default::default(),
         facts: Facts {
-            started_ms: engine.steady_ms(),
+            started_ms: engine.core.steady_ms(),
             startup_memory: keyspace::memory::used_memory(),
             run_id,
             backend: net.backend(),

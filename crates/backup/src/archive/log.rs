@@ -262,7 +262,7 @@ fn write_log(options: &Options) -> Result<(), ArchiveError> {
     {
         return Err(ArchiveError::Usage(format!("--from {} is later than --to {}", time(from), time(to))));
     }
-    let filter = Filter { options, table: Replayer::new(&options::Config::default(), 0).engine().table() };
+    let filter = Filter { options, table: Replayer::new(&options::Config::default(), 0).engine().core.table() };
     for name in options.command.iter().filter(|name| filter.table.find(name.as_bytes()).is_none()) {
         eprintln!("Warning: Rekindle has no command {}", base::text::quoted(name.as_bytes()));
     }

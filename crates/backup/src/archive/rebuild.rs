@@ -120,7 +120,8 @@ impl Source for Input<'_, '_> {
 
 /// Whether a restore knows a command by this name.
 pub fn is_command(name: &[u8]) -> bool {
-    static TABLE: LazyLock<&CommandTable> = LazyLock::new(|| Replayer::new(&Config::default(), 0).engine().table());
+    static TABLE: LazyLock<&CommandTable> =
+        LazyLock::new(|| Replayer::new(&Config::default(), 0).engine().core.table());
     TABLE.find(name).is_some()
 }
 

@@ -73,6 +73,8 @@ pub(crate) struct BigReads {
     measured: Option<usize>,
     /// The running handler has left its work to a worker.
     is_handed_over: bool,
+    /// Whoever drives the engine runs big reads.
+    pub has_workers: bool,
     pub waiting: BTreeMap<ClientKey, Waiting>,
     /// The clients whose big read is postponed until a worker is free. They hold no snapshot.
     pub postponed: BTreeSet<ClientKey>,
@@ -88,6 +90,7 @@ impl Default for BigReads {
             offered_above: usize::MAX,
             measured: None,
             is_handed_over: false,
+            has_workers: false,
             waiting: BTreeMap::new(),
             postponed: BTreeSet::new(),
             cancel: Cancel::default(),
@@ -97,8 +100,9 @@ impl Default for BigReads {
 
 impl BigReads {
     /// Takes `big-read-threshold`.
-    pub fn set_threshold(&mut self, elements: usize) {
-        self.threshold = if elements == 0 { usize::MAX } else { elements };
+    pub fn apply_config(&mut self, config: &options::Config) {
+        let elements = config.big_read_threshold.get() as usize;
+        self.threshold = if elements == 0 || !self.has_workers { usize::MAX } else { elements };
         self.offered_above = self.threshold;
     }
 

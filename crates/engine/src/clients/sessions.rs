@@ -84,8 +84,6 @@ pub struct Sessions {
     events: Events,
     /// Some client has redirected its invalidations to a session.
     pub(crate) has_redirected: bool,
-    /// The links that are heard again, and whose blocked commands have not been tried since. Some may be gone.
-    pub(crate) heard_again: Vec<ClientKey>,
     /// Rule 44: the links whose new replies confirm a change of subscriptions, and so wait for a probe.
     pub confirming: Vec<ClientKey>,
     /// The links that have a tag.
@@ -108,7 +106,6 @@ impl Sessions {
             subscribers: MovingSubscribers::default(),
             events: Events::NeverOn,
             has_redirected: false,
-            heard_again: Vec::new(),
             confirming: Vec::new(),
             tagged: BTreeMap::new(),
         }
@@ -513,7 +510,7 @@ impl Client {
     }
 
     /// Some of the replies to the first `executed` bytes of the connection wait for a commit. See
-    /// [`Engine::end_of_messages`](crate::engine::Engine::end_of_messages) for `stream_end`.
+    /// [`end_of_messages`](crate::engine::relayed::end_of_messages) for `stream_end`.
     #[inline(never)]
     pub fn note_waiting_replies(&mut self, executed: u64, stream_end: Option<u64>) {
         let mut progress = self.progress(executed, self.out.len());

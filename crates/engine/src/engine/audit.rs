@@ -37,33 +37,35 @@ impl Audit {
         // What the server does for a command (loading a file, taking a role) and what EXEC runs is looked at elsewhere.
         // Names without a change to data: SWAPDB of a database with itself counts as one, as in Redis. Libraries of functions are
         // data, too, and in no database.
-        let is_plain = matches!(e.handlers[usize::from(command.index)], Run::Data(_) | Run::Admin(_) | Run::Sharing(_))
-            && !command.flags.has(Flags::ALWAYS_DIRTY)
+        let is_plain = matches!(
+            e.handlers[usize::from(command.index)],
+            Run::Data(_) | Run::Core(_) | Run::Admin(_) | Run::Sharing(_)
+        ) && !command.flags.has(Flags::ALWAYS_DIRTY)
             && command.spec.shares.is_none()
             && command.spec.group != "scripting";
-        if !is_plain || !e.store.fx.is_nothing() {
+        if !is_plain || !e.core.store.fx.is_nothing() {
             return Self(None);
         }
-        e.store.audited = Propagated::default();
-        Self(Some(Before { data: fingerprint(&e.store.keyspace), lent: e.store.keyspace.lent() }))
+        e.core.store.audited = Propagated::default();
+        Self(Some(Before { data: fingerprint(&e.core.store.keyspace), lent: e.core.store.keyspace.lent() }))
     }
 
     /// It has ended, and its effects are written.
     pub(crate) fn end(self, e: &Engine, command: &Command) {
         let Some(before) = self.0 else { return };
         let name = command.spec.name;
-        let lent = e.store.keyspace.lent() > before.lent;
-        assert!(lent || !e.store.audited.change, "{name} propagates a change of data that it has not touched");
+        let lent = e.core.store.keyspace.lent() > before.lent;
+        assert!(lent || !e.core.store.audited.change, "{name} propagates a change of data that it has not touched");
         if !lent || before.data.is_none() {
             return;
         }
-        let after = fingerprint(&e.store.keyspace);
+        let after = fingerprint(&e.core.store.keyspace);
         assert!(
-            after.is_none() || after == before.data || e.store.audited.anything,
+            after.is_none() || after == before.data || e.core.store.audited.anything,
             "{name} changed data without saying so: no replica and no data file would know"
         );
         let may_write = command.flags.any(Flags::WRITE | Flags::MAY_REPLICATE);
-        assert!(may_write || !e.store.audited.own_change, "{name} writes, and its facts do not say so");
+        assert!(may_write || !e.core.store.audited.own_change, "{name} writes, and its facts do not say so");
     }
 }
 
@@ -132,32 +134,32 @@ mod tests {
     /// Runs a handler in the place of a command's own, on a request of three words.
     fn run(name: &str, handler: fn(&mut Engine, &Args) -> Result) {
         let mut e = Engine::new(Config::default(), 1, || 0);
-        let client = e.clients.add("a:1".into(), "a:2".into(), -1, 0);
-        e.begin(client);
+        let client = e.core.clients.add("a:1".into(), "a:2".into(), -1, 0);
+        e.core.begin(client);
         let mut bytes = Vec::new();
         resp::encode_command(&mut bytes, [name.as_bytes(), b"k", b"1"].into_iter());
         let mut spans = Vec::new();
         let limits = resp::Limits { bulk_bytes_max: 1 << 20, authenticated: true };
         resp::RequestParser::default().parse(&bytes, limits, &mut spans).unwrap();
         e.handlers = vec![Run::Admin(handler); e.handlers.len()].leak();
-        e.call(&mut Nowhere, &Request::new(e.table.find(name.as_bytes()).unwrap(), &Args::new(&bytes, &spans)));
+        e.call(&mut Nowhere, &Request::new(e.core.table.find(name.as_bytes()).unwrap(), &Args::new(&bytes, &spans)));
     }
 
     #[test]
     fn who_says_what_was_changed_passes() {
         run("set", |e, a| {
-            e.store.set_string(&a[1], &a[2]);
-            e.store.changed(Classes::STRING, "set", &a[1], 1);
+            e.core.store.set_string(&a[1], &a[2]);
+            e.core.store.changed(Classes::STRING, "set", &a[1], 1);
             Ok(())
         });
-        run("get", |e, a| int(&a[2]).map(|n| e.out.int(n)));
+        run("get", |e, a| int(&a[2]).map(|n| e.core.out.int(n)));
     }
 
     #[test]
     #[should_panic(expected = "set changed data without saying so")]
     fn a_change_that_nobody_is_told_of_is_noticed() {
         run("set", |e, a| {
-            e.store.set_string(&a[1], &a[2]);
+            e.core.store.set_string(&a[1], &a[2]);
             Ok(())
         });
     }
@@ -166,7 +168,7 @@ mod tests {
     #[should_panic(expected = "set propagates a change of data that it has not touched")]
     fn a_change_that_was_not_made_is_noticed() {
         run("set", |e, a| {
-            e.store.changed(Classes::STRING, "set", &a[1], 1);
+            e.core.store.changed(Classes::STRING, "set", &a[1], 1);
             Ok(())
         });
     }
@@ -175,8 +177,8 @@ mod tests {
     #[should_panic(expected = "get writes, and its facts do not say so")]
     fn a_reading_command_that_writes_is_noticed() {
         run("get", |e, a| {
-            e.store.set_string(&a[1], &a[2]);
-            e.store.changed(Classes::STRING, "set", &a[1], 1);
+            e.core.store.set_string(&a[1], &a[2]);
+            e.core.store.changed(Classes::STRING, "set", &a[1], 1);
             Ok(())
         });
     }

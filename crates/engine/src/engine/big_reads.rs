@@ -10,20 +10,19 @@
 //! Each moment that a snapshot holds can cost a copy of the data. So while all workers are busy, a read joins their queue only if nothing
 //! was written since the last snapshot. Otherwise it is postponed before it has any effect, and is admitted anew when a worker is free.
 
-use super::handlers::Run;
-use super::{Conditions, Engine};
 use crate::clients::action::Action;
 use crate::clients::big_reads::{Cancel, Waiting};
 use crate::clients::{ClientFlags, ClientKey, Clients, Kept};
-use crate::commands::{Call, Handler, ReadCall};
-use crate::error::{self, Error};
+use crate::commands::Call;
+use crate::engine::core::{Conditions, Core, ReadHandler};
+use crate::error::Error;
 use crate::store::{Reader, Store};
 use crate::table::Command;
 use crate::table::request::Request;
 use base::rng::Rng;
 use keyspace::{Frozen, Limits};
 use options::Config;
-use resp::{Args, Out, Protocol};
+use resp::{Out, Protocol};
 use spec::Flags;
 
 /// `Out` leaves a string out if it and this many bytes for its header do not fit.
@@ -59,7 +58,7 @@ pub enum Unanswered {
     WorkerFailed,
 }
 
-/// What the server has to do after [`Engine::finish_big_read`].
+/// What the server has to do after [`Workers::finish_big_read`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finish {
     /// Send the client its output, and continue with its next request.
@@ -84,7 +83,7 @@ pub struct BigRead {
 #[derive(Debug)]
 struct Task {
     command: &'static Command,
-    handler: fn(&mut ReadCall, &Args) -> error::Result,
+    handler: ReadHandler,
     request: Kept,
     protocol: Protocol,
     now_ms: i64,
@@ -110,7 +109,7 @@ impl Task {
 }
 
 impl BigRead {
-    /// The name for [`Engine::finish_big_read`].
+    /// The name for [`Workers::finish_big_read`].
     pub fn id(&self) -> ReadId {
         self.id
     }
@@ -141,7 +140,7 @@ impl BigRead {
 
 /// The engine's side of the workers.
 #[derive(Debug, Default)]
-pub(super) struct Workers {
+pub struct Workers {
     /// How many big reads run at once. With 0, whoever drives the engine runs none.
     count: usize,
     /// The count of changes when the last snapshot was taken.
@@ -149,208 +148,207 @@ pub(super) struct Workers {
     /// The reads that the server has not taken yet.
     admitted: Vec<BigRead>,
     last_number: u64,
-    /// How long the handler of the last command that waits has run. As an argument of [`Engine::admit_big_read`], the value would
+    /// How long the handler of the last command that waits has run. As an argument of [`Workers::admit_big_read`], the value would
     /// have to be kept through every request.
-    pub admission_ns: u64,
+    admission_ns: u64,
 }
 
-impl Engine {
-    /// From now on big reads are left to the caller, who takes them with [`Engine::take_big_reads`] and runs so many at once.
-    pub fn enable_big_reads(&mut self, workers: usize) {
-        self.workers.count = workers;
-        self.apply_big_read_threshold();
+impl Workers {
+    /// From now on big reads are left to the caller, who takes them with [`Workers::take_big_reads`] and runs so many at once.
+    pub fn enable_big_reads(&mut self, core: &mut Core, workers: usize) {
+        self.count = workers;
+        core.clients.big_reads.has_workers = workers > 0;
+        core.clients.big_reads.apply_config(&core.config);
     }
 
-    pub(super) fn apply_big_read_threshold(&mut self) {
-        if self.workers.count > 0 {
-            self.clients.big_reads.set_threshold(self.config.big_read_threshold.get() as usize);
-        }
-    }
-
-    /// Whether [`Engine::take_big_reads`] has any.
+    /// Whether [`Workers::take_big_reads`] has any.
     #[inline]
     pub fn has_big_reads(&self) -> bool {
-        !self.workers.admitted.is_empty()
+        !self.admitted.is_empty()
     }
 
     /// The reads that were admitted since the last call, oldest first.
     pub fn take_big_reads(&mut self) -> Vec<BigRead> {
-        std::mem::take(&mut self.workers.admitted)
-    }
-
-    fn handler_of_big_read(&self, command: &Command) -> fn(&mut ReadCall, &Args) -> error::Result {
-        let Run::Data(Handler::Read(handler)) = self.handlers[usize::from(command.index)] else {
-            unreachable!("a big read cannot change the data");
-        };
-        handler
+        std::mem::take(&mut self.admitted)
     }
 
     /// While all workers are busy: whether a request is a big read that would hold a further moment of the data, and so has to wait.
-    pub(super) fn postpones_big_read(&mut self, request: &Request) -> bool {
+    pub(super) fn postpones_big_read(&self, core: &mut Core, request: &Request) -> bool {
         let &Request { command, args, .. } = request;
         if !command.flags.has(Flags::BIG_READ) {
             return false;
         }
-        let key = self.clients.current;
-        self.clients.big_reads.postponed.remove(&key);
-        if self.stats.dirty == self.workers.changes_at_snapshot {
+        let key = core.clients.current;
+        core.clients.big_reads.postponed.remove(&key);
+        if core.stats.dirty == self.changes_at_snapshot {
             return false;
         }
-        let (handler, mut out) = (self.handler_of_big_read(command), Out::new(self.out.protocol));
-        let is_big = self.clients.would_hand_over(|clients| {
+        let (handler, mut out) = (core.read_handler(command), Out::new(core.out.protocol));
+        let is_big = core.clients.would_hand_over(|clients| {
             // A request with an error is not big, and gets that error when it runs.
-            _ = self
+            _ = core
                 .store
-                .peek(|data| handler(&mut Call::new(data, &mut out, &self.config, &mut self.rng, clients), args));
+                .peek(|data| handler(&mut Call::new(data, &mut out, &core.config, &mut core.rng, clients), args));
         });
         if is_big {
-            self.clients.big_reads.postponed.insert(key);
+            core.clients.big_reads.postponed.insert(key);
         }
         is_big
     }
 
     /// Notes whether a worker is free. If so, the postponed reads try again, all at one moment of the data.
-    fn note_waiting_reads(&mut self) {
-        let reads = &mut self.clients.big_reads;
-        let is_busy = reads.waiting.len() >= self.workers.count;
-        self.conditions.set(Conditions::BUSY_WORKERS, is_busy);
+    fn note_waiting_reads(&self, core: &mut Core) {
+        let reads = &mut core.clients.big_reads;
+        let is_busy = reads.waiting.len() >= self.count;
+        core.conditions.set(Conditions::BUSY_WORKERS, is_busy);
         if !is_busy && !std::mem::take(&mut reads.postponed).is_empty() {
-            self.clients.actions.push_back(Action::ResumePostponed);
+            core.clients.actions.push_back(Action::ResumePostponed);
         }
     }
 
-    fn task(&self, command: &'static Command, request: Kept, protocol: Protocol, cancel: Cancel) -> Task {
-        let handler = self.handler_of_big_read(command);
-        let (now_ms, limits, config) = (self.store.now_ms, self.store.limits, self.config.clone());
-        Task { command, handler, request, protocol, now_ms, limits, config, cancel }
+    /// The handler of a command that waits has run for this long.
+    #[inline]
+    pub(super) fn note_admission(&mut self, took_ns: u64) {
+        self.admission_ns = took_ns;
     }
 
     /// Takes the snapshot for the running command, whose handler has handed over.
     #[cold]
-    pub(super) fn admit_big_read(&mut self, request: &Request) {
-        let admission_ns = self.workers.admission_ns;
+    pub(super) fn admit_big_read(&mut self, core: &mut Core, request: &Request) {
+        let admission_ns = self.admission_ns;
         let &Request { command, args, .. } = request;
-        let (keyspace, db) = (&self.store.keyspace, self.store.db);
+        let (keyspace, db) = (&core.store.keyspace, core.store.db);
         let data = if command.spec.keys.is_empty() {
             keyspace.freeze(db)
         } else {
             keyspace.freeze_keys(db, request.keys().iter().map(|key| &args[key.at]))
         };
-        self.workers.last_number += 1;
-        let id = ReadId { client: self.clients.current, number: self.workers.last_number };
+        self.last_number += 1;
+        let id = ReadId { client: core.clients.current, number: self.last_number };
         let (request, cancel) = (Kept::new(args), Cancel::new());
-        let task = self.task(command, request.clone(), self.out.protocol, cancel.clone());
-        self.workers.admitted.push(BigRead { id, data, task, reply_max: self.reply_max() });
-        let mut later = Out::new(self.out.protocol);
-        later.buf.append(&mut self.clients.deferred.buf);
+        let task = task(core, command, request.clone(), core.out.protocol, cancel.clone());
+        self.admitted.push(BigRead { id, data, task, reply_max: reply_max(core) });
+        let mut later = Out::new(core.out.protocol);
+        later.buf.append(&mut core.clients.deferred.buf);
         let waiting = Waiting { number: id.number, command, request, admission_ns, cancel, sent_ahead: None, later };
-        self.clients.big_reads.waiting.insert(id.client, waiting);
-        self.workers.changes_at_snapshot = self.stats.dirty;
-        self.note_waiting_reads();
-        self.stats.big_reads += 1;
-        self.clock.restart_tick();
-    }
-
-    /// The length above which one reply closes the running client, and the limit that does so.
-    fn reply_max(&self) -> Option<(usize, Limit)> {
-        let output = Some(self.clients.reply_cap(&self.config)).filter(|bytes| *bytes < usize::MAX);
-        let memory = self.clients.memory.limit.filter(|_| !self.clients.caller_has(ClientFlags::NO_EVICT));
-        let limits = [output.zip(Some(Limit::Output)), memory.zip(Some(Limit::ClientMemory))];
-        limits.into_iter().flatten().min_by_key(|(bytes, _)| *bytes)
-    }
-
-    /// Gives a client the first byte of its reply, which is the same for any data. Returns false if it has that byte already.
-    ///
-    /// A peer that has closed its connection looks like one that has only stopped sending, until it refuses a byte.
-    pub fn begin_big_reply(&mut self, key: ClientKey) -> bool {
-        let Some(waiting) = self.clients.big_reads.waiting.get(&key).filter(|waiting| waiting.sent_ahead.is_none())
-        else {
-            return false;
-        };
-        let task = self.task(waiting.command, waiting.request.clone(), waiting.later.protocol, Cancel::default());
-        let first = task.run(&mut task.empty_store(), usize::MAX).buf[0];
-        self.clients.big_reads.waiting.get_mut(&key).expect("the client waits").sent_ahead = Some(first);
-        self.clients[key].out.raw(&[first]);
-        true
+        core.clients.big_reads.waiting.insert(id.client, waiting);
+        self.changes_at_snapshot = core.stats.dirty;
+        self.note_waiting_reads(core);
+        core.stats.big_reads += 1;
+        core.clock.restart_tick();
     }
 
     /// Gives a client the outcome of its read, which took the worker `took_ns`. No client may be running.
-    pub fn finish_big_read(&mut self, id: ReadId, outcome: Result<Out, Unanswered>, took_ns: u64) -> Finish {
+    pub fn finish_big_read(
+        &self,
+        core: &mut Core,
+        id: ReadId,
+        outcome: Result<Out, Unanswered>,
+        took_ns: u64,
+    ) -> Finish {
         let key = id.client;
-        if self.clients.big_reads.waiting.get(&key).is_none_or(|waiting| waiting.number != id.number) {
+        if core.clients.big_reads.waiting.get(&key).is_none_or(|waiting| waiting.number != id.number) {
             return Finish::Nothing;
         }
-        if self.clients[key].flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
+        if core.clients[key].flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
             // An earlier reply may have been dropped, and the client would take this one for it.
-            self.cancel_big_read(key);
+            self.cancel_big_read(core, key);
             return Finish::Nothing;
         }
-        let mut waiting = self.end_wait_for_worker(key).expect("the client waits");
-        self.begin(key);
-        let reply_start = self.out.len();
+        let mut waiting = self.end_wait_for_worker(core, key).expect("the client waits");
+        core.begin(key);
+        let reply_start = core.out.len();
         let failed = outcome.is_err();
-        let finish = self.write_big_reply(outcome, waiting.sent_ahead);
-        self.count_big_read(&waiting, waiting.admission_ns + took_ns, failed, self.out.len() - reply_start);
+        let finish = write_big_reply(core, outcome, waiting.sent_ahead);
+        count_big_read(core, &waiting, waiting.admission_ns + took_ns, failed, core.out.len() - reply_start);
         if finish == Finish::Send {
             if !waiting.later.is_empty() {
-                self.out.append(std::mem::take(&mut waiting.later));
-                self.clients.note_output(key);
+                core.out.append(std::mem::take(&mut waiting.later));
+                core.clients.note_output(key);
             }
-            self.end_linked_wait(key);
+            core.end_linked_wait(key);
         }
-        self.end();
+        core.end();
         finish
     }
 
-    fn write_big_reply(&mut self, outcome: Result<Out, Unanswered>, sent_ahead: Option<u8>) -> Finish {
-        match (outcome, sent_ahead) {
-            (Ok(reply), None) => self.out.append(reply),
-            (Ok(mut reply), Some(first)) => {
-                assert_eq!(
-                    reply.take_front(Some(1), Vec::new()).0,
-                    [first],
-                    "the type of a reply follows from its request"
-                );
-                self.out.append(reply);
-            }
-            (Err(Unanswered::Exceeds(limit)), _) => return Finish::Close(limit),
-            (Err(Unanswered::Cancelled), _) => unreachable!("the read of a waiting client is not cancelled"),
-            (Err(Unanswered::WorkerFailed), None) => self.fail(&WORKER_FAILED),
-            (Err(Unanswered::WorkerFailed), Some(_)) => {
-                self.close(self.clients.current);
-                return Finish::Nothing;
-            }
-        }
-        Finish::Send
-    }
-
-    /// Counts the read of the running client as one command.
-    fn count_big_read(&mut self, waiting: &Waiting, took_ns: u64, failed: bool, reply_bytes: usize) {
-        let (command, args) = (waiting.command, waiting.request.args());
-        self.stats.command_ran(command.index, took_ns, failed);
-        // Latency events are pauses of the server, and only the admission has paused it.
-        let at_s = self.store.now_ms / 1000;
-        self.stats.latency_event("command", at_s, waiting.admission_ns / 1_000_000);
-        self.stats.log_if_slow(command, &args, took_ns, at_s, &self.clients, &self.config);
-        self.count_late_reply_for_slot(command, &args, took_ns, reply_bytes);
-    }
-
     /// Stops the read that a client waits for, if any. The client gets no reply to it, so it must be gone or ask another server.
-    pub fn cancel_big_read(&mut self, key: ClientKey) {
-        self.clients.big_reads.postponed.remove(&key);
-        if let Some(waiting) = self.end_wait_for_worker(key) {
-            self.stats.command_ran(waiting.command.index, waiting.admission_ns, false);
-            self.stats.big_reads_cancelled += 1;
-            self.clients.actions.push_back(Action::Resume(key));
+    pub fn cancel_big_read(&self, core: &mut Core, key: ClientKey) {
+        core.clients.big_reads.postponed.remove(&key);
+        if let Some(waiting) = self.end_wait_for_worker(core, key) {
+            core.stats.command_ran(waiting.command.index, waiting.admission_ns, false);
+            core.stats.big_reads_cancelled += 1;
+            core.clients.actions.push_back(Action::Resume(key));
         }
     }
 
-    fn end_wait_for_worker(&mut self, key: ClientKey) -> Option<Waiting> {
-        let waiting = self.clients.big_reads.waiting.remove(&key)?;
-        let flags = &mut self.clients[key].flags;
+    fn end_wait_for_worker(&self, core: &mut Core, key: ClientKey) -> Option<Waiting> {
+        let waiting = core.clients.big_reads.waiting.remove(&key)?;
+        let flags = &mut core.clients[key].flags;
         flags.set(ClientFlags::BLOCKED, false);
         flags.end_request();
-        self.note_waiting_reads();
+        self.note_waiting_reads(core);
         Some(waiting)
     }
+}
+
+fn task(core: &Core, command: &'static Command, request: Kept, protocol: Protocol, cancel: Cancel) -> Task {
+    let handler = core.read_handler(command);
+    let (now_ms, limits, config) = (core.store.now_ms, core.store.limits, core.config.clone());
+    Task { command, handler, request, protocol, now_ms, limits, config, cancel }
+}
+
+/// The length above which one reply closes the running client, and the limit that does so.
+fn reply_max(core: &Core) -> Option<(usize, Limit)> {
+    let output = Some(core.clients.reply_cap(&core.config)).filter(|bytes| *bytes < usize::MAX);
+    let memory = core.clients.memory.limit.filter(|_| !core.clients.caller_has(ClientFlags::NO_EVICT));
+    let limits = [output.zip(Some(Limit::Output)), memory.zip(Some(Limit::ClientMemory))];
+    limits.into_iter().flatten().min_by_key(|(bytes, _)| *bytes)
+}
+
+/// Gives a client the first byte of its reply, which is the same for any data. Returns false if it has that byte already.
+///
+/// A peer that has closed its connection looks like one that has only stopped sending, until it refuses a byte.
+pub fn begin_big_reply(core: &mut Core, key: ClientKey) -> bool {
+    let Some(waiting) = core.clients.big_reads.waiting.get(&key).filter(|waiting| waiting.sent_ahead.is_none()) else {
+        return false;
+    };
+    let task = task(core, waiting.command, waiting.request.clone(), waiting.later.protocol, Cancel::default());
+    let first = task.run(&mut task.empty_store(), usize::MAX).buf[0];
+    core.clients.big_reads.waiting.get_mut(&key).expect("the client waits").sent_ahead = Some(first);
+    core.clients[key].out.raw(&[first]);
+    true
+}
+
+fn write_big_reply(core: &mut Core, outcome: Result<Out, Unanswered>, sent_ahead: Option<u8>) -> Finish {
+    match (outcome, sent_ahead) {
+        (Ok(reply), None) => core.out.append(reply),
+        (Ok(mut reply), Some(first)) => {
+            assert_eq!(
+                reply.take_front(Some(1), Vec::new()).0,
+                [first],
+                "the type of a reply follows from its request"
+            );
+            core.out.append(reply);
+        }
+        (Err(Unanswered::Exceeds(limit)), _) => return Finish::Close(limit),
+        (Err(Unanswered::Cancelled), _) => unreachable!("the read of a waiting client is not cancelled"),
+        (Err(Unanswered::WorkerFailed), None) => core.fail(&WORKER_FAILED),
+        (Err(Unanswered::WorkerFailed), Some(_)) => {
+            core.close(core.clients.current);
+            return Finish::Nothing;
+        }
+    }
+    Finish::Send
+}
+
+/// Counts the read of the running client as one command.
+fn count_big_read(core: &mut Core, waiting: &Waiting, took_ns: u64, failed: bool, reply_bytes: usize) {
+    let (command, args) = (waiting.command, waiting.request.args());
+    core.stats.command_ran(command.index, took_ns, failed);
+    // Latency events are pauses of the server, and only the admission has paused it.
+    let at_s = core.store.now_ms / 1000;
+    core.stats.latency_event("command", at_s, waiting.admission_ns / 1_000_000);
+    core.stats.log_if_slow(command, &args, took_ns, at_s, &core.clients, &core.config);
+    core.count_late_reply_for_slot(command, &args, took_ns, reply_bytes);
 }

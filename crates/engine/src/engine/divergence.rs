@@ -3,8 +3,7 @@
 //! A write that the primary ran and the replica cannot run must never be acknowledged, so it breaks the stream and a full sync follows.
 //! The replica skips a failed command only where that is expected or asked for; [`Outcome::of`] has the list.
 
-use crate::clients::Origin;
-use crate::clients::{Class, Client, ClientFlags};
+use crate::clients::{Class, Client, ClientFlags, Origin};
 use crate::engine::{Action, Engine};
 use crate::error::{self, Error};
 use crate::table::Command;
@@ -70,28 +69,30 @@ impl Engine {
     pub(crate) fn report_divergence(&mut self, error: &Error, command: Option<&Command>) {
         let flags = command.map_or(Flags(0), |command| command.flags);
         let command = command.map_or("<unknown>", |command| command.spec.name);
-        if self.clients.caller_has(ClientFlags::IMPORT) {
-            return self.fail_import(error, command);
+        if self.core.clients.caller_has(ClientFlags::IMPORT) {
+            return self.cluster.fail_import(&mut self.core, error, command);
         }
-        let (us, them, outcome) = match self.clients.caller().map(Client::class) {
-            Some(Class::Primary) => ("replica", "master", Outcome::of(flags, error, self.clients.origin, &self.config)),
+        let (us, them, outcome) = match self.core.clients.caller().map(Client::class) {
+            Some(Class::Primary) => {
+                ("replica", "master", Outcome::of(flags, error, self.core.clients.origin, &self.core.config))
+            }
             Some(Class::Replica) => ("master", "replica", Outcome::Skip),
             Some(Class::Normal | Class::PubSub) | None => return,
         };
-        self.stats.unexpected_errors += 1;
+        self.core.stats.unexpected_errors += 1;
         let text = error.logged();
         if outcome == Outcome::SkipWrite {
-            self.store.propagation.note_skipped_write();
+            self.core.store.propagation.note_skipped_write();
             // A file that is replayed has the deviation already, and its engine has no status.
-            if self.status.is_replica {
-                self.store.deviate();
+            if self.core.status.is_replica {
+                self.core.store.deviate();
             }
         }
         match outcome {
-            Outcome::Skip | Outcome::SkipWrite => self.clients.actions.push_back(Action::Warn(format!(
+            Outcome::Skip | Outcome::SkipWrite => self.core.clients.actions.push_back(Action::Warn(format!(
                 "== CRITICAL == This {us} is sending an error to its {them}: '-{text}' after processing the command '{command}'"
             ))),
-            Outcome::BreakStream => self.clients.break_stream(format!("the command '{command}' fails on this server: {text}")),
+            Outcome::BreakStream => self.core.clients.break_stream(format!("the command '{command}' fails on this server: {text}")),
             Outcome::Panic => panic!(
                 "This {us} panicked sending an error to its {them}: '-{text}' after processing the command '{command}' (propagation-error-behavior)"
             ),

@@ -3,6 +3,8 @@
 use super::host::Host;
 use super::{Engine, commands as admin};
 use crate::commands::{self, Handler};
+use crate::engine::Core;
+use crate::engine::core::ReadHandler;
 use crate::error::Result;
 use crate::table::CommandTable;
 use resp::Args;
@@ -15,6 +17,8 @@ use std::sync::LazyLock;
 pub(super) enum Run {
     /// By a data command's handler, which sees the store, the reply and its client.
     Data(Handler),
+    /// By a handler that sees the core.
+    Core(fn(&mut Core, &Args) -> Result),
     /// By a handler that sees the whole engine.
     Admin(fn(&mut Engine, &Args) -> Result),
     /// The same for a command that may change a shared entry. In a cluster its reply then waits for the other shards.
@@ -30,6 +34,8 @@ pub(super) struct Handlers {
     pub table: CommandTable,
     /// By [`Command::index`](crate::table::Command::index).
     pub runs: Vec<Run>,
+    /// Those of `runs` that only read.
+    pub reads: Vec<Option<ReadHandler>>,
 }
 
 impl Handlers {
@@ -64,7 +70,8 @@ impl Handlers {
                 runs[usize::from(command.index)] = *run;
             }
         }
-        Self { table, runs }
+        let read_of = |run: &Run| if let Run::Data(Handler::Read(handler)) = run { Some(*handler) } else { None };
+        Self { table, reads: runs.iter().map(read_of).collect(), runs }
     }
 }
 
@@ -85,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_command_that_only_reads_has_a_handler_that_cannot_write() {
-        let Handlers { table, runs } = Handlers::of_server();
+        let Handlers { table, runs, .. } = Handlers::of_server();
         let mut others = Vec::new();
         for command in table.iter_all().filter(|command| command.program.is_none()) {
             let only_reads =

@@ -47,6 +47,6 @@ pub enum HostCommand {
 
 /// The outside, as commands see it.
 pub trait Host {
-    /// Carries out a command whose arity has been checked; the reply goes to `engine.out`.
+    /// Carries out a command whose arity has been checked; the reply goes to `engine.core.out`.
     fn command(&mut self, command: HostCommand, engine: &mut Engine, args: &Args) -> Result;
 }

@@ -25,22 +25,22 @@ impl Engine {
         let long = left_out.take().expect("a request runs once");
         let (len, allocated) = (long.value.view().len(), long.allocated);
         let (flow, long) = if self.runs_without_value(plain, &long) {
-            self.clients.long_value = Some(long);
-            (self.execute(host, plain, args), self.clients.long_value.take())
+            self.core.clients.long_value = Some(long);
+            (self.execute(host, plain, args), self.core.clients.long_value.take())
         } else {
             let (bytes, spans) = long.put_back(args);
             let copy_bytes = crate::store::effects::allocated(bytes.len());
-            self.memory.uncounted_bytes += copy_bytes;
+            self.core.memory.uncounted_bytes += copy_bytes;
             let flow = self.execute(host, plain, &Args::new(&bytes, &spans));
-            self.memory.uncounted_bytes = self.memory.uncounted_bytes.saturating_sub(copy_bytes);
+            self.core.memory.uncounted_bytes = self.core.memory.uncounted_bytes.saturating_sub(copy_bytes);
             (flow, Some(long))
         };
         if flow == Flow::Postponed {
             *left_out = long;
-        } else if let Some(client) = self.clients.caller_mut() {
+        } else if let Some(client) = self.core.clients.caller_mut() {
             // The next request of the batch must find the value counted as data.
             client.traffic.forget_value(len, allocated);
-            self.clients.note_buffers(self.clients.current);
+            self.core.clients.note_buffers(self.core.clients.current);
         }
         flow
     }
@@ -49,8 +49,8 @@ impl Engine {
     fn runs_without_value(&self, plain: Option<&Command>, long: &LeftOut) -> bool {
         let keeps_requests = ClientFlags::MULTI | ClientFlags::IMPORT | ClientFlags::DEBUGS | ClientFlags::DEBUGGING;
         plain.is_some_and(|command| long.is_taken_by(command))
-            && !self.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS)
-            && !self.store.is_replica
-            && !self.clients.client().flags.any(keeps_requests)
+            && !self.core.conditions.any(Conditions::MONITORED | Conditions::SLOT_STATS)
+            && !self.core.store.is_replica
+            && !self.core.clients.client().flags.any(keeps_requests)
     }
 }

@@ -4,15 +4,16 @@
 use super::handlers::{Handlers, Run};
 use super::host::Host;
 use super::{Engine, Flow};
-use crate::clients::receipts::{kind_of, may_change_data};
-use crate::clients::{ClientKey, Origin};
+use crate::clients::Origin;
+use crate::clients::receipts::{has_stream_end, kind_of, may_change_data};
+use crate::clients::timeouts::timeout_ms;
 use crate::commands::Handler;
-use crate::store::effects::Mark;
+use crate::engine::relayed::with_time_left;
 use crate::table::Command;
 use crate::table::request::Request;
-use relay::{LostReply, Owner, RESOLUTION_BYTES_MAX, RequestKind, State, Tag};
+use relay::{LostReply, RESOLUTION_BYTES_MAX, RequestKind, State};
 use resp::{Args, Out, Protocol};
-use spec::Unanswered;
+use spec::{Flags, Unanswered};
 
 /// What becomes of a request if its link is lost before its reply.
 pub fn kind_of_unanswered(args: &Args) -> RequestKind {
@@ -22,6 +23,22 @@ pub fn kind_of_unanswered(args: &Args) -> RequestKind {
         Err((Some(command), _)) if command.spec.unanswered == Some(Unanswered::SetsUp) => RequestKind::SetUp,
         Err(_) => RequestKind::Other,
     }
+}
+
+/// Whether a request may run on the next primary too, if the last one was lost before its reply.
+pub fn is_repeatable(args: &Args) -> bool {
+    let Ok(command) = Handlers::of_server().table.resolve(args) else { return false };
+    if command.flags.has(Flags::NAMES_STREAM_END) && has_stream_end(args) {
+        return false;
+    }
+
+    command.flags.has(Flags::READONLY) || command.spec.unanswered == Some(Unanswered::Repeats)
+}
+
+/// The same request with its timeout shortened by the time for which it has waited. `None` if it has no timeout.
+pub fn shorten_timeout(args: &Args, waited_ms: i64) -> Option<Vec<u8>> {
+    let command = Handlers::of_server().table.resolve(args).ok()?;
+    with_time_left(command, args, timeout_ms(command.spec.timeout?, args)? - waited_ms)
 }
 
 impl Engine {
@@ -34,13 +51,13 @@ impl Engine {
         bytes: u64,
         execute: impl FnOnce(&mut Self) -> Flow,
     ) -> Flow {
-        let command = plain.or_else(|| self.resolve(args).ok());
+        let command = plain.or_else(|| self.core.resolve(args).ok());
         let mut kind = command.map_or(RequestKind::Other, |command| kind_of(command, args));
-        if kind == RequestKind::Message && !self.clients.client().has_receipts_for_messages() {
+        if kind == RequestKind::Message && !self.core.clients.client().has_receipts_for_messages() {
             kind = RequestKind::Other;
         }
-        if self.clients.client_mut().begin_linked_request(bytes, kind, &self.acl.users) == Err(LostReply) {
-            self.close(self.clients.current);
+        if self.core.clients.client_mut().begin_linked_request(bytes, kind, &self.core.acl.users) == Err(LostReply) {
+            self.core.close(self.core.clients.current);
             return Flow::Dropped;
         }
 
@@ -57,28 +74,8 @@ impl Engine {
     /// The running client's request has its reply.
     #[inline]
     fn end_linked_request(&mut self) {
-        if let Some(client) = self.clients.caller_mut() {
-            client.end_linked_request(&self.out);
-        }
-    }
-
-    /// A client that has waited has its reply, and continues.
-    pub(super) fn end_wait(&mut self, key: ClientKey) {
-        self.end_linked_wait(key);
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
-    }
-
-    /// Tells a link's journal of that reply.
-    pub(super) fn end_linked_wait(&mut self, key: ClientKey) {
-        let is_running = key == self.clients.current;
-        let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) else { return };
-
-        if is_running {
-            client.end_linked_wait(&self.out);
-        } else {
-            let out = std::mem::take(&mut client.out);
-            client.end_linked_wait(&out);
-            client.out = out;
+        if let Some(client) = self.core.clients.caller_mut() {
+            client.end_linked_request(&self.core.out);
         }
     }
 
@@ -86,45 +83,30 @@ impl Engine {
     /// that it wakes.
     #[inline(never)]
     pub(super) fn call_with_receipt(&mut self, host: &mut dyn Host, request: &Request) -> bool {
-        let mark = self.store.propagation.mark();
+        let mark = self.core.store.propagation.mark();
         let is_special = self.call(host, request);
-        if !self.waits()
-            && let Some(client) = self.clients.caller_mut()
+        if !self.core.waits()
+            && let Some(client) = self.core.clients.caller_mut()
         {
-            client.write_receipt(&self.out, &mut self.store.propagation, mark);
+            client.write_receipt(&self.core.out, &mut self.core.store.propagation, mark);
         }
         is_special
     }
 
     /// Runs a blocked request again.
     pub(super) fn call_again(&mut self, host: &mut dyn Host, request: &Request) {
-        if self.clients.client().has_receipts() && may_change_data(request.command) {
+        if self.core.clients.client().has_receipts() && may_change_data(request.command) {
             self.call_with_receipt(host, request);
         } else {
             self.call(host, request);
         }
     }
 
-    /// A client whose script was suspended has got its reply. The stream ended at `mark` before the script did.
-    pub(super) fn write_late_receipt(&mut self, key: ClientKey, mark: Mark) {
-        if let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) {
-            let out = std::mem::take(&mut client.out);
-            client.write_receipt(&out, &mut self.store.propagation, mark);
-            client.end_linked_wait(&out);
-            client.out = out;
-        }
-    }
-
-    /// Rule 1: whose receipts a link with this tag gets while it is the running client's user.
-    pub fn owner_of_receipts(&self, tag: Tag) -> Owner {
-        tag.owner(self.acl.users.name(self.clients.client().user))
-    }
-
     /// Runs a read with the running client's rights, as a session with this state would. `None` for any other request.
     pub fn read_again(&mut self, state: &State, args: &Args) -> Option<Out> {
-        let command = self.resolve(args).ok().filter(|command| kind_of(command, args).is_read())?;
+        let command = self.core.resolve(args).ok().filter(|command| kind_of(command, args).is_read())?;
         let request = Request::new(command, args);
-        let is_allowed = self.check_rights(self.clients.current, &request).is_ok();
+        let is_allowed = self.core.check_rights(self.core.clients.current, &request).is_ok();
         let handler = self.handlers[usize::from(command.index)];
         if !is_allowed || !matches!(handler, Run::Data(Handler::Read(_) | Handler::ReadOrWait(_))) {
             return None;
@@ -132,16 +114,16 @@ impl Engine {
 
         // As in a transaction, the read neither blocks nor goes to a worker.
         let protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
-        let outer = self.lay_down();
-        self.take_up(outer.nested(Origin::Transaction, Out::with_max(protocol, RESOLUTION_BYTES_MAX)));
-        self.store.db = state.db;
-        let running = self.clients.running.replace(command);
+        let outer = self.core.lay_down();
+        self.core.take_up(outer.nested(Origin::Transaction, Out::with_max(protocol, RESOLUTION_BYTES_MAX)));
+        self.core.store.db = state.db;
+        let running = self.core.clients.running.replace(command);
         let result = self.run_handler(&mut NoHost, command, args, 0);
-        self.clients.running = running;
-        self.propagate_apart();
+        self.core.clients.running = running;
+        self.core.propagate_apart();
 
-        let out = std::mem::take(&mut self.out);
-        self.take_up(outer);
+        let out = std::mem::take(&mut self.core.out);
+        self.core.take_up(outer);
         (result.is_ok() && !out.is_cut()).then_some(out)
     }
 }
@@ -151,5 +133,24 @@ struct NoHost;
 impl Host for NoHost {
     fn command(&mut self, command: super::host::HostCommand, _: &mut Engine, _: &Args) -> crate::error::Result {
         unreachable!("{command:?} is no read")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clients::Kept;
+
+    #[test]
+    fn only_a_stream_reader_waits_a_moment_after_a_move_that_has_outlasted_its_timeout() {
+        for (request, expected) in [
+            ("XREAD BLOCK 100 STREAMS log 5-1", "XREAD BLOCK 250 STREAMS log 5-1"),
+            ("XREAD BLOCK 5000 STREAMS log 5-1", "XREAD BLOCK 4000 STREAMS log 5-1"),
+            ("BRPOP jobs 1.1", "BRPOP jobs 0.100"),
+        ] {
+            let [request, expected] = [request, expected]
+                .map(|line| Kept::of_words(line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter()));
+            assert_eq!(shorten_timeout(&request.args(), 1000).unwrap(), expected.args().raw());
+        }
     }
 }

@@ -65,17 +65,17 @@ impl Replayer {
         config.notify_keyspace_events = Config::default().notify_keyspace_events;
         // With a clock that stands still no script is put aside.
         let mut engine = Engine::new(config, now_ms as u64, || 0);
-        engine.set_time(now_ms);
-        engine.store.is_replica = true;
-        let client = engine.clients.add(String::new(), String::new(), -1, now_ms);
-        engine.clients[client].flags.set(ClientFlags::PRIMARY, true);
-        (engine.clients[client].logged_in, engine.clients[client].authenticated) = (true, true);
+        engine.core.set_time(now_ms);
+        engine.core.store.is_replica = true;
+        let client = engine.core.clients.add(String::new(), String::new(), -1, now_ms);
+        engine.core.clients[client].flags.set(ClientFlags::PRIMARY, true);
+        (engine.core.clients[client].logged_in, engine.core.clients[client].authenticated) = (true, true);
         Self { engine, client, is_strict, hashes: Vec::new(), warnings: Vec::new() }
     }
 
     /// From here on a command that fails is skipped with a warning: the server that wrote the file has skipped it too.
     pub fn skip_failures(&mut self) {
-        self.engine.config.propagation_error_behavior = PropagationError::Ignore;
+        self.engine.core.config.propagation_error_behavior = PropagationError::Ignore;
     }
 
     /// The engine that holds the data so far.
@@ -97,12 +97,12 @@ impl Replayer {
     pub fn start_from(&mut self, loaded: Loaded) {
         self.engine.quorum_ancestry = loaded.replication.as_ref().and_then(|position| position.ancestry.clone());
         self.engine.quorum_record = loaded.replication.and_then(|position| position.quorum);
-        self.engine.store.replace_data(loaded.keyspace);
-        self.engine.store.has_met_blessing = loaded.has_blessed_keys;
-        self.engine.store.deviation = crate::store::deviation::Deviation::adopted(loaded.deviation);
-        self.engine.replace_shared(&loaded.shared);
-        self.engine.replace_notes(loaded.notes);
-        self.engine.scripts.replace_functions(loaded.functions);
+        self.engine.core.store.replace_data(loaded.keyspace);
+        self.engine.core.store.has_met_blessing = loaded.has_blessed_keys;
+        self.engine.core.store.deviation = crate::store::deviation::Deviation::adopted(loaded.deviation);
+        self.engine.sharing.replace_shared(&mut self.engine.core, &loaded.shared);
+        self.engine.core.replace_notes(loaded.notes);
+        self.engine.core.scripts.replace_functions(loaded.functions);
     }
 
     /// Runs commands in database `db`, after prefetching their keys.
@@ -110,44 +110,44 @@ impl Replayer {
     /// # Errors
     /// The index of the first command that cannot run, and why.
     pub fn run(&mut self, db: usize, commands: &[Args]) -> std::result::Result<(), (usize, ReplayError)> {
-        let databases = self.engine.store.keyspace.databases();
+        let databases = self.engine.core.store.keyspace.databases();
         if db >= databases {
-            let option = databases_option(self.engine.store.keyspace.order());
+            let option = databases_option(self.engine.core.store.keyspace.order());
             let text = format!("database {db} is beyond the {databases} that there are: raise the option `{option}`");
             return Err((0, ReplayError::Failed(text)));
         }
         // Nearly every write has its key first. A wrong guess only costs the prefetch.
         self.hashes.clear();
-        let data = self.engine.store.keyspace.db(db);
+        let data = self.engine.core.store.keyspace.db(db);
         self.hashes.extend(commands.iter().map(|args| args.get(1).map_or(0, |key| data.hash(key))));
         data.prefetch(&self.hashes, &());
-        self.engine.clients[self.client].db = db;
-        self.engine.begin(self.client);
+        self.engine.core.clients[self.client].db = db;
+        self.engine.core.begin(self.client);
         let result = commands
             .iter()
             .enumerate()
             .try_for_each(|(index, args)| self.run_one(args, self.hashes[index]).map_err(|error| (index, error)));
-        self.engine.end();
-        drop(self.engine.store.keyspace.take_trash());
-        self.engine.scripts.discarded.clear();
+        self.engine.core.end();
+        drop(self.engine.core.store.keyspace.take_trash());
+        self.engine.core.scripts.discarded.clear();
         result
     }
 
     fn run_one(&mut self, args: &Args, hash: u64) -> std::result::Result<(), ReplayError> {
         let engine = &mut self.engine;
-        let command = engine.find_plain(args).map_or_else(|| engine.resolve(args), Ok).map_err(
+        let command = engine.core.find_plain(args).map_or_else(|| engine.core.resolve(args), Ok).map_err(
             |(command, error)| match command {
                 None => ReplayError::UnknownCommand,
                 Some(_) => ReplayError::Failed(error.logged()),
             },
         )?;
         if let Some(key) = args.get(1) {
-            engine.store.hint(key, hash);
+            engine.core.store.hint(key, hash);
         }
         engine.execute(&mut NoServer, Some(command), args);
-        engine.store.clear_hint();
-        assert!(!engine.script_suspended(), "a script runs to its end while the clock stands still");
-        while let Some(order) = engine.clients.actions.pop_front() {
+        engine.core.store.clear_hint();
+        assert!(!engine.core.script_suspended(), "a script runs to its end while the clock stands still");
+        while let Some(order) = engine.core.clients.actions.pop_front() {
             if let Action::StreamBroken(_, what) = order {
                 return Err(ReplayError::Failed(what));
             } else if let Action::Warn(text) = order {
@@ -162,20 +162,20 @@ impl Replayer {
 
     /// The data. The caller fills in its position and how long loading took.
     pub fn finish(mut self) -> Loaded {
-        let functions = LoadedLibraries::take_from(&mut self.engine.scripts);
-        let keyspace = std::mem::replace(&mut self.engine.store.keyspace, Keyspace::new(1));
+        let functions = LoadedLibraries::take_from(&mut self.engine.core.scripts);
+        let keyspace = std::mem::replace(&mut self.engine.core.store.keyspace, Keyspace::new(1));
         Loaded {
             keys: keyspace.iter().map(|db| db.len() as u64).sum(),
             keyspace,
             functions,
             shared: self.engine.sharing.table().clone(),
-            deviation: self.engine.store.deviation.number(),
-            notes: std::mem::take(&mut self.engine.notes),
+            deviation: self.engine.core.store.deviation.number(),
+            notes: std::mem::take(&mut self.engine.core.notes),
             expired: 0,
             expired_names: Vec::new(),
             empty: 0,
             empty_names: Vec::new(),
-            has_blessed_keys: self.engine.store.has_met_blessing,
+            has_blessed_keys: self.engine.core.store.has_met_blessing,
             replication: None,
             stream_db: 0,
             aux: Vec::new(),

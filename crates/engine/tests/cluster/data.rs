@@ -20,17 +20,20 @@ fn a_lost_slot_is_deleted_in_steps_that_a_replica_can_repeat() {
     fill(&mut s, "b", 9000);
     fill(&mut s, "f", 10);
     s.check(&[("MOVE {b}0 1", "1"), ("WATCH {b}1", "+OK")]);
-    assert_eq!((s.engine.keys_in_slot(OURS), s.engine.slots_with_keys()), (9000, [3168, OURS].into_iter().collect()));
+    assert_eq!(
+        (s.engine.core.keys_in_slot(OURS), s.engine.core.slots_with_keys()),
+        (9000, [3168, OURS].into_iter().collect())
+    );
     s.events();
 
-    s.engine.set_routes(without_ours());
-    s.engine.pause_begin(Holder::Client, i64::MAX, true);
-    s.engine.drop_slots(&only(OURS));
-    assert_eq!(s.engine.keys_in_slot(OURS), 9000, "nothing is written during a pause");
-    s.engine.pause_end(Holder::Client);
-    assert!(s.engine.drop_more_slots(), "one step does not delete them all");
-    while s.engine.drop_more_slots() {}
-    assert_eq!(s.engine.slots_with_keys(), only(3168));
+    s.engine.cluster.set_routes(&mut s.engine.core, without_ours());
+    s.engine.core.pause_begin(Holder::Client, i64::MAX, true);
+    s.engine.cluster.drop_slots(&mut s.engine.core, &only(OURS));
+    assert_eq!(s.engine.core.keys_in_slot(OURS), 9000, "nothing is written during a pause");
+    s.engine.core.pause_end(Holder::Client);
+    assert!(s.engine.cluster.drop_more_slots(&mut s.engine.core), "one step does not delete them all");
+    while s.engine.cluster.drop_more_slots(&mut s.engine.core) {}
+    assert_eq!(s.engine.core.slots_with_keys(), only(3168));
     s.check(&[("MULTI", "+OK"), ("EXEC", "nil")]);
     assert_eq!(s.events(), [""; 0]);
 
@@ -48,12 +51,12 @@ fn a_lost_slot_is_deleted_in_steps_that_a_replica_can_repeat() {
 fn a_slot_that_comes_back_while_it_is_dropped_is_empty_and_keeps_new_keys() {
     let mut s = server("");
     fill(&mut s, "b", 9000);
-    s.engine.set_routes(without_ours());
-    s.engine.drop_slots(&only(OURS));
-    assert_ne!(s.engine.keys_in_slot(OURS), 0);
-    s.engine.set_routes(two_shards(node(7001)).0);
+    s.engine.cluster.set_routes(&mut s.engine.core, without_ours());
+    s.engine.cluster.drop_slots(&mut s.engine.core, &only(OURS));
+    assert_ne!(s.engine.core.keys_in_slot(OURS), 0);
+    s.engine.cluster.set_routes(&mut s.engine.core, two_shards(node(7001)).0);
     s.check(&[("DBSIZE", "0"), ("SET {b} new", "+OK")]);
-    assert!(!s.engine.drop_more_slots());
+    assert!(!s.engine.cluster.drop_more_slots(&mut s.engine.core));
     s.check(&[("DBSIZE", "1")]);
 }
 

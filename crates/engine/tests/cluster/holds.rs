@@ -9,9 +9,9 @@ use engine::engine::cluster::HoldId;
 /// Holds the key `b`, as a `MIGRATE` of another client does.
 fn hold(s: &mut Server) -> HoldId {
     let mover = s.client();
-    s.engine.begin(mover);
-    let id = s.engine.hold_for_migration([&b"b"[..]].into_iter(), 1 << 20, false);
-    s.engine.end();
+    s.engine.core.begin(mover);
+    let id = s.engine.cluster.hold_for_migration(&mut s.engine.core, [&b"b"[..]].into_iter(), 1 << 20, false);
+    s.engine.core.end();
     id.unwrap()
 }
 
@@ -42,7 +42,7 @@ fn only_what_may_write_a_held_key_waits() {
         (r#"EVAL "return redis.call('incr', 'f')" 1 f"#, "1"),
     ]);
     assert!(s.raw(r#"EVAL "return redis.call('incr', 'b')" 1 f"#).starts_with("-TRYAGAIN "));
-    s.engine.release(id);
+    s.engine.cluster.release(&mut s.engine.core, id);
     s.run_as(queuer, "EXEC");
     s.check(&[("GET b", r#""2""#)]);
 }
@@ -55,8 +55,8 @@ fn a_blocked_move_into_a_held_key_is_served_after_the_hold() {
     s.blocks(blocked, "BLMOVE {b}from b LEFT RIGHT 0");
     let id = hold(&mut s);
     s.check(&[("RPUSH {b}from second", "1"), ("LLEN b", "1")]);
-    s.engine.release(id);
-    s.engine.wake_passed_over();
+    s.engine.cluster.release(&mut s.engine.core, id);
+    s.engine.cluster.wake_passed_over(&mut s.engine.core);
     s.check(&[("PING", "+PONG"), ("LRANGE b 0 -1", r#"["first", "second"]"#)]);
 }
 
@@ -72,8 +72,8 @@ fn restoring(damages: bool) -> (Server, ClientKey, Vec<Vec<u8>>) {
 }
 
 fn decode(s: &mut Server) {
-    let decoding = s.engine.next_decoding().unwrap();
-    s.engine.decoded(decoding.id, Some(decoding.run()));
+    let decoding = s.engine.cluster.next_decoding().unwrap();
+    s.engine.cluster.decoded(&mut s.engine.core, decoding.id, Some(decoding.run()));
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_big_restore_runs_when_it_is_decoded_and_before_later_writers() {
     let (mut s, client, request) = restoring(false);
     assert_eq!(s.send(client, &request), Flow::Postponed);
     decode(&mut s);
-    assert!(s.engine.next_decoding().is_none());
+    assert!(s.engine.cluster.next_decoding().is_none());
     assert_eq!(s.send(s.first, &words("APPEND b y")), Flow::Postponed);
     assert_eq!((s.send(client, &request), s.take_output(client)), (Flow::Done, b"+OK\r\n".into()));
     s.check(&[("APPEND b y", "100001")]);
@@ -92,12 +92,12 @@ fn every_end_of_a_big_restore_releases_its_key() {
     type Meanwhile = fn(&mut Server);
     let ends: [(bool, Meanwhile, &str); 3] = [
         (true, decode, "-ERR DUMP payload version or checksum are wrong"),
-        (false, |s| s.engine.set_routes(without_ours()), "-MOVED 3300 127.0.0.1:7001"),
+        (false, |s| s.engine.cluster.set_routes(&mut s.engine.core, without_ours()), "-MOVED 3300 127.0.0.1:7001"),
         (
             false,
             |s| {
-                let failed = s.engine.next_decoding().unwrap();
-                s.engine.decoded(failed.id, None);
+                let failed = s.engine.cluster.next_decoding().unwrap();
+                s.engine.cluster.decoded(&mut s.engine.core, failed.id, None);
             },
             "+OK",
         ),

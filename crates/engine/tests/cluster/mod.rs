@@ -56,6 +56,6 @@ fn without_ours() -> Routes {
 /// The first node of [`two_shards`].
 fn server(lines: &str) -> Server {
     let mut server = Server::with_config(config(lines), || 0);
-    server.engine.set_routes(two_shards(node(7001)).0);
+    server.engine.cluster.set_routes(&mut server.engine.core, two_shards(node(7001)).0);
     server
 }

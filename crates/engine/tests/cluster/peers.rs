@@ -60,7 +60,7 @@ impl Pair {
             routes.assign(&OWN_SLOTS.collect(), first);
             routes.set_primary(second);
         }
-        pair.ours.engine.set_routes(routes.clone());
+        pair.ours.engine.cluster.set_routes(&mut pair.ours.engine.core, routes.clone());
         let deadline = Instant::now() + Duration::from_secs(60);
         while shape != Shape::Down && !pair.ask_theirs("CLUSTER INFO").contains("cluster_state:ok") {
             assert!(Instant::now() < deadline, "the peer's cluster does not come up");
@@ -72,7 +72,7 @@ impl Pair {
             assert_eq!(pair.ask_theirs(&format!("CLUSTER SETSLOT {COMING} IMPORTING {other}")), "+OK");
             routes.set_migrating(LEAVING, second);
             routes.set_importing(COMING);
-            pair.ours.engine.set_routes(routes);
+            pair.ours.engine.cluster.set_routes(&mut pair.ours.engine.core, routes);
         }
         Some(pair)
     }

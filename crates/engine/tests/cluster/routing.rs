@@ -61,7 +61,7 @@ fn a_redirection_names_the_endpoint_that_suits_the_client() {
         tls_port: 7443,
         ..node(7001)
     };
-    s.engine.set_routes(two_shards(other).0);
+    s.engine.cluster.set_routes(&mut s.engine.core, two_shards(other).0);
     s.check(&[("GET {e}", "-MOVED 15363 127.0.0.1:7001")]);
     s.engine.clients_mut()[s.first].addr = "[::1]:1".into();
     s.engine.clients_mut()[s.first].flags.set(ClientFlags::TLS, true);
@@ -69,7 +69,7 @@ fn a_redirection_names_the_endpoint_that_suits_the_client() {
     s.configure(|c| c.cluster_preferred_endpoint_type = EndpointType::Hostname);
     s.check(&[("GET {e}", "-MOVED 15363 b.example:7443")]);
     s.engine.clients_mut()[s.first].flags.set(ClientFlags::TLS, false);
-    s.engine.set_routes(two_shards(node(7001)).0);
+    s.engine.cluster.set_routes(&mut s.engine.core, two_shards(node(7001)).0);
     s.check(&[("GET {e}", "-MOVED 15363 ?:7001")]);
     s.configure(|c| c.cluster_preferred_endpoint_type = EndpointType::Unknown);
     s.check(&[("GET {e}", "-MOVED 15363 :7001")]);
@@ -82,7 +82,7 @@ fn a_script_is_told_why_its_command_does_not_run_here() {
     s.check(&[("SET {c}here 1", "+OK")]);
     let (mut routes, other) = two_shards(node(7001));
     routes.set_migrating(LEAVING, other);
-    s.engine.set_routes(routes);
+    s.engine.cluster.set_routes(&mut s.engine.core, routes);
     for (keys, text) in [
         ("'{b}', '{f}'", "-ERR Command 'mget' in script attempted to access keys that don't hash to the same slot"),
         ("'{a}'", "-ERR Script attempted to access a slot not served"),
@@ -100,7 +100,7 @@ fn a_script_is_told_why_its_command_does_not_run_here() {
 fn exec_is_redirected_when_its_slot_has_left_since_it_was_queued() {
     let mut s = server("");
     s.check(&[("MULTI", "+OK"), ("SET {b} 1", "+QUEUED")]);
-    s.engine.set_routes(without_ours());
+    s.engine.cluster.set_routes(&mut s.engine.core, without_ours());
     s.check(&[("EXEC", MOVED), ("EXEC", "-ERR EXEC without MULTI"), ("DBSIZE", "0")]);
 }
 
@@ -113,21 +113,21 @@ fn blocked_clients_are_told_when_their_slot_leaves_or_the_cluster_fails() {
     let (mut routes, other) = two_shards(node(7001));
     routes.set_migrating(OURS, other);
     routes.set_importing(COMING);
-    s.engine.set_routes(routes.clone());
+    s.engine.cluster.set_routes(&mut s.engine.core, routes.clone());
     s.run_as(importing, "ASKING");
     s.blocks(importing, "BLPOP {d} 0");
     assert_eq!(s.engine.blocking().len(), 3);
 
     routes.assign(&only(OURS), other);
-    s.engine.set_routes(routes.clone());
+    s.engine.cluster.set_routes(&mut s.engine.core, routes.clone());
     assert_eq!((s.shown_replies(leaving), s.engine.blocking().len()), (vec![MOVED.to_owned()], 2));
     routes.set_down(true);
-    s.engine.set_routes(routes.clone());
+    s.engine.cluster.set_routes(&mut s.engine.core, routes.clone());
     for client in [staying, importing] {
         assert_eq!(s.shown_replies(client), ["-CLUSTERDOWN The cluster is down"]);
     }
     routes.set_down(false);
-    s.engine.set_routes(routes);
+    s.engine.cluster.set_routes(&mut s.engine.core, routes);
     assert_eq!(show(&s.run_as(importing, "GET {d}")), "-MOVED 11298 127.0.0.1:7001", "its ASKING is used up");
 }
 
@@ -137,11 +137,11 @@ fn subscribers_of_a_slot_that_leaves_are_unsubscribed() {
     let subscriber = s.client();
     s.run_as(subscriber, "SSUBSCRIBE {b}");
     s.run_as(subscriber, "SSUBSCRIBE {f}");
-    s.engine.set_routes(without_ours());
-    s.engine.deliver_from_bus(true, b"{b}", b"lost");
-    s.engine.deliver_from_bus(true, b"{f}", b"kept");
+    s.engine.cluster.set_routes(&mut s.engine.core, without_ours());
+    s.engine.core.deliver_from_bus(true, b"{b}", b"lost");
+    s.engine.core.deliver_from_bus(true, b"{f}", b"kept");
     assert_eq!(s.shown_replies(subscriber), [r#"["sunsubscribe", "{b}", 1]"#, r#"["smessage", "{f}", "kept"]"#]);
-    s.engine.set_routes(Routes::new(node(7000)));
+    s.engine.cluster.set_routes(&mut s.engine.core, Routes::new(node(7000)));
     assert_eq!(s.shown_replies(subscriber), [r#"["sunsubscribe", "{f}", 0]"#]);
     assert_eq!(show(&s.run_as(subscriber, "DBSIZE")), "0");
 }
@@ -150,7 +150,7 @@ fn subscribers_of_a_slot_that_leaves_are_unsubscribed() {
 fn messages_go_to_the_bus_and_not_to_replicas() {
     let mut s = server("");
     s.check(&[("PUBLISH c 1", "0"), (r#"EVAL "return redis.call('spublish', '{b}', 2)" 0"#, "0")]);
-    s.engine.deliver_from_bus(false, b"c", b"3");
+    s.engine.core.deliver_from_bus(false, b"c", b"3");
     let sent = |sharded, channel: &str, message: &str| Action::Publish {
         sharded,
         channel: channel.as_bytes().into(),
@@ -176,14 +176,14 @@ fn the_primary_is_obeyed_in_any_slot() {
 fn a_script_that_is_put_aside_ends_before_its_slot_is_dropped() {
     static NOW_NS: AtomicU64 = AtomicU64::new(0);
     let mut s = Server::with_config(config(""), || NOW_NS.fetch_add(1_000_000, Ordering::Relaxed));
-    s.engine.set_routes(two_shards(node(7001)).0);
+    s.engine.cluster.set_routes(&mut s.engine.core, two_shards(node(7001)).0);
     let script = "for i = 1, 20 do redis.call('incr', KEYS[1]) end return redis.call('get', KEYS[1])";
     assert_eq!(s.send(s.first, &["EVAL", script, "1", "{b}"]), Flow::Blocked);
-    s.engine.set_routes(without_ours());
-    s.engine.drop_slots(&only(OURS));
+    s.engine.cluster.set_routes(&mut s.engine.core, without_ours());
+    s.engine.cluster.drop_slots(&mut s.engine.core, &only(OURS));
     s.finish_scripts();
     assert_eq!(s.shown_replies(s.first), [r#""20""#]);
-    s.engine.drop_more_slots();
+    s.engine.cluster.drop_more_slots(&mut s.engine.core);
     s.check(&[("GET {b}", MOVED), ("DBSIZE", "0")]);
 }
 

@@ -12,13 +12,13 @@ fn stats(s: &mut Server) -> String {
 fn check_bytes(s: &mut Server, bytes_in: usize, bytes_out: usize) {
     let stats = stats(s);
     assert!(stats.contains(&format!("network-bytes-in, {bytes_in}, network-bytes-out, {bytes_out}]")), "{stats}");
-    s.engine.reset_slot_stats();
+    s.engine.core.reset_slot_stats();
 }
 
 #[test]
 fn requests_replies_the_stream_and_messages_count_for_their_slot() {
     let mut s = server("cluster-slot-stats-enabled net");
-    s.engine.set_replica_count(2);
+    s.engine.core.set_replica_count(2);
     s.run("SET b v");
     s.run("SET f v");
     check_bytes(&mut s, 27, 5 + 2 * 27);
@@ -33,14 +33,14 @@ fn requests_replies_the_stream_and_messages_count_for_their_slot() {
     assert_eq!(s.take_output(other), b"*-1\r\n");
     check_bytes(&mut s, 32, 5);
     s.run_as(other, "SSUBSCRIBE b");
-    s.engine.reset_slot_stats();
-    s.engine.deliver_from_bus(true, b"b", b"m");
+    s.engine.core.reset_slot_stats();
+    s.engine.core.deliver_from_bus(true, b"b", b"m");
     check_bytes(&mut s, 0, 32);
     s.run(r#"EVAL "redis.call('get', 'b') redis.call('get', 'f')" 0"#);
     check_bytes(&mut s, 0, 0);
     s.run("GET b");
-    s.engine.set_routes(without_ours());
-    s.engine.set_routes(two_shards(node(7001)).0);
+    s.engine.cluster.set_routes(&mut s.engine.core, without_ours());
+    s.engine.cluster.set_routes(&mut s.engine.core, two_shards(node(7001)).0);
     check_bytes(&mut s, 0, 0);
     s.check(&[("CLUSTER SLOT-STATS ORDERBY cpu-usec", "-ERR Unrecognized sort metric for ORDERBY.")]);
 }
@@ -58,7 +58,7 @@ fn server_with_steps(step_ns: u64) -> Server {
         NOW_NS.get()
     };
     let mut s = Server::with_config(config("cluster-slot-stats-enabled yes"), clock);
-    s.engine.set_routes(two_shards(node(7001)).0);
+    s.engine.cluster.set_routes(&mut s.engine.core, two_shards(node(7001)).0);
     s
 }
 
@@ -74,7 +74,7 @@ fn commands_below_a_microsecond_add_up() {
 fn a_suspended_script_counts_once_when_it_ends() {
     let mut s = server_with_steps(10_000_000);
     s.send(s.first, &words(r#"EVAL "return redis.call('get', 'b')" 0"#));
-    assert!(s.engine.script_suspended());
+    assert!(s.engine.core.script_suspended());
     s.finish_scripts();
     assert_eq!(s.take_output(s.first), b"$-1\r\n");
     assert!(!stats(&mut s).contains("cpu-usec, 0,"));

@@ -89,7 +89,7 @@ fn expiry_is_announced_propagated_and_seen_by_watchers() {
     s.check(&[("HGET h a", "nil"), ("MULTI", "+OK"), ("EXEC", "nil")]);
     s.pass(5000);
     s.engine.store_mut().expire_some(0, 10);
-    s.engine.propagate_apart();
+    s.engine.core.propagate_apart();
     assert_eq!(s.effects(), ["HDEL h a", "HDEL h b"]);
     assert_eq!(s.events(), ["hexpired h", "hexpired h", "del h"]);
 }

@@ -83,7 +83,7 @@ proptest! {
                 }
                 13 => {
                     while s.engine.store_mut().expire_some(0, 2) == 2 {}
-                    s.engine.propagate_apart();
+                    s.engine.core.propagate_apart();
                     prop_assert!(earliest(&s).iter().all(|at| *at > now));
                 }
                 14 => snapshots.push((s.engine.store().keyspace.copy(), model.clone(), now)),
@@ -94,7 +94,7 @@ proptest! {
                     model.iter_mut().for_each(|fields| fields.retain(|_, (_, at)| at.is_none_or(|at| at > now)));
                 }
             }
-            replica.engine.set_time(now + 10);
+            replica.engine.core.set_time(now + 10);
             replica.first = link;
             take_effects(&mut s).iter().for_each(|effect| drop(ask(&mut replica, effect)));
             replica.first = reader;
@@ -104,7 +104,7 @@ proptest! {
         prop_assert_eq!(Digest::of_data(&s.engine.store().keyspace), Digest::of_data(&replica.engine.store().keyspace));
         for (keyspace, model, then) in snapshots {
             s.engine.store_mut().replace_data(keyspace);
-            s.engine.set_time(then);
+            s.engine.core.set_time(then);
             assert_shows(&mut s, &model);
         }
     }

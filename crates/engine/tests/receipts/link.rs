@@ -3,6 +3,7 @@
 use crate::support::{Nowhere, Server, values, words};
 use engine::clients::sessions::LinkTerms;
 use engine::clients::{ClientFlags, ClientKey};
+use engine::engine::relayed;
 use engine::engine::{Engine, Flow};
 use relay::{
     Answer, Backlog, Grant, Index, Inquiry, Introduction, LinkDoubt, Resolution, State, Support, Tag, Unproven,
@@ -83,7 +84,7 @@ impl Primary {
 
         server.change_status(|status| status.is_replica = false);
         server.change_status(|status| status.leads_quorum = true);
-        server.engine.set_log_end(stream.len() as u64);
+        server.engine.core.set_log_end(stream.len() as u64);
         let link = server.client();
         Self {
             server,
@@ -108,18 +109,18 @@ impl Primary {
         self.stream.extend(self.server.take_stream());
         let replay = self.replay(&token, &state);
         let engine = &mut self.server.engine;
-        let has_messages = engine.can_promise_messages();
-        engine.begin(self.link);
+        let has_messages = relayed::can_promise_messages(&engine.core);
+        engine.core.begin(self.link);
         // The replies to `PING` and `HELLO`.
-        engine.out().raw(b"+PONG\r\n*0\r\n");
-        engine.log_in_session(&state, false).unwrap();
+        engine.core.out().raw(b"+PONG\r\n*0\r\n");
+        relayed::log_in_session(&mut engine.core, &state, false).unwrap();
 
         match doubt.map(|doubt| resolve(engine, &self.stream, &state, &doubt)).transpose() {
             Ok(resolution) => {
                 if resolution.as_ref().is_some_and(|found| found.written > 0) {
                     state.transaction = Transaction::default();
                 }
-                engine.restore_session(state, &token, false).unwrap();
+                relayed::restore_session(&mut engine.core, state, &token, false).unwrap();
                 let grant = Some(Grant { tag: Tag::new([number; 16]), settled: Some(self.stream.len() as u64) });
                 let answer = Answer::Relaying {
                     run_id: number.to_string(),
@@ -131,14 +132,17 @@ impl Primary {
                     grant,
                     resolution: resolution.map(Box::new),
                 };
-                answer.encode(engine.out());
-                engine.begin_frames(LinkTerms { carries: true, is_proxy: true, is_exact, has_messages, grant });
-                engine.deliver_replay(&replay);
+                answer.encode(engine.core.out());
+                engine.relayed.begin_frames(
+                    &mut engine.core,
+                    LinkTerms { carries: true, is_proxy: true, is_exact, has_messages, grant },
+                );
+                relayed::deliver_replay(&mut engine.core, &replay);
             }
-            Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.out()),
+            Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.core.out()),
         }
 
-        engine.end();
+        engine.core.end();
         self.send();
     }
 
@@ -171,11 +175,11 @@ impl Primary {
             self.executed += len as u64;
 
             let engine = &mut self.server.engine;
-            engine.begin(self.link);
-            let plain = engine.find_plain(&args);
+            engine.core.begin(self.link);
+            let plain = engine.core.find_plain(&args);
             let flow = engine
                 .execute_linked((plain, &args), self.executed, |engine| engine.execute(&mut Nowhere, plain, &args));
-            engine.end();
+            engine.core.end();
 
             if flow == Flow::Blocked {
                 if sends_now() {
@@ -212,7 +216,7 @@ impl Primary {
         }
 
         self.stream.extend(self.server.take_stream());
-        let stream_end = self.server.engine.end_of_messages();
+        let stream_end = relayed::end_of_messages(&self.server.engine.core);
         let client = &mut self.server.engine.clients_mut()[self.link];
         client.note_waiting_replies(self.executed, stream_end);
 
@@ -224,7 +228,7 @@ impl Primary {
 
     fn release(&mut self) {
         for (len, committed) in std::mem::take(&mut self.held) {
-            let stream_end = self.server.engine.end_of_messages();
+            let stream_end = relayed::end_of_messages(&self.server.engine.core);
             let client = &mut self.server.engine.clients_mut()[self.link];
             let (mut buf, mut inserts) = client.out.take_front(Some(len), Vec::new());
             client.frame((&mut buf, &mut inserts), Some(self.executed), stream_end, false);
@@ -235,7 +239,7 @@ impl Primary {
 
     fn send(&mut self) {
         self.stream.extend(self.server.take_stream());
-        let stream_end = self.server.engine.end_of_messages();
+        let stream_end = relayed::end_of_messages(&self.server.engine.core);
         let client = &mut self.server.engine.clients_mut()[self.link];
         if client.out.is_empty() {
             return;
@@ -251,7 +255,7 @@ impl Primary {
 
 fn resolve(engine: &mut Engine, stream: &[u8], state: &State, doubt: &LinkDoubt) -> Result<Resolution, Unproven> {
     let end = stream.len() as u64;
-    let owner = engine.owner_of_receipts(doubt.tag);
+    let owner = relayed::owner_of_receipts(&engine.core, doubt.tag);
     let inquiry = Inquiry { doubt, owner, holds: &|offset| offset <= end, committed: end };
     Index::default().resolve(&Stream(stream), &inquiry, &mut |args| engine.read_again(state, args))
 }

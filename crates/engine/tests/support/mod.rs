@@ -66,8 +66,8 @@ impl Server {
     pub fn with_config(config: Config, monotonic_ns: fn() -> u64) -> Self {
         crate::watchdog::watch();
         let mut engine = Engine::new(config, 1, monotonic_ns);
-        engine.apply(engine::engine::core::status::Status { records: true, ..engine.status().clone() });
-        engine.set_time(START_MS);
+        engine.apply(engine::engine::core::status::Status { records: true, ..engine.core.status().clone() });
+        engine.core.set_time(START_MS);
         let first = engine.clients_mut().add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, START_MS);
         Self { engine, first, listener: None }
     }
@@ -98,17 +98,17 @@ impl Server {
         let limits = Limits { bulk_bytes_max: i64::MAX, authenticated: true };
         let status = parser.parse(&request, limits, &mut spans).expect("the request was just encoded");
         assert_eq!(status, Status::Complete { len: request.len() });
-        self.engine.begin(client);
+        self.engine.core.begin(client);
         let args = Args::new(&request, &spans);
-        let plain = self.engine.find_plain(&args);
+        let plain = self.engine.core.find_plain(&args);
         let flow = self.engine.execute(&mut Nowhere, plain, &args);
-        self.engine.end();
+        self.engine.core.end();
         flow
     }
 
     /// Lets scripts that were put aside run to their end.
     pub fn finish_scripts(&mut self) {
-        while self.engine.script_suspended() {
+        while self.engine.core.script_suspended() {
             self.engine.resume_script(&mut Nowhere);
         }
     }
@@ -179,13 +179,13 @@ impl Server {
     /// Lets time pass: milliseconds. Waits whose time is up end.
     pub fn pass(&mut self, ms: i64) {
         let now_ms = self.engine.store().now_ms + ms;
-        self.engine.set_time(now_ms);
+        self.engine.core.set_time(now_ms);
         self.engine.end_waits();
     }
 
     /// Gives the engine a changed status.
     pub fn change_status(&mut self, change: impl FnOnce(&mut engine::engine::core::status::Status)) {
-        let mut status = self.engine.status().clone();
+        let mut status = self.engine.core.status().clone();
         change(&mut status);
         self.engine.apply(status);
     }
@@ -193,8 +193,8 @@ impl Server {
     /// The bytes propagated since the last call.
     pub fn take_stream(&mut self) -> Vec<u8> {
         let mut stream = Vec::new();
-        self.engine.take_effects(|bytes| stream.extend_from_slice(bytes));
-        self.engine.set_server_memory(0, 0, 0);
+        self.engine.core.take_effects(|bytes| stream.extend_from_slice(bytes));
+        self.engine.core.set_server_memory(0, 0, 0);
         stream
     }
 

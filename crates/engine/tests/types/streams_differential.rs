@@ -137,7 +137,7 @@ impl Run {
     fn step(&mut self, request: &[String]) {
         let Run { ours, redis, replica } = self;
         let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
-        ours.engine.set_time(now_ms);
+        ours.engine.core.set_time(now_ms);
         ours.send(ours.first, request);
         let reply = ours.take_output(ours.first);
         // Only 7.2 has this check.

@@ -28,7 +28,7 @@ pub fn genpass(e: &mut Engine, a: &Args) -> Result {
     fill_random(&mut bytes);
     let mut digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     digits.truncate((bits as usize).div_ceil(4));
-    e.out().bulk(digits.as_bytes());
+    e.core.out().bulk(digits.as_bytes());
     Ok(())
 }
 
@@ -44,7 +44,7 @@ fn read(e: &Engine) -> std::result::Result<Vec<u8>, String> {
 /// A message for the operator: the file cannot be read, or some of its lines are invalid.
 pub fn start(e: &mut Engine) -> std::result::Result<(), String> {
     let text = read(e)?;
-    e.start_with_acl_file(&text).map_err(|errors| errors.to_string())
+    e.sharing.start_with_acl_file(&mut e.core, &text).map_err(|errors| errors.to_string())
 }
 
 fn check_file(e: &Engine) -> Result {
@@ -60,10 +60,10 @@ fn check_file(e: &Engine) -> Result {
 pub fn load(e: &mut Engine) -> Result {
     check_file(e)?;
     let text = read(e).map_err(|error| Error::new(format!("ERR {error}")))?;
-    e.load_acl_file(&text)?;
+    e.sharing.load_acl_file(&mut e.core, &text)?;
     // Update the saved users now: the ACL file already has the change, so the operator has no reason to run `ACL SAVE`.
     crate::config::saved_users::save(e).map_err(|why| Error::new(format!("ERR The ACL file is loaded. {why}")))?;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -79,8 +79,8 @@ pub fn save(e: &mut Engine) -> Result {
             "ERR There was an error trying to save the ACLs. Please check the server logs for more information",
         ));
     }
-    e.note_acl_file_saved();
+    e.sharing.note_acl_file_saved(&mut e.core);
     crate::config::saved_users::save(e).map_err(|why| Error::new(format!("ERR The ACL file is saved. {why}")))?;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }

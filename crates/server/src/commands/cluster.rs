@@ -44,11 +44,11 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if is(&a[1], "slotmigration") {
         let event = if is(&a[2], "prevent-pause") { MoveEvent::PreventPause } else { MoveEvent::PreventFailover };
         driver.handle(e, membership, Event::Move(event(int(&a[3])? != 0)));
-        e.out().ok();
+        e.core.out().ok();
         return Ok(());
     }
     let (is_filter, number) = (is(&a[1], "drop-cluster-packet-filter"), int(&a[2])?);
     driver.handle(e, membership, if is_filter { Event::DropPackets(number) } else { Event::CloseOnDrop(number != 0) });
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }

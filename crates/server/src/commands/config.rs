@@ -24,17 +24,17 @@ pub fn get(e: &mut Engine, a: &Args) -> Result {
                 if matches && (exact || !option.mutability.is_hidden()) {
                     // An option requested by its exact name is returned in the client's spelling.
                     let spelling = if exact { pattern } else { name.as_bytes() };
-                    let is_void = option.hook == Hook::Password && e.is_requirepass_void();
+                    let is_void = option.hook == Hook::Password && e.sharing.is_requirepass_void(&e.core);
                     let value = || if is_void { String::new() } else { option.show(e.config()) };
                     found.entry(name).or_insert_with(|| (spelling, value()));
                 }
             }
         }
     }
-    e.out().map(found.len());
+    e.core.out().map(found.len());
     for (name, value) in found.into_values() {
-        e.out().bulk(name);
-        e.out().bulk(value.as_bytes());
+        e.core.out().bulk(name);
+        e.core.out().bulk(value.as_bytes());
     }
     Ok(())
 }
@@ -86,7 +86,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
     }
     let options: Vec<&'static OptionSpec> = chosen.iter().map(|(option, _)| *option).collect();
-    let shared = e.prepare_shared_settings(&options, &next)?;
+    let shared = e.sharing.prepare_shared_settings(&mut e.core, &options, &next)?;
     // Sockets change last, so that they stay untouched if another setting is refused.
     let (sockets, others): (Vec<_>, Vec<_>) = chosen.iter().partition(|(option, _)| option.hook.changes_sockets());
     let mut applied: Vec<&OptionSpec> = Vec::new();
@@ -107,7 +107,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         applied.push(option);
     }
-    e.set_options(&options, &next, shared);
+    e.sharing.set_options(&mut e.core, &options, &next, shared);
     crate::os::dialer::set_source(next.bind_source_addr.0);
     if chosen.iter().any(|(option, _)| option.hook == Hook::Voters) {
         let voters = next.quorum_voters.get() as u8;
@@ -117,7 +117,7 @@ pub fn set(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if let Some(driver) = services.mode.cluster_mut() {
         driver.configure(e, &mut services.membership);
     }
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -126,7 +126,7 @@ fn protected_allowed(e: &mut Engine) -> bool {
     match e.config().enable_protected_configs {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::listening::is_local(&e.client().addr),
+        Protected::Local => crate::listening::is_local(&e.core.client().addr),
     }
 }
 
@@ -189,7 +189,7 @@ pub fn rewrite(services: &Services, e: &mut Engine, all: bool) -> Result {
     use crate::config::Rewrite;
     let purpose = if all {
         Rewrite::AllOptions
-    } else if e.client().is_sentinel() {
+    } else if e.core.client().is_sentinel() {
         Rewrite::Role
     } else {
         Rewrite::Options
@@ -204,14 +204,14 @@ pub fn rewrite(services: &Services, e: &mut Engine, all: bool) -> Result {
             file.display()
         );
     }
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
 /// CONFIG HELP.
 pub fn help(e: &mut Engine) -> Result {
     engine::commands::help(
-        e.out(),
+        e.core.out(),
         "CONFIG",
         &[
             ("GET <pattern> [<pattern> ...]", "The options whose names fit, and their values."),
@@ -225,7 +225,7 @@ pub fn help(e: &mut Engine) -> Result {
 /// CONFIG RESETSTAT.
 pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     e.stats_mut().reset();
-    e.reset_slot_stats();
+    e.core.reset_slot_stats();
     services.membership.handle(e, member::Event::ResetStats);
     if let Some(driver) = services.mode.cluster_mut() {
         driver.reset_stats(e, &mut services.membership);
@@ -235,6 +235,6 @@ pub fn reset_stat(services: &mut Services, e: &mut Engine) -> Result {
     services.freer.counts.reset();
     e.store_mut().stats = engine::store::StoreStats::default();
     e.scripts_mut().evicted = 0;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }

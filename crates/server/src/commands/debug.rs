@@ -20,7 +20,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let allowed = match e.config().enable_debug_command {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::listening::is_local(&e.client().addr),
+        Protected::Local => crate::listening::is_local(&e.core.client().addr),
     };
     if !allowed {
         return Err(Error::fixed(
@@ -36,13 +36,13 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             let time = std::time::Duration::from_secs_f64(seconds.clamp(0.0, 3600.0));
             // Pending closes run before the sleep, so that those clients see their connections close.
             if e.actions().iter().any(|action| matches!(action, Action::Close(_))) {
-                e.defer(Action::Sleep(time));
+                e.core.defer(Action::Sleep(time));
             } else {
                 crate::os::hangs::excused(|| std::thread::sleep(time));
             }
-            e.out().ok();
+            e.core.out().ok();
         }
-        () if is(word, "jmap") => e.out().ok(),
+        () if is(word, "jmap") => e.core.out().ok(),
         () if is(word, "error") && a.len() == 3 => {
             // A line break would end the reply.
             let line: Vec<u8> = a[2].iter().map(|byte| if b"\r\n".contains(byte) { b' ' } else { *byte }).collect();
@@ -50,27 +50,27 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         () if is(word, "set-active-expire") && a.len() == 3 => {
             e.store_mut().active_expire = int(&a[2])? != 0;
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "set-disable-deny-scripts") && a.len() == 3 => {
             e.scripts_mut().may_call_all = int(&a[2])? != 0;
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "set-skip-checksum-validation") && a.len() == 3 => {
             e.store_mut().skip_checksums = int(&a[2])? != 0;
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "aof-flush-sleep") && a.len() == 3 => {
             services.persistence.appending.write_delay = std::time::Duration::from_micros(int(&a[2])?.max(0) as u64);
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "pause-cron") && a.len() == 3 => {
             services.cron_paused = int(&a[2])? != 0;
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "session-grace") && a.len() == 3 => {
             e.sessions_mut().grace_ms = int(&a[2])?.clamp(0, SESSION_GRACE_MS_MAX);
-            e.out().ok();
+            e.core.out().ok();
         }
         () if super::cluster::is_debug(a) => super::cluster::debug(services, e, a)?,
         () if is(word, "fail-thread") && a.len() == 4 => {
@@ -80,7 +80,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 () => return Err(error::SYNTAX),
             };
             worker::inject(&String::from_utf8_lossy(&a[2]), fault);
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "config-rewrite-force-all") && a.len() == 2 => {
             let result = super::config::rewrite(services, e, true);
@@ -88,24 +88,24 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
         () if is(word, "digest") && a.len() == 2 => {
             let digest = Digest::of_data(&e.store().keyspace);
-            e.out().simple(&digest.to_string());
+            e.core.out().simple(&digest.to_string());
         }
         () if is(word, "digest-value") => {
-            e.out().array(a.len() - 2);
+            e.core.out().array(a.len() - 2);
             for key in a.iter_from(2) {
                 let text = e.store().kept(key).map(Digest::of_value).unwrap_or_default().to_string();
-                e.out().simple(&text);
+                e.core.out().simple(&text);
             }
         }
         () if is(word, "object") && a.len() >= 3 => object(e, &a[2])?,
         () if is(word, "populate") && a.len() >= 3 => populate(e, a)?,
-        () if is(word, "loadaof") && e.is_nested() => {
+        () if is(word, "loadaof") && e.core.is_nested() => {
             return Err(Error::fixed("ERR DEBUG LOADAOF is not allowed inside a transaction"));
         }
         () if is(word, "loadaof") && services.membership.loading().hides_data() => return Err(error::LOADING),
         () if is(word, "loadaof") => {
-            e.block_for_answer(a);
-            e.defer(Action::ReloadAof(e.current()));
+            e.core.block_for_answer(a);
+            e.core.defer(Action::ReloadAof(e.core.current()));
         }
         () if is(word, "reload") => reload(services, e, a)?,
         () if is(word, "log") && a.len() == 3 => {
@@ -113,14 +113,14 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 crate::os::log::Level::Warning,
                 &format!("DEBUG LOG: {}", String::from_utf8_lossy(&a[2])),
             );
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "change-repl-id") => {
             services.membership.handle(e, member::Event::RenameHistory);
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "stringmatch-len") && a.len() == 4 => {
-            e.out().int(i64::from(base::glob::glob_matches(&a[3], &a[2], false)));
+            e.core.out().int(i64::from(base::glob::glob_matches(&a[3], &a[2], false)));
         }
         () if is(word, "protocol") && a.len() == 3 => protocol(e, &a[2])?,
         () if is(word, "htstats") && a.len() >= 3 => {
@@ -135,13 +135,13 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 db.trie().memory_usage(),
                 db.expires_len()
             );
-            e.out().verbatim("txt", text.as_bytes());
+            e.core.out().verbatim("txt", text.as_bytes());
         }
         () if is(word, "quicklist-packed-threshold") && a.len() == 3 => {
             let bytes = options::values::parse_bytes(&a[2]).and_then(|n| usize::try_from(n).ok());
             e.store_mut().limits.list_plain_bytes =
                 bytes.ok_or(Error::fixed("ERR argument must be a memory value bigger than 1 and smaller than 4gb"))?;
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "htstats-key") && a.len() >= 3 => {
             let entry = e.store().kept(&a[2]).ok_or(error::NO_SUCH_KEY)?;
@@ -152,13 +152,13 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             let text = format!(
                 "Hash table 0 stats (main hash table):\n table size: {len}\n number of elements: {len}\n different slots: {len}\n max chain length: 1\n avg chain length (counted): 1.00\n avg chain length (computed): 1.00\n Chain length distribution:\n   1: {len} (100.00%)\n"
             );
-            e.out().verbatim("txt", text.as_bytes());
+            e.core.out().verbatim("txt", text.as_bytes());
         }
         () if is(word, "replicate") && a.len() >= 3 => {
             let words: Vec<&[u8]> = a.iter_from(2).collect();
             let db = e.store().db;
             e.store_mut().fx.rewrite(db, &words);
-            e.out().ok();
+            e.core.out().ok();
         }
         () if is(word, "segfault") => {
             signal_hook::low_level::raise(signal_hook::consts::SIGSEGV).map_err(|e| Error::new(format!("ERR {e}")))?;
@@ -166,7 +166,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         () if is(word, "panic") || is(word, "assert") => {
             panic!("DEBUG {} was asked for", String::from_utf8_lossy(word))
         }
-        () if is(word, "help") => e.out().array(0),
+        () if is(word, "help") => e.core.out().array(0),
         () => return Err(Error::subcommand_use("DEBUG", word)),
     }
     Ok(())
@@ -182,7 +182,7 @@ fn object(e: &mut Engine, key: &[u8]) -> Result {
         "Value at:0x{at:x} refcount:1 encoding:{encoding} serializedlength:{bytes} lru:{access} lru_seconds_idle:{}",
         idle(e, access)
     );
-    e.out().simple(&text);
+    e.core.out().simple(&text);
     Ok(())
 }
 
@@ -190,7 +190,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
     let count = int(&a[2])?;
     let prefix = a.get(3).unwrap_or(b"key");
     let size = a.get(4).map(int).transpose()?.map(|size| size.max(0) as usize);
-    engine::commands::strings::check_length(&e.read_call(), Some(size.unwrap_or(0)))?;
+    engine::commands::strings::check_length(&e.core.read_call(), Some(size.unwrap_or(0)))?;
     for i in 0..count {
         let mut key = prefix.to_vec();
         key.extend_from_slice(format!(":{i}").as_bytes());
@@ -204,7 +204,7 @@ fn populate(e: &mut Engine, a: &Args) -> Result {
         e.store_mut().deviate();
         e.store_mut().set_string(&key, &value);
     }
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -242,7 +242,7 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         &services.persistence.loading.progress,
     );
     let loaded = loaded.map_err(|error| error.to_string()).and_then(|loaded| {
-        let terms = e.script_terms();
+        let terms = e.core.script_terms();
         let restored = e
             .scripts_mut()
             .restore_libraries(terms, &loaded.functions.texts(), policy)
@@ -258,7 +258,7 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             e.stats_mut().loaded_keys = loaded.keys;
             e.stats_mut().load_expired_keys = loaded.expired;
             crate::os::log::write(crate::os::log::Level::Warning, "DB reloaded by DEBUG RELOAD");
-            e.out().ok();
+            e.core.out().ok();
             Ok(())
         }
         Err(error) => Err(Error::new(format!("ERR Error trying to load the RDB dump, check server logs: {error}"))),
@@ -267,44 +267,44 @@ fn reload(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 fn protocol(e: &mut Engine, kind: &[u8]) -> Result {
     match kind.to_ascii_lowercase().as_slice() {
-        b"string" => e.out().bulk(b"Hello World"),
-        b"integer" => e.out().int(12345),
-        b"double" => e.out().double(b"3.141"),
-        b"null" => e.out().null(),
+        b"string" => e.core.out().bulk(b"Hello World"),
+        b"integer" => e.core.out().int(12345),
+        b"double" => e.core.out().double(b"3.141"),
+        b"null" => e.core.out().null(),
         b"array" => {
-            e.out().array(3);
-            (0..3).for_each(|i| e.out().int(i));
+            e.core.out().array(3);
+            (0..3).for_each(|i| e.core.out().int(i));
         }
         b"set" => {
-            e.out().set(3);
-            (0..3).for_each(|i| e.out().int(i));
+            e.core.out().set(3);
+            (0..3).for_each(|i| e.core.out().int(i));
         }
         b"map" => {
-            e.out().map(3);
+            e.core.out().map(3);
             for i in 0..3 {
-                e.out().int(i);
-                e.out().boolean(i == 1);
+                e.core.out().int(i);
+                e.core.out().boolean(i == 1);
             }
         }
         b"attrib" => {
-            if e.out().protocol == resp::Protocol::V3 {
-                e.out().attribute(1);
-                e.out().bulk(b"key-popularity");
-                e.out().array(2);
-                e.out().bulk(b"key:123");
-                e.out().int(90);
+            if e.core.out().protocol == resp::Protocol::V3 {
+                e.core.out().attribute(1);
+                e.core.out().bulk(b"key-popularity");
+                e.core.out().array(2);
+                e.core.out().bulk(b"key:123");
+                e.core.out().int(90);
             }
-            e.out().bulk(b"Some real reply following the attribute");
+            e.core.out().bulk(b"Some real reply following the attribute");
         }
         b"push" => {
-            e.out().push(2);
-            e.out().bulk(b"server-cpu-usage");
-            e.out().int(42);
+            e.core.out().push(2);
+            e.core.out().bulk(b"server-cpu-usage");
+            e.core.out().int(42);
         }
-        b"bignum" => e.out().big_number(b"1234567999999999999999999999999999999"),
-        b"true" => e.out().boolean(true),
-        b"false" => e.out().boolean(false),
-        b"verbatim" => e.out().verbatim("txt", b"This is a verbatim\nstring"),
+        b"bignum" => e.core.out().big_number(b"1234567999999999999999999999999999999"),
+        b"true" => e.core.out().boolean(true),
+        b"false" => e.core.out().boolean(false),
+        b"verbatim" => e.core.out().verbatim("txt", b"This is a verbatim\nstring"),
         _ => {
             return Err(Error::fixed(
                 "ERR Wrong protocol type name. Please use one of the following: string|integer|double|null|array|set|map|attrib|push|verbatim|true|false",

@@ -23,13 +23,13 @@ pub fn info(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         Listed::ByTitle => has(section.title),
         Listed::Never => false,
     };
-    let reader = e.clients().get(e.current()).map(|client| client.user);
+    let reader = e.clients().get(e.core.current()).map(|client| client.user);
     let source = Source { services, e, process: &Process::on_demand(), census: &OnceCell::new(), reader };
     let mut snapshot = Snapshot::new(Reader::Info, 0);
     for section in sections(services).iter().filter(is_wanted) {
         snapshot.section(section.title);
         (section.read)(source, &mut snapshot);
     }
-    e.out().verbatim("txt", render(&snapshot).as_bytes());
+    e.core.out().verbatim("txt", render(&snapshot).as_bytes());
     Ok(())
 }

@@ -72,20 +72,20 @@ pub fn stats(services: &mut Services, e: &mut Engine) -> Result {
         ("fragmentation", Fraction(ratio(f.resident, f.used))),
         ("fragmentation.bytes", Difference(more(f.resident, f.used))),
     ];
-    e.out().map(before.len() + databases.len() + after.len());
-    write_lines(e.out(), &before);
+    e.core.out().map(before.len() + databases.len() + after.len());
+    write_lines(e.core.out(), &before);
     for (i, bytes) in databases {
-        e.out().bulk(format!("db.{i}").as_bytes());
-        e.out().map(3);
+        e.core.out().bulk(format!("db.{i}").as_bytes());
+        e.core.out().map(3);
         // Expiry times are stored in the entries, and there are no slots, so neither has overhead of its own.
         let tables = [
             ("overhead.hashtable.main", Bytes(bytes as u64)),
             ("overhead.hashtable.expires", Bytes(0)),
             ("overhead.hashtable.slot-to-keys", Bytes(0)),
         ];
-        write_lines(e.out(), &tables);
+        write_lines(e.core.out(), &tables);
     }
-    write_lines(e.out(), &after);
+    write_lines(e.core.out(), &after);
     Ok(())
 }
 
@@ -130,13 +130,13 @@ pub fn doctor(services: &mut Services, e: &mut Engine) -> Result {
             text.push_str("Nothing is conspicuous.\n");
         }
     }
-    e.out().verbatim("txt", text.as_bytes());
+    e.core.out().verbatim("txt", text.as_bytes());
     Ok(())
 }
 
 /// MEMORY MALLOC-STATS.
 pub fn malloc_stats(e: &mut Engine) -> Result {
-    e.out().verbatim("txt", keyspace::memory::report().as_bytes());
+    e.core.out().verbatim("txt", keyspace::memory::report().as_bytes());
     Ok(())
 }
 
@@ -145,6 +145,6 @@ pub fn purge(e: &mut Engine) -> Result {
     if !keyspace::memory::purge() {
         return Err(Error::fixed("ERR Error purging dirty pages"));
     }
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }

@@ -61,9 +61,9 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let Migration { copy, replace, login, keys } = Migration::parse(a)?;
     let (timeout, db) = (int(&a[5])?, int(&a[4])?);
     let timeout = Duration::from_millis(if timeout > 0 { timeout } else { TIMEOUT_MS } as u64);
-    let values: Vec<Dump> = keys.into_iter().filter_map(|key| Dump::of(&mut e.read_call(), key)).collect();
+    let values: Vec<Dump> = keys.into_iter().filter_map(|key| Dump::of(&mut e.core.read_call(), key)).collect();
     if values.is_empty() {
-        e.out().simple("NOKEY");
+        e.core.out().simple("NOKEY");
         return Ok(());
     }
     let connector = services.encryption.cluster_connector(e.config());
@@ -73,9 +73,9 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         port: a[2].into(),
         login: login.iter().map(|&word| word.into()).collect(),
         is_encrypted: connector.is_some(),
-        takes_turns: !copy && e.migrates_in_turns(values[0].key()),
+        takes_turns: !copy && e.core.migrates_in_turns(values[0].key()),
     };
-    let (is_asking, changes) = (e.is_cluster(), Arc::default());
+    let (is_asking, changes) = (e.core.is_cluster(), Arc::default());
     let exchange = Exchange { destination, connector, timeout, db, is_asking, replace, values, changes };
     services.migration.migrate(e, a, exchange, copy)
 }

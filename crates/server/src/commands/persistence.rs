@@ -20,7 +20,7 @@ pub fn save(services: &mut Services, e: &mut Engine) -> Result {
         .saving
         .save_now(e, &mut services.membership)
         .map_err(|error| Error::new(format!("ERR {error}")))?;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -37,9 +37,9 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR Background save already in progress"));
     }
     // A file must not contain half of a transaction.
-    if e.is_nested() || e.script_suspended() || services.membership.loading().awaits_data() {
-        e.defer(Action::Save);
-        e.out().simple("Background saving scheduled");
+    if e.core.is_nested() || e.core.script_suspended() || services.membership.loading().awaits_data() {
+        e.core.defer(Action::Save);
+        e.core.out().simple("Background saving scheduled");
         return Ok(());
     }
     let thread = Reserved::new("rk-save").map_err(|error| {
@@ -51,21 +51,21 @@ pub fn bgsave(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     // cancelled.
     if e.actions().iter().any(|action| matches!(action, Action::Flushed))
         && !e.config().save.0.is_empty()
-        && !e.has_data()
+        && !e.core.has_data()
     {
         // The error is logged.
         let _ = services.persistence.saving.save_now(e, &mut services.membership);
     }
     services.persistence.saving.start(e, &mut services.membership, Some(thread));
-    e.out().simple("Background saving started");
+    e.core.out().simple("Background saving started");
     Ok(())
 }
 
 /// BGSAVE CANCEL, from Valkey 8.1. A save that is already replacing the file counts as finished.
 fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
     if e.actions().iter().any(|action| matches!(action, Action::Save)) {
-        e.withdraw(&Action::Save);
-        e.out().simple("Scheduled background saving cancelled");
+        e.core.withdraw(&Action::Save);
+        e.core.out().simple("Scheduled background saving cancelled");
         return Ok(());
     }
     if services.persistence.saving.running_since_ms().is_none()
@@ -73,7 +73,7 @@ fn cancel_bgsave(services: &mut Services, e: &mut Engine) -> Result {
     {
         return Err(Error::fixed("ERR Background saving is currently not in progress or scheduled"));
     }
-    e.out().simple("Background saving cancelled");
+    e.core.out().simple("Background saving cancelled");
     Ok(())
 }
 
@@ -83,14 +83,14 @@ pub fn bgrewriteaof(services: &mut Services, e: &mut Engine) -> Result {
         return Err(Error::fixed("ERR Background append only file rewriting already in progress"));
     }
     services.membership.handle(e, Event::Rewrite);
-    let state = if e.is_nested() { "scheduled" } else { "started" };
-    e.out().simple(&format!("Background append only file rewriting {state}"));
+    let state = if e.core.is_nested() { "scheduled" } else { "started" };
+    e.core.out().simple(&format!("Background append only file rewriting {state}"));
     Ok(())
 }
 
 /// LASTSAVE.
 pub fn lastsave(services: &mut Services, e: &mut Engine) -> Result {
-    e.out().int(services.persistence.saving.last_save_s);
+    e.core.out().int(services.persistence.saving.last_save_s);
     Ok(())
 }
 
@@ -117,7 +117,7 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         log!(Warning, "Shutdown manually aborted.");
         services.membership.handle(e, Event::Stop(StopEvent::Abort));
         fail_shutdown(e);
-        e.out().ok();
+        e.core.out().ok();
         return Ok(());
     }
     if !mode.nosave
@@ -125,11 +125,11 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     {
         return Err(busy);
     }
-    if e.is_nested() {
+    if e.core.is_nested() {
         return Err(Error::fixed("ERR Can not execute SHUTDOWN inside a transaction"));
     }
-    e.block_for_shutdown(a);
-    e.defer(Action::Stop(mode));
+    e.core.block_for_shutdown(a);
+    e.core.defer(Action::Stop(mode));
     Ok(())
 }
 
@@ -137,6 +137,6 @@ pub fn shutdown(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 pub fn fail_shutdown(e: &mut Engine) {
     let error = Error::fixed("ERR Errors trying to SHUTDOWN. Check logs.");
     for key in e.blocking().clients_in_shutdown() {
-        e.unblock_with(key, Some(&error));
+        e.core.unblock_with(key, Some(&error));
     }
 }

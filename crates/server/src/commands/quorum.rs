@@ -16,8 +16,8 @@ const WORDS_MAX: usize = 16;
 
 /// Whether the current client may act as a quorum member. Also sets the client's `VOTER` flag to match.
 fn check_and_mark_voter(e: &mut Engine) -> bool {
-    let has_right = e.may_replace_primary();
-    e.client().flags.set(ClientFlags::VOTER, has_right);
+    let has_right = e.core.may_replace_primary();
+    e.core.client().flags.set(ClientFlags::VOTER, has_right);
     has_right
 }
 
@@ -27,7 +27,7 @@ fn refused(error: quorum::CommandError) -> Error {
 
 /// Checks that an operator's subcommand may run: the user has the right, and the server has finished starting.
 fn admit_operator(services: &Services, e: &Engine) -> Result {
-    if !e.may_replace_primary() {
+    if !e.core.may_replace_primary() {
         return Err(Error::new(PeerError::NoRight.to_string()));
     }
     if services.membership.is_starting() { Err(error::LOADING) } else { Ok(()) }
@@ -36,8 +36,8 @@ fn admit_operator(services: &Services, e: &Engine) -> Result {
 /// Replies to a command that was accepted. With a `shortfall`, the reply says what the command still waits for.
 fn accept(e: &mut Engine, shortfall: Option<Shortfall>, advice: &str) -> Result {
     match shortfall {
-        Some(shortfall) => e.out().simple(&format!("OK but {shortfall}{advice}")),
-        None => e.out().ok(),
+        Some(shortfall) => e.core.out().simple(&format!("OK but {shortfall}{advice}")),
+        None => e.core.out().ok(),
     }
     Ok(())
 }
@@ -58,7 +58,7 @@ const HELP: &[(&str, &str)] = &[
 pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let is = |name: &str| a[1].eq_ignore_ascii_case(name.as_bytes());
     if a.len() == 2 && is("help") {
-        return engine::commands::help(e.out(), "QUORUM", HELP);
+        return engine::commands::help(e.core.out(), "QUORUM", HELP);
     }
     if a.len() == 2 && is("found") {
         admit_operator(services, e)?;
@@ -68,7 +68,7 @@ pub fn quorum(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     if a.len() == 2 && is("forget") {
         admit_operator(services, e)?;
         let count = services.membership.change(e, |member, _| member.founder().forget_abandoned());
-        e.out().int(count as i64);
+        e.core.out().int(count as i64);
         return Ok(());
     }
     if is("remove") || is("admit") {
@@ -86,7 +86,7 @@ fn change_machines(services: &mut Services, e: &mut Engine, a: &Args, removes: b
         if removes { member.founder().remove(now, address) } else { member.founder().admit(now, address) }
     });
     outcome.map_err(failed)?;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -100,8 +100,8 @@ fn answer_member(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right: check_and_mark_voter(e) };
     let client = current(e);
     match services.quorum.answer(e, &mut services.membership, client, request) {
-        Some(line) => e.out().simple(&line?),
-        None => e.block_for_answer(a),
+        Some(line) => e.core.out().simple(&line?),
+        None => e.core.block_for_answer(a),
     }
     Ok(())
 }
@@ -111,16 +111,16 @@ pub fn switch(services: &mut Services, e: &mut Engine, site: &[u8]) -> Result {
     let site = String::from_utf8_lossy(site);
     let outcome = services.membership.change(e, |member, now| member.founder().switch(now, &site));
     outcome.map_err(|error| Error::new(error.to_string()))?;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
 /// REPLCONF quorum state.
 pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Result {
-    let (client, seen_ip, own_ip) = (current(e), seen_ip(e), ip_of(&e.client().laddr));
+    let (client, seen_ip, own_ip) = (current(e), seen_ip(e), ip_of(&e.core.client().laddr));
     let from = Introduction { state, seen_ip: &seen_ip, own_ip: &own_ip, has_right: check_and_mark_voter(e) };
     let answer = services.membership.change(e, |member, now| member.introduce(now, client, from));
-    e.out().simple(&answer.map_err(|error| Error::new(error.to_string()))?);
+    e.core.out().simple(&answer.map_err(|error| Error::new(error.to_string()))?);
     Ok(())
 }
 
@@ -130,7 +130,7 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
         let sightings = services.membership.sightings().map_err(refused)?;
         let report = services.membership.quorum_report(crate::dispatch::membership::now(e));
         let data = Finding::Data { epoch: report.epoch, offset: services.membership.offset() };
-        e.out().array(1 + sightings.len());
+        e.core.out().array(1 + sightings.len());
         let mut own = format!("this server {}", if report.has_data { data } else { Finding::NoData });
         if let Some(sites) = &report.sites {
             if let Some(time) = sites.complete_until_ms.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok()) {
@@ -140,9 +140,9 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
                 own += &format!(", and is known to lack {bytes} bytes");
             }
         }
-        e.out().bulk(own.as_bytes());
+        e.core.out().bulk(own.as_bytes());
         for Sighting { address: (host, port), finding } in sightings {
-            e.out().bulk(format!("{host}:{port} {finding}").as_bytes());
+            e.core.out().bulk(format!("{host}:{port} {finding}").as_bytes());
         }
         return Ok(());
     }
@@ -152,7 +152,7 @@ pub fn force(services: &mut Services, e: &mut Engine, word: Option<&[u8]>) -> Re
         None => (Force::IfAllAnswer, ""),
     };
     let shortfall = services.membership.change(e, |member, now| member.founder().force(now, force)).map_err(refused)?;
-    log!(Warning, "REPLICAOF NO ONE FORCE{suffix} (user request from '{}')", e.client().addr);
+    log!(Warning, "REPLICAOF NO ONE FORCE{suffix} (user request from '{}')", e.core.client().addr);
     accept(
         e,
         shortfall,

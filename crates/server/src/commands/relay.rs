@@ -9,6 +9,7 @@ use engine::clients::ClientFlags;
 use engine::clients::sessions::LinkTerms;
 use engine::commands::options::is;
 use engine::engine::Engine;
+use engine::engine::relayed;
 use engine::error::{self, Error, Result};
 use node::sessions::{Event, LoginFailure, NoContact, Response};
 use options::values::TlsAuthClientsUser;
@@ -33,7 +34,7 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
         ClientFlags::SESSION | ClientFlags::REPLICA | ClientFlags::PRIMARY | ClientFlags::VOTER | ClientFlags::SENTINEL;
     // The session's user must inherit nothing of the proxy's login.
     let state = ClientFlags::PUBSUB | ClientFlags::TRACKING | ClientFlags::MONITOR | ClientFlags::DEBUGS;
-    if e.is_nested() || e.client().flags.any(roles | state) || !e.client().watched.is_empty() {
+    if e.core.is_nested() || e.core.client().flags.any(roles | state) || !e.core.client().watched.is_empty() {
         return Err(Error::fixed("ERR CLIENT RELAY needs a new connection to the ordinary port"));
     }
 
@@ -41,7 +42,7 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
         take_news(services, e, a)?;
 
         let group_name = e.config().group_name.to_string();
-        node::proxies::whereabouts(&services.membership, membership::now(e), group_name).encode(e.out());
+        node::proxies::whereabouts(&services.membership, membership::now(e), group_name).encode(e.core.out());
         Ok(())
     } else if is(&a[2], proxy::TRUNK) {
         promise_trunk(services, e, &a[3], a.get(5))
@@ -57,7 +58,7 @@ fn take_news(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let tags = std::mem::take(&mut question.fences);
     services.relay.proxies.note(e, question);
 
-    let now_ms = e.steady_ms();
+    let now_ms = e.core.steady_ms();
     let host = &mut SessionHost::new(e, &mut services.membership);
     for tag in tags {
         services.relay.primary.sessions.handle(now_ms, Event::Fence(tag), host);
@@ -72,7 +73,7 @@ fn parse_introduction(a: &Args) -> Option<Introduction> {
 fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction: Introduction) -> Result {
     refuse_reserve(services, e)?;
 
-    let now_ms = e.steady_ms();
+    let now_ms = e.core.steady_ms();
     let is_proxy = introduction.is_of_proxy();
     let host = &mut SessionHost::introducing(e, &mut services.membership, a);
     let Response { answer, replay } = match services.relay.primary.sessions.introduce(now_ms, introduction, host) {
@@ -81,10 +82,11 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction:
         Err(LoginFailure::Delayed) => return Ok(()),
     };
 
-    answer.encode(e.out());
+    answer.encode(e.core.out());
     if let Answer::Relaying { support, is_exact, has_messages, grant, .. } = answer {
-        e.begin_frames(LinkTerms { carries: support != Support::Basic, is_proxy, is_exact, has_messages, grant });
-        e.deliver_replay(&replay);
+        let link = LinkTerms { carries: support != Support::Basic, is_proxy, is_exact, has_messages, grant };
+        e.relayed.begin_frames(&mut e.core, link);
+        relayed::deliver_replay(&mut e.core, &replay);
     }
     Ok(())
 }
@@ -104,18 +106,18 @@ fn promise_trunk(services: &mut Services, e: &mut Engine, version: &[u8], login:
     // A trunk outlasts the removal of a user and the revocation of a certificate, so its certificate must not log its channels in.
     let has_password = login == Some(b"password");
     let may_be_certified = e.config().tls_auth_clients_user != TlsAuthClientsUser::Off;
-    if !has_password && may_be_certified && e.client().flags.any(ClientFlags::TLS) {
+    if !has_password && may_be_certified && e.core.client().flags.any(ClientFlags::TLS) {
         return no_trunk("A certificate logs in only the connection that has shown it");
     }
     refuse_reserve(services, e)?;
-    services.relay.accept_trunk(e.client().id);
-    e.out().ok();
+    services.relay.accept_trunk(e.core.client().id);
+    e.core.out().ok();
     Ok(())
 }
 
 /// The reserve of `maxclients` is not for the clients of relays.
 fn refuse_reserve(services: &Services, e: &mut Engine) -> Result {
-    if services.sockets.reserve.has(e.client().id) {
+    if services.sockets.reserve.has(e.core.client().id) {
         e.stats_mut().refused_connections += 1;
         return Err(Error::fixed("ERR max number of clients reached"));
     }
@@ -127,14 +129,14 @@ pub fn open_contact(services: &mut Services, e: &mut Engine, a: &Args) -> Result
     admit_relay(e, relay::CONTACT_OPTION)?;
     let tie = Tie::parse(&a[2]).filter(|_| a.len() >= 5).ok_or(error::SYNTAX)?;
 
-    let now_ms = e.steady_ms();
+    let now_ms = e.core.steady_ms();
     let host = &mut SessionHost::new(e, &mut services.membership);
     match services.relay.primary.sessions.open_contact(now_ms, (tie, &a[4]), host) {
         Ok(()) => {
-            e.client().flags.set(ClientFlags::NO_EVICT, true);
-            e.out().ok();
+            e.core.client().flags.set(ClientFlags::NO_EVICT, true);
+            e.core.out().ok();
         }
-        Err(NoContact::Lapsed) => Answer::Lapsed.encode(e.out()),
+        Err(NoContact::Lapsed) => Answer::Lapsed.encode(e.core.out()),
         Err(NoContact::Untied) => {
             return Err(Error::fixed(
                 "ERR This server is no primary of a commit quorum, or the user may not run REPLICAOF",
@@ -149,23 +151,23 @@ pub fn hear_busy(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, relay::BUSY_OPTION)?;
 
     // The busy server may be this server's primary, or one of its relays.
-    let now_ms = e.steady_ms();
+    let now_ms = e.core.steady_ms();
     let run_id = String::from_utf8_lossy(&a[2]);
     services.relay.hear_busy(now_ms, &run_id);
     let host = &mut SessionHost::new(e, &mut services.membership);
     services.relay.primary.sessions.handle(now_ms, Event::Busy(&run_id), host);
 
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
 fn admit_relay(e: &Engine, option: &str) -> Result {
-    if e.is_nested() || e.config().is_cluster() {
+    if e.core.is_nested() || e.config().is_cluster() {
         return Err(Error::new(format!(
             "ERR REPLCONF {option} is not allowed in a transaction, a script or a cluster"
         )));
     }
-    if !e.may_run(&["psync", "?", "-1"]) {
+    if !e.core.may_run(&["psync", "?", "-1"]) {
         return Err(Error::fixed("NOPERM this user may not run 'psync', as a relay has to"));
     }
     Ok(())
@@ -179,9 +181,9 @@ pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     }
     for at in (3..a.len()).step_by(2) {
         let db = base::num::parse_i64(&a[at]).and_then(|db| usize::try_from(db).ok()).ok_or(error::NOT_INTEGER)?;
-        e.note_local_read(db, &a[at + 1]);
+        relayed::note_local_read(&mut e.core, db, &a[at + 1]);
     }
-    let reply = e.terms_of_local_reads().and_then(|terms| {
+    let reply = relayed::terms_of_local_reads(&mut e.core, &e.sharing).and_then(|terms| {
         let member::ReadOffset { history, offset, is_committed } =
             services.membership.read_offset(e).ok_or(Reason::Primary)?;
         let history = History::parse(history.as_str().as_bytes()).expect("it is a replication ID");
@@ -195,6 +197,6 @@ pub fn tell_offset(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
             Terms { run_id: History::parse(services.facts.run_id.as_bytes()), ..terms },
         ))
     });
-    relay::encode_reply(&reply, e.out());
+    relay::encode_reply(&reply, e.core.out());
     Ok(())
 }

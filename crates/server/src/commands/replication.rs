@@ -22,7 +22,7 @@ const STRANGER_LOG_MS: i64 = 60_000;
 /// `REPLICAOF host port [FORCE] | NO ONE [FORCE [PREVIEW | ANYWAY | ALONE]]`.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let is_forced = a.len() >= 4;
-    if e.client().flags.any(ClientFlags::REPLICA) {
+    if e.core.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));
     }
     if services.membership.failover_stage() != Stage::None {
@@ -33,7 +33,7 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             return super::quorum::force(services, e, a.get(4));
         }
         let (was_replica, by_sentinel) =
-            (services.membership.is_replica(), e.client().flags.any(ClientFlags::SENTINEL));
+            (services.membership.is_replica(), e.core.client().flags.any(ClientFlags::SENTINEL));
         services.membership.change(e, |member, now| member.promote(now, by_sentinel)).map_err(|error| match error {
             PromoteError::Loading => error::LOADING,
             PromoteError::Quorum(error) => Error::new(format!("ERR {error}")),
@@ -42,11 +42,11 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             ),
         })?;
         if services.membership.is_candidate() {
-            log!(Notice, "Commit quorum: a candidate now (user request from '{}')", e.client().addr);
+            log!(Notice, "Commit quorum: a candidate now (user request from '{}')", e.core.client().addr);
         } else if was_replica {
-            log!(Notice, "MASTER MODE enabled (user request from '{}')", e.client().addr);
+            log!(Notice, "MASTER MODE enabled (user request from '{}')", e.core.client().addr);
         }
-        e.out().ok();
+        e.core.out().ok();
         return Ok(());
     }
     let port = match base::num::parse_i64(&a[2]) {
@@ -63,20 +63,20 @@ pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             Notice,
             "REPLICAOF would result into synchronization with the master we are already connected with. No operation performed."
         );
-        e.out().simple("OK Already connected to specified master");
+        e.core.out().simple("OK Already connected to specified master");
         return Ok(());
     }
-    log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.client().addr);
+    log!(Notice, "REPLICAOF {host}:{port} enabled (user request from '{}')", e.core.client().addr);
     log!(Notice, "Connecting to MASTER {host}:{port}");
     if is_forced {
         services.membership.change(e, |member, now| member.leave(now, (host, port)));
     } else {
         services.membership.handle(e, Event::Follow((host, port)));
     }
-    if !e.client().is_sentinel() {
+    if !e.core.client().is_sentinel() {
         services.membership.handle(e, Event::OperatorChosePrimary);
     }
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -85,7 +85,7 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let refused = |error: FailoverError| Error::new(format!("ERR {error}"));
     if a.len() == 2 && is(&a[1], "abort") {
         services.membership.change(e, |member, now| member.failover(now, None)).map_err(refused)?;
-        e.out().ok();
+        e.core.out().ok();
         return Ok(());
     }
     if a.len() == 3 && is(&a[1], "site") {
@@ -112,13 +112,13 @@ pub fn failover(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         }
     }
     services.membership.change(e, |member, now| member.failover(now, Some(request))).map_err(refused)?;
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
 /// The member's ID for the current client.
 pub(super) fn current(e: &Engine) -> ReplicaId {
-    replica_id(e, e.current()).expect("the client that runs a command is there")
+    replica_id(e, e.core.current()).expect("the client that runs a command is there")
 }
 
 fn refused(error: SyncError) -> Error {
@@ -127,14 +127,18 @@ fn refused(error: SyncError) -> Error {
 
 /// Refuses a sync while replies are unsent, because they would end up in the middle of the replication data.
 fn refuse_pending_output(e: &mut Engine) -> Result {
-    let is_free = e.out().buf.is_empty();
+    let is_free = e.core.out().buf.is_empty();
     is_free.then_some(()).ok_or(Error::fixed("ERR SYNC and PSYNC are invalid with pending output"))
 }
 
 /// Refuses the command on a session of `primary-port`. Another server's requests must stay on this server, and a relay could not carry the
 /// replication stream.
 fn refuse_session(e: &mut Engine) -> Result {
-    if e.client().flags.any(ClientFlags::SESSION) { Err(engine::clients::sessions::FOR_CLIENTS_ONLY) } else { Ok(()) }
+    if e.core.client().flags.any(ClientFlags::SESSION) {
+        Err(engine::clients::sessions::FOR_CLIENTS_ONLY)
+    } else {
+        Ok(())
+    }
 }
 
 /// Refuses a sync on a cluster primary that has restarted empty, so that it does not empty its replicas.
@@ -146,7 +150,7 @@ fn refuse_while_standing_back(services: &Services) -> Result {
 /// `PSYNC id offset [FAILOVER]`. With FAILOVER, the primary asks this server to take over, and becomes its replica by
 /// the same request.
 pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
-    if e.client().flags.any(ClientFlags::REPLICA) {
+    if e.core.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
     refuse_session(e)?;
@@ -154,7 +158,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     refuse_while_standing_back(services)?;
     if a.get(3).is_some_and(|word| is(word, "failover")) {
         services.membership.change(e, |member, now| member.take_over(now, &a[1])).map_err(refused)?;
-        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.logged_client_line(e.current()));
+        log!(Notice, "MASTER MODE enabled (failover request from '{}')", e.core.logged_client_line(e.core.current()));
     }
     let (client, seen_ip) = (current(e), &seen_ip(e));
     let Some(offset) = base::num::parse_i64(&a[2]) else {
@@ -166,7 +170,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     match services.membership.change(e, |member, now| member.psync(now, request)).map_err(refused)? {
         PsyncAnswer::Continue(line) => {
             e.stats_mut().partial_syncs += 1;
-            e.out().simple(&line);
+            e.core.out().simple(&line);
         }
         PsyncAnswer::FullSync { refused } => {
             e.stats_mut().partial_sync_refusals += u64::from(refused);
@@ -179,7 +183,7 @@ pub fn psync(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
 
 /// SYNC: a full sync without a reply line.
 pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
-    if e.client().flags.any(ClientFlags::REPLICA) {
+    if e.core.client().flags.any(ClientFlags::REPLICA) {
         return Ok(());
     }
     refuse_session(e)?;
@@ -194,8 +198,8 @@ pub fn sync(services: &mut Services, e: &mut Engine) -> Result {
 
 /// Marks the current client as a replica.
 fn attached(e: &mut Engine) {
-    e.client().flags.set(ClientFlags::REPLICA, true);
-    e.defer(Action::FeedReplica(e.current()));
+    e.core.client().flags.set(ClientFlags::REPLICA, true);
+    e.core.defer(Action::FeedReplica(e.core.current()));
 }
 
 /// What the current client has announced about itself as a replica.
@@ -351,8 +355,8 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 return Ok(());
             }
             () if is(option, "getack") => {
-                if services.membership.is_replica() && e.client().flags.any(ClientFlags::PRIMARY) {
-                    e.defer(Action::Acknowledge);
+                if services.membership.is_replica() && e.core.client().flags.any(ClientFlags::PRIMARY) {
+                    e.core.defer(Action::Acknowledge);
                 }
                 return Ok(());
             }
@@ -361,7 +365,7 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
             }
         }
     }
-    e.out().ok();
+    e.core.out().ok();
     Ok(())
 }
 
@@ -372,11 +376,11 @@ fn compare_groups(services: &mut Services, e: &mut Engine, name: &[u8]) -> Resul
     if !own.excludes(name) {
         return Ok(());
     }
-    if services.stranger_logged_ms.is_none_or(|at_ms| e.steady_ms() - at_ms >= STRANGER_LOG_MS) {
-        services.stranger_logged_ms = Some(e.steady_ms());
+    if services.stranger_logged_ms.is_none_or(|at_ms| e.core.steady_ms() - at_ms >= STRANGER_LOG_MS) {
+        services.stranger_logged_ms = Some(e.core.steady_ms());
         log!(Warning, "Refusing the server at {}: its group-name is '{theirs}', not '{own}'", seen_ip(e));
     }
-    let key = e.current();
+    let key = e.core.current();
     e.clients_mut().close_after_reply(key);
     Err(Error::new(format!("{} its group-name is '{own}', not '{theirs}'", group_name::REFUSAL)))
 }
@@ -399,7 +403,7 @@ fn tell_role(services: &Services, e: &mut Engine) -> Result {
         }
         None => text.push_str("role:master\r\n"),
     }
-    e.out().bulk(text.as_bytes());
+    e.core.out().bulk(text.as_bytes());
     Ok(())
 }
 
@@ -407,7 +411,7 @@ const NO_SENTINEL: &str = "NOPERM this user may not run 'replicaof', as a sentin
 
 /// A sentinel tells this server, which could not ask at its start, that it is still the primary of this name.
 fn confirmed(services: &mut Services, e: &mut Engine, name: &[u8]) -> Result {
-    if !e.may_replace_primary() {
+    if !e.core.may_replace_primary() {
         return Err(Error::fixed(NO_SENTINEL));
     }
     services.membership.handle(e, Event::SentinelConfirms(String::from_utf8_lossy(name).into_owned()));
@@ -423,10 +427,10 @@ fn watched(services: &mut Services, e: &mut Engine, hello: &[u8]) -> Result {
         return Err(Error::fixed("ERR REPLCONF sentinel-hello needs the message that sentinels publish"));
     };
     // This needs the right to run `REPLICAOF`, because at the next start the remembered sentinels decide which primary this server follows.
-    if !e.may_replace_primary() {
+    if !e.core.may_replace_primary() {
         return Err(Error::fixed(NO_SENTINEL));
     }
-    e.client().flags.set(ClientFlags::SENTINEL, true);
+    e.core.client().flags.set(ClientFlags::SENTINEL, true);
     let sentinel::Hello { name, run_id, host, port, primary_host, primary_port, config_epoch, .. } = hello;
     let primary = (primary_host, primary_port);
     services.membership.handle(e, Event::SentinelHello { name, run_id, address: (host, port), primary, config_epoch });
@@ -438,11 +442,11 @@ fn acknowledged(services: &mut Services, e: &mut Engine, offset: i64) {
     let id = current(e);
     services.membership.handle(e, Event::ReplicaAcknowledged(id, offset));
     if let Some(replica) = services.membership.replicas().get(id).filter(|replica| replica.is_online()) {
-        e.note_lag(replica.lag_ms(e.steady_ms()) as u64);
+        e.core.note_lag(replica.lag_ms(e.core.steady_ms()) as u64);
     }
     if e.blocking().awaiting_acknowledgements() > 0 {
         let offsets: Vec<u64> = services.membership.replicas().acknowledged().collect();
-        e.replicas_acknowledged(&offsets);
+        e.core.replicas_acknowledged(&offsets);
     }
 }
 
@@ -492,19 +496,19 @@ fn wait_for(
     if timeout_ms < 0 {
         return Err(error::TIMEOUT_NEGATIVE);
     }
-    if timeout_ms.checked_add(e.steady_ms()).is_none() {
+    if timeout_ms.checked_add(e.core.steady_ms()).is_none() {
         return Err(Error::fixed("ERR timeout is out of range"));
     }
     // The client's last write may belong to a longer history that a full sync has replaced.
-    let offset = e.client().write_offset.min(e.propagation().end_offset);
+    let offset = e.core.client().write_offset.min(e.propagation().end_offset);
     let mut wanted = Acknowledgements { offset, replicas, have: 0, local };
-    if wanted.count(services.membership.synced_offset(), reported) || e.is_nested() {
-        wanted.reply(e.out());
+    if wanted.count(services.membership.synced_offset(), reported) || e.core.is_nested() {
+        wanted.reply(e.core.out());
         return Ok(());
     }
-    e.block_for_replicas(a, wanted, timeout_ms);
+    e.core.block_for_replicas(a, wanted, timeout_ms);
     if wanted.have < replicas && !e.actions().contains(&Action::AskReplicas) {
-        e.defer(Action::AskReplicas);
+        e.core.defer(Action::AskReplicas);
     }
     Ok(())
 }
@@ -514,25 +518,25 @@ pub fn role(services: &mut Services, e: &mut Engine) -> Result {
     services.membership.catch_up(e);
     if let Some(link) = services.membership.link() {
         let (host, port) = link.primary();
-        e.out().array(5);
-        e.out().bulk(b"slave");
-        e.out().bulk(host.as_bytes());
-        e.out().int(i64::from(*port));
-        e.out().bulk(link.state_name().as_bytes());
-        e.out().int(if link.is_up() { services.membership.offset() as i64 } else { -1 });
+        e.core.out().array(5);
+        e.core.out().bulk(b"slave");
+        e.core.out().bulk(host.as_bytes());
+        e.core.out().int(i64::from(*port));
+        e.core.out().bulk(link.state_name().as_bytes());
+        e.core.out().int(if link.is_up() { services.membership.offset() as i64 } else { -1 });
         return Ok(());
     }
     let replicas = services.membership.replicas();
-    e.out().array(3);
-    e.out().bulk(b"master");
-    e.out().int(services.membership.offset() as i64);
-    e.out().array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
+    e.core.out().array(3);
+    e.core.out().bulk(b"master");
+    e.core.out().int(services.membership.offset() as i64);
+    e.core.out().array(replicas.iter().filter(|(_, replica)| replica.is_online()).count());
     for (id, replica) in replicas.iter().filter(|(_, replica)| replica.is_online()) {
         let (ip, port) = replicas.contact(id).map_or(("", 0), |contact| (contact.ip(), contact.port));
-        e.out().array(3);
-        e.out().bulk(ip.as_bytes());
-        e.out().bulk(port.to_string().as_bytes());
-        e.out().bulk(replica.acknowledged().to_string().as_bytes());
+        e.core.out().array(3);
+        e.core.out().bulk(ip.as_bytes());
+        e.core.out().bulk(port.to_string().as_bytes());
+        e.core.out().bulk(replica.acknowledged().to_string().as_bytes());
     }
     Ok(())
 }

@@ -31,9 +31,9 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
     let failed = |error: std::io::Error| Error::new(format!("ERR Rewriting config file: {error}{advice}"));
     datafiles::mounted::check_own().map_err(failed)?;
     let old = persist::disk::found(RealDisk.read(path.as_ref())).map_err(failed)?.unwrap_or_default();
-    let new = first_role::keep(engine.rewritten_config(&old, purpose)?, engine.config());
+    let new = first_role::keep(engine.sharing.rewritten_config(&engine.core, &old, purpose)?, engine.config());
     datafiles::files::replace(path.as_ref(), &new).map_err(failed)?;
-    engine.note_config_rewritten(purpose);
+    engine.sharing.note_config_rewritten(&mut engine.core, purpose);
     if purpose != Rewrite::Role {
         saved_users::save(engine).map_err(|why| Error::new(format!("ERR The config file is rewritten. {why}")))?;
     }
@@ -44,6 +44,6 @@ pub fn rewrite_file(engine: &mut Engine, purpose: Rewrite) -> Result {
 /// Lets a primary start or stop sharing users and options, and keeps the file of the saved users consistent with that. The event loop calls
 /// this at each tick.
 pub fn update_sharing(engine: &mut Engine) {
-    engine.update_sharing();
+    engine.sharing.update_sharing(&mut engine.core);
     saved_users::rewrite_if_stale(engine);
 }

@@ -122,7 +122,7 @@ pub fn is_left_to_files(e: &Engine, option: &OptionSpec) -> bool {
         return true;
     }
 
-    let entry = e.sharing().table().get(&Key::new(Kind::Option, option.name.as_bytes()));
+    let entry = e.sharing.table().get(&Key::new(Kind::Option, option.name.as_bytes()));
     entry.is_none_or(|entry| entry.value.is_none())
 }
 

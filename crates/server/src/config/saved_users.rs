@@ -35,7 +35,8 @@ pub fn read(engine: &mut Engine) -> Result<(), String> {
         )
     };
     if let Some(bytes) = persist::disk::found(RealDisk.read(&path)).map_err(|error| unusable(error.to_string()))? {
-        engine.start_with_saved_users(Record::parse(&bytes).map_err(|malformed| unusable(malformed.to_string()))?);
+        let record = Record::parse(&bytes).map_err(|malformed| unusable(malformed.to_string()))?;
+        engine.sharing.start_with_saved_users(&mut engine.core, record);
     }
     Ok(())
 }
@@ -54,13 +55,13 @@ fn write(config: &Config, record: &Record) -> Result<(), String> {
 /// # Errors
 /// If the file cannot be written, and there is data that could undo the saved users.
 pub fn save(engine: &mut Engine) -> Result<(), String> {
-    let Some(record) = engine.users_to_save() else { return Ok(()) };
+    let Some(record) = engine.sharing.users_to_save() else { return Ok(()) };
     write(engine.config(), &record).or_else(|why| if has_older_state(engine.config()) { Err(why) } else { Ok(()) })
 }
 
 /// Writes `dump.rdb.users` again if its content would mislead the next start.
 pub(super) fn rewrite_if_stale(engine: &mut Engine) {
-    if let Some(record) = engine.users_to_save_again().filter(|_| has_older_state(engine.config())) {
+    if let Some(record) = engine.sharing.users_to_save_again().filter(|_| has_older_state(engine.config())) {
         // `write` logs a failure, and no client waits for the outcome.
         _ = write(engine.config(), &record);
     }

@@ -98,9 +98,9 @@ pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
 }
 
 fn add_client(engine: &mut Engine, connections: &mut Connections, id: ConnId, ends: (String, String)) -> ClientKey {
-    let key = engine.add_client(ends.0, ends.1, connections.socket(id).map_or(-1, |fd| fd.as_raw_fd()));
+    let key = engine.core.add_client(ends.0, ends.1, connections.socket(id).map_or(-1, |fd| fd.as_raw_fd()));
     engine.clients_mut()[key].takes_shared = true;
-    engine.become_default_user(key);
+    engine.core.become_default_user(key);
     connections.add_client(id, key.0);
     key
 }
@@ -110,13 +110,13 @@ fn make_room(engine: &mut Engine, connections: &Connections, reserve: &mut Reser
     let Some(key) = reserve.take_stranger(engine, connections) else { return false };
     log!(Verbose, "Closing {} before its login, since maxclients is reached", engine.clients()[key].addr);
     engine.stats_mut().refused_connections += 1;
-    engine.close(key);
+    engine.core.close(key);
     true
 }
 
 /// The current client's IP address.
 pub fn seen_ip(e: &Engine) -> String {
-    ip_of(&e.clients()[e.current()].addr)
+    ip_of(&e.clients()[e.core.current()].addr)
 }
 
 /// The IP address of `ip:port`.
@@ -148,7 +148,7 @@ fn become_certified_user(cx: &mut Context, id: ConnId, key: ClientKey) -> Option
         TlsAuthClientsUser::Cn => cx.connections.net_mut().peer(id).map(|peer| peer.common_name.into_iter().collect()),
         TlsAuthClientsUser::Uri => cx.connections.net_mut().peer(id).map(|peer| peer.uris),
     };
-    let user = names?.into_iter().find(|name| cx.engine.become_named_user(key, name.as_bytes()));
+    let user = names?.into_iter().find(|name| cx.engine.core.become_named_user(key, name.as_bytes()));
     match &user {
         Some(name) => log!(Verbose, "TLS: {} is the user '{}'", cx.client_text(id), Private(name)),
         None => log!(Verbose, "TLS: no enabled user has a name of the certificate of {}", cx.client_text(id)),

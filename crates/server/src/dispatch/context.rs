@@ -9,6 +9,7 @@ use base::private::Private;
 use engine::clients::pause::Holder;
 use engine::clients::{Client, ClientFlags, ClientKey};
 use engine::engine::Engine;
+use engine::engine::relayed;
 use member::Event;
 use net::{ConnId, Outgoing, SendFlags};
 use resp::Inserts;
@@ -42,11 +43,11 @@ pub fn wait_of(engine: &Engine, conn: &Conn, client: &Client) -> Option<Wait> {
         }
         // A script that waits in the debugger does not continue by itself.
         let runs_script = engine.client_of_script() == key_of(conn) && !client.flags.any(ClientFlags::DEBUGGING);
-        let other = if engine.is_migrating_for(client.id) { Wait::Turn } else { Wait::Blocked };
+        let other = if engine.cluster.is_migrating_for(client.id) { Wait::Turn } else { Wait::Blocked };
         Some(if runs_script { Wait::Script } else { other })
     } else if client.flags.any(ClientFlags::POSTPONED | ClientFlags::MOVING) {
         let is_paused =
-            [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause().is_held_by(*by, engine.steady_ms()));
+            [Holder::Client, Holder::Sentinel].iter().any(|by| engine.pause().is_held_by(*by, engine.core.steady_ms()));
         // The request of a client that has left while its proxy was silent must not run late.
         Some(if is_paused || client.flags.any(ClientFlags::UNHEARD) { Wait::Pause } else { Wait::Turn })
     } else if conn.is_output_full() {
@@ -108,7 +109,7 @@ impl Context<'_> {
         loop {
             let Some(conn) = self.connections.get_mut(id) else { return };
             let Some(key) = key_of(conn) else { return };
-            let stream_end = self.engine.end_of_messages();
+            let stream_end = relayed::end_of_messages(&self.engine.core);
             let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
 
             let len = client.out.buf.len();
@@ -238,7 +239,7 @@ impl Context<'_> {
 
     #[inline]
     fn note_sent(&mut self, id: ConnId, key: ClientKey) {
-        let now_ms = self.engine.steady_ms();
+        let now_ms = self.engine.core.steady_ms();
         let Some(conn) = self.connections.get(id) else { return };
         let Some(client) = self.engine.clients_mut().get_mut(key) else { return };
 
@@ -270,7 +271,7 @@ impl Context<'_> {
         if self.engine.client_memory().is_watched()
             && let Some(key) = self.key(id)
         {
-            self.engine.count_client_memory(key);
+            self.engine.core.count_client_memory(key);
         }
     }
 
@@ -327,7 +328,7 @@ impl Context<'_> {
         }
 
         // The buffer may outlive its client for a moment, and no key must be evicted for it.
-        self.engine.add_freeing(self.connections.large_send_bytes(id));
+        self.engine.core.add_freeing(self.connections.large_send_bytes(id));
         if let Some(slot) = self.connections.close(id) {
             self.forget(ClientKey(slot));
         }

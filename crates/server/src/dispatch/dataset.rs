@@ -41,7 +41,7 @@ pub fn clear(engine: &mut Engine) {
     let empty = engine.store().keyspace.empty_like();
     engine.store_mut().replace_data(empty);
     engine.scripts_mut().flush_functions();
-    engine.flush_notifications();
+    engine.core.flush_notifications();
 }
 
 /// Replaces the data with a loaded set. `source` is where that came from, for the log.
@@ -61,9 +61,9 @@ pub fn replace_data(engine: &mut Engine, loaded: Loaded, source: &str) {
     engine.store_mut().replace_data(loaded.keyspace);
     engine.scripts_mut().replace_functions(loaded.functions);
     engine.store_mut().deviation = engine::store::deviation::Deviation::adopted(loaded.deviation);
-    engine.replace_shared(&loaded.shared);
-    engine.replace_notes(loaded.notes);
-    engine.flush_notifications();
+    engine.sharing.replace_shared(&mut engine.core, &loaded.shared);
+    engine.core.replace_notes(loaded.notes);
+    engine.core.flush_notifications();
 }
 
 /// One builder thread for each core but one. They suit a load during which the server has no data to serve.

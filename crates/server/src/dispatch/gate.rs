@@ -35,8 +35,8 @@ pub fn mark_requests_without_data(
             if request.command.is_some() {
                 continue;
             }
-            match engine.resolve(&batch.args(bytes, request)) {
-                Ok(command) if uses_data(command) || engine.flags_for_notes(command).is_some() => {}
+            match engine.core.resolve(&batch.args(bytes, request)) {
+                Ok(command) if uses_data(command) || engine.core.flags_for_notes(command).is_some() => {}
                 Ok(command) if command.spec.publishes() => batch.hashes[at] = PUBLISHES,
                 Ok(command) if command.flags.has(Flags::SHOWS_USERS) => batch.hashes[at] = SHOWS_USERS,
                 // Libraries try unknown commands when they connect, and that error must not wait for a commit.
@@ -212,7 +212,7 @@ pub fn hold_replies(
         probed.append(&mut engine.sessions_mut().confirming);
     }
     probed.sort_unstable();
-    let has_changed_users = engine.sharing_mut().take_change_of_users();
+    let has_changed_users = engine.sharing.take_change_of_users();
     let Some(mut gate) = membership.commit(engine) else { return engine.store_mut().removals.clear() };
 
     if has_changed_users {
@@ -261,7 +261,7 @@ pub fn hold_replies(
             let accesses = part.requests.clone().map(|at| judge(batch.requests[at].command, batch.hashes[at]));
             barrier = barrier.max(gate.requests(accesses));
         }
-        if footprints.is_none() && engine.commits_messages() && !was_unwritable {
+        if footprints.is_none() && engine.relayed.commits_messages(&engine.core) && !was_unwritable {
             let has_message = part.requests.clone().any(|at| publishes(batch.requests[at].command, batch.hashes[at]));
             if has_message {
                 barrier = barrier.max(gate.request(Access::Message));
@@ -388,6 +388,6 @@ pub fn refuse(cx: &mut Context, Refused { client, output, closes }: Refused) {
 /// the reply: not the end of a blocking command, nor a message.
 fn close_with_unknown_outcome(cx: &mut Context, id: ConnId, key: ClientKey) {
     // Close first and flush second, so that a relay learns that the session cannot continue.
-    cx.engine.close(key);
+    cx.engine.core.close(key);
     cx.flush(id);
 }

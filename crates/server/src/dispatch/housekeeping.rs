@@ -77,13 +77,13 @@ impl Timers {
 
     /// Removes expired keys and the keys of lost slots, and evicts keys for `maxmemory`. If work is left, the next tick comes sooner.
     pub fn expire_and_evict(&mut self, engine: &mut Engine, is_starting: bool) {
-        let now_ms = engine.steady_ms();
-        let has_lost_keys = engine.is_cluster() && engine.drop_more_slots();
+        let now_ms = engine.core.steady_ms();
+        let has_lost_keys = engine.core.is_cluster() && engine.cluster.drop_more_slots(&mut engine.core);
         if !expire_keys(engine, is_starting) || has_lost_keys {
             self.next_ms = now_ms + BUSY_TICK_MS;
         }
         // Evicting here catches a lowered `maxmemory`, and memory growth that no command caused.
-        if engine.conditions().any(Conditions::MEMORY) && engine.evict() == Room::Later {
+        if engine.core.conditions().any(Conditions::MEMORY) && engine.core.evict() == Room::Later {
             self.next_ms = now_ms + EVICTION_TICK_MS;
         }
     }
@@ -92,22 +92,22 @@ impl Timers {
     pub fn tidy_tracking(&mut self, engine: &mut Engine) {
         let began_ns = monotonic_ns();
         let has_time = || monotonic_ns() - began_ns < TRACKING_NS;
-        while engine.limit_tracked_keys(TRACKING_PORTION) {
+        while engine.core.limit_tracked_keys(TRACKING_PORTION) {
             if !has_time() {
-                self.next_ms = self.next_ms.min(engine.steady_ms() + BUSY_TICK_MS);
+                self.next_ms = self.next_ms.min(engine.core.steady_ms() + BUSY_TICK_MS);
                 return;
             }
         }
-        while engine.forget_departed_readers(TRACKING_PORTION) && has_time() {}
+        while engine.core.forget_departed_readers(TRACKING_PORTION) && has_time() {}
     }
 
     /// Runs a slice of active defragmentation.
     pub fn defragment(&mut self, engine: &mut Engine, defragmenter: &mut Defragmenter) {
         let began_ns = monotonic_ns();
-        if let Some(next_ms) = engine.defragment(defragmenter) {
+        if let Some(next_ms) = engine.core.defragment(defragmenter) {
             self.next_ms = self.next_ms.min(next_ms);
             let took_ms = monotonic_ns().saturating_sub(began_ns) / 1_000_000;
-            engine.note_latency("active-defrag-cycle", took_ms);
+            engine.core.note_latency("active-defrag-cycle", took_ms);
         }
     }
 }
@@ -127,7 +127,7 @@ impl Round {
         // CONFIG RESETSTAT may have reset the counter.
         let commands = engine.stats().commands_total.saturating_sub(commands_before);
         // The engine reads the clock after each command anyway.
-        let batch_ns = engine.batch_ns();
+        let batch_ns = engine.core.batch_ns();
         let command_ns = if commands > 0 { batch_ns.end - batch_ns.start } else { 0 };
         Self { began_ns: batch_ns.start, commands, command_ns }
     }
@@ -146,9 +146,9 @@ impl Round {
 
 /// After the commands of a round: notes how much memory is still being freed, and writes the invalidations that the commands caused.
 pub fn before_replies(engine: &mut Engine, freer: &Freer, connections: &mut Connections) {
-    engine.set_freeing(freer.counts.pending_bytes() + connections.abandoned_bytes());
+    engine.core.set_freeing(freer.counts.pending_bytes() + connections.abandoned_bytes());
     engine.store().keyspace.forget_kept();
-    engine.broadcast_invalidations();
+    engine.core.broadcast_invalidations();
 }
 
 /// Hands what the round has discarded to the freeing thread.
@@ -161,12 +161,12 @@ pub fn free_trash(engine: &mut Engine, freer: &Freer) {
         let trash = keyspace.take_trash();
         let objects = trash.keys();
         freer.free(trash, Size { objects, bytes });
-        engine.add_freeing(bytes);
+        engine.core.add_freeing(bytes);
     }
     while let Some(interpreter) = engine.scripts_mut().discarded.pop() {
         let bytes = interpreter.memory_used();
         freer.free(interpreter, Size { objects: 0, bytes });
-        engine.add_freeing(bytes);
+        engine.core.add_freeing(bytes);
     }
     for readers in engine.store_mut().tracking.discarded.drain(..) {
         freer.free(readers, Size::default());
@@ -184,9 +184,9 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
     let started = monotonic_ns();
     if engine.store().is_replica && !engine.store().frozen {
         while engine.store_mut().expire_own(EXPIRE_PORTION) == EXPIRE_PORTION && monotonic_ns() - started < EXPIRE_NS {}
-        engine.propagate(0, b"");
+        engine.core.propagate(0, b"");
     }
-    if engine.store().is_replica || !engine.store().active_expire || !engine.may_remove_keys() || is_starting {
+    if engine.store().is_replica || !engine.store().active_expire || !engine.core.may_remove_keys() || is_starting {
         return true;
     }
     let effort = engine.config().active_expire_effort.get() as u64;
@@ -199,7 +199,7 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
         }
         loop {
             let removed = engine.store_mut().expire_some(db, EXPIRE_PORTION);
-            engine.propagate(db, b"");
+            engine.core.propagate(db, b"");
             if removed < EXPIRE_PORTION {
                 break;
             }
@@ -211,7 +211,7 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
         }
     }
     let took_ns = monotonic_ns() - started;
-    engine.note_latency("expire-cycle", took_ns / 1_000_000);
+    engine.core.note_latency("expire-cycle", took_ns / 1_000_000);
     engine.store_mut().stats.expire_ns += took_ns;
     engine.store_mut().note_stale_keys(all_done);
     all_done
@@ -219,7 +219,7 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
 
 /// Samples the rates and the peak of memory.
 pub fn sample(engine: &mut Engine) {
-    let (steady_ms, now_s, used) = (engine.steady_ms(), engine.store().now_ms / 1000, engine.store().meter.used());
+    let (steady_ms, now_s, used) = (engine.core.steady_ms(), engine.store().now_ms / 1000, engine.store().meter.used());
     let stats = engine.stats_mut();
     let rounds = &stats.rounds;
     let counters = [
@@ -253,15 +253,15 @@ pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
     for id in over.filter_map(|(key, _)| cx.conn_of(key)).collect::<Vec<_>>() {
         limits::check_output(cx, id);
     }
-    cx.engine.count_all_client_memory();
+    cx.engine.core.count_all_client_memory();
     cx.engine.store().meter.refresh();
     if cx.engine.config().activedefrag {
-        defragmenter.review(cx.engine.steady_ms(), cx.engine.config(), keyspace::memory::allocator());
+        defragmenter.review(cx.engine.core.steady_ms(), cx.engine.config(), keyspace::memory::allocator());
     }
 }
 
 fn close_idle_clients(cx: &mut Context) {
-    let (now_ms, limit_ms) = (cx.engine.steady_ms(), cx.engine.config().timeout.get() * 1000);
+    let (now_ms, limit_ms) = (cx.engine.core.steady_ms(), cx.engine.config().timeout.get() * 1000);
     if limit_ms == 0 {
         return;
     }
@@ -287,7 +287,7 @@ fn close_idle_clients(cx: &mut Context) {
             client.active_ms = now_ms;
         } else if !may_read_at_relay {
             log!(Verbose, "Closing idle client");
-            cx.engine.close(key);
+            cx.engine.core.close(key);
         }
     }
 }

@@ -52,7 +52,7 @@ pub fn evict_clients(cx: &mut Context) {
 /// Closes a client for `maxmemory-clients`.
 #[cold]
 pub fn evict_client(cx: &mut Context, key: ClientKey) {
-    log!(Notice, "Evicting client: {}", cx.engine.logged_client_line(key));
+    log!(Notice, "Evicting client: {}", cx.engine.core.logged_client_line(key));
     cx.engine.stats_mut().evicted_clients += 1;
     match cx.conn_of(key) {
         Some(id) => cx.discard(id),
@@ -92,7 +92,7 @@ pub fn output_limit(config: &Config, client: &Client) -> Option<OutputLimit> {
 
 /// Closes a client whose unread output exceeds the limit of its class.
 pub fn check_output(cx: &mut Context, id: ConnId) {
-    let (now_ms, Some(key)) = (cx.engine.steady_ms(), cx.key(id)) else { return };
+    let (now_ms, Some(key)) = (cx.engine.core.steady_ms(), cx.key(id)) else { return };
     let Some(limit) = cx.engine.clients().get(key).and_then(|client| output_limit(cx.engine.config(), client)) else {
         return;
     };

@@ -50,7 +50,7 @@ impl std::ops::Deref for Membership {
 /// The current time as a `Now`, for the member.
 #[inline]
 pub fn now(engine: &Engine) -> Now {
-    Now { ms: engine.steady_ms(), ns: crate::os::clock::monotonic_ns(), unix_s: engine.store().now_ms / 1000 }
+    Now { ms: engine.core.steady_ms(), ns: crate::os::clock::monotonic_ns(), unix_s: engine.store().now_ms / 1000 }
 }
 
 /// The ID by which the member knows a client.
@@ -101,8 +101,8 @@ impl Membership {
     /// See [`Member::read_offset`]. The running client gets the answer.
     pub fn read_offset(&mut self, engine: &mut Engine) -> Option<member::ReadOffset> {
         let answer = self.change(engine, |member, now| member.read_offset(now))?;
-        if answer.is_committed && !self.told_offset.contains(&engine.current()) {
-            self.told_offset.push(engine.current());
+        if answer.is_committed && !self.told_offset.contains(&engine.core.current()) {
+            self.told_offset.push(engine.core.current());
         }
         Some(answer)
     }
@@ -134,7 +134,7 @@ impl Membership {
         }
 
         if !engine.propagation().bytes.is_empty() {
-            engine.take_effects(|bytes| self.node.member_mut().record(bytes));
+            engine.core.take_effects(|bytes| self.node.member_mut().record(bytes));
             debug_assert_eq!(self.offset(), engine.propagation().end_offset);
         }
 
@@ -145,10 +145,10 @@ impl Membership {
             }
         }
 
-        let is_paused = engine.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
+        let is_paused = engine.core.conditions().any(Conditions::PAUSED) && engine.pause().holds_writes(now.ms);
         let stream_db = self.stream_db(engine);
         self.node.member_mut().set_engine_state(EngineState {
-            script_suspended: engine.script_suspended(),
+            script_suspended: engine.core.script_suspended(),
             is_paused,
             is_paused_by_sentinel: is_paused && engine.pause().is_held_by(Holder::Sentinel, now.ms),
             stream_db,
@@ -158,7 +158,7 @@ impl Membership {
     }
 
     fn update_engine(&mut self, engine: &mut Engine, now: Now) {
-        engine.set_log_end(self.offset());
+        engine.core.set_log_end(self.offset());
         if self.stream_client.is_some_and(|(_, attempt)| attempt != self.attempt()) {
             self.leave_stream(engine, now);
         }
@@ -180,7 +180,7 @@ impl Membership {
             // The stream's client has a suspended script, and the rest of its transaction may select another database.
             self.node.member_mut().handle(now, Event::DataDiffers);
         }
-        engine.close(key);
+        engine.core.close(key);
     }
 
     /// The only place where the member's decisions reach the engine.
@@ -196,7 +196,7 @@ impl Membership {
             }
         }
 
-        let follows_another = engine.status().primary.as_ref() != self.primary();
+        let follows_another = engine.core.status().primary.as_ref() != self.primary();
         let role_changes = follows_another || engine.store().is_replica != is_replica;
         self.applied = Some(status);
         engine.apply(self.status_for(engine, status));
@@ -286,7 +286,7 @@ impl Membership {
     pub fn commit(&mut self, engine: &mut Engine) -> Option<Gate<'_>> {
         let now = self.update_member(engine);
         let boot_ms = if self.node.member().needs_boot_clock() { clock::boot_ms() } else { 0 };
-        self.node.member_mut().commit(now, member::BootTime::from_ms(boot_ms), engine.local_effects())
+        self.node.member_mut().commit(now, member::BootTime::from_ms(boot_ms), engine.core.local_effects())
     }
 
     /// Takes the clients whose new replies contain the commit offset.
@@ -325,14 +325,14 @@ impl Membership {
     /// Bytes of the primary's stream have arrived.
     #[inline]
     pub fn heard_primary(&mut self, engine: &Engine, bytes: u64) {
-        self.node.member_mut().heard_primary(engine.steady_ms(), bytes);
+        self.node.member_mut().heard_primary(engine.core.steady_ms(), bytes);
     }
 
     /// Appends a command of our primary to the log, unchanged, after it has run. The commands of a transaction are held until its end, so
     /// that a snapshot or a new link can always begin at the end of the log.
     #[inline]
     pub fn receive(&mut self, engine: &mut Engine, raw: &[u8]) {
-        let flags = engine.clients().get(engine.current()).map(|client| client.flags).unwrap_or_default();
+        let flags = engine.clients().get(engine.core.current()).map(|client| client.flags).unwrap_or_default();
         if flags.any(ClientFlags::CLOSING) {
             // Do not log a command that broke the stream. In the append-only file it would make the next start fail.
             return;
@@ -340,10 +340,10 @@ impl Membership {
 
         let in_transaction = flags.any(ClientFlags::MULTI);
         self.node.member_mut().receive(raw, in_transaction);
-        engine.add_uncounted(raw.len());
+        engine.core.add_uncounted(raw.len());
         if !in_transaction {
-            engine.set_log_end(self.offset());
-            engine.set_followed_db(engine.store().db);
+            engine.core.set_log_end(self.offset());
+            engine.core.set_followed_db(engine.store().db);
         }
     }
 
@@ -354,7 +354,7 @@ impl Membership {
     pub fn attach_stream(&mut self, engine: &mut Engine, key: ClientKey, attempt: u64, db: Option<usize>) {
         let db = db.unwrap_or(self.stream_db);
         engine.clients_mut()[key].db = db;
-        engine.set_followed_db(db);
+        engine.core.set_followed_db(db);
         self.stream_client = Some((key, attempt));
     }
 
@@ -436,7 +436,7 @@ impl Membership {
     pub fn answer_fsync_waiters(&mut self, engine: &mut Engine) {
         if self.has_fsync_waiters {
             let replicas = self.await_fsyncs();
-            self.has_fsync_waiters = engine.fsyncs_acknowledged(self.aof().synced_offset(), &replicas);
+            self.has_fsync_waiters = engine.core.fsyncs_acknowledged(self.aof().synced_offset(), &replicas);
         }
     }
 

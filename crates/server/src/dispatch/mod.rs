@@ -58,8 +58,8 @@ fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
 /// # Errors
 /// If a thread or its network backend cannot be created.
 pub fn start_io_threads(engine: &Engine, net: &mut net::Net, failed: &LoopHandle<String>) -> Result<(), StartError> {
-    let table = engine.table();
-    let has_own_names = !engine.has_renamed_commands();
+    let table = engine.core.table();
+    let has_own_names = !engine.core.has_renamed_commands();
     let order = engine.store().keyspace.order();
     let resolve = move |args: &Args| -> (Command, u64) {
         let command = if has_own_names { table.resolve_plain(args) } else { None };
@@ -183,7 +183,7 @@ impl Dispatcher {
             }
 
             if newest.is_some() {
-                cx.engine.clients_mut()[key].active_ms = cx.engine.steady_ms();
+                cx.engine.clients_mut()[key].active_ms = cx.engine.core.steady_ms();
             }
             cx.connections.keep_input(id, slot, wait, is_authenticated);
             if is_paced {
@@ -205,7 +205,7 @@ impl Dispatcher {
             let unparsed = slot.map_or(conn.input_len(), |slot| cx.connections.net().data(slot).len());
             let bytes_before = client.traffic.received_bytes.wrapping_sub(unparsed as u64);
             let resolve = |args: &Args| {
-                let command = engine.find_plain(args);
+                let command = engine.core.find_plain(args);
                 (command, first_key(command, args).map_or(0, |key| engine.store().keyspace.hash(key)))
             };
             let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
@@ -270,10 +270,10 @@ impl Dispatcher {
         host: &mut H,
     ) {
         if engine.client_memory().is_watched() {
-            engine.add_uncounted(self.measure(connections));
+            engine.core.add_uncounted(self.measure(connections));
         }
-        self.was_refused = engine.conditions().any(Conditions::NO_QUORUM);
-        self.was_unwritable = engine.conditions().any(Conditions::NO_STORAGE);
+        self.was_refused = engine.core.conditions().any(Conditions::NO_QUORUM);
+        self.was_unwritable = engine.core.conditions().any(Conditions::NO_STORAGE);
 
         let total = self.batch.requests.len();
         let mut next = 0;
@@ -288,12 +288,12 @@ impl Dispatcher {
                 if open != Some(part) {
                     if open.is_some() {
                         open = None;
-                        engine.end();
+                        engine.core.end();
                     }
                     if let Some(key) = self.client_of(engine, connections, part) {
-                        engine.begin(key);
+                        engine.core.begin(key);
                         engine.store_mut().footprints.note(Footprint::Part(part));
-                        self.earlier_reply_bytes = engine.out().len();
+                        self.earlier_reply_bytes = engine.core.out().len();
                         open = Some(part);
                     }
                 }
@@ -307,11 +307,11 @@ impl Dispatcher {
         }
 
         if open.is_some() {
-            engine.end();
+            engine.core.end();
         }
 
-        self.was_refused &= engine.conditions().any(Conditions::NO_QUORUM);
-        self.was_unwritable &= engine.conditions().any(Conditions::NO_STORAGE);
+        self.was_refused &= engine.core.conditions().any(Conditions::NO_QUORUM);
+        self.was_unwritable &= engine.core.conditions().any(Conditions::NO_STORAGE);
         self.has_new_replies = true;
     }
 
@@ -349,7 +349,7 @@ impl Dispatcher {
         let Some(conn) = connections.get(part.conn) else { return };
         let from_primary = conn.peer == Peer::Primary;
         let has_values = conn.has_values();
-        let has_receipts = engine.client().has_receipts();
+        let has_receipts = engine.core.client().has_receipts();
         let hashes = &batch.hashes[requests.clone()];
 
         for (offset, (request, hash)) in batch.requests[requests.clone()].iter().zip(hashes).enumerate() {
@@ -379,9 +379,9 @@ impl Dispatcher {
 
             let i = requests.start + offset;
             let (consumed, is_answered) = match flow {
-                Flow::Done if engine.out().len() < pacing::UNCHECKED_BYTES => continue,
+                Flow::Done if engine.core.out().len() < pacing::UNCHECKED_BYTES => continue,
                 Flow::Done => {
-                    let is_closed = engine.close_if_over_output_limit();
+                    let is_closed = engine.core.close_if_over_output_limit();
                     let turn = Turn { earlier_reply_bytes: self.earlier_reply_bytes, request_bytes: request.next };
                     if is_closed {
                         (usize::MAX, true)
@@ -394,7 +394,7 @@ impl Dispatcher {
                 }
                 Flow::Blocked => (request.next, false),
                 Flow::Postponed => {
-                    engine.client().flags.set(ClientFlags::POSTPONED, true);
+                    engine.core.client().flags.set(ClientFlags::POSTPONED, true);
                     self.postponed.push(part.conn);
                     (if i > part.requests.start { batch.requests[i - 1].next } else { 0 }, false)
                 }
@@ -422,7 +422,7 @@ impl Dispatcher {
         }
 
         // The script's next slice follows. Its footprints must not make the replies of the last part wait.
-        if cx.engine.script_suspended() {
+        if cx.engine.core.script_suspended() {
             cx.engine.store_mut().footprints.note(Footprint::Part(self.batch.parts.len()));
         }
 
@@ -459,7 +459,7 @@ impl Dispatcher {
 
     /// Marks the clients that got output outside their own requests.
     pub fn note_unprompted_output(&mut self, cx: &mut Context) {
-        for key in cx.engine.take_unprompted_output() {
+        for key in cx.engine.core.take_unprompted_output() {
             let Some(client) = cx.engine.clients_mut().get_mut(key) else { continue };
             client.in_dirty_list = false;
             let has_message = std::mem::take(&mut client.has_new_message);
@@ -498,7 +498,7 @@ impl Dispatcher {
         let batch = if has_new_replies && !self.was_refused { Some(&self.batch) } else { None };
 
         // A script's client may be gone when the script ends, and then no reply shows that the script has changed the data.
-        let had_script = std::mem::replace(&mut self.had_script, cx.engine.script_suspended());
+        let had_script = std::mem::replace(&mut self.had_script, cx.engine.core.script_suspended());
         gate::hold_replies(cx, batch, &self.unprompted, &mut self.late_replies, had_script, self.was_unwritable);
         cx.engine.store_mut().footprints.clear();
 
@@ -560,7 +560,7 @@ impl Dispatcher {
                 && error.is_none()
                 && is_owed_replies(cx, id)
             {
-                cx.engine.give_up_request(key);
+                cx.engine.core.give_up_request(key);
                 cx.engine.clients_mut().close_after_reply(key);
             } else {
                 cx.ended(id, error);
@@ -578,8 +578,8 @@ impl Dispatcher {
             if !cx.connections.net().has_lost_trunk(id) {
                 cx.engine.clients_mut()[key].note_relayed_client_gone();
             }
-            cx.engine.cancel_big_read(key);
-        } else if cx.engine.begin_big_reply(key) {
+            cx.engine.workers.cancel_big_read(&mut cx.engine.core, key);
+        } else if engine::engine::big_reads::begin_big_reply(&mut cx.engine.core, key) {
             self.late_replies.note(id);
             cx.connections.touch(id);
         }
@@ -615,7 +615,7 @@ fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
 
 #[inline]
 fn end_part(cx: &mut Context, part: &Part) {
-    let now_ms = cx.engine.steady_ms();
+    let now_ms = cx.engine.core.steady_ms();
     let id = part.conn;
     let Some(conn) = cx.connections.retain_unexecuted(part) else { return };
     let Some(key) = key_of(conn) else { return };
@@ -634,7 +634,7 @@ fn end_part(cx: &mut Context, part: &Part) {
     client.active_ms = now_ms;
     note_input(&mut client.traffic, conn);
     if client.out.buf.is_empty() && !client.owes_stream_ends() {
-        cx.engine.count_client_memory(key);
+        cx.engine.core.count_client_memory(key);
     } else {
         cx.connections.touch(id);
     }
@@ -656,7 +656,7 @@ fn protocol_error(cx: &mut Context, id: ConnId, key: ClientKey, error: &resp::Pr
     }
     log!(Verbose, "{error} from client: {}", cx.client_text(id));
     cx.engine.stats_mut().count_error(b"ERR");
-    cx.engine.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
+    cx.engine.core.output_of(key).error(&[&b"ERR Protocol error: "[..], &error.0].concat());
     cx.engine.clients_mut().close_after_reply(key);
 }
 
@@ -675,7 +675,7 @@ fn count_input(engine: &mut Engine, conn: &Conn) {
     let Some(key) = key_of(conn) else { return };
     let Some(client) = engine.clients_mut().get_mut(key) else { return };
     note_input(&mut client.traffic, conn);
-    engine.count_client_memory(key);
+    engine.core.count_client_memory(key);
 }
 
 #[inline]

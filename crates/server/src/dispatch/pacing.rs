@@ -40,11 +40,11 @@ pub struct Turn {
 /// Whether the running client's next request runs in this round. If not, [`continue_or_wait`] must follow the batch.
 #[inline]
 pub fn may_run_next(engine: &mut Engine, conn: &Conn, turn: Turn) -> bool {
-    let waiting_bytes = engine.out().len();
+    let waiting_bytes = engine.core.out().len();
     let (new_bytes, reply_bytes) =
         (waiting_bytes.saturating_sub(turn.earlier_reply_bytes), waiting_bytes + conn.sending_len());
     // The last request may have logged the client in or out.
-    if !engine.client().authenticated || new_bytes >= ROUND_BYTES {
+    if !engine.core.client().authenticated || new_bytes >= ROUND_BYTES {
         return false;
     }
     reply_bytes < BUDGET_BYTES_MIN

@@ -8,6 +8,7 @@ use crate::io::Connections;
 use crate::os::fill_random;
 use engine::clients::ClientKey;
 use engine::engine::Engine;
+use engine::engine::relayed;
 use engine::error::Error;
 use member::Member;
 use net::{ConnId, TrunkLoad};
@@ -108,15 +109,15 @@ impl node::sessions::Engine for SessionHost<'_> {
     }
 
     fn commits_messages(&self) -> bool {
-        self.engine.can_promise_messages()
+        relayed::can_promise_messages(&self.engine.core)
     }
 
     fn has_uncommitted_messages(&self) -> bool {
-        self.engine.has_uncommitted_messages()
+        self.engine.relayed.has_uncommitted_messages()
     }
 
     fn events_off_ms(&self) -> i64 {
-        self.engine.sessions().events_off_ms(self.engine.steady_ms())
+        self.engine.sessions().events_off_ms(self.engine.core.steady_ms())
     }
 
     fn new_tag(&mut self) -> Tag {
@@ -127,7 +128,7 @@ impl node::sessions::Engine for SessionHost<'_> {
 
     #[inline]
     fn is_script_suspended(&self) -> bool {
-        self.engine.script_suspended()
+        self.engine.core.script_suspended()
     }
 
     fn has_script(&self, sha: &Sha) -> bool {
@@ -135,7 +136,7 @@ impl node::sessions::Engine for SessionHost<'_> {
     }
 
     fn names_keys(&self, name: &[u8], first_argument: &[u8]) -> bool {
-        self.engine.names_keys(name, first_argument)
+        relayed::names_keys(&self.engine.core, name, first_argument)
     }
 
     fn is_protected_from(&self, address: &str) -> bool {
@@ -166,7 +167,7 @@ impl node::sessions::Engine for SessionHost<'_> {
 
     fn close(&mut self, link: Link) {
         if let Some(key) = link.key(self.engine) {
-            self.engine.close(key);
+            self.engine.core.close(key);
         }
     }
 
@@ -178,7 +179,7 @@ impl node::sessions::Engine for SessionHost<'_> {
 
     fn set_unheard(&mut self, link: Link, is_unheard: bool) {
         if let Some(key) = link.key(self.engine) {
-            self.engine.set_unheard(key, is_unheard);
+            self.engine.relayed.set_unheard(&mut self.engine.core, key, is_unheard);
         }
     }
 
@@ -209,7 +210,7 @@ impl node::sessions::Engine for SessionHost<'_> {
     }
 
     fn caller(&self) -> Link {
-        Link::of(self.engine.current(), self.engine)
+        Link::of(self.engine.core.current(), self.engine)
     }
 
     fn caller_host(&self) -> String {
@@ -217,25 +218,25 @@ impl node::sessions::Engine for SessionHost<'_> {
     }
 
     fn may_replace_primary(&self) -> bool {
-        self.engine.may_replace_primary()
+        self.engine.core.may_replace_primary()
     }
 
     fn may_change_users(&self) -> bool {
-        self.engine.may_run(&["acl", "setuser", "default"])
+        self.engine.core.may_run(&["acl", "setuser", "default"])
     }
 
     fn has_callers_user(&self, link: Link) -> bool {
         let clients = self.engine.clients();
-        clients[link.key].user == clients[self.engine.current()].user
+        clients[link.key].user == clients[self.engine.core.current()].user
     }
 
     fn owner(&self, tag: Tag) -> Owner {
-        self.engine.owner_of_receipts(tag)
+        relayed::owner_of_receipts(&self.engine.core, tag)
     }
 
     fn log_in_proxied(&mut self, state: &State) -> Result<(), LoginFailure> {
         let request = self.introduction.expect("only an introduction brings a proxy's session");
-        match self.engine.log_in_proxied(request, state, wrong_login()) {
+        match relayed::log_in_proxied(&mut self.engine.core, request, state, wrong_login()) {
             Ok(true) => Ok(()),
             Ok(false) => Err(LoginFailure::Delayed),
             Err(_) => Err(LoginFailure::Refused),
@@ -243,15 +244,15 @@ impl node::sessions::Engine for SessionHost<'_> {
     }
 
     fn check_rights(&self, state: &State, token: &SessionToken) -> Result<(), RestoreError> {
-        self.engine.check_rights_of_proxied(state, token)
+        relayed::check_rights_of_proxied(&self.engine.core, state, token)
     }
 
     fn strip_claims(&self, state: &mut State, token: &mut SessionToken) {
-        self.engine.strip_claims_of_proxied(state, token);
+        relayed::strip_claims_of_proxied(&self.engine.core, state, token);
     }
 
     fn log_in(&mut self, state: &State, bringer: Bringer) -> Result<(), RestoreError> {
-        self.engine.log_in_session(state, bringer.may_vouch())
+        relayed::log_in_session(&mut self.engine.core, state, bringer.may_vouch())
     }
 
     fn with_reader<T>(&mut self, state: &State, call: impl FnOnce(&Member, &mut Reader) -> T) -> T {
@@ -260,8 +261,8 @@ impl node::sessions::Engine for SessionHost<'_> {
 
     fn admit_subscriber(&mut self, id: u64, subscriptions: &[Subscription], bringer: Bringer) -> bool {
         match bringer {
-            Bringer::Server { .. } => self.engine.admit_subscriber(id, subscriptions),
-            Bringer::Proxy(earlier) => self.engine.admit_proxy_subscriber(earlier, subscriptions),
+            Bringer::Server { .. } => relayed::admit_subscriber(&mut self.engine.core, id, subscriptions),
+            Bringer::Proxy(earlier) => relayed::admit_proxy_subscriber(&mut self.engine.core, earlier, subscriptions),
         }
     }
 
@@ -271,14 +272,14 @@ impl node::sessions::Engine for SessionHost<'_> {
         address: Option<String>,
         by: Bringer,
     ) -> Result<(), RestoreError> {
-        let own_address = address.map(|address| std::mem::replace(&mut self.engine.client().addr, address));
+        let own_address = address.map(|address| std::mem::replace(&mut self.engine.core.client().addr, address));
 
         let (state, token) = session;
-        let restored = self.engine.restore_session(state, token, by.may_vouch());
+        let restored = relayed::restore_session(&mut self.engine.core, state, token, by.may_vouch());
         if restored.is_err()
             && let Some(own_address) = own_address
         {
-            self.engine.client().addr = own_address;
+            self.engine.core.client().addr = own_address;
         }
         restored
     }
@@ -299,12 +300,14 @@ pub fn choose_cursors(engine: &mut Engine, membership: &Membership, has_primary_
     });
 
     let are_small = !has_earlier_release
-        && (!is_quorum || engine.has_noted_small_cursors() || has_primary_port && sees_all_members(engine, membership));
-    engine.set_small_cursors(are_small);
+        && (!is_quorum
+            || engine.core.has_noted_small_cursors()
+            || has_primary_port && sees_all_members(engine, membership));
+    engine.core.set_small_cursors(are_small);
 
     // The note cannot be written while writes are held.
-    if is_quorum && !engine.has_noted_small_cursors() {
-        engine.set_small_cursors(false);
+    if is_quorum && !engine.core.has_noted_small_cursors() {
+        engine.core.set_small_cursors(false);
     }
 }
 

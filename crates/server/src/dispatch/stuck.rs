@@ -15,7 +15,7 @@ pub const STUCK_MS: i64 = 10_000;
 
 /// Notes which clients have read some of a long reply, and which hold their own requests back by not reading. Called once a second.
 pub fn note_readers(cx: &mut Context) {
-    let now_ms = cx.engine.steady_ms();
+    let now_ms = cx.engine.core.steady_ms();
     let may_change = |client: &Client| client.traffic.sending_bytes > 0 || client.traffic.intake != Intake::Idle;
     let clients = cx.engine.clients().iter().filter(|(_, client)| may_change(client));
     for key in clients.map(|(key, _)| key).collect::<Vec<_>>() {
@@ -49,7 +49,7 @@ fn close_unauthenticated(cx: &mut Context) {
     for (key, id) in holders {
         if check_stuck(cx, key, id) {
             log!(Verbose, "Closing a client that is stuck before its login: {}", cx.client_text(id));
-            cx.engine.close(key);
+            cx.engine.core.close(key);
         }
     }
 }
@@ -59,7 +59,7 @@ fn holds_bytes(client: &Client) -> bool {
 }
 
 fn close_largest(cx: &mut Context) {
-    let mut excess_bytes = cx.engine.excess_client_bytes();
+    let mut excess_bytes = cx.engine.core.excess_client_bytes();
     if excess_bytes == 0 {
         return;
     }
@@ -76,17 +76,17 @@ fn close_largest(cx: &mut Context) {
             log!(
                 Warning,
                 "Closing a stuck client, because stalled clients hold more than half of maxmemory: {}",
-                cx.engine.logged_client_line(key)
+                cx.engine.core.logged_client_line(key)
             );
             cx.engine.stats_mut().evicted_clients += 1;
-            cx.engine.close(key);
+            cx.engine.core.close(key);
         }
     }
 }
 
 /// Whether a client's deadline has passed. The time does not run while the client waits for the server.
 fn check_stuck(cx: &mut Context, key: ClientKey, id: ConnId) -> bool {
-    let now_ms = cx.engine.steady_ms();
+    let now_ms = cx.engine.core.steady_ms();
     if cx.wait(id).is_some_and(Wait::is_unanswered) || cx.membership.sendable(key.0).is_some() {
         return false;
     }

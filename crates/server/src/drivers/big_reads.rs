@@ -85,7 +85,7 @@ impl BigReads {
     pub fn new(engine: &mut Engine, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let count = (cores - 1).clamp(1, WORKERS_MAX);
-        engine.enable_big_reads(count);
+        engine.workers.enable_big_reads(&mut engine.core, count);
         let workers = (0..count).map(|_| Worker::default()).collect();
         Self { workers, queue: VecDeque::new(), done: Vec::new(), threads, freer }
     }
@@ -109,7 +109,7 @@ impl BigReads {
     /// Whether [`BigReads::advance`] has anything to do.
     #[inline]
     pub fn is_due(&self, engine: &Engine) -> bool {
-        engine.has_big_reads() || !self.done.is_empty() || !self.queue.is_empty()
+        engine.workers.has_big_reads() || !self.done.is_empty() || !self.queue.is_empty()
     }
 
     /// Answers the reads that have ended, and gives idle workers the next ones. Returns the connections that have got a reply. Call it
@@ -118,14 +118,15 @@ impl BigReads {
     pub fn advance(&mut self, cx: &mut Context) -> Vec<ConnId> {
         let mut answered = Vec::new();
         for Done { id, outcome, took_ns } in self.done.drain(..) {
-            match (cx.engine.finish_big_read(id, outcome, took_ns), cx.conn_of(id.client)) {
+            let finish = cx.engine.workers.finish_big_read(&mut cx.engine.core, id, outcome, took_ns);
+            match (finish, cx.conn_of(id.client)) {
                 (Finish::Send, Some(conn)) => answered.push(conn),
                 (Finish::Close(Limit::Output), Some(conn)) => dispatch::close_for_output(cx, conn),
                 (Finish::Close(Limit::ClientMemory), Some(_)) => dispatch::evict_client(cx, id.client),
                 (Finish::Nothing, _) | (Finish::Send | Finish::Close(_), None) => {}
             }
         }
-        self.queue.extend(cx.engine.take_big_reads());
+        self.queue.extend(cx.engine.workers.take_big_reads());
         while let Some(at) = self.queue.iter().position(BigRead::is_cancelled) {
             self.freer.free(self.queue.remove(at), Size::default());
         }

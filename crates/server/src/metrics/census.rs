@@ -50,7 +50,7 @@ impl Census {
             self.input_max = self.input_max.max(client.traffic.query_capacity);
             self.output_max = self.output_max.max(client.output_bytes());
             let bytes = if class == Class::Replica { &mut self.replica_bytes } else { &mut self.other_bytes };
-            *bytes += e.client_memory_bytes(key);
+            *bytes += e.core.client_memory_bytes(key);
         }
         clients.next().is_some()
     }

@@ -6,9 +6,11 @@
 //! A big `RESTORE` is postponed too, until its value is decoded. It is then admitted again, and judged by the state of that moment.
 //! Outside a cluster nobody waits for it, since no node has given the key up meanwhile.
 
+use super::Cluster;
+use crate::clients::action::Action;
 use crate::clients::{Client, ClientFlags, ClientKey};
 use crate::commands::dump::{Decoded, Decoder, Refusal};
-use crate::engine::{Action, Conditions, Engine};
+use crate::engine::core::{Conditions, Core};
 use crate::routing::is_big_restore;
 use crate::table::Command;
 use crate::table::names::each_name;
@@ -30,7 +32,7 @@ pub struct HoldId(u64);
 /// The work of a thread for a `RESTORE`.
 #[derive(Debug)]
 pub struct Decoding {
-    /// The id for [`Engine::decoded`].
+    /// The id for [`Cluster::decoded`].
     pub id: HoldId,
     decoder: Decoder,
     key: Box<[u8]>,
@@ -76,7 +78,7 @@ pub(crate) struct Holds {
     unstarted: Vec<Decoding>,
     /// A blocked client was not served, because it would have written a held key.
     has_passed_over: bool,
-    /// The host takes [`Engine::next_decoding`] outside a cluster too.
+    /// The host takes [`Cluster::next_decoding`] outside a cluster too.
     has_threads: bool,
 }
 
@@ -85,54 +87,47 @@ impl Holds {
         let id = client?.id;
         self.all.iter_mut().find(|hold| hold.client == id && !matches!(hold.stage, Stage::Migrating { .. }))
     }
-
-    /// What a thread has decoded for this client's `RESTORE`.
-    pub(crate) fn decoded_for(&mut self, client: Option<&Client>) -> Option<&mut Option<Result<Decoded, Refusal>>> {
-        match &mut self.restore_of(client)?.stage {
-            Stage::Decoded(result) => Some(result),
-            Stage::Migrating { .. } | Stage::Decoding => None,
-        }
-    }
 }
 
-impl Engine {
-    fn hold(&mut self, keys: BTreeSet<Box<[u8]>>, bytes: usize, stage: Stage) -> Option<HoldId> {
-        let (holds, slot) = (&mut self.cluster.holds, slot_of(keys.first()?));
+impl Cluster {
+    fn hold(&mut self, core: &mut Core, keys: BTreeSet<Box<[u8]>>, bytes: usize, stage: Stage) -> Option<HoldId> {
+        let (holds, slot) = (&mut self.holds, slot_of(keys.first()?));
         if holds.all.len() == HOLDS_MAX {
             return None;
         }
         let id = HoldId(holds.next_id);
         holds.next_id += 1;
-        holds.all.push(Hold { id, client: self.clients.client().id, slot, keys, bytes, stage });
-        self.conditions.set(Conditions::HELD_KEYS, self.is_cluster());
+        holds.all.push(Hold { id, client: core.clients.client().id, slot, keys, bytes, stage });
+        core.conditions.set(Conditions::HELD_KEYS, core.is_cluster());
         Some(id)
     }
 
     /// Holds the keys of the running `MIGRATE`, if it takes a turn or its values of `bytes` are worth a thread, and the client can wait.
     pub fn hold_for_migration<'a>(
         &mut self,
+        core: &mut Core,
         keys: impl Iterator<Item = &'a [u8]>,
         bytes: usize,
         has_turn: bool,
     ) -> Option<HoldId> {
-        if (bytes < BIG_VALUES_BYTES && !has_turn) || !self.is_cluster() || self.clients.origin.is_nested() {
+        if (bytes < BIG_VALUES_BYTES && !has_turn) || !core.is_cluster() || core.clients.origin.is_nested() {
             return None;
         }
-        self.hold(keys.map(Box::from).collect(), bytes, Stage::Migrating { has_turn })
+        self.hold(core, keys.map(Box::from).collect(), bytes, Stage::Migrating { has_turn })
     }
 
     /// Ends a hold, and lets its writers resume.
-    pub fn release(&mut self, id: HoldId) {
-        let Some(at) = self.cluster.holds.all.iter().position(|hold| hold.id == id) else { return };
-        if let Stage::Decoded(result) = self.cluster.holds.all.remove(at).stage {
-            self.discard_decoded(result);
+    pub fn release(&mut self, core: &mut Core, id: HoldId) {
+        let Some(at) = self.holds.all.iter().position(|hold| hold.id == id) else { return };
+        if let Stage::Decoded(result) = self.holds.all.remove(at).stage {
+            discard_decoded(core, result);
         }
-        self.conditions.set(Conditions::HELD_KEYS, self.is_cluster() && !self.cluster.holds.all.is_empty());
-        self.clients.actions.push_back(Action::ResumePostponed);
+        core.conditions.set(Conditions::HELD_KEYS, core.is_cluster() && !self.holds.all.is_empty());
+        core.clients.actions.push_back(Action::ResumePostponed);
     }
 
     fn migrations(&self) -> impl Iterator<Item = &Hold> {
-        self.cluster.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating { .. }))
+        self.holds.all.iter().filter(|hold| matches!(hold.stage, Stage::Migrating { .. }))
     }
 
     /// Whether any `MIGRATE` has yet to delete its keys.
@@ -150,30 +145,25 @@ impl Engine {
         self.migrations().any(|hold| hold.client == client)
     }
 
-    /// Whether this shard owns or imports a slot.
-    pub fn has_slot(&self, slot: Slot) -> bool {
-        self.routing.routes().is_here(slot)
-    }
-
     /// A hold's thread has freed its buffers.
     pub fn forget_buffers_of(&mut self, id: HoldId) {
-        self.cluster.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
+        self.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
     }
 
     /// About the memory of the threads' buffers, which is no reason to evict keys.
     #[inline]
     pub fn held_bytes(&self) -> usize {
-        self.cluster.holds.all.iter().map(|hold| hold.bytes).sum()
+        self.holds.all.iter().map(|hold| hold.bytes).sum()
     }
 
     /// Whether a command of this client may write a key that another client holds.
-    pub(super) fn may_write_held_key(&self, client: ClientKey, command: &Command, args: &Args) -> bool {
-        let own = self.clients[client].id;
-        let mut holds = self.cluster.holds.all.iter().filter(|hold| hold.client != own);
+    pub(super) fn may_write_held_key(&self, core: &Core, client: ClientKey, command: &Command, args: &Args) -> bool {
+        let own = core.clients[client].id;
+        let mut holds = self.holds.all.iter().filter(|hold| hold.client != own);
         if command.program.is_some() {
             // A script may use keys that it has not declared. `route_from_script` stops it in other slots.
-            let slot = self.router().slot_of_request(command, args).ok().flatten();
-            return self.flags_of_program(command, args).any(Flags::WRITE | Flags::MAY_REPLICATE)
+            let slot = core.router().slot_of_request(command, args).ok().flatten();
+            return core.flags_of_program(command, args).any(Flags::WRITE | Flags::MAY_REPLICATE)
                 && holds.any(|hold| slot.is_none_or(|slot| slot == hold.slot));
         }
         // A write without keys, such as FLUSHALL, may concern any.
@@ -191,94 +181,107 @@ impl Engine {
 
     /// Whether a request of the running client has to wait for a held key. This is asked before the routes, which would send the
     /// writer of an expired key ahead of its value.
-    pub(crate) fn waits_for_held_key(&self, request: &Request) -> bool {
+    pub(crate) fn waits_for_held_key(&self, core: &Core, request: &Request) -> bool {
         let mut waits = false;
-        if !self.store.is_replica {
-            self.router().each_request(request.command, request.args, |command, args| {
-                waits |= self.may_write_held_key(self.clients.current, command, args);
+        if !core.store.is_replica {
+            core.router().each_request(request.command, request.args, |command, args| {
+                waits |= self.may_write_held_key(core, core.clients.current, command, args);
             });
         }
         waits
     }
 
-    /// Whether a blocked client stays blocked, as `BLMOVE` into a held key does. [`Engine::wake_passed_over`] gives it another try.
-    pub(crate) fn passes_over(&mut self, client: ClientKey) -> bool {
+    /// Whether a blocked client stays blocked, as `BLMOVE` into a held key does. [`Cluster::wake_passed_over`] gives it another try.
+    pub(crate) fn passes_over(&mut self, core: &Core, client: ClientKey) -> bool {
         let is_held =
-            |args: Args| self.resolve(&args).is_ok_and(|command| self.may_write_held_key(client, command, &args));
-        let writes_held_key = self.conditions.any(Conditions::HELD_KEYS)
-            && self.blocking.request_of(client).is_some_and(|request| is_held(request.args()));
-        let waits = writes_held_key || self.cluster.succession.holds_blocked();
-        self.cluster.holds.has_passed_over |= waits;
+            |args: Args| core.resolve(&args).is_ok_and(|command| self.may_write_held_key(core, client, command, &args));
+        let writes_held_key = core.conditions.any(Conditions::HELD_KEYS)
+            && core.blocking.request_of(client).is_some_and(|request| is_held(request.args()));
+        let waits = writes_held_key || self.succession.holds_blocked();
+        self.holds.has_passed_over |= waits;
         waits
     }
 
     /// Signals the keys of the clients that were passed over. Call only while writes may run.
-    pub fn wake_passed_over(&mut self) {
-        if std::mem::take(&mut self.cluster.holds.has_passed_over) {
-            (0..self.store.keyspace.databases()).for_each(|db| self.store.signal_all(db));
+    pub fn wake_passed_over(&mut self, core: &mut Core) {
+        if std::mem::take(&mut self.holds.has_passed_over) {
+            (0..core.store.keyspace.databases()).for_each(|db| core.store.signal_all(db));
         }
     }
 
     /// Whether a request that could run now is a `RESTORE` that waits for a thread.
     #[inline]
-    pub(crate) fn waits_for_decoding(&mut self, request: &Request) -> bool {
+    pub(crate) fn waits_for_decoding(&mut self, core: &mut Core, request: &Request) -> bool {
         is_big_restore(request.command, request.args)
-            && (self.is_cluster() || self.cluster.holds.has_threads)
-            && self.decode_on_thread(request.args)
+            && (core.is_cluster() || self.holds.has_threads)
+            && self.decode_on_thread(core, request.args)
     }
 
     #[cold]
-    fn decode_on_thread(&mut self, args: &Args) -> bool {
+    fn decode_on_thread(&mut self, core: &mut Core, args: &Args) -> bool {
         // The stream of a primary is applied in order, so nothing could run meanwhile.
-        if self.client().flags.any(ClientFlags::PRIMARY) {
+        if core.client().flags.any(ClientFlags::PRIMARY) {
             return false;
         }
-        if let Some(hold) = self.cluster.holds.restore_of(self.clients.caller()) {
+        if let Some(hold) = self.holds.restore_of(core.clients.caller()) {
             return matches!(hold.stage, Stage::Decoding);
         }
         let (key, payload) = (&args[1], &args[3]);
-        let Some(id) = self.hold([key.into()].into(), payload.len(), Stage::Decoding) else { return false };
+        let Some(id) = self.hold(core, [key.into()].into(), payload.len(), Stage::Decoding) else { return false };
         let decoding =
-            Decoding { id, decoder: Decoder::new(&self.store, &self.config), key: key.into(), payload: payload.into() };
-        self.cluster.holds.unstarted.push(decoding);
+            Decoding { id, decoder: Decoder::new(&core.store, &core.config), key: key.into(), payload: payload.into() };
+        self.holds.unstarted.push(decoding);
         true
     }
 
-    /// From now on the host runs the work of [`Engine::next_decoding`]. The host of a cluster always does.
+    /// From now on the host runs the work of [`Cluster::next_decoding`]. The host of a cluster always does.
     pub fn decode_on_threads(&mut self) {
-        self.cluster.holds.has_threads = true;
+        self.holds.has_threads = true;
     }
 
-    /// Whether [`Engine::next_decoding`] has work.
+    /// Whether [`Cluster::next_decoding`] has work.
     #[inline]
     pub fn has_decodings(&self) -> bool {
-        !self.cluster.holds.unstarted.is_empty()
+        !self.holds.unstarted.is_empty()
     }
 
     /// Work for a thread.
     pub fn next_decoding(&mut self) -> Option<Decoding> {
-        self.cluster.holds.unstarted.pop()
+        self.holds.unstarted.pop()
     }
 
     /// A thread has ended, with the result of [`Decoding::run`] unless it has failed.
-    pub fn decoded(&mut self, id: HoldId, result: Option<Result<Decoded, Refusal>>) {
-        let Some(hold) = self.cluster.holds.all.iter_mut().find(|hold| hold.id == id) else {
-            return self.discard_decoded(result);
+    pub fn decoded(&mut self, core: &mut Core, id: HoldId, result: Option<Result<Decoded, Refusal>>) {
+        let Some(hold) = self.holds.all.iter_mut().find(|hold| hold.id == id) else {
+            return discard_decoded(core, result);
         };
         hold.stage = Stage::Decoded(result);
-        self.clients.actions.push_back(Action::ResumePostponed);
+        core.clients.actions.push_back(Action::ResumePostponed);
     }
 
-    /// A client's request has run or was refused, or the client is gone: if that was a big `RESTORE`, its hold ends.
-    pub(crate) fn end_decoding(&mut self, client: ClientKey) {
-        if let Some(id) = self.cluster.holds.restore_of(self.clients.get(client)).map(|hold| hold.id) {
-            self.release(id);
+    /// What a thread has decoded for this client's `RESTORE`.
+    pub(crate) fn decoded_for(&mut self, client: Option<&Client>) -> Option<&mut Option<Result<Decoded, Refusal>>> {
+        match &mut self.holds.restore_of(client)?.stage {
+            Stage::Decoded(result) => Some(result),
+            Stage::Migrating { .. } | Stage::Decoding => None,
         }
     }
 
-    fn discard_decoded(&mut self, result: Option<Result<Decoded, Refusal>>) {
-        if let Some(Ok(decoded)) = result {
-            self.store.current_mut().discard(decoded.entry);
+    /// The running client's request has run or was refused. If that was a big `RESTORE`, its hold ends.
+    pub(crate) fn end_own_decoding(&mut self, core: &mut Core) {
+        self.end_decoding(core, core.clients.current);
+    }
+
+    /// The same for a client that is gone.
+    pub(crate) fn end_decoding(&mut self, core: &mut Core, client: ClientKey) {
+        if let Some(id) = self.holds.restore_of(core.clients.get(client)).map(|hold| hold.id) {
+            self.release(core, id);
         }
+    }
+}
+
+fn discard_decoded(core: &mut Core, result: Option<Result<Decoded, Refusal>>) {
+    if let Some(Ok(decoded)) = result {
+        core.store.current_mut().discard(decoded.entry);
     }
 }

@@ -6,9 +6,10 @@
 //!
 //! A server with `group-shard` promises to lose no write, so its imports get only free memory.
 
+use super::Cluster;
 use crate::clients::ClientFlags;
 use crate::commands::options::is;
-use crate::engine::Engine;
+use crate::engine::core::Core;
 use crate::error::Error;
 use crate::table::request::Request;
 use base::shard::MOVE_FILL_PERCENT;
@@ -125,87 +126,67 @@ impl ImportRoom {
     }
 }
 
-impl Engine {
+impl Cluster {
     /// The error for a request of an import stream that shows that the import does not fit. It must be asked before anything is evicted.
     #[cold]
-    pub(crate) fn shortage_of_import(&mut self, request: &Request) -> Option<Error> {
-        let client = self.clients.client();
+    pub(crate) fn shortage_of_import(&mut self, core: &mut Core, request: &Request) -> Option<Error> {
+        let client = core.clients.client();
         if client.flags.any(ClientFlags::CLOSING | ClientFlags::CLOSE_AFTER_REPLY) {
             return None;
         }
         if request.command.flags.has(Flags::CONTROLS_IMPORT) {
             let (id, bytes) = (client.id, announced_size(request.args)?);
-            let size = self.cluster.moves.room.sizes.entry(id).or_default();
+            let size = self.moves.room.sizes.entry(id).or_default();
             let wanted = Size { announced: Some(bytes), ..*size };
-            let shortage = if self.must_not_evict() {
-                let others = self.cluster.moves.room.sizes.iter().filter(|(other, _)| **other != id);
+            let shortage = if must_not_evict(core) {
+                let others = self.moves.room.sizes.iter().filter(|(other, _)| **other != id);
                 let to_come = others.map(|(_, size)| size.to_come()).fold(wanted.to_come(), usize::saturating_add);
-                if wanted.to_come() > 0 { self.shortage_of_free_memory(to_come, MOVE_FILL_PERCENT) } else { None }
+                if wanted.to_come() > 0 { shortage_of_free_memory(core, to_come, MOVE_FILL_PERCENT) } else { None }
             } else {
-                self.shortage(wanted, ANNOUNCED_PERCENT)
+                self.shortage(core, wanted, ANNOUNCED_PERCENT)
             };
             // A size that is refused must not make other imports fail.
             if shortage.is_none() {
-                self.cluster.moves.room.sizes.insert(id, wanted);
+                self.moves.room.sizes.insert(id, wanted);
             }
             shortage
         } else if request.command.flags.has(Flags::DENYOOM) {
-            self.shortage_for_write(request.args.raw().len())
+            self.shortage_for_write(core, request.args.raw().len())
         } else {
             None
         }
     }
 
     /// The error if the running import exceeds its share with so many more bytes.
-    pub(super) fn shortage_for_write(&mut self, bytes: usize) -> Option<Error> {
-        let limit = self.config.maxmemory.get() as usize;
+    pub(super) fn shortage_for_write(&mut self, core: &mut Core, bytes: usize) -> Option<Error> {
+        let limit = core.config.maxmemory.get() as usize;
         // Without eviction the write gets the usual error.
-        if limit == 0 || self.config.maxmemory_policy == NoEviction {
+        if limit == 0 || core.config.maxmemory_policy == NoEviction {
             return None;
         }
-        if self.must_not_evict() {
-            return self.shortage_of_free_memory(bytes, SHARD_ACCEPTED_PERCENT);
+        if must_not_evict(core) {
+            return shortage_of_free_memory(core, bytes, SHARD_ACCEPTED_PERCENT);
         }
 
-        let mut size = *self.cluster.moves.room.sizes.entry(self.clients.client().id).or_default();
+        let mut size = *self.moves.room.sizes.entry(core.clients.client().id).or_default();
         // The own data may have shrunk by itself.
-        if self.own_data().evicted_keys == self.store.stats.evicted && self.memory_to_come() + bytes <= limit {
+        if self.own_data(core).evicted_keys == core.store.stats.evicted && core.memory_to_come() + bytes <= limit {
             return None;
         }
         size.taken += bytes;
-        self.shortage(size, if size.announced.is_some() { ACCEPTED_PERCENT } else { UNANNOUNCED_PERCENT })
-    }
-
-    /// Whether the policy could evict for an import, and this server's group allows no such loss.
-    fn must_not_evict(&self) -> bool {
-        self.config.shard().is_some() && self.config.maxmemory.get() > 0 && self.config.maxmemory_policy != NoEviction
-    }
-
-    /// The error if so many more bytes would fill more than this share of `maxmemory`.
-    fn shortage_of_free_memory(&mut self, bytes: usize, percent: u64) -> Option<Error> {
-        let limit = self.config.maxmemory.get() as usize;
-        let allowed = limit / 100 * percent as usize;
-        let needed = self.memory_to_come().saturating_add(bytes);
-        if needed <= allowed {
-            return None;
-        }
-
-        Some(Error::new(format!(
-            "OOM With the slots the target would hold at least {needed} bytes, which is over {percent}% of its \
-             maxmemory of {limit}. A shard of a group evicts nothing for a move. Raise maxmemory, or move fewer slots"
-        )))
+        self.shortage(core, size, if size.announced.is_some() { ACCEPTED_PERCENT } else { UNANNOUNCED_PERCENT })
     }
 
     /// The error if the imports would displace more than this share of the evictable data, with this size for the running one.
-    fn shortage(&mut self, size: Size, percent: usize) -> Option<Error> {
-        let (limit, id) = (self.config.maxmemory.get() as usize, self.clients.client().id);
+    fn shortage(&mut self, core: &mut Core, size: Size, percent: usize) -> Option<Error> {
+        let (limit, id) = (core.config.maxmemory.get() as usize, core.clients.client().id);
         if limit == 0 {
             return None;
         }
-        let own = self.own_data();
+        let own = self.own_data(core);
         let mut room =
-            limit.saturating_sub(self.memory.overhead_bytes() + own.bytes - own.evictable_bytes / 100 * percent);
-        for (_, other) in self.cluster.moves.room.sizes.iter().filter(|(other, _)| **other != id) {
+            limit.saturating_sub(core.memory.overhead_bytes() + own.bytes - own.evictable_bytes / 100 * percent);
+        for (_, other) in self.moves.room.sizes.iter().filter(|(other, _)| **other != id) {
             room = room.saturating_sub(other.needed());
         }
         let needed = size.needed();
@@ -225,15 +206,15 @@ impl Engine {
     }
 
     /// It is measured once, and again after a change of the settings.
-    fn own_data(&mut self) -> OwnData {
-        let settings = (self.config.maxmemory.get() as usize, self.config.maxmemory_policy);
-        if let Some(own) = self.cluster.moves.room.own.filter(|own| own.settings == settings) {
+    fn own_data(&mut self, core: &mut Core) -> OwnData {
+        let settings = (core.config.maxmemory.get() as usize, core.config.maxmemory_policy);
+        if let Some(own) = self.moves.room.own.filter(|own| own.settings == settings) {
             return own;
         }
-        let imported: usize = self.cluster.moves.room.sizes.values().map(|size| size.taken).sum();
-        let bytes = self.memory_to_come().saturating_sub(self.memory.overhead_bytes() + imported);
-        let (keyspace, rng) = (&self.store.keyspace, &mut self.rng);
-        let evictable_bytes = match self.config.maxmemory_policy {
+        let imported: usize = self.moves.room.sizes.values().map(|size| size.taken).sum();
+        let bytes = core.memory_to_come().saturating_sub(core.memory.overhead_bytes() + imported);
+        let (keyspace, rng) = (&core.store.keyspace, &mut core.rng);
+        let evictable_bytes = match core.config.maxmemory_policy {
             NoEviction => 0,
             AllKeysLru | AllKeysLfu | AllKeysLrm | AllKeysRandom => bytes,
             VolatileLru | VolatileLfu | VolatileLrm | VolatileRandom | VolatileTtl => {
@@ -245,7 +226,27 @@ impl Engine {
                 }
             }
         };
-        let own = OwnData { bytes, evictable_bytes, settings, evicted_keys: self.store.stats.evicted };
-        *self.cluster.moves.room.own.insert(own)
+        let own = OwnData { bytes, evictable_bytes, settings, evicted_keys: core.store.stats.evicted };
+        *self.moves.room.own.insert(own)
     }
+}
+
+/// Whether the policy could evict for an import, and this server's group allows no such loss.
+fn must_not_evict(core: &Core) -> bool {
+    core.config.shard().is_some() && core.config.maxmemory.get() > 0 && core.config.maxmemory_policy != NoEviction
+}
+
+/// The error if so many more bytes would fill more than this share of `maxmemory`.
+fn shortage_of_free_memory(core: &mut Core, bytes: usize, percent: u64) -> Option<Error> {
+    let limit = core.config.maxmemory.get() as usize;
+    let allowed = limit / 100 * percent as usize;
+    let needed = core.memory_to_come().saturating_add(bytes);
+    if needed <= allowed {
+        return None;
+    }
+
+    Some(Error::new(format!(
+        "OOM With the slots the target would hold at least {needed} bytes, which is over {percent}% of its \
+         maxmemory of {limit}. A shard of a group evicts nothing for a move. Raise maxmemory, or move fewer slots"
+    )))
 }

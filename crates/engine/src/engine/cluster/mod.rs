@@ -1,4 +1,4 @@
-//! The engine's part in cluster mode, besides [routing](crate::routing): keys and slots that move, and what slots cost.
+//! The engine's part in cluster mode, besides [routing](crate::routing): keys and slots that move.
 
 mod dropping;
 mod holds;
@@ -7,15 +7,18 @@ mod moves;
 mod outside;
 mod succession;
 
+use crate::engine::core::Core;
+pub(super) use dropping::{delete_from_slot, delete_from_slots};
 pub use holds::{Decoding, HoldId};
 pub use import_room::announce_size;
-pub use moves::MoveNews;
+pub use moves::{MoveNews, take_slot_writes, words_for_imports};
 pub use succession::Succession;
 
+use crate::clients::action::Action;
 use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::{Action, Conditions, Engine, Flow};
+use crate::engine::core::Conditions;
 use crate::error::{Error, Result};
-use crate::routing::{Router, Routes, Routing, ScriptRoutes};
+use crate::routing::{Routes, Routing, ScriptRoutes};
 use crate::table::request::Request;
 use base::slots::{SlotSet, slot_of};
 use base::turns::Turns;
@@ -23,40 +26,42 @@ use spec::Flags;
 
 /// The state of the keys and slots that move.
 #[derive(Debug, Default)]
-pub(super) struct Cluster {
-    pub moves: moves::Moves,
+pub struct Cluster {
+    moves: moves::Moves,
     /// Lost slots that may still have keys.
     dropping: SlotSet,
     /// The primary's open slots that a full sync has brought, until the server takes them.
     synced_slots: Option<String>,
-    pub meter: super::core::slot_usage::Meter,
-    pub holds: holds::Holds,
-    pub turns: Turns,
-    pub succession: Succession,
+    holds: holds::Holds,
+    turns: Turns,
+    succession: Succession,
     last_routes: outside::LastRoutes,
 }
 
-impl Engine {
-    #[inline(always)]
-    pub(super) fn router(&self) -> Router<'_> {
-        let is_loading = self.conditions.any(Conditions::LOADING);
-        Router { routing: &self.routing, store: &self.store, clients: &self.clients, config: &self.config, is_loading }
-    }
+/// What becomes of a client whose request this node does not serve.
+pub(super) enum Detour {
+    /// The error names another node.
+    Redirect(Error),
+    Close,
+}
 
+impl Cluster {
     /// Checks that a script's command stays on this node, in the script's slot, and away from keys that are moving.
-    pub(super) fn route_from_script(&self, script: &mut ScriptRoutes, request: &Request) -> Result {
+    pub(super) fn route_from_script(&self, core: &Core, script: &mut ScriptRoutes, request: &Request) -> Result {
         let &Request { command, args, .. } = request;
-        if self.conditions.any(Conditions::HELD_KEYS) && self.may_write_held_key(self.clients.current, command, args) {
+        if core.conditions.any(Conditions::HELD_KEYS)
+            && self.may_write_held_key(core, core.clients.current, command, args)
+        {
             return Err(Error::fixed(
                 "TRYAGAIN Script attempted to write a key of another slot while it is being migrated",
             ));
         }
-        match self.router().route_from_script(script, request)? {
+        match core.router().route_from_script(script, request)? {
             // A script that has declared keys of the slot has waited instead.
-            Some(slot) if self.cluster.moves.holds(slot) && command.flags.has(Flags::WRITE) => Err(Error::fixed(
+            Some(slot) if self.moves.holds(slot) && command.flags.has(Flags::WRITE) => Err(Error::fixed(
                 "TRYAGAIN Script attempted to write an undeclared key of a slot that is changing its owner",
             )),
-            Some(slot) if self.cluster.moves.seals(slot) && command.routed_by.names_keys() => Err(Error::fixed(
+            Some(slot) if self.moves.seals(slot) && command.routed_by.names_keys() => Err(Error::fixed(
                 "TRYAGAIN Script attempted to read an undeclared key of a slot that is changing its owner",
             )),
             Some(slot) => script.enter(slot),
@@ -64,137 +69,120 @@ impl Engine {
         }
     }
 
-    /// Whether the server is a node of a cluster.
-    #[inline]
-    pub fn is_cluster(&self) -> bool {
-        self.conditions.any(Conditions::CLUSTER)
-    }
-
-    /// Whether it is a primary in a cluster that has yet to found its commit quorum.
-    #[inline]
-    pub fn awaits_quorum(&self) -> bool {
-        self.conditions.any(Conditions::NO_QUORUM)
-            && self.is_cluster()
-            && !self.status.leads_quorum
-            && !self.store.is_replica
-    }
-
-    /// Whether a `MIGRATE` that moves this key has to take a turn at its target ([`base::turns`]).
-    pub fn migrates_in_turns(&self, key: &[u8]) -> bool {
-        self.status.leads_quorum && self.routing.routes().migrating_to(slot_of(key)).is_some()
-    }
-
     /// Whether the running `RESTORE-ASKING` of this key is out of date. Only a source in a commit quorum sends `ASKING` before it.
-    pub(crate) fn has_missed_turn(&mut self, key: &[u8]) -> bool {
-        let turn = self.clients.client().turn.filter(|_| self.status.leads_quorum);
-        turn.is_some_and(|turn| !self.cluster.turns.admit(slot_of(key), turn))
+    pub(crate) fn has_missed_turn(&mut self, core: &Core, key: &[u8]) -> bool {
+        let turn = core.clients.client().turn.filter(|_| core.status.leads_quorum);
+        turn.is_some_and(|turn| !self.turns.admit(slot_of(key), turn))
+    }
+
+    /// The turn for a client that has sent `ASKING`.
+    pub(crate) fn take_turn(&mut self) -> base::turns::Turn {
+        self.turns.take()
+    }
+
+    /// This node has gained or lost the lead of its commit quorum, so no earlier turn counts.
+    pub(crate) fn end_turns(&mut self) {
+        self.turns.end_all();
     }
 
     /// Takes over new routes. Clients that wait for keys or messages which will no longer come here are told.
-    pub fn set_routes(&mut self, routes: Routes) {
-        self.cluster.meter.forget_lost(&routes);
-        for slot in self.routing.routes().imports().filter(|slot| !routes.is_importing(*slot)) {
-            self.cluster.turns.end_in(slot);
+    pub fn set_routes(&mut self, core: &mut Core, routes: Routes) {
+        core.slot_usage.forget_lost(&routes);
+        for slot in core.routing.routes().imports().filter(|slot| !routes.is_importing(*slot)) {
+            self.turns.end_in(slot);
         }
-        self.routing = Routing::new(routes);
-        self.empty_returned_slots();
-        self.check_place_in_group();
+        core.routing = Routing::new(routes);
+        self.empty_returned_slots(core);
+        self.check_place_in_group(core);
 
         // The node follows its successor on the bus, or has won again.
-        let routes = self.routing.routes();
-        let is_decided = routes.is_replica() || !self.store.is_replica && !routes.is_down();
-        if !self.cluster.succession.holds_blocked() {
-            self.redirect_blocked();
+        let routes = core.routing.routes();
+        let is_decided = routes.is_replica() || !core.store.is_replica && !routes.is_down();
+        if !self.succession.holds_blocked() {
+            redirect_blocked(core);
         } else if is_decided {
-            self.end_succession();
+            self.end_succession(core);
         }
 
-        let is_lost = |channel: &[u8]| !self.routing.routes().is_here(slot_of(channel));
-        for channel in self.pubsub.shard.keys().filter(|channel| is_lost(channel)).cloned().collect::<Vec<_>>() {
-            self.pubsub.close_shard_channel(&mut self.clients, &mut self.out, &channel);
+        let is_lost = |channel: &[u8]| !core.routing.routes().is_here(slot_of(channel));
+        for channel in core.pubsub.shard.keys().filter(|channel| is_lost(channel)).cloned().collect::<Vec<_>>() {
+            core.pubsub.close_shard_channel(&mut core.clients, &mut core.out, &channel);
         }
     }
 
     /// Whether this node has just stepped down, and keeps clients waiting for its successor.
+    #[inline]
     pub fn succession(&self) -> Succession {
-        self.cluster.succession
+        self.succession
+    }
+
+    /// This node has stepped down in a commit quorum.
+    pub(crate) fn begin_succession(&mut self, steady_ms: i64, is_planned: bool) {
+        self.succession.begin(steady_ms, is_planned);
+    }
+
+    /// Stops waiting for a successor that has not come in time.
+    pub(crate) fn end_overdue_succession(&mut self, core: &mut Core) {
+        if self.succession.is_overdue(core.clock.steady_ms) && !core.script_suspended() {
+            self.end_succession(core);
+        }
     }
 
     /// Gives those clients the answers of the present routes.
     #[cold]
-    pub(super) fn end_succession(&mut self) {
-        self.cluster.succession.end();
-        self.redirect_blocked();
-        if self.store.is_replica {
-            self.dismiss_blocked();
+    pub(super) fn end_succession(&mut self, core: &mut Core) {
+        self.succession.end();
+        redirect_blocked(core);
+        if core.store.is_replica {
+            core.dismiss_blocked(false);
         } else {
-            self.wake_passed_over();
+            self.wake_passed_over(core);
         }
-        self.clients.actions.push_back(Action::ResumePostponed);
+        core.clients.actions.push_back(Action::ResumePostponed);
     }
 
     /// A full sync has replaced the data, and has brought this list of the primary's open slots.
     pub fn note_synced_slots(&mut self, list: String) {
-        self.cluster.synced_slots = Some(list);
+        self.synced_slots = Some(list);
     }
 
     /// That list, once.
     pub fn take_synced_slots(&mut self) -> Option<String> {
-        self.cluster.synced_slots.take()
+        self.synced_slots.take()
     }
 
-    /// Delivers a message that was published on another node.
-    pub fn deliver_from_bus(&mut self, sharded: bool, channel: &[u8], message: &[u8]) {
-        if sharded {
-            self.publish_sharded(channel, message);
-        } else {
-            self.publish(channel, message);
-        }
-    }
-
-    /// Answers or closes the running client, unless this node serves its request.
-    pub(super) fn send_elsewhere(&mut self, request: &Request, wanted: Flags) -> Option<Flow> {
-        if self.conditions.any(Conditions::OUTSIDE)
-            && let Some(flow) = self.turn_away(request, wanted)
+    /// What becomes of the running client, unless this node serves its request.
+    pub(super) fn detour(&self, core: &Core, request: &Request, wanted: Flags) -> Option<Detour> {
+        if core.conditions.any(Conditions::OUTSIDE)
+            && let Some(detour) = self.detour_from_outside(core, request, wanted)
         {
-            return Some(flow);
+            return Some(detour);
         }
 
-        let error = self.redirect_for(request, wanted)?;
-        Some(self.redirect(request.command, error))
+        self.redirect_for(core, request, wanted).map(Detour::Redirect)
     }
 
     /// The error for a request of the running client that this node does not serve. `wanted` are the flags of all that it will run.
-    pub(crate) fn redirect_for(&self, request: &Request, wanted: Flags) -> Option<Error> {
+    pub(crate) fn redirect_for(&self, core: &Core, request: &Request, wanted: Flags) -> Option<Error> {
         let &Request { command, args, .. } = request;
-        if self.clients.client().flags.any(ClientFlags::IMPORT) {
-            return self.refusal_of_import(command, args);
+        if core.clients.client().flags.any(ClientFlags::IMPORT) {
+            return self.refusal_of_import(core, command, args);
         }
         // Such a request waits for the script, and its keys must not be looked at in the middle of one.
-        let waits = self.script_suspended() && !command.flags.has(Flags::ALLOW_BUSY);
-        if waits || self.router().is_stable_here(command, args) {
+        let waits = core.script_suspended() && !command.flags.has(Flags::ALLOW_BUSY);
+        if waits || core.router().is_stable_here(command, args) {
             return None;
         }
-        self.router().redirect(command, args, wanted)
+        core.router().redirect(command, args, wanted)
     }
+}
 
-    fn redirect_blocked(&mut self) {
-        let refusal = |(client, key): (ClientKey, &[u8])| {
-            let flags = || Some(self.resolve(&self.blocking.request_of(client)?.args()).ok()?.flags);
-            Some((client, self.router().redirect_blocked(client, key, flags)?))
-        };
-        for (client, error) in self.blocking.first_keys().filter_map(refusal).collect::<Vec<_>>() {
-            self.unblock_with(client, Some(&error));
-        }
-    }
-
-    /// Delivers a message on a shard channel, and returns the number of clients that got it.
-    pub(super) fn publish_sharded(&mut self, channel: &[u8], payload: &[u8]) -> usize {
-        let Some((receivers, bytes)) = self.pubsub.publish_sharded(&mut self.clients, &mut self.out, channel, payload)
-        else {
-            return 0;
-        };
-        self.count_messages_for_slot(channel, bytes * receivers);
-        receivers
+fn redirect_blocked(core: &mut Core) {
+    let refusal = |(client, key): (ClientKey, &[u8])| {
+        let flags = || Some(core.resolve(&core.blocking.request_of(client)?.args()).ok()?.flags);
+        Some((client, core.router().redirect_blocked(client, key, flags)?))
+    };
+    for (client, error) in core.blocking.first_keys().filter_map(refusal).collect::<Vec<_>>() {
+        core.unblock_with(client, Some(&error));
     }
 }

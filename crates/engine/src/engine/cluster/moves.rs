@@ -1,15 +1,14 @@
 //! The engine's part in atomic slot migration: writers that wait, the writes that a source passes on, and the stream that a target applies.
 
+use super::Cluster;
 use super::import_room::ImportRoom;
+use crate::clients::action::Action;
 use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::host::{Host, HostCommand};
-use crate::engine::{Action, Conditions, Engine, Flow};
-use crate::error::IMPORT_OUT_OF_MEMORY;
-use crate::error::{Error, Result};
+use crate::engine::core::{Conditions, Core};
+use crate::error::{Error, IMPORT_OUT_OF_MEMORY};
 use crate::table::Command;
 use crate::table::names::each_name;
-use crate::table::request::Request;
-use crate::table::request::RequestFlags;
+use crate::table::request::{Request, RequestFlags};
 use base::slots::{Slot, SlotSet, slot_of};
 use resp::{Args, RequestParser, Status};
 use spec::Flags;
@@ -49,11 +48,6 @@ pub(crate) struct Moves {
 }
 
 impl Moves {
-    #[inline]
-    pub(crate) fn is_active(&self) -> bool {
-        self.is_active
-    }
-
     pub(super) fn holds(&self, slot: Slot) -> bool {
         self.held.contains(slot)
     }
@@ -63,176 +57,122 @@ impl Moves {
     }
 }
 
-/// The commands of an import need no server.
-struct NoServer;
-
-impl Host for NoServer {
-    fn command(&mut self, _: HostCommand, _: &mut Engine, _: &Args) -> Result {
-        Err(Error::fixed("ERR not available in a slot migration"))
-    }
-}
-
-impl Engine {
-    // Restrictions.
-
+impl Cluster {
     /// Writers to `held` wait from now on, and so do readers of its part `sealed`. The keys of `hidden` are neither listed nor counted.
     /// No key of any of them expires or is evicted.
-    pub fn restrict_slots(&mut self, held: &SlotSet, sealed: &SlotSet, hidden: &SlotSet) {
-        (self.cluster.moves.sealed, self.cluster.moves.has_sealed) = (sealed.clone(), !sealed.is_empty());
-        self.cluster.moves.held = held.clone();
-        self.store.keyspace.hide(hidden);
-        self.store.keyspace.spare(&held.iter().chain(hidden.iter()).collect());
-        self.update_waiting();
+    pub fn restrict_slots(&mut self, core: &mut Core, held: &SlotSet, sealed: &SlotSet, hidden: &SlotSet) {
+        (self.moves.sealed, self.moves.has_sealed) = (sealed.clone(), !sealed.is_empty());
+        self.moves.held = held.clone();
+        core.store.keyspace.hide(hidden);
+        core.store.keyspace.spare(&held.iter().chain(hidden.iter()).collect());
+        self.update_waiting(core);
     }
 
     /// Writers to these slots wait too, but a script that has begun may still write to them.
-    pub fn slow_slots(&mut self, slowed: &SlotSet) {
-        if self.cluster.moves.slowed != *slowed {
-            self.cluster.moves.slowed = slowed.clone();
-            self.update_waiting();
+    pub fn slow_slots(&mut self, core: &mut Core, slowed: &SlotSet) {
+        if self.moves.slowed != *slowed {
+            self.moves.slowed = slowed.clone();
+            self.update_waiting(core);
         }
     }
 
-    fn update_waiting(&mut self) {
-        let moves = &mut self.cluster.moves;
+    fn update_waiting(&mut self, core: &mut Core) {
+        let moves = &mut self.moves;
         if !moves.waiting.is_empty() {
             // What still has to wait is postponed again.
-            self.clients.actions.push_back(Action::ResumePostponed);
+            core.clients.actions.push_back(Action::ResumePostponed);
         }
         moves.waiting =
             SlotSet::from_bytes(&std::array::from_fn(|at| moves.held.as_bytes()[at] | moves.slowed.as_bytes()[at]));
         moves.is_active = !moves.waiting.is_empty() || !moves.imports.is_empty();
-        self.conditions.set(Conditions::HELD_SLOTS, !moves.waiting.is_empty());
+        core.conditions.set(Conditions::HELD_SLOTS, !moves.waiting.is_empty());
     }
 
-    /// The last check of a request that is about to run while slots move. `Some` if it does not run in the usual way.
+    /// Whether a request may have to wait for a slot, or be an import's.
+    #[inline]
+    pub(crate) fn has_moves(&self) -> bool {
+        self.moves.is_active
+    }
+
+    /// Whether a request that could run now has to wait for a slot that moves.
     #[cold]
-    pub(crate) fn admit_in_move(&mut self, request: &Request, wanted: RequestFlags) -> Option<Flow> {
-        let client = self.clients.client().flags;
-        if client.any(ClientFlags::IMPORT) {
-            return self.run_imported(request);
-        }
-        let (moves, writes) = (&self.cluster.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
+    pub(crate) fn waits_for_move(&self, core: &Core, request: &Request, wanted: RequestFlags) -> bool {
+        let client = core.clients.client().flags;
+        let (moves, writes) = (&self.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
         if client.any(ClientFlags::PRIMARY) || (!writes && !moves.has_sealed) {
-            return None;
+            return false;
         }
         let (closed, mut waits) = (if writes { &moves.waiting } else { &moves.sealed }, false);
-        self.router().each_request(request.command, request.args, |command, args| {
+        core.router().each_request(request.command, request.args, |command, args| {
             let mut has_slot = false;
             each_name(command, args, |name| {
                 has_slot = true;
-                waits |= command.routed_by.names_keys() && closed.contains(self.router().slot_of_name(name));
+                waits |= command.routed_by.names_keys() && closed.contains(core.router().slot_of_name(name));
             });
             let may_reach_any = command.program.is_some() || command.flags.has(Flags::CLEARS_SLOTS);
             waits |= writes && !has_slot && may_reach_any && !moves.held.is_empty();
         });
-        waits.then_some(Flow::Postponed)
+        waits
     }
 
     /// What has happened since the last call, if anything has.
     #[inline]
     pub fn take_move_news(&mut self) -> Option<MoveNews> {
-        let news = &mut self.cluster.moves.news;
+        let news = &mut self.moves.news;
         (*news != MoveNews::default()).then(|| std::mem::take(news))
     }
 
     /// A database is emptied, or the slot of an import.
-    pub(crate) fn note_flush(&mut self) {
-        self.cluster.moves.news.was_flushed = self.is_cluster();
+    pub(crate) fn note_flush(&mut self, core: &Core) {
+        self.moves.news.was_flushed = core.is_cluster();
     }
-
-    // The source.
-
-    /// Passes each write since the last call to `take`, with its slot and database. Writes are kept only while `keeps` is set.
-    pub fn take_slot_writes(&mut self, keeps: bool, mut take: impl FnMut(Slot, usize, &[u8])) {
-        // The script may never end. A move takes no further step meanwhile, so nothing overtakes these writes.
-        if self.script_suspended() && self.store.propagation.has_pending_commands() {
-            return;
-        }
-
-        let (limits, mut spans) = (resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true }, Vec::new());
-        for (db, bytes) in self.store.propagation.take_tapped(keeps) {
-            let mut rest = &bytes[..];
-            while let Ok(Status::Complete { len }) = RequestParser::default().parse(rest, limits, &mut spans) {
-                let args = Args::new(&rest[..len], &spans);
-                // A write keeps the name under which its client has sent it.
-                let command = self.resolve(&args).or_else(|_| self.table.resolve(&args));
-                if let Some(slot) = command.ok().and_then(|command| slot_of_write(command, &args)) {
-                    take(slot, db, args.raw());
-                }
-                spans.clear();
-                rest = &rest[len..];
-            }
-        }
-    }
-
-    // The target.
 
     /// The client is the stream of an import from now on. It may write to `slots` and do nothing else, and it gets no replies but errors.
-    pub fn import_from(&mut self, client: ClientKey, slots: SlotSet) {
-        let Some(client) = self.clients.get_mut(client) else { return };
+    pub fn import_from(&mut self, core: &mut Core, client: ClientKey, slots: SlotSet) {
+        let Some(client) = core.clients.get_mut(client) else { return };
         client.flags.set(ClientFlags::IMPORT | ClientFlags::NO_EVICT, true);
-        self.cluster.moves.imports.insert(client.id, slots);
-        self.cluster.moves.is_active = true;
+        self.moves.imports.insert(client.id, slots);
+        self.moves.is_active = true;
     }
 
     /// The import of the client with this id is over. The caller closes that client.
-    pub fn end_import(&mut self, id: u64) {
-        self.cluster.moves.imports.remove(&id);
-        self.cluster.moves.room.end(id);
-        self.update_waiting();
+    pub fn end_import(&mut self, core: &mut Core, id: u64) {
+        self.moves.imports.remove(&id);
+        self.moves.room.end(id);
+        self.update_waiting(core);
     }
 
     /// The error for a request of an import stream that does not belong there.
-    pub(super) fn refusal_of_import(&self, command: &Command, args: &Args) -> Option<Error> {
+    pub(super) fn refusal_of_import(&self, core: &Core, command: &Command, args: &Args) -> Option<Error> {
         if command.flags.has(Flags::IN_IMPORT) {
             return None;
         }
-        let slots = self.cluster.moves.imports.get(&self.clients.client().id);
+        let slots = self.moves.imports.get(&core.clients.client().id);
         let is_write = command.flags.has(Flags::WRITE)
             && command.flags.has(Flags::STREAMED)
             && !command.flags.has(Flags::BLOCKING)
             && command.routed_by.names_keys();
-        let is_inside = matches!(self.router().slot_of_request(command, args), Ok(Some(slot)) if slots.is_some_and(|slots| slots.contains(slot)));
+        let is_inside = matches!(core.router().slot_of_request(command, args), Ok(Some(slot)) if slots.is_some_and(|slots| slots.contains(slot)));
         (!is_write || !is_inside)
             .then_some(Error::fixed("ERR The command is no write to the slots that are being imported"))
     }
 
-    /// Runs a write as a replica would, so that nothing expires under it, and propagates it as it came.
-    fn run_imported(&mut self, request: &Request) -> Option<Flow> {
-        if request.command.flags.has(Flags::CONTROLS_IMPORT) {
-            return None;
-        }
-        // The keys do not exist for this node's clients yet.
-        let events = std::mem::take(&mut self.store.event_classes);
-        let reply_start = self.out.buf.len();
-        self.store.from_primary = true;
-        let bytes_before = self.memory_to_come();
-        self.call(&mut NoServer, request);
-        let bytes_after = self.memory_to_come();
-        (self.store.from_primary, self.store.event_classes) = (false, events);
-        if self.clients.client().flags.any(ClientFlags::CLOSE_AFTER_REPLY) {
-            return Some(Flow::Close);
-        }
-        self.out.truncate(reply_start);
-        if request.command.flags.has(Flags::WRITE) {
-            self.store.fx.always();
-            self.propagate(self.store.db, request.args.raw());
-        }
-        self.cluster.moves.room.note_write(self.clients.client().id, bytes_before, bytes_after);
+    /// Counts the memory of an imported write, and returns the error if it was too much.
+    pub(crate) fn shortage_after_write(
+        &mut self,
+        core: &mut Core,
+        request: &Request,
+        bytes_before: usize,
+        bytes_after: usize,
+    ) -> Option<Error> {
+        self.moves.room.note_write(core.clients.client().id, bytes_before, bytes_after);
+
         // A short request such as SETRANGE can take much more than its length, by which it was admitted.
-        if bytes_after > bytes_before + request.args.raw().len()
-            && let Some(error) = self.shortage_for_write(0)
-        {
-            self.fail(&error);
-            self.fail_import(&error, request.command.spec.name);
-            return Some(Flow::Close);
-        }
-        Some(Flow::Done)
+        if bytes_after > bytes_before + request.args.raw().len() { self.shortage_for_write(core, 0) } else { None }
     }
 
     /// A command of an import stream has failed, so nothing more of it runs. The source gets the error.
-    pub(crate) fn fail_import(&mut self, error: &Error, command: &str) {
+    pub(crate) fn fail_import(&mut self, core: &mut Core, error: &Error, command: &str) {
         let why = match error.code() {
             b"OOM" if *error == crate::error::OOM => IMPORT_OUT_OF_MEMORY.into(),
             // The text has only sizes, and no user data.
@@ -244,40 +184,54 @@ impl Engine {
             }
             _ => format!("Failed to process command '{command}' during slot migration: {}", error.logged()),
         };
-        self.cluster.moves.news.failed.push((self.clients.client().id, why));
-        self.clients.close_after_reply(self.clients.current);
+        self.moves.news.failed.push((core.clients.client().id, why));
+        core.clients.close_after_reply(core.clients.current);
     }
 
     /// Whether keys of these slots still wait to be deleted.
     pub fn is_dropping(&self, slots: &SlotSet) -> bool {
-        self.cluster.dropping.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0)
-    }
-
-    // The target's replicas.
-
-    /// Puts a command that changes no data into the replication stream.
-    pub fn tell_replicas(&mut self, words: &[&[u8]]) {
-        self.store.footprints.note_general_change();
-        self.store.fx.rewrite(self.store.propagation.selected().unwrap_or(0), words);
-        self.propagate_apart();
-    }
-
-    /// The command by which a primary lists its imports.
-    pub fn words_for_imports(list: &str) -> Vec<String> {
-        vec!["PING".into(), format!("{IMPORTS_PREFIX}{list}")]
+        self.dropping.as_bytes().iter().zip(slots.as_bytes()).any(|(a, b)| a & b != 0)
     }
 
     /// The primary has sent `PING` with this argument.
-    pub(crate) fn read_imports(&mut self, argument: &[u8]) {
+    pub(crate) fn read_imports(&mut self, core: &Core, argument: &[u8]) {
         if let Some(list) = argument.strip_prefix(IMPORTS_PREFIX.as_bytes()) {
-            self.note_imports(String::from_utf8_lossy(list).into_owned());
+            self.note_imports(core, String::from_utf8_lossy(list).into_owned());
         }
     }
 
     /// The primary has listed its imports.
-    pub fn note_imports(&mut self, list: String) {
-        self.cluster.moves.news.imports = self.is_cluster().then_some(list);
+    pub fn note_imports(&mut self, core: &Core, list: String) {
+        self.moves.news.imports = core.is_cluster().then_some(list);
     }
+}
+
+/// Passes each write since the last call to `take`, with its slot and database. Writes are kept only while `keeps` is set.
+pub fn take_slot_writes(core: &mut Core, keeps: bool, mut take: impl FnMut(Slot, usize, &[u8])) {
+    // The script may never end. A move takes no further step meanwhile, so nothing overtakes these writes.
+    if core.script_suspended() && core.store.propagation.has_pending_commands() {
+        return;
+    }
+
+    let (limits, mut spans) = (resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true }, Vec::new());
+    for (db, bytes) in core.store.propagation.take_tapped(keeps) {
+        let mut rest = &bytes[..];
+        while let Ok(Status::Complete { len }) = RequestParser::default().parse(rest, limits, &mut spans) {
+            let args = Args::new(&rest[..len], &spans);
+            // A write keeps the name under which its client has sent it.
+            let command = core.resolve(&args).or_else(|_| core.table.resolve(&args));
+            if let Some(slot) = command.ok().and_then(|command| slot_of_write(command, &args)) {
+                take(slot, db, args.raw());
+            }
+            spans.clear();
+            rest = &rest[len..];
+        }
+    }
+}
+
+/// The command by which a primary lists its imports.
+pub fn words_for_imports(list: &str) -> Vec<String> {
+    vec!["PING".into(), format!("{IMPORTS_PREFIX}{list}")]
 }
 
 /// The slot of a propagated command, if it has keys.

@@ -1,10 +1,10 @@
 //! ACL: users, their rights and what was refused to them. The rules themselves are in [`acl`].
 
 use crate::commands::options::{int, is};
-use crate::engine::Engine;
 use crate::engine::core::permissions;
 use crate::engine::handlers::Run;
 use crate::engine::sharing::Manner;
+use crate::engine::{Core, Engine};
 use crate::error::{Error, Result};
 use crate::table::request::Request;
 use acl::Selector;
@@ -16,30 +16,30 @@ use std::collections::BTreeSet;
 
 /// The handlers of this family. Those that need files or random bytes are in [`super::outside`].
 pub(in crate::engine) const COMMANDS: super::Family = &[
-    ("acl|cat", Run::Admin(cat)),
+    ("acl|cat", Run::Core(cat)),
     ("acl|deluser", Run::Sharing(deluser)),
-    ("acl|dryrun", Run::Admin(dryrun)),
-    ("acl|getuser", Run::Admin(getuser)),
-    ("acl|help", Run::Admin(help)),
-    ("acl|list", Run::Admin(list)),
+    ("acl|dryrun", Run::Core(dryrun)),
+    ("acl|getuser", Run::Core(getuser)),
+    ("acl|help", Run::Core(help)),
+    ("acl|list", Run::Core(list)),
     ("acl|log", Run::Admin(log)),
     ("acl|setuser", Run::Sharing(setuser)),
-    ("acl|users", Run::Admin(users)),
-    ("acl|whoami", Run::Admin(whoami)),
+    ("acl|users", Run::Core(users)),
+    ("acl|whoami", Run::Core(whoami)),
 ];
 
-fn cat(e: &mut Engine, a: &Args) -> Result {
+fn cat(core: &mut Core, a: &Args) -> Result {
     match a.len() {
         2 => {
-            e.out.array(Categories::NAMES.len());
+            core.out.array(Categories::NAMES.len());
             for (_, name) in Categories::NAMES {
-                e.out.bulk(name.as_bytes());
+                core.out.bulk(name.as_bytes());
             }
         }
         3 => {
             let unknown = || Error::quoting("ERR Unknown category '", &a[2][..a[2].len().min(128)], "'");
             let wanted = Categories::NAMES.iter().find(|(_, name)| is(&a[2], name)).ok_or_else(unknown)?.0;
-            let Engine { out, table, .. } = e;
+            let Core { out, table, .. } = core;
             out.counted(Out::array, |out| {
                 let belonging = table.iter_all().filter(|command| command.spec.acl_categories().has(wanted));
                 belonging.map(|command| out.bulk(command.spec.name.as_bytes())).count()
@@ -55,13 +55,18 @@ fn setuser(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR Usernames can't contain spaces or null characters"));
     }
     let rules: Vec<&[u8]> = a.iter_from(3).collect();
-    let user = e.user_after(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
+    let user =
+        e.core.user_after(&a[2], &rules).map_err(|error| Error::new([b"ERR ", &error.in_command()[..]].concat()))?;
     let resets = rules.iter().any(|rule| rule.eq_ignore_ascii_case(b"reset"));
     if !resets {
-        e.check_edit(&a[2])?;
+        e.sharing.check_edit(&e.core, &a[2])?;
     }
-    e.change_users(vec![(a[2].into(), Some(user))], if resets { Manner::Replace } else { Manner::Edit })?;
-    e.out.ok();
+    e.sharing.change_users(
+        &mut e.core,
+        vec![(a[2].into(), Some(user))],
+        if resets { Manner::Replace } else { Manner::Edit },
+    )?;
+    e.core.out.ok();
     Ok(())
 }
 
@@ -70,14 +75,18 @@ fn deluser(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::fixed("ERR The 'default' user cannot be removed"));
     }
     let names: BTreeSet<&[u8]> = a.iter_from(2).collect();
-    let deleted = names.iter().filter(|name| e.acl.users.find(name).is_some()).count();
-    e.change_users(names.into_iter().map(|name| (name.into(), None)).collect(), Manner::Replace)?;
-    e.out.int(deleted as i64);
+    let deleted = names.iter().filter(|name| e.core.acl.users.find(name).is_some()).count();
+    e.sharing.change_users(
+        &mut e.core,
+        names.into_iter().map(|name| (name.into(), None)).collect(),
+        Manner::Replace,
+    )?;
+    e.core.out.int(deleted as i64);
     Ok(())
 }
 
-fn getuser(e: &mut Engine, a: &Args) -> Result {
-    let Engine { acl, out, .. } = e;
+fn getuser(core: &mut Core, a: &Args) -> Result {
+    let Core { acl, out, .. } = core;
     let Some(id) = acl.users.find(&a[2]) else {
         out.null();
         return Ok(());
@@ -115,8 +124,8 @@ fn selector(out: &mut Out, selector: &Selector) {
     field(b"channels", &|text| selector.channels.describe(text));
 }
 
-fn list(e: &mut Engine, _: &Args) -> Result {
-    let Engine { acl, out, .. } = e;
+fn list(core: &mut Core, _: &Args) -> Result {
+    let Core { acl, out, .. } = core;
     out.array(acl.users.iter().len());
     for (name, user) in acl.users.iter() {
         out.bulk(&acl::file::line(name, user));
@@ -124,23 +133,23 @@ fn list(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
-fn users(e: &mut Engine, _: &Args) -> Result {
-    let Engine { acl, out, .. } = e;
+fn users(core: &mut Core, _: &Args) -> Result {
+    let Core { acl, out, .. } = core;
     out.array(acl.users.iter().len());
     acl.users.iter().for_each(|(name, _)| out.bulk(name));
     Ok(())
 }
 
-fn whoami(e: &mut Engine, _: &Args) -> Result {
-    let user = e.client().user;
-    e.out.bulk(e.acl.users.name(user));
+fn whoami(core: &mut Core, _: &Args) -> Result {
+    let user = core.client().user;
+    core.out.bulk(core.acl.users.name(user));
     Ok(())
 }
 
-fn dryrun(e: &mut Engine, a: &Args) -> Result {
-    let user = e.acl.users.find(&a[2]).ok_or_else(|| Error::quoting("ERR User '", &a[2], "' not found"))?;
+fn dryrun(core: &mut Core, a: &Args) -> Result {
+    let user = core.acl.users.find(&a[2]).ok_or_else(|| Error::quoting("ERR User '", &a[2], "' not found"))?;
     let request = Args::new(a.raw(), &a.spans()[3..]);
-    let command = e.table.find_renamed(&request[0], &e.renamed).and_then(|command| match request.get(1) {
+    let command = core.table.find_renamed(&request[0], &core.renamed).and_then(|command| match request.get(1) {
         Some(name) if !command.subcommands.is_empty() => command.subcommand(name),
         Some(_) | None => Some(command),
     });
@@ -148,9 +157,9 @@ fn dryrun(e: &mut Engine, a: &Args) -> Result {
     if !command.arity_fits(request.len()) {
         return Err(Error::arity(command.spec.name));
     }
-    match e.acl.users.get(user).check(&Request::new(command, &request).for_acl()) {
-        Ok(()) => e.out.ok(),
-        Err(denial) => e.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
+    match core.acl.users.get(user).check(&Request::new(command, &request).for_acl()) {
+        Ok(()) => core.out.ok(),
+        Err(denial) => core.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
     }
     Ok(())
 }
@@ -159,17 +168,17 @@ fn log(e: &mut Engine, a: &Args) -> Result {
     let count = match a.len() {
         2 => 10,
         3 if is(&a[2], "RESET") => {
-            if let Some(error) = e.refusal_while_loading(Flags::CHANGES_SERVER) {
+            if let Some(error) = e.sharing.refusal_while_loading(&e.core, Flags::CHANGES_SERVER) {
                 return Err(error);
             }
-            e.acl.log.clear();
-            e.out.ok();
+            e.core.acl.log.clear();
+            e.core.out.ok();
             return Ok(());
         }
         3 => usize::try_from(int(&a[2])?).unwrap_or(0),
         _ => return Err(Error::subcommand_use("ACL", &a[1])),
     };
-    let Engine { acl, out, store, .. } = e;
+    let Core { acl, out, store, .. } = &mut e.core;
     out.array(acl.log.entries().len().min(count));
     for entry in acl.log.entries().take(count) {
         log_entry(out, entry, store.now_ms);
@@ -204,9 +213,9 @@ fn log_entry(out: &mut Out, entry: &Entry, now_ms: i64) {
     }
 }
 
-fn help(e: &mut Engine, _: &Args) -> Result {
+fn help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "ACL",
         &[
             ("CAT [<category>]", "The categories of commands; the commands of one if given."),

@@ -1,165 +1,54 @@
 //! CLIENT: who is connected, how each connection is treated, pausing and unblocking.
-//!
-//! A client is shown as one line of `name=value` pairs, in the order in which Redis prints
-//! them, because tools split that line.
 
 use crate::clients::pause::Holder;
 use crate::clients::relayed::Relayed;
 use crate::clients::tracking::{Interest, Mode};
 use crate::clients::{Class, Client, ClientFlags, ClientKey};
 use crate::commands::options::{int, is};
-use crate::engine::Engine;
+use crate::engine::core::client_lines::redirection;
 use crate::engine::handlers::Run;
+use crate::engine::{Core, Engine, relayed};
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::store::prefixes::{Prefixes, overlapping_pair};
 use acl::UserId;
-use resp::{Args, Protocol};
+use resp::Args;
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
 /// The handlers of this family.
 pub(in crate::engine) const COMMANDS: super::Family = &[
-    ("client|caching", Run::Admin(caching)),
-    ("client|getname", Run::Admin(getname)),
-    ("client|getredir", Run::Admin(getredir)),
-    ("client|help", Run::Admin(help)),
-    ("client|id", Run::Admin(id)),
-    ("client|info", Run::Admin(info)),
-    ("client|kill", Run::Admin(kill)),
-    ("client|list", Run::Admin(list)),
-    ("client|no-evict", Run::Admin(no_evict)),
-    ("client|no-touch", Run::Admin(no_touch)),
-    ("client|capa", Run::Admin(capa)),
-    ("readonly", Run::Admin(readonly)),
-    ("readwrite", Run::Admin(readwrite)),
-    ("client|pause", Run::Admin(pause)),
-    ("client|reply", Run::Admin(reply)),
-    ("client|setinfo", Run::Admin(setinfo)),
-    ("client|setname", Run::Admin(setname)),
+    ("client|caching", Run::Core(caching)),
+    ("client|getname", Run::Core(getname)),
+    ("client|getredir", Run::Core(getredir)),
+    ("client|help", Run::Core(help)),
+    ("client|id", Run::Core(id)),
+    ("client|info", Run::Core(info)),
+    ("client|kill", Run::Core(kill)),
+    ("client|list", Run::Core(list)),
+    ("client|no-evict", Run::Core(no_evict)),
+    ("client|no-touch", Run::Core(no_touch)),
+    ("client|capa", Run::Core(capa)),
+    ("readonly", Run::Core(readonly)),
+    ("readwrite", Run::Core(readwrite)),
+    ("client|pause", Run::Core(pause)),
+    ("client|reply", Run::Core(reply)),
+    ("client|setinfo", Run::Core(setinfo)),
+    ("client|setname", Run::Core(setname)),
     ("client|tracking", Run::Admin(tracking)),
-    ("client|trackinginfo", Run::Admin(trackinginfo)),
-    ("client|unblock", Run::Admin(unblock)),
-    ("client|unpause", Run::Admin(unpause)),
+    ("client|trackinginfo", Run::Core(trackinginfo)),
+    ("client|unblock", Run::Core(unblock)),
+    ("client|unpause", Run::Core(unpause)),
 ];
 
-/// The letters of a client's state, `N` where there is nothing to tell.
-fn flag_letters(client: &Client) -> String {
-    let has = |flag| client.flags.any(flag);
-    let mut text = String::new();
-    for (on, letter) in [
-        (has(ClientFlags::MONITOR), 'O'),
-        (has(ClientFlags::REPLICA) && !has(ClientFlags::MONITOR), 'S'),
-        (has(ClientFlags::PRIMARY), 'M'),
-        (has(ClientFlags::PUBSUB), 'P'),
-        (has(ClientFlags::MULTI), 'x'),
-        (has(ClientFlags::BLOCKED | ClientFlags::POSTPONED), 'b'),
-        (has(ClientFlags::TRACKING), 't'),
-        (client.tracking.as_ref().is_some_and(|t| t.broken), 'R'),
-        (client.tracking.as_ref().is_some_and(|t| t.mode == Mode::Broadcast), 'B'),
-        (has(ClientFlags::DIRTY_CAS), 'd'),
-        (has(ClientFlags::CLOSE_AFTER_REPLY), 'c'),
-        (has(ClientFlags::CLOSING), 'A'),
-        (has(ClientFlags::UNIX), 'U'),
-        (has(ClientFlags::READONLY), 'r'),
-        (has(ClientFlags::NO_EVICT), 'e'),
-        (has(ClientFlags::NO_TOUCH), 'T'),
-    ] {
-        if on {
-            text.push(letter);
-        }
-    }
-    if text.is_empty() { "N".into() } else { text }
-}
-
-/// Bytes of the fixed buffer, and of each further block, that Redis keeps replies in.
-const REPLY_BLOCK_BYTES: usize = 16 << 10;
-
-impl Engine {
-    /// A client as `CLIENT LIST` shows it, without a line end.
-    /// `argv_bytes` are those of the running request, where it is this client's.
-    pub fn client_line(&self, key: ClientKey, argv_bytes: usize) -> String {
-        self.client_line_with(key, argv_bytes, |name| name.into())
-    }
-
-    /// The same line for the log, where names are user data.
-    pub fn logged_client_line(&self, key: ClientKey) -> String {
-        let shown = |name: &[u8]| match name {
-            [] => name.into(),
-            _ => base::private::Private(String::from_utf8_lossy(name)).to_string().into_bytes().into(),
-        };
-        self.client_line_with(key, 0, shown)
-    }
-
-    /// The same line with all names as `shown` gives them.
-    pub(crate) fn client_line_with(&self, key: ClientKey, argv_bytes: usize, shown: fn(&[u8]) -> Box<[u8]>) -> String {
-        let client = &self.clients[key];
-        // The running client's output and database are with the engine until its requests are done.
-        let running = key == self.clients.current;
-        let (out, db) = if running { (&self.out, self.store.db) } else { (&client.out, client.db) };
-        let name = |bytes: &[u8]| base::text::as_word(&String::from_utf8_lossy(&shown(bytes))).into_owned();
-        let command = client.last_command.and_then(|i| self.table.iter_all().find(|c| c.index == i));
-        let multi_bytes = client.queued.memory_bytes();
-        let waiting_bytes = self.blocking.request_of(key).map_or(0, |request| request.args().raw().len());
-        let argv_bytes = if running { argv_bytes } else { client.traffic.argument_bytes + waiting_bytes };
-        // Redis shows what fits its fixed buffer as obl and the rest as a list of blocks.
-        let waiting = out.len() + client.traffic.sending_bytes;
-        let obl = waiting.min(REPLY_BLOCK_BYTES);
-        let omem = waiting - obl;
-        let total = self.client_memory_bytes(key) + if running { argv_bytes } else { 0 };
-        let mut text = String::with_capacity(400);
-        let seconds_since = |at_ms: i64| (self.clock.steady_ms - at_ms).max(0) / 1000;
-        let _ = write!(
-            text,
-            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={db} sub={} psub={} ssub={} multi={} watch={} qbuf={} qbuf-free={} argv-mem={} multi-mem={multi_bytes} rbs={} rbp={} obl={} oll={} omem={omem} tot-mem={total} events={} cmd={} user={} redir={} resp={} lib-name={} lib-ver={} tot-net-in={} tot-net-out={} tot-cmds={}",
-            client.id,
-            client.addr,
-            client.laddr,
-            client.fd,
-            name(&client.name),
-            seconds_since(client.created_ms),
-            seconds_since(client.active_ms),
-            flag_letters(client),
-            client.subscriptions.channels.len(),
-            client.subscriptions.patterns.len(),
-            client.subscriptions.shard.len(),
-            if client.flags.any(ClientFlags::MULTI) { client.queued.len() as i64 } else { -1 },
-            client.watched.len(),
-            client.traffic.query_bytes,
-            client.traffic.query_capacity.saturating_sub(client.traffic.query_bytes + client.traffic.argument_bytes),
-            argv_bytes,
-            out.buf.capacity(),
-            waiting,
-            obl,
-            omem.div_ceil(REPLY_BLOCK_BYTES),
-            if omem > 0 { "rw" } else { "r" },
-            command.map_or("NULL", |c| c.spec.name),
-            if client.flags.any(ClientFlags::PRIMARY) {
-                "(superuser)".into()
-            } else {
-                name(self.acl.users.name(client.user))
-            },
-            redirection(client),
-            if out.protocol == Protocol::V3 { 3 } else { 2 },
-            name(&client.lib_name),
-            name(&client.lib_version),
-            client.traffic.received_bytes,
-            client.traffic.sent_bytes,
-            client.traffic.commands,
-        );
-        text
-    }
-}
-
-fn id(e: &mut Engine, _: &Args) -> Result {
-    let id = e.client().id;
-    e.out.int(id as i64);
+fn id(core: &mut Core, _: &Args) -> Result {
+    let id = core.client().id;
+    core.out.int(id as i64);
     Ok(())
 }
 
-fn info(e: &mut Engine, a: &Args) -> Result {
-    let mut line = e.client_line(e.clients.current, a.raw().len());
+fn info(core: &mut Core, a: &Args) -> Result {
+    let mut line = core.client_line(core.clients.current, a.raw().len());
     line.push('\n');
-    e.out.verbatim("txt", line.as_bytes());
+    core.out.verbatim("txt", line.as_bytes());
     Ok(())
 }
 
@@ -173,19 +62,19 @@ fn class_of(word: &[u8]) -> Result<Class> {
     }
 }
 
-fn list(e: &mut Engine, a: &Args) -> Result {
+fn list(core: &mut Core, a: &Args) -> Result {
     let keys: Vec<ClientKey> = match a.len() {
-        2 => e.clients.keys(),
+        2 => core.clients.keys(),
         4 if is(&a[2], "TYPE") => {
             let class = class_of(&a[3])?;
-            e.clients.iter().filter(|(_, c)| c.class() == class).map(|(k, _)| k).collect()
+            core.clients.iter().filter(|(_, c)| c.class() == class).map(|(k, _)| k).collect()
         }
         n if n >= 4 && is(&a[2], "ID") => {
             let mut keys = Vec::new();
             for word in a.iter_from(3) {
                 // Ids that nobody has are left out, and so are those that nobody can have.
                 let id = int(word).map_err(|_| Error::fixed("ERR Invalid client ID"))?;
-                keys.extend(u64::try_from(id).ok().and_then(|id| e.clients.key_of(id)));
+                keys.extend(u64::try_from(id).ok().and_then(|id| core.clients.key_of(id)));
             }
             keys
         }
@@ -193,10 +82,10 @@ fn list(e: &mut Engine, a: &Args) -> Result {
     };
     let mut text = String::new();
     for key in keys {
-        text.push_str(&e.client_line(key, a.raw().len()));
+        text.push_str(&core.client_line(key, a.raw().len()));
         text.push('\n');
     }
-    e.out.verbatim("txt", text.as_bytes());
+    core.out.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
@@ -234,7 +123,7 @@ impl Filter<'_> {
     }
 }
 
-fn kill(e: &mut Engine, a: &Args) -> Result {
+fn kill(core: &mut Core, a: &Args) -> Result {
     let mut filter = Filter::default();
     let mut skip_me = true;
     let old_form = a.len() == 3;
@@ -257,7 +146,7 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
                 () if is(word, "LADDR") => filter.laddr = Some(value),
                 () if is(word, "USER") => {
                     let unknown = || Error::quoting("ERR No such user '", value, "'");
-                    filter.user = Some(e.acl.users.find(value).ok_or_else(unknown)?);
+                    filter.user = Some(core.acl.users.find(value).ok_or_else(unknown)?);
                 }
                 () if is(word, "MAXAGE") => {
                     let wrong = Error::fixed("ERR maxage is not an integer or out of range");
@@ -272,34 +161,34 @@ fn kill(e: &mut Engine, a: &Args) -> Result {
             }
         }
     }
-    let now_ms = e.clock.steady_ms;
-    let me = e.clients.current;
+    let now_ms = core.clock.steady_ms;
+    let me = core.clients.current;
     // A sentinel closes a whole class so that clients look for the new primary, which sessions do by themselves.
-    let spares_sessions = e.clients[me].is_sentinel() && a.len() == 4 && filter.class.is_some();
+    let spares_sessions = core.clients[me].is_sentinel() && a.len() == 4 && filter.class.is_some();
     let is_spared =
         |key, client: &Client| skip_me && key == me || spares_sessions && client.flags.any(ClientFlags::SESSION);
     let chosen: Vec<ClientKey> =
-        e.clients.iter().filter(|(k, c)| filter.fits(c, now_ms) && !is_spared(*k, c)).map(|(k, _)| k).collect();
+        core.clients.iter().filter(|(k, c)| filter.fits(c, now_ms) && !is_spared(*k, c)).map(|(k, _)| k).collect();
     for &key in &chosen {
         // The one who asks still gets the answer.
-        if key == me { e.clients.close_after_reply(key) } else { e.close(key) }
+        if key == me { core.clients.close_after_reply(key) } else { core.close(key) }
     }
-    let relayed = e.clients.sessions.relayed.kill(|client| !spares_sessions && filter.fits_relayed(client, now_ms));
+    let relayed = core.clients.sessions.relayed.kill(|client| !spares_sessions && filter.fits_relayed(client, now_ms));
     let killed = chosen.len() + relayed;
     match (old_form, killed == 0) {
         (true, true) => return Err(Error::fixed("ERR No such client")),
-        (true, false) => e.out.ok(),
-        (false, _) => e.out.int(killed as i64),
+        (true, false) => core.out.ok(),
+        (false, _) => core.out.int(killed as i64),
     }
     Ok(())
 }
 
-fn getname(e: &mut Engine, _: &Args) -> Result {
-    let name = e.client().name.clone();
+fn getname(core: &mut Core, _: &Args) -> Result {
+    let name = core.client().name.clone();
     if name.is_empty() {
-        e.out.null()
+        core.out.null()
     } else {
-        e.out.bulk(&name)
+        core.out.bulk(&name)
     }
     Ok(())
 }
@@ -309,19 +198,19 @@ fn is_plain(name: &[u8]) -> bool {
     name.iter().all(|b| (b'!'..=b'~').contains(b))
 }
 
-fn setname(e: &mut Engine, a: &Args) -> Result {
+fn setname(core: &mut Core, a: &Args) -> Result {
     if !is_plain(&a[2]) {
         return Err(Error::fixed("ERR Client names cannot contain spaces, newlines or special characters."));
     }
-    e.clients.refuse_sentinel_session(&a[2])?;
-    e.client().name = a[2].into();
-    e.out.ok();
+    core.clients.refuse_sentinel_session(&a[2])?;
+    core.client().name = a[2].into();
+    core.out.ok();
     Ok(())
 }
 
-fn setinfo(e: &mut Engine, a: &Args) -> Result {
+fn setinfo(core: &mut Core, a: &Args) -> Result {
     let (option, value) = (&a[2], &a[3]);
-    let client = e.client();
+    let client = core.client();
     let slot = match () {
         () if is(option, "lib-name") => &mut client.lib_name,
         () if is(option, "lib-ver") => &mut client.lib_version,
@@ -331,7 +220,7 @@ fn setinfo(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::quoting("ERR ", option, " cannot contain spaces, newlines or special characters."));
     }
     *slot = value.into();
-    e.out.ok();
+    core.out.ok();
     Ok(())
 }
 
@@ -343,49 +232,49 @@ fn on_off(word: &[u8]) -> Result<bool> {
     }
 }
 
-fn no_evict(e: &mut Engine, a: &Args) -> Result {
+fn no_evict(core: &mut Core, a: &Args) -> Result {
     let on = on_off(&a[2])?;
-    e.client().flags.set(ClientFlags::NO_EVICT, on);
-    e.out.ok();
+    core.client().flags.set(ClientFlags::NO_EVICT, on);
+    core.out.ok();
     Ok(())
 }
 
-fn no_touch(e: &mut Engine, a: &Args) -> Result {
+fn no_touch(core: &mut Core, a: &Args) -> Result {
     let on = on_off(&a[2])?;
-    e.client().flags.set(ClientFlags::NO_TOUCH, on);
-    e.store.no_touch = on;
-    e.out.ok();
+    core.client().flags.set(ClientFlags::NO_TOUCH, on);
+    core.store.no_touch = on;
+    core.out.ok();
     Ok(())
 }
 
 /// CLIENT CAPA capability …: those that are not known are for other servers, as in Valkey.
-fn capa(e: &mut Engine, a: &Args) -> Result {
+fn capa(core: &mut Core, a: &Args) -> Result {
     if a.iter_from(2).any(|word| is(word, "redirect")) {
-        e.client().flags.set(ClientFlags::REDIRECTED, true);
+        core.client().flags.set(ClientFlags::REDIRECTED, true);
     }
-    e.out.ok();
+    core.out.ok();
     Ok(())
 }
 
-fn readonly(e: &mut Engine, _: &Args) -> Result {
-    set_readonly(e, true)
+fn readonly(core: &mut Core, _: &Args) -> Result {
+    set_readonly(core, true)
 }
 
-fn readwrite(e: &mut Engine, _: &Args) -> Result {
-    set_readonly(e, false)
+fn readwrite(core: &mut Core, _: &Args) -> Result {
+    set_readonly(core, false)
 }
 
 /// Without a cluster it means something only to clients that are sent to the primary otherwise.
-fn set_readonly(e: &mut Engine, on: bool) -> Result {
-    if !e.is_cluster() && !e.client().flags.any(ClientFlags::REDIRECTED) {
+fn set_readonly(core: &mut Core, on: bool) -> Result {
+    if !core.is_cluster() && !core.client().flags.any(ClientFlags::REDIRECTED) {
         return Err(error::NO_CLUSTER);
     }
-    e.client().flags.set(ClientFlags::READONLY, on);
-    e.out.ok();
+    core.client().flags.set(ClientFlags::READONLY, on);
+    core.out.ok();
     Ok(())
 }
 
-fn pause(e: &mut Engine, a: &Args) -> Result {
+fn pause(core: &mut Core, a: &Args) -> Result {
     if a.len() > 4 {
         return Err(Error::subcommand_use("CLIENT", &a[1]));
     }
@@ -399,29 +288,29 @@ fn pause(e: &mut Engine, a: &Args) -> Result {
     if ms < 0 {
         return Err(error::TIMEOUT_NEGATIVE);
     }
-    let until_ms = e.clock.steady_ms.checked_add(ms).ok_or(error::TIMEOUT_NOT_INTEGER)?;
-    let holder = if e.client().flags.any(ClientFlags::SENTINEL) { Holder::Sentinel } else { Holder::Client };
-    if holder == Holder::Sentinel && !e.pause.is_held_by(holder, e.clock.steady_ms) {
-        e.announce_subscribers();
+    let until_ms = core.clock.steady_ms.checked_add(ms).ok_or(error::TIMEOUT_NOT_INTEGER)?;
+    let holder = if core.client().flags.any(ClientFlags::SENTINEL) { Holder::Sentinel } else { Holder::Client };
+    if holder == Holder::Sentinel && !core.pause.is_held_by(holder, core.clock.steady_ms) {
+        relayed::announce_subscribers(core);
     }
-    e.pause_begin(holder, until_ms, writes_only);
-    e.out.ok();
+    core.pause_begin(holder, until_ms, writes_only);
+    core.out.ok();
     Ok(())
 }
 
-fn unpause(e: &mut Engine, _: &Args) -> Result {
-    e.pause_end(Holder::Client);
-    e.pause_end(Holder::Sentinel);
-    e.out.ok();
+fn unpause(core: &mut Core, _: &Args) -> Result {
+    core.pause_end(Holder::Client);
+    core.pause_end(Holder::Sentinel);
+    core.out.ok();
     Ok(())
 }
 
-fn reply(e: &mut Engine, a: &Args) -> Result {
-    let flags = &mut e.client().flags;
+fn reply(core: &mut Core, a: &Args) -> Result {
+    let flags = &mut core.client().flags;
     match () {
         () if is(&a[2], "on") => {
             flags.set(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::REPLY_SKIP_NEXT, false);
-            e.out.ok();
+            core.out.ok();
         }
         () if is(&a[2], "off") => flags.set(ClientFlags::REPLY_OFF, true),
         () if is(&a[2], "skip") => {
@@ -434,7 +323,7 @@ fn reply(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn unblock(e: &mut Engine, a: &Args) -> Result {
+fn unblock(core: &mut Core, a: &Args) -> Result {
     const UNBLOCKED: Error = Error::fixed("UNBLOCKED client unblocked via CLIENT UNBLOCK");
     if a.len() > 4 {
         return Err(Error::subcommand_use("CLIENT", &a[1]));
@@ -446,22 +335,17 @@ fn unblock(e: &mut Engine, a: &Args) -> Result {
         Some(_) => return Err(Error::fixed("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let id = int(&a[2])?;
-    let key = u64::try_from(id).ok().and_then(|id| e.clients.key_of(id));
+    let key = u64::try_from(id).ok().and_then(|id| core.clients.key_of(id));
     let done = key
-        .filter(|key| e.blocking.may_be_unblocked(*key))
-        .is_some_and(|key| e.unblock_with(key, with_error.then_some(&UNBLOCKED)));
-    e.out.int(i64::from(done));
+        .filter(|key| core.blocking.may_be_unblocked(*key))
+        .is_some_and(|key| core.unblock_with(key, with_error.then_some(&UNBLOCKED)));
+    core.out.int(i64::from(done));
     Ok(())
 }
 
-/// The id of the client that gets a client's invalidation messages; 0 where it is itself, -1 where it does not track.
-fn redirection(client: &Client) -> i64 {
-    client.tracking.as_ref().map_or(-1, |t| t.redirect.unwrap_or(0) as i64)
-}
-
-fn getredir(e: &mut Engine, _: &Args) -> Result {
-    let id = redirection(e.client());
-    e.out.int(id);
+fn getredir(core: &mut Core, _: &Args) -> Result {
+    let id = redirection(core.client());
+    core.out.int(id);
     Ok(())
 }
 
@@ -489,7 +373,7 @@ impl<'a> TrackingOptions<'a> {
                         return Err(Error::fixed("ERR A client can only redirect to a single other client"));
                     }
                     let id = int(id)?;
-                    let there = u64::try_from(id).ok().filter(|id| e.clients.key_of(*id).is_some());
+                    let there = u64::try_from(id).ok().filter(|id| e.core.clients.key_of(*id).is_some());
                     options.redirect =
                         Some(there.ok_or(Error::fixed("ERR The client ID you want redirect to does not exist"))?);
                     i += 1;
@@ -578,22 +462,22 @@ fn check_prefixes(new: &[&[u8]], old: Option<&Interest>) -> Result {
 fn tracking(e: &mut Engine, a: &Args) -> Result {
     let options = TrackingOptions::parse(e, a)?;
     if on_off(&a[2])? {
-        let interest = options.interest(e.client().tracking.as_deref())?;
+        let interest = options.interest(e.core.client().tracking.as_deref())?;
         // A library flushes its cache when the connection that gets the invalidations closes, so that connection must not move.
-        if let Some(receiver) = interest.redirect.and_then(|id| e.clients.key_of(id)) {
-            e.clients.pin_session(receiver);
+        if let Some(receiver) = interest.redirect.and_then(|id| e.core.clients.key_of(id)) {
+            e.core.clients.pin_session(receiver);
         }
-        e.tracker().track(interest);
+        e.core.tracker().track(interest);
     } else {
-        let key = e.clients.current;
-        e.tracker().untrack(key);
+        let key = e.core.clients.current;
+        e.core.tracker().untrack(key);
     }
-    e.out.ok();
+    e.core.out.ok();
     Ok(())
 }
 
-fn caching(e: &mut Engine, a: &Args) -> Result {
-    let Some(interest) = &mut e.client().tracking else {
+fn caching(core: &mut Core, a: &Args) -> Result {
+    let Some(interest) = &mut core.client().tracking else {
         return Err(Error::fixed(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
         ));
@@ -609,12 +493,12 @@ fn caching(e: &mut Engine, a: &Args) -> Result {
         }
         () => return Err(error::SYNTAX),
     }
-    e.out.ok();
+    core.out.ok();
     Ok(())
 }
 
-fn trackinginfo(e: &mut Engine, _: &Args) -> Result {
-    let client = e.client();
+fn trackinginfo(core: &mut Core, _: &Args) -> Result {
+    let client = core.client();
     let redirect = redirection(client);
     let interest = client.tracking.as_deref().cloned();
     let mut flags = vec![if interest.is_some() { "on" } else { "off" }];
@@ -637,7 +521,7 @@ fn trackinginfo(e: &mut Engine, _: &Args) -> Result {
         }
         prefixes = interest.prefixes;
     }
-    let out = &mut e.out;
+    let out = &mut core.out;
     out.map(3);
     out.bulk(b"flags");
     out.set(flags.len());
@@ -654,9 +538,9 @@ fn trackinginfo(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
-fn help(e: &mut Engine, _: &Args) -> Result {
+fn help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "CLIENT",
         &[
             ("CACHING (YES|NO)", "Whether the keys of the next command are tracked (OPTIN, OPTOUT)."),

@@ -3,9 +3,9 @@
 use crate::clients::ClientFlags;
 use crate::commands::options::{as_slot, int, is, slot};
 use crate::commands::{Call, cluster_scan, scan};
-use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::host::{Host, HostCommand};
+use crate::engine::{Core, Engine, cluster};
 use crate::error::{self, Error, Result};
 use crate::store::Reader;
 use base::slots::{SLOTS, Slot, SlotSet, slot_of};
@@ -21,7 +21,7 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
     ("cluster|bumpepoch", Run::Host(hand_over)),
     ("cluster|cancelslotmigrations", Run::Host(hand_over)),
     ("cluster|count-failure-reports", Run::Host(hand_over)),
-    ("cluster|countkeysinslot", Run::Admin(countkeysinslot)),
+    ("cluster|countkeysinslot", Run::Core(countkeysinslot)),
     ("cluster|delslots", Run::Host(hand_over)),
     ("cluster|delslotsrange", Run::Host(hand_over)),
     ("cluster|failover", Run::Host(hand_over)),
@@ -30,10 +30,10 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
     ("cluster|forget", Run::Host(hand_over)),
     ("cluster|getkeysinslot", Run::Admin(getkeysinslot)),
     ("cluster|getslotmigrations", Run::Host(hand_over)),
-    ("cluster|help", Run::Admin(help)),
+    ("cluster|help", Run::Core(help)),
     ("cluster|info", Run::Host(hand_over)),
     ("cluster|intent", Run::Host(hand_over)),
-    ("cluster|keyslot", Run::Admin(keyslot)),
+    ("cluster|keyslot", Run::Core(keyslot)),
     ("cluster|links", Run::Host(hand_over)),
     ("cluster|meet", Run::Host(hand_over)),
     ("cluster|migrateslots", Run::Host(hand_over)),
@@ -51,7 +51,7 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
     ("cluster|slot-stats", Run::Admin(slot_stats)),
     ("cluster|slots", Run::Host(hand_over)),
     ("cluster|syncslots", Run::Host(hand_over)),
-    ("clusterscan", Run::Admin(clusterscan)),
+    ("clusterscan", Run::Core(clusterscan)),
     ("trimslots", Run::Admin(trimslots)),
 ];
 
@@ -59,53 +59,53 @@ const LAST_SLOT: Slot = SLOTS as Slot - 1;
 /// How many keys one `SLOT-STATS MEMORY` weighs, so that other clients wait only for a moment.
 const WEIGHED_KEYS: usize = 20_000;
 
-fn require_cluster(e: &Engine) -> Result {
-    if e.is_cluster() { Ok(()) } else { Err(error::NO_CLUSTER) }
+fn require_cluster(core: &Core) -> Result {
+    if core.is_cluster() { Ok(()) } else { Err(error::NO_CLUSTER) }
 }
 
 fn hand_over(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
     // A primary streams SETSLOT, and Valkey also SYNCSLOTS. They change no data, so a replica outside its cluster has nothing to do.
-    if e.store.from_primary && !e.is_cluster() {
+    if e.core.store.from_primary && !e.core.is_cluster() {
         return Ok(());
     }
-    require_cluster(e)?;
+    require_cluster(&e.core)?;
     host.command(HostCommand::Cluster, e, a)
 }
 
 fn asking(e: &mut Engine, _: &Args) -> Result {
-    require_cluster(e)?;
-    if !e.clients.origin.is_nested() {
-        e.client().flags.set(ClientFlags::ASKING_NEXT, true);
-        e.client().turn = Some(e.cluster.turns.take());
+    require_cluster(&e.core)?;
+    if !e.core.clients.origin.is_nested() {
+        e.core.client().flags.set(ClientFlags::ASKING_NEXT, true);
+        e.core.client().turn = Some(e.cluster.take_turn());
     }
-    e.out.ok();
+    e.core.out.ok();
     Ok(())
 }
 
-fn keyslot(e: &mut Engine, a: &Args) -> Result {
-    require_cluster(e)?;
-    e.out.int(slot_of(&a[2]).into());
+fn keyslot(core: &mut Core, a: &Args) -> Result {
+    require_cluster(core)?;
+    core.out.int(slot_of(&a[2]).into());
     Ok(())
 }
 
-fn countkeysinslot(e: &mut Engine, a: &Args) -> Result {
-    require_cluster(e)?;
+fn countkeysinslot(core: &mut Core, a: &Args) -> Result {
+    require_cluster(core)?;
     let slot = as_slot(int(&a[2])?).ok_or(Error::fixed("ERR Invalid slot"))?;
-    e.out.int(e.store.current().len_of_slot(slot) as i64);
+    core.out.int(core.store.current().len_of_slot(slot) as i64);
     Ok(())
 }
 
 fn getkeysinslot(e: &mut Engine, a: &Args) -> Result {
-    require_cluster(e)?;
+    require_cluster(&e.core)?;
     let (Some(slot), Ok(wanted)) = (as_slot(int(&a[2])?), usize::try_from(int(&a[3])?)) else {
         return Err(Error::fixed("ERR Invalid slot or number of keys"));
     };
-    let db = e.store.current();
+    let db = e.core.store.current();
     let mut left = wanted.min(db.len_of_slot(slot));
-    e.out.array(left);
+    e.core.out.array(left);
     db.scan_slots(slot..=slot, 0, left, |entry| {
         if left > 0 {
-            e.out.bulk(entry.key());
+            e.core.out.bulk(entry.key());
             left -= 1;
         }
     });
@@ -114,8 +114,8 @@ fn getkeysinslot(e: &mut Engine, a: &Args) -> Result {
 
 fn flushslot(e: &mut Engine, a: &Args) -> Result {
     // A replica of a Valkey node obeys it, in its cluster or not.
-    if !e.store.from_primary {
-        require_cluster(e)?;
+    if !e.core.store.from_primary {
+        require_cluster(&e.core)?;
     }
     if a.len() > 4 {
         return Err(Error::subcommand_use("CLUSTER", &a[1]));
@@ -124,18 +124,18 @@ fn flushslot(e: &mut Engine, a: &Args) -> Result {
     if a.get(3).is_some_and(|mode| !is(mode, "ASYNC") && !is(mode, "SYNC")) {
         return Err(error::SYNTAX);
     }
-    if e.store.keyspace.hidden().is_some_and(|slots| slots.contains(slot)) {
-        e.note_flush();
+    if e.core.store.keyspace.hidden().is_some_and(|slots| slots.contains(slot)) {
+        e.cluster.note_flush(&e.core);
     }
-    e.delete_from_slot(slot, usize::MAX);
-    e.out.ok();
+    cluster::delete_from_slot(&mut e.core, slot, usize::MAX);
+    e.core.out.ok();
     Ok(())
 }
 
 /// Redis 8 sends this to its replicas after an atomic move, for the slots that have left or have not arrived.
 fn trimslots(e: &mut Engine, a: &Args) -> Result {
-    if !e.store.from_primary {
-        require_cluster(e)?;
+    if !e.core.store.from_primary {
+        require_cluster(&e.core)?;
     }
     if !is(&a[1], "RANGES") {
         return Err(Error::fixed("ERR missing ranges argument"));
@@ -156,16 +156,16 @@ fn trimslots(e: &mut Engine, a: &Args) -> Result {
         }
     }
     // A replica may hear of the move from its primary before the bus tells it.
-    if !e.store.from_primary
-        && let Some(slot) = slots.iter().find(|slot| e.routing.routes().is_here(*slot))
+    if !e.core.store.from_primary
+        && let Some(slot) = slots.iter().find(|slot| e.core.routing.routes().is_here(*slot))
     {
         return Err(Error::new(format!("ERR the slot {slot} is served by this node")));
     }
-    if e.store.keyspace.hidden().is_some_and(|hidden| slots.iter().any(|slot| hidden.contains(slot))) {
-        e.note_flush();
+    if e.core.store.keyspace.hidden().is_some_and(|hidden| slots.iter().any(|slot| hidden.contains(slot))) {
+        e.cluster.note_flush(&e.core);
     }
-    e.delete_from_slots(&slots);
-    e.out.ok();
+    cluster::delete_from_slots(&mut e.core, &slots);
+    e.core.out.ok();
     Ok(())
 }
 
@@ -174,25 +174,25 @@ type Metric = (&'static str, fn(&Engine, Slot) -> u64);
 
 /// The metrics that `cluster-slot-stats-enabled` allows.
 fn metrics(e: &Engine) -> Vec<Metric> {
-    let kinds = e.config.cluster_slot_stats_enabled;
+    let kinds = e.core.config.cluster_slot_stats_enabled;
     let all: [(bool, Metric); 4] = [
-        (true, ("key-count", |e, slot| e.keys_in_slot(slot) as u64)),
-        (kinds.has_cpu(), ("cpu-usec", |e, slot| e.cluster.meter.of(slot).cpu_us)),
-        (kinds.has_network(), ("network-bytes-in", |e, slot| e.cluster.meter.of(slot).bytes_in)),
-        (kinds.has_network(), ("network-bytes-out", |e, slot| e.cluster.meter.of(slot).bytes_out)),
+        (true, ("key-count", |e, slot| e.core.keys_in_slot(slot) as u64)),
+        (kinds.has_cpu(), ("cpu-usec", |e, slot| e.core.slot_usage.of(slot).cpu_us)),
+        (kinds.has_network(), ("network-bytes-in", |e, slot| e.core.slot_usage.of(slot).bytes_in)),
+        (kinds.has_network(), ("network-bytes-out", |e, slot| e.core.slot_usage.of(slot).bytes_out)),
     ];
     all.into_iter().filter_map(|(is_on, metric)| is_on.then_some(metric)).collect()
 }
 
 fn slot_stats(e: &mut Engine, a: &Args) -> Result {
-    require_cluster(e)?;
+    require_cluster(&e.core)?;
     if a.len() == 7 && is(&a[2], "MEMORY") {
         return slot_memory(e, a);
     }
 
     let metrics = metrics(e);
     let own = |first: Slot, last: Slot| -> Vec<Slot> {
-        (first..=last).filter(|slot| e.routing.routes().is_of_shard(*slot)).collect()
+        (first..=last).filter(|slot| e.core.routing.routes().is_of_shard(*slot)).collect()
     };
     let slots = if a.len() == 5 && is(&a[2], "SLOTSRANGE") {
         let (first, last) = (slot(&a[3])?, slot(&a[4])?);
@@ -215,15 +215,15 @@ fn slot_stats(e: &mut Engine, a: &Args) -> Result {
     } else {
         return Err(Error::subcommand_use("CLUSTER", &a[1]));
     };
-    e.out.array(slots.len());
+    e.core.out.array(slots.len());
     for slot in slots {
-        e.out.array(2);
-        e.out.int(slot.into());
-        e.out.map(metrics.len());
+        e.core.out.array(2);
+        e.core.out.int(slot.into());
+        e.core.out.map(metrics.len());
         for (name, value) in &metrics {
             let value = value(e, slot);
-            e.out.bulk(name.as_bytes());
-            e.out.int(value as i64);
+            e.core.out.bulk(name.as_bytes());
+            e.core.out.int(value as i64);
         }
     }
     Ok(())
@@ -237,7 +237,7 @@ fn slot_memory(e: &mut Engine, a: &Args) -> Result {
         return Err(Error::new(format!("ERR Start slot number {first} is greater than end slot number {last}")));
     }
 
-    let keyspace = &e.store.keyspace;
+    let keyspace = &e.core.store.keyspace;
     let db = match usize::try_from(int(&a[5])?) {
         Ok(number) if number < keyspace.databases() => keyspace.db(number),
         Ok(_) | Err(_) => return Err(Error::fixed("ERR DB index is out of range")),
@@ -250,12 +250,12 @@ fn slot_memory(e: &mut Engine, a: &Args) -> Result {
         *sizes.entry(slot_of(entry.key())).or_default() += entry.rough_memory_usage() + overhead;
     });
 
-    e.out.array(2);
-    e.out.bulk(next.to_string().as_bytes());
-    e.out.array(2 * sizes.len());
+    e.core.out.array(2);
+    e.core.out.bulk(next.to_string().as_bytes());
+    e.core.out.array(2 * sizes.len());
     for (slot, bytes) in sizes {
-        e.out.int(slot.into());
-        e.out.int(bytes as i64);
+        e.core.out.int(slot.into());
+        e.core.out.int(bytes as i64);
     }
     Ok(())
 }
@@ -280,10 +280,10 @@ fn ranking(a: &Args) -> Result<(usize, bool)> {
     Ok((limit.unwrap_or(SLOTS), is_ascending.unwrap_or(false)))
 }
 
-fn help(e: &mut Engine, _: &Args) -> Result {
-    require_cluster(e)?;
+fn help(core: &mut Core, _: &Args) -> Result {
+    require_cluster(core)?;
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "CLUSTER",
         &[
             ("ADDSLOTS <slot> [<slot> ...]", "Assign slots to this node."),
@@ -323,8 +323,9 @@ fn help(e: &mut Engine, _: &Args) -> Result {
     )
 }
 
-fn clusterscan(e: &mut Engine, a: &Args) -> Result {
-    require_cluster(e)?;
-    let mut call = Call::new(Reader::new(&mut e.store), &mut e.out, &e.config, &mut e.rng, &mut e.clients);
-    cluster_scan::clusterscan(&mut call, a, |slot| e.routing.routes().is_of_shard(slot))
+fn clusterscan(core: &mut Core, a: &Args) -> Result {
+    require_cluster(core)?;
+    let mut call =
+        Call::new(Reader::new(&mut core.store), &mut core.out, &core.config, &mut core.rng, &mut core.clients);
+    cluster_scan::clusterscan(&mut call, a, |slot| core.routing.routes().is_of_shard(slot))
 }

@@ -1,7 +1,7 @@
 //! COMMAND: what the server can do, told from the table of facts of [`spec`].
 
 use crate::commands::options::is;
-use crate::engine::Engine;
+use crate::engine::Core;
 use crate::engine::handlers::Run;
 use crate::error::{self, Error, Result};
 use crate::table::Command;
@@ -13,14 +13,14 @@ use spec::{Arg, Begin, Categories, Find, Flags, KeySpec, Spec};
 
 /// The handlers of this family.
 pub(in crate::engine) const COMMANDS: super::Family = &[
-    ("command", Run::Admin(all)),
-    ("command|count", Run::Admin(count)),
-    ("command|docs", Run::Admin(docs)),
-    ("command|getkeys", Run::Admin(getkeys)),
-    ("command|getkeysandflags", Run::Admin(getkeysandflags)),
-    ("command|help", Run::Admin(help)),
-    ("command|info", Run::Admin(info)),
-    ("command|list", Run::Admin(list)),
+    ("command", Run::Core(all)),
+    ("command|count", Run::Core(count)),
+    ("command|docs", Run::Core(docs)),
+    ("command|getkeys", Run::Core(getkeys)),
+    ("command|getkeysandflags", Run::Core(getkeysandflags)),
+    ("command|help", Run::Core(help)),
+    ("command|info", Run::Core(info)),
+    ("command|list", Run::Core(list)),
 ];
 
 /// The first key, the last (from the end if negative) and the step, as clients older than key
@@ -171,8 +171,8 @@ fn command_info(out: &mut Out, command: &Command) {
     }
 }
 
-fn all(e: &mut Engine, _: &Args) -> Result {
-    let Engine { out, table, .. } = e;
+fn all(core: &mut Core, _: &Args) -> Result {
+    let Core { out, table, .. } = core;
     out.array(table.iter().count());
     for command in table.iter() {
         command_info(out, command);
@@ -180,21 +180,21 @@ fn all(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
-fn count(e: &mut Engine, _: &Args) -> Result {
-    let n = e.table.iter().count();
-    e.out.int(n as i64);
+fn count(core: &mut Core, _: &Args) -> Result {
+    let n = core.table.iter().count();
+    core.out.int(n as i64);
     Ok(())
 }
 
-fn info(e: &mut Engine, a: &Args) -> Result {
+fn info(core: &mut Core, a: &Args) -> Result {
     if a.len() == 2 {
-        return all(e, a);
+        return all(core, a);
     }
-    e.out.array(a.len() - 2);
+    core.out.array(a.len() - 2);
     for name in a.iter_from(2) {
-        match e.find_command(name) {
-            Some(command) => command_info(&mut e.out, command),
-            None => e.out.null(),
+        match core.find_command(name) {
+            Some(command) => command_info(&mut core.out, command),
+            None => core.out.null(),
         }
     }
     Ok(())
@@ -310,13 +310,13 @@ fn arguments(out: &mut Out, args: &[Arg]) {
     }
 }
 
-fn docs(e: &mut Engine, a: &Args) -> Result {
+fn docs(core: &mut Core, a: &Args) -> Result {
     let wanted: Vec<&Command> = if a.len() == 2 {
-        e.table.iter().collect()
+        core.table.iter().collect()
     } else {
-        a.iter_from(2).filter_map(|name| e.find_command(name)).collect()
+        a.iter_from(2).filter_map(|name| core.find_command(name)).collect()
     };
-    let out = &mut e.out;
+    let out = &mut core.out;
     out.map(wanted.len());
     for command in wanted {
         out.bulk(command.spec.name.as_bytes());
@@ -325,7 +325,7 @@ fn docs(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn list(e: &mut Engine, a: &Args) -> Result {
+fn list(core: &mut Core, a: &Args) -> Result {
     let fits: Box<dyn Fn(&Command) -> bool> = match a.len() {
         2 => Box::new(|_| true),
         5 if is(&a[2], "FILTERBY") => {
@@ -345,7 +345,7 @@ fn list(e: &mut Engine, a: &Args) -> Result {
         }
         _ => return Err(error::SYNTAX),
     };
-    let Engine { out, table, .. } = e;
+    let Core { out, table, .. } = core;
     out.counted(Out::array, |out| {
         let mut n = 0;
         for command in table.iter_all().filter(|c| fits(c)) {
@@ -358,10 +358,10 @@ fn list(e: &mut Engine, a: &Args) -> Result {
 }
 
 /// The keys of the request that is an argument of COMMAND GETKEYS.
-fn keys_of_argument<'a>(e: &Engine, a: &Args<'a>) -> Result<Vec<(&'a [u8], &'static [&'static str])>> {
+fn keys_of_argument<'a>(core: &Core, a: &Args<'a>) -> Result<Vec<(&'a [u8], &'static [&'static str])>> {
     let invalid = || Error::fixed("ERR Invalid command specified");
     let args = Args::new(a.raw(), &a.spans()[2..]);
-    let command = e.table.find_renamed(&args[0], &e.renamed).ok_or_else(invalid)?;
+    let command = core.table.find_renamed(&args[0], &core.renamed).ok_or_else(invalid)?;
     let command = match args.get(1) {
         Some(sub) if !command.subcommands.is_empty() => command.subcommand(sub).ok_or_else(invalid)?,
         _ => command,
@@ -381,29 +381,29 @@ fn keys_of_argument<'a>(e: &Engine, a: &Args<'a>) -> Result<Vec<(&'a [u8], &'sta
     Ok(found.iter().filter_map(|key| Some((args.get(key.at)?, key.flags))).collect())
 }
 
-fn getkeys(e: &mut Engine, a: &Args) -> Result {
-    let keys = keys_of_argument(e, a)?;
-    e.out.array(keys.len());
+fn getkeys(core: &mut Core, a: &Args) -> Result {
+    let keys = keys_of_argument(core, a)?;
+    core.out.array(keys.len());
     for (key, _) in keys {
-        e.out.bulk(key);
+        core.out.bulk(key);
     }
     Ok(())
 }
 
-fn getkeysandflags(e: &mut Engine, a: &Args) -> Result {
-    let keys = keys_of_argument(e, a)?;
-    e.out.array(keys.len());
+fn getkeysandflags(core: &mut Core, a: &Args) -> Result {
+    let keys = keys_of_argument(core, a)?;
+    core.out.array(keys.len());
     for (key, flags) in keys {
-        e.out.array(2);
-        e.out.bulk(key);
-        key_flags(&mut e.out, flags);
+        core.out.array(2);
+        core.out.bulk(key);
+        key_flags(&mut core.out, flags);
     }
     Ok(())
 }
 
-fn help(e: &mut Engine, _: &Args) -> Result {
+fn help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "COMMAND",
         &[
             ("(no subcommand)", "The facts of all commands."),

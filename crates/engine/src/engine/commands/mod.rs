@@ -1,4 +1,4 @@
-//! The commands that see the whole engine: those about clients, users, scripts, the cluster and the server.
+//! The commands that see more than the data: those about clients, users, scripts, the cluster and the server.
 
 mod acl;
 mod client;

@@ -54,7 +54,7 @@ pub(in crate::engine) const ROLES: super::Family =
     &[("failover", Run::Host(failover)), ("replicaof", Run::Host(replicaof)), ("slaveof", Run::Host(replicaof))];
 
 fn failover(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
-    if e.is_cluster() {
+    if e.core.is_cluster() {
         return Err(Error::fixed("ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead."));
     }
     host.command(HostCommand::Failover, e, a)
@@ -62,8 +62,8 @@ fn failover(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
 
 fn replicaof(e: &mut Engine, host: &mut dyn Host, a: &Args) -> Result {
     // Nothing else revives a shard that has lost the majority of its commit quorum.
-    let founds_again = a.len() >= 4 && is(&a[1], "NO") && is(&a[2], "ONE") && e.config.quorum_voters.get() > 0;
-    if e.is_cluster() && !founds_again {
+    let founds_again = a.len() >= 4 && is(&a[1], "NO") && is(&a[2], "ONE") && e.core.config.quorum_voters.get() > 0;
+    if e.core.is_cluster() && !founds_again {
         return Err(Error::fixed("ERR REPLICAOF not allowed in cluster mode."));
     }
     host.command(HostCommand::ReplicaOf, e, a)

@@ -3,11 +3,11 @@
 use crate::clients::ClientFlags;
 use crate::commands::help;
 use crate::commands::options::{int, is};
-use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::host::Host;
 use crate::engine::scripts::Program;
 use crate::engine::sharing::Deleted;
+use crate::engine::{Core, Engine};
 use crate::error::{self, Error, Result, up_to_zero};
 use crate::rdb::VERSION_PLAIN;
 use crate::scripts::{RestorePolicy, library_name, parse_sha, sha_of, sha_text};
@@ -26,19 +26,19 @@ pub(in crate::engine) const COMMANDS: super::Family = &[
     ("function|delete", Run::Sharing(function_delete)),
     ("function|dump", Run::Admin(function_dump)),
     ("function|flush", Run::Sharing(function_flush)),
-    ("function|help", Run::Admin(function_help)),
+    ("function|help", Run::Core(function_help)),
     ("function|kill", Run::Admin(function_kill)),
-    ("function|list", Run::Admin(function_list)),
+    ("function|list", Run::Core(function_list)),
     ("function|load", Run::Sharing(function_load)),
     ("function|restore", Run::Sharing(function_restore)),
     ("function|stats", Run::Admin(function_stats)),
-    ("script|debug", Run::Admin(script_debug)),
-    ("script|exists", Run::Admin(script_exists)),
-    ("script|flush", Run::Admin(script_flush)),
-    ("script|help", Run::Admin(script_help)),
+    ("script|debug", Run::Core(script_debug)),
+    ("script|exists", Run::Core(script_exists)),
+    ("script|flush", Run::Core(script_flush)),
+    ("script|help", Run::Core(script_help)),
     ("script|kill", Run::Admin(script_kill)),
-    ("script|load", Run::Admin(script_load)),
-    ("script|show", Run::Admin(script_show)),
+    ("script|load", Run::Core(script_load)),
+    ("script|show", Run::Core(script_show)),
 ];
 
 const NO_LIBRARIES: &[&[u8]] = &[];
@@ -54,24 +54,24 @@ fn keys_of(a: &Args) -> Result<usize> {
 
 fn eval(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Result {
     e.show_monitors(a);
-    if e.client().flags.any(ClientFlags::DEBUGS) {
+    if e.core.client().flags.any(ClientFlags::DEBUGS) {
         return eval_debugged(e, a, read_only);
     }
     let keys = keys_of(a)?;
     let sha = sha_of(&a[1]);
-    e.scripts.cache_script(e.script_terms(), &sha, &a[1], false)?;
-    e.rely_on_script(&sha)?;
+    e.core.scripts.cache_script(e.core.script_terms(), &sha, &a[1], false)?;
+    e.core.rely_on_script(&sha)?;
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
 /// As [`eval`], for a client that debugs its script.
 fn eval_debugged(e: &mut Engine, a: &Args, read_only: bool) -> Result {
-    if !e.client().flags.any(ClientFlags::DEBUGS_DATA) {
+    if !e.core.client().flags.any(ClientFlags::DEBUGS_DATA) {
         return e.debug_on_copy(a);
     }
     let begun = keys_of(a).and_then(|keys| {
         let sha = sha_of(&a[1]);
-        e.scripts.cache_script(e.script_terms(), &sha, &a[1], false)?;
+        e.core.scripts.cache_script(e.core.script_terms(), &sha, &a[1], false)?;
         e.begin_debugging(Program::Script(&sha), a, (3, keys), read_only)
     });
     begun.inspect_err(|_| e.end_session_unbegun())
@@ -81,13 +81,13 @@ fn evalsha(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Re
     e.show_monitors(a);
     let sha = parse_sha(&a[1]).ok_or(error::NO_SCRIPT)?;
     let keys = keys_of(a)?;
-    e.rely_on_script(&sha)?;
+    e.core.rely_on_script(&sha)?;
     e.run_program(host, Program::Script(&sha), a, (3, keys), read_only)
 }
 
 fn fcall(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Result {
     e.show_monitors(a);
-    let found = e.scripts.functions.function(&a[1]).ok_or(Error::fixed("ERR Function not found"))?;
+    let found = e.core.scripts.functions.function(&a[1]).ok_or(Error::fixed("ERR Function not found"))?;
     let function = Program::Function(&a[1], found.function, found.declared);
     let keys = int(&a[2]).map_err(|_| Error::fixed("ERR Bad number of keys provided"))?;
     if keys > a.len() as i64 - 3 {
@@ -97,17 +97,17 @@ fn fcall(e: &mut Engine, host: &mut dyn Host, a: &Args, read_only: bool) -> Resu
     e.run_program(host, function, a, (3, keys), read_only)
 }
 
-fn script_load(e: &mut Engine, a: &Args) -> Result {
+fn script_load(core: &mut Core, a: &Args) -> Result {
     let sha = sha_of(&a[2]);
-    e.scripts.cache_script(e.script_terms(), &sha, &a[2], true)?;
-    e.rely_on_script(&sha)?;
-    e.out.bulk(sha_text(&sha).as_bytes());
+    core.scripts.cache_script(core.script_terms(), &sha, &a[2], true)?;
+    core.rely_on_script(&sha)?;
+    core.out.bulk(sha_text(&sha).as_bytes());
     Ok(())
 }
 
-fn script_debug(e: &mut Engine, a: &Args) -> Result {
+fn script_debug(core: &mut Core, a: &Args) -> Result {
     // What the debugger says goes out at once, and would overtake replies that wait.
-    if !e.out.buf.is_empty() {
+    if !core.out.buf.is_empty() {
         return Err(Error::fixed("ERR SCRIPT DEBUG must be called outside a pipeline"));
     }
     let (debugs, on_data) = match &a[2] {
@@ -116,49 +116,49 @@ fn script_debug(e: &mut Engine, a: &Args) -> Result {
         mode if is(mode, "SYNC") => (true, true),
         _ => return Err(Error::fixed("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
     };
-    let flags = &mut e.client().flags;
+    let flags = &mut core.client().flags;
     flags.set(ClientFlags::DEBUGS, debugs);
     flags.set(ClientFlags::DEBUGS_DATA, on_data);
-    e.out.ok();
+    core.out.ok();
     Ok(())
 }
 
-fn script_exists(e: &mut Engine, a: &Args) -> Result {
-    e.out.array(a.len() - 2);
+fn script_exists(core: &mut Core, a: &Args) -> Result {
+    core.out.array(a.len() - 2);
     for sha in a.iter_from(2) {
         let is_cached =
-            parse_sha(sha).is_some_and(|sha| e.rely_on_script(&sha).is_ok() && e.scripts.get(&sha).is_some());
-        e.out.int(i64::from(is_cached));
+            parse_sha(sha).is_some_and(|sha| core.rely_on_script(&sha).is_ok() && core.scripts.get(&sha).is_some());
+        core.out.int(i64::from(is_cached));
     }
     Ok(())
 }
 
-fn script_show(e: &mut Engine, a: &Args) -> Result {
+fn script_show(core: &mut Core, a: &Args) -> Result {
     let sha = parse_sha(&a[2]).ok_or(error::NO_SCRIPT)?;
-    let text = match e.scripts.get(&sha) {
+    let text = match core.scripts.get(&sha) {
         Some(cached) => cached.body.clone(),
-        None => e.group_script(&sha).ok_or(error::NO_SCRIPT)?.text.clone(),
+        None => core.group_script(&sha).ok_or(error::NO_SCRIPT)?.text.clone(),
     };
-    e.out.bulk(&text);
+    core.out.bulk(&text);
     Ok(())
 }
 
-fn script_flush(e: &mut Engine, a: &Args) -> Result {
+fn script_flush(core: &mut Core, a: &Args) -> Result {
     if a.len() > 3 || a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
         return Err(Error::fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
     }
-    e.flush_scripts();
-    e.out.ok();
+    core.flush_scripts();
+    core.out.ok();
     Ok(())
 }
 
 fn script_kill(e: &mut Engine, _: &Args) -> Result {
     e.kill_script(Kind::Scripts)?;
-    e.out.ok();
+    e.core.out.ok();
     Ok(())
 }
 
-fn script_help(e: &mut Engine, _: &Args) -> Result {
+fn script_help(core: &mut Core, _: &Args) -> Result {
     let lines = [
         (
             "DEBUG (YES|SYNC|NO)",
@@ -170,7 +170,7 @@ fn script_help(e: &mut Engine, _: &Args) -> Result {
         ("LOAD <script>", "Cache a script without running it."),
         ("SHOW <sha1>", "Return the text of a cached script."),
     ];
-    help(&mut e.out, "SCRIPT", &lines)
+    help(&mut core.out, "SCRIPT", &lines)
 }
 
 fn function_load(e: &mut Engine, a: &Args) -> Result {
@@ -183,28 +183,28 @@ fn function_load(e: &mut Engine, a: &Args) -> Result {
         replace = true;
     }
     let code = &a[last];
-    let is_repeated = !replace && e.is_shared_library(code);
-    let load = |e: &mut Engine| e.scripts.load_library(e.script_terms(), code, replace || is_repeated);
-    let name = e.change_libraries(&[code], Deleted::Nothing, load)?;
-    e.store.fx.changed(1);
+    let is_repeated = !replace && e.sharing.is_shared_library(&e.core, code);
+    let load = |core: &mut Core| core.scripts.load_library(core.script_terms(), code, replace || is_repeated);
+    let name = e.sharing.change_libraries(&mut e.core, &[code], Deleted::Nothing, load)?;
+    e.core.store.fx.changed(1);
     if is_repeated {
-        e.store.fx.rewrite(e.store.db, &[b"FUNCTION", b"LOAD", b"REPLACE", code]);
+        e.core.store.fx.rewrite(e.core.store.db, &[b"FUNCTION", b"LOAD", b"REPLACE", code]);
     }
-    e.out.bulk(&name);
+    e.core.out.bulk(&name);
     Ok(())
 }
 
 fn function_delete(e: &mut Engine, a: &Args) -> Result {
     let name = &a[2];
     // Clients send this to each primary, and another one's deletion may arrive first.
-    if e.scripts.functions.library(name).is_none() && !e.knows_shared_library(name) {
+    if e.core.scripts.functions.library(name).is_none() && !e.sharing.knows_shared_library(&e.core, name) {
         return Err(Error::fixed("ERR Library not found"));
     }
-    let delete = |e: &mut Engine| Ok(e.scripts.delete_library(e.script_terms(), name));
-    if e.change_libraries(NO_LIBRARIES, Deleted::One(name), delete)? {
-        e.store.fx.changed(1);
+    let delete = |core: &mut Core| Ok(core.scripts.delete_library(core.script_terms(), name));
+    if e.sharing.change_libraries(&mut e.core, NO_LIBRARIES, Deleted::One(name), delete)? {
+        e.core.store.fx.changed(1);
     }
-    e.out.ok();
+    e.core.out.ok();
     Ok(())
 }
 
@@ -215,24 +215,24 @@ fn function_flush(e: &mut Engine, a: &Args) -> Result {
     if a.get(2).is_some_and(|word| !is(word, "ASYNC") && !is(word, "SYNC")) {
         return Err(Error::fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
     }
-    e.change_libraries(NO_LIBRARIES, Deleted::All, |e| {
-        e.scripts.flush_functions();
+    e.sharing.change_libraries(&mut e.core, NO_LIBRARIES, Deleted::All, |core| {
+        core.scripts.flush_functions();
         Ok(())
     })?;
-    e.store.fx.changed(1);
-    e.out.ok();
+    e.core.store.fx.changed(1);
+    e.core.out.ok();
     Ok(())
 }
 
 fn function_kill(e: &mut Engine, _: &Args) -> Result {
     e.kill_script(Kind::Functions)?;
-    e.out.ok();
+    e.core.out.ok();
     Ok(())
 }
 
 fn function_dump(e: &mut Engine, _: &Args) -> Result {
-    let payload = persist::payload::encode_functions(&e.scripts.functions.texts());
-    e.out.bulk(&payload.map_err(|error| Error::new(format!("ERR {error}")))?);
+    let payload = persist::payload::encode_functions(&e.core.scripts.functions.texts());
+    e.core.out.bulk(&payload.map_err(|error| Error::new(format!("ERR {error}")))?);
     Ok(())
 }
 
@@ -251,30 +251,32 @@ fn function_restore(e: &mut Engine, a: &Args) -> Result {
             ));
         }
     };
-    let payload = crate::commands::dump::open_payload(&mut e.write_call(), &a[2], false)?;
+    let payload = crate::commands::dump::open_payload(&mut e.core.write_call(), &a[2], false)?;
     let texts = persist::payload::decode_functions(payload)
         .map_err(|_| Error::fixed("ERR failed loading the given functions payload"))?;
-    let is_new = |code: &[u8]| library_name(code).is_ok_and(|name| e.scripts.functions.library(&name).is_none());
+    let is_new = |code: &[u8]| library_name(code).is_ok_and(|name| e.core.scripts.functions.library(&name).is_none());
     let is_repeated = policy == RestorePolicy::Append
-        && texts.iter().any(|code| e.is_shared_library(code))
-        && texts.iter().all(|code| e.is_shared_library(code) || is_new(code));
+        && texts.iter().any(|code| e.sharing.is_shared_library(&e.core, code))
+        && texts.iter().all(|code| e.sharing.is_shared_library(&e.core, code) || is_new(code));
     let policy = if is_repeated { RestorePolicy::Replace } else { policy };
     let deleted = if policy == RestorePolicy::Flush { Deleted::All } else { Deleted::Nothing };
-    e.change_libraries(&texts, deleted, |e| e.scripts.restore_libraries(e.script_terms(), &texts, policy))?;
-    e.store.fx.changed(1);
+    e.sharing.change_libraries(&mut e.core, &texts, deleted, |core| {
+        core.scripts.restore_libraries(core.script_terms(), &texts, policy)
+    })?;
+    e.core.store.fx.changed(1);
     // Libraries are encoded alike in all versions, and an older replica refuses a newer label.
     let older = || persist::payload::dump_payload(payload.body.to_vec(), VERSION_PLAIN);
     if is_repeated {
-        e.store.fx.rewrite(e.store.db, &[b"FUNCTION", b"RESTORE", &older(), b"REPLACE"]);
+        e.core.store.fx.rewrite(e.core.store.db, &[b"FUNCTION", b"RESTORE", &older(), b"REPLACE"]);
     } else if payload.version > VERSION_PLAIN {
         let older = older();
-        e.store.fx.rewrite_words(e.store.db, (0..a.len()).map(|i| if i == 2 { &older } else { &a[i] }));
+        e.core.store.fx.rewrite_words(e.core.store.db, (0..a.len()).map(|i| if i == 2 { &older } else { &a[i] }));
     }
-    e.out.ok();
+    e.core.out.ok();
     Ok(())
 }
 
-fn function_list(e: &mut Engine, a: &Args) -> Result {
+fn function_list(core: &mut Core, a: &Args) -> Result {
     let (mut with_code, mut pattern) = (false, None);
     let mut words = a.iter_from(2);
     while let Some(word) = words.next() {
@@ -286,7 +288,7 @@ fn function_list(e: &mut Engine, a: &Args) -> Result {
             return Err(Error::quoting("ERR Unknown argument ", word, ""));
         }
     }
-    let Engine { scripts, out, .. } = e;
+    let Core { scripts, out, .. } = core;
     let fits = |name: &[u8]| pattern.is_none_or(|pattern| glob_matches(pattern, name, true));
     let listed: Vec<_> = scripts.functions.libraries().filter(|library| fits(&library.name)).collect();
     out.array(listed.len());
@@ -320,12 +322,12 @@ fn function_list(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn function_stats(e: &mut Engine, _: &Args) -> Result {
-    if e.script_suspended() && e.runs.running_function().is_none() {
+    if e.core.script_suspended() && e.runs.running_function().is_none() {
         return Err(crate::engine::scripts::busy_with(Kind::Scripts));
     }
-    let now_ns = e.clock.now_ns();
-    let request = e.runs.aside_client().and_then(|client| e.blocking.request_of(client)).cloned();
-    let Engine { scripts, runs, out, .. } = e;
+    let now_ns = e.core.clock.now_ns();
+    let request = e.runs.aside_client().and_then(|client| e.core.blocking.request_of(client)).cloned();
+    let Engine { core: Core { scripts, out, .. }, runs, .. } = e;
     out.map(2);
     out.bulk(b"running_script");
     match (runs.running_function(), request) {
@@ -352,7 +354,7 @@ fn function_stats(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
-fn function_help(e: &mut Engine, _: &Args) -> Result {
+fn function_help(core: &mut Core, _: &Args) -> Result {
     let lines = [
         ("LOAD [REPLACE] <FUNCTION CODE>", "Load a library and register its functions."),
         ("DELETE <LIBRARY NAME>", "Remove a library."),
@@ -363,5 +365,5 @@ fn function_help(e: &mut Engine, _: &Args) -> Result {
         ("DUMP", "Return all libraries as a payload for RESTORE."),
         ("RESTORE <PAYLOAD> [FLUSH|APPEND|REPLACE]", "Load the libraries of a payload."),
     ];
-    help(&mut e.out, "FUNCTION", &lines)
+    help(&mut core.out, "FUNCTION", &lines)
 }

@@ -3,7 +3,7 @@
 use crate::clients::ClientFlags;
 use crate::commands::options::{int, is};
 use crate::engine::handlers::Run;
-use crate::engine::{Conditions, Engine};
+use crate::engine::{Conditions, Core};
 use crate::error::{self, Error, Result};
 use crate::stats::{Histogram, LAG_EVENT};
 use crate::table::Command;
@@ -12,33 +12,33 @@ use std::fmt::Write;
 
 /// The handlers of this family.
 pub(in crate::engine) const COMMANDS: super::Family = &[
-    ("latency|doctor", Run::Admin(latency_doctor)),
-    ("latency|graph", Run::Admin(latency_graph)),
-    ("latency|help", Run::Admin(latency_help)),
-    ("latency|histogram", Run::Admin(latency_histogram)),
-    ("latency|history", Run::Admin(latency_history)),
-    ("latency|latest", Run::Admin(latency_latest)),
-    ("latency|reset", Run::Admin(latency_reset)),
-    ("lolwut", Run::Admin(lolwut)),
-    ("memory|help", Run::Admin(memory_help)),
-    ("module|help", Run::Admin(module_help)),
-    ("module|list", Run::Admin(module_list)),
-    ("module|load", Run::Admin(module_load)),
-    ("module|loadex", Run::Admin(module_load)),
-    ("module|unload", Run::Admin(module_unload)),
-    ("monitor", Run::Admin(monitor)),
-    ("slowlog|get", Run::Admin(slowlog_get)),
-    ("slowlog|help", Run::Admin(slowlog_help)),
-    ("slowlog|len", Run::Admin(slowlog_len)),
-    ("slowlog|reset", Run::Admin(slowlog_reset)),
-    ("time", Run::Admin(time)),
+    ("latency|doctor", Run::Core(latency_doctor)),
+    ("latency|graph", Run::Core(latency_graph)),
+    ("latency|help", Run::Core(latency_help)),
+    ("latency|histogram", Run::Core(latency_histogram)),
+    ("latency|history", Run::Core(latency_history)),
+    ("latency|latest", Run::Core(latency_latest)),
+    ("latency|reset", Run::Core(latency_reset)),
+    ("lolwut", Run::Core(lolwut)),
+    ("memory|help", Run::Core(memory_help)),
+    ("module|help", Run::Core(module_help)),
+    ("module|list", Run::Core(module_list)),
+    ("module|load", Run::Core(module_load)),
+    ("module|loadex", Run::Core(module_load)),
+    ("module|unload", Run::Core(module_unload)),
+    ("monitor", Run::Core(monitor)),
+    ("slowlog|get", Run::Core(slowlog_get)),
+    ("slowlog|help", Run::Core(slowlog_help)),
+    ("slowlog|len", Run::Core(slowlog_len)),
+    ("slowlog|reset", Run::Core(slowlog_reset)),
+    ("time", Run::Core(time)),
 ];
 
-fn time(e: &mut Engine, _: &Args) -> Result {
-    let us = e.clock.time_us();
-    e.out.array(2);
-    e.out.bulk_int(us / 1_000_000);
-    e.out.bulk_int(us % 1_000_000);
+fn time(core: &mut Core, _: &Args) -> Result {
+    let us = core.clock.time_us();
+    core.out.array(2);
+    core.out.bulk_int(us / 1_000_000);
+    core.out.bulk_int(us % 1_000_000);
     Ok(())
 }
 
@@ -57,7 +57,7 @@ fn embers(columns: usize, rows: usize, mut chance: impl FnMut(u64) -> u64) -> St
     text
 }
 
-fn lolwut(e: &mut Engine, a: &Args) -> Result {
+fn lolwut(core: &mut Core, a: &Args) -> Result {
     let mut sizes = a.iter_from(1);
     if a.get(1).is_some_and(|word| is(word, "VERSION")) {
         let version = a.get(2).ok_or(error::SYNTAX)?;
@@ -67,27 +67,27 @@ fn lolwut(e: &mut Engine, a: &Args) -> Result {
     let mut size =
         |default: i64, max: i64| -> Result<usize> { Ok(sizes.next().map_or(Ok(default), int)?.clamp(1, max) as usize) };
     let (columns, rows) = (size(60, 1000)?, size(8, 100)?);
-    let mut text = embers(columns, rows, |n| e.rng.below(n));
+    let mut text = embers(columns, rows, |n| core.rng.below(n));
     let _ = writeln!(text, "\nRedis ver. {}", crate::REDIS_VERSION);
-    e.out.verbatim("txt", text.as_bytes());
+    core.out.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
-fn monitor(e: &mut Engine, _: &Args) -> Result {
-    if e.clients.origin.is_nested() {
+fn monitor(core: &mut Core, _: &Args) -> Result {
+    if core.clients.origin.is_nested() {
         return Err(Error::fixed("ERR MONITOR isn't allowed for DENY BLOCKING client"));
     }
-    let key = e.clients.current;
-    if !e.client().flags.any(ClientFlags::MONITOR | ClientFlags::REPLICA) {
-        e.client().flags.set(ClientFlags::MONITOR, true);
-        e.clients.monitors.push(key);
-        e.conditions.set(Conditions::MONITORED, true);
+    let key = core.clients.current;
+    if !core.client().flags.any(ClientFlags::MONITOR | ClientFlags::REPLICA) {
+        core.client().flags.set(ClientFlags::MONITOR, true);
+        core.clients.monitors.push(key);
+        core.conditions.set(Conditions::MONITORED, true);
     }
-    e.out.ok();
+    core.out.ok();
     Ok(())
 }
 
-fn slowlog_get(e: &mut Engine, a: &Args) -> Result {
+fn slowlog_get(core: &mut Core, a: &Args) -> Result {
     let count = match a.get(2) {
         None => 10,
         Some(_) if a.len() > 3 => return Err(Error::subcommand_use("SLOWLOG", &a[1])),
@@ -97,7 +97,7 @@ fn slowlog_get(e: &mut Engine, a: &Args) -> Result {
             _ => return Err(Error::fixed("ERR count should be greater than or equal to -1")),
         },
     };
-    let Engine { out, stats, .. } = e;
+    let Core { out, stats, .. } = core;
     out.array(stats.slow.len().min(count));
     for slow in stats.slow.iter().take(count) {
         out.array(6);
@@ -114,20 +114,20 @@ fn slowlog_get(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn slowlog_len(e: &mut Engine, _: &Args) -> Result {
-    e.out.int(e.stats.slow.len() as i64);
+fn slowlog_len(core: &mut Core, _: &Args) -> Result {
+    core.out.int(core.stats.slow.len() as i64);
     Ok(())
 }
 
-fn slowlog_reset(e: &mut Engine, _: &Args) -> Result {
-    e.stats.slow.clear();
-    e.out.ok();
+fn slowlog_reset(core: &mut Core, _: &Args) -> Result {
+    core.stats.slow.clear();
+    core.out.ok();
     Ok(())
 }
 
-fn slowlog_help(e: &mut Engine, _: &Args) -> Result {
+fn slowlog_help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "SLOWLOG",
         &[
             (
@@ -140,8 +140,8 @@ fn slowlog_help(e: &mut Engine, _: &Args) -> Result {
     )
 }
 
-fn latency_latest(e: &mut Engine, _: &Args) -> Result {
-    let Engine { out, stats, .. } = e;
+fn latency_latest(core: &mut Core, _: &Args) -> Result {
+    let Core { out, stats, .. } = core;
     let known: Vec<_> =
         stats.latency.iter().filter_map(|(name, events)| Some((name, events.samples.back()?, events.max_ms))).collect();
     out.array(known.len());
@@ -155,8 +155,8 @@ fn latency_latest(e: &mut Engine, _: &Args) -> Result {
     Ok(())
 }
 
-fn latency_history(e: &mut Engine, a: &Args) -> Result {
-    let Engine { out, stats, .. } = e;
+fn latency_history(core: &mut Core, a: &Args) -> Result {
+    let Core { out, stats, .. } = core;
     let samples = stats.latency.iter().find(|(name, _)| name.as_bytes() == &a[2]).map(|(_, events)| &events.samples);
     out.array(samples.map_or(0, |s| s.len()));
     for &(at_s, ms) in samples.into_iter().flatten() {
@@ -167,21 +167,21 @@ fn latency_history(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn latency_reset(e: &mut Engine, a: &Args) -> Result {
-    let before = e.stats.latency.len();
+fn latency_reset(core: &mut Core, a: &Args) -> Result {
+    let before = core.stats.latency.len();
     if a.len() == 2 {
-        e.stats.latency.clear();
+        core.stats.latency.clear();
     } else {
-        e.stats.latency.retain(|name, _| !a.iter_from(2).any(|word| is(word, name)));
+        core.stats.latency.retain(|name, _| !a.iter_from(2).any(|word| is(word, name)));
     }
-    e.out.int((before - e.stats.latency.len()) as i64);
+    core.out.int((before - core.stats.latency.len()) as i64);
     Ok(())
 }
 
-fn latency_graph(e: &mut Engine, a: &Args) -> Result {
+fn latency_graph(core: &mut Core, a: &Args) -> Result {
     /// Lines of the picture.
     const ROWS: u64 = 4;
-    let found = e
+    let found = core
         .stats
         .latency
         .iter()
@@ -201,19 +201,19 @@ fn latency_graph(e: &mut Engine, a: &Args) -> Result {
         }
         text.push('\n');
     }
-    e.out.verbatim("txt", text.as_bytes());
+    core.out.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
-fn latency_doctor(e: &mut Engine, _: &Args) -> Result {
+fn latency_doctor(core: &mut Core, _: &Args) -> Result {
     let mut text = String::new();
-    let threshold = e.config.latency_monitor_threshold.get();
+    let threshold = core.config.latency_monitor_threshold.get();
     if threshold == 0 {
         text.push_str("Latency events are not recorded. To record those that take T milliseconds and more: CONFIG SET latency-monitor-threshold T\n");
-    } else if e.stats.latency.is_empty() {
+    } else if core.stats.latency.is_empty() {
         let _ = writeln!(text, "No event has taken {threshold} ms or more so far.");
     }
-    for (name, events) in &e.stats.latency {
+    for (name, events) in &core.stats.latency {
         let n = events.samples.len().max(1) as u64;
         let mean = events.samples.iter().map(|(_, ms)| ms).sum::<u64>() / n;
         let span_s = events.samples.back().zip(events.samples.front()).map_or(0, |(last, first)| last.0 - first.0);
@@ -228,7 +228,7 @@ fn latency_doctor(e: &mut Engine, _: &Args) -> Result {
         };
         let _ = writeln!(text, "  {advice}");
     }
-    e.out.verbatim("txt", text.as_bytes());
+    core.out.verbatim("txt", text.as_bytes());
     Ok(())
 }
 
@@ -244,19 +244,19 @@ fn histogram(out: &mut Out, durations: &Histogram) {
     }
 }
 
-fn latency_histogram(e: &mut Engine, a: &Args) -> Result {
+fn latency_histogram(core: &mut Core, a: &Args) -> Result {
     let named: Vec<&Command> = if a.len() == 2 {
-        e.table.iter_all().collect()
+        core.table.iter_all().collect()
     } else {
         let mut named = Vec::new();
         for word in a.iter_from(2) {
-            let command = e.find_command(word);
+            let command = core.find_command(word);
             named.extend(command);
             named.extend(command.into_iter().flat_map(|c| &c.subcommands));
         }
         named
     };
-    let Engine { out, stats, .. } = e;
+    let Core { out, stats, .. } = core;
     out.counted(Out::map, |out| {
         let mut shown = 0;
         for command in named {
@@ -278,9 +278,9 @@ fn latency_histogram(e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn latency_help(e: &mut Engine, _: &Args) -> Result {
+fn latency_help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "LATENCY",
         &[
             ("DOCTOR", "What the recorded peaks suggest."),
@@ -296,9 +296,9 @@ fn latency_help(e: &mut Engine, _: &Args) -> Result {
     )
 }
 
-fn module_help(e: &mut Engine, _: &Args) -> Result {
+fn module_help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "MODULE",
         &[
             ("LIST", "The loaded modules: none."),
@@ -309,22 +309,22 @@ fn module_help(e: &mut Engine, _: &Args) -> Result {
     )
 }
 
-fn module_list(e: &mut Engine, _: &Args) -> Result {
-    e.out.array(0);
+fn module_list(core: &mut Core, _: &Args) -> Result {
+    core.out.array(0);
     Ok(())
 }
 
-fn module_load(_: &mut Engine, _: &Args) -> Result {
+fn module_load(_: &mut Core, _: &Args) -> Result {
     Err(Error::fixed("ERR Error loading the extension: this server has no modules"))
 }
 
-fn module_unload(_: &mut Engine, _: &Args) -> Result {
+fn module_unload(_: &mut Core, _: &Args) -> Result {
     Err(Error::fixed("ERR Error unloading module: no such module with that name"))
 }
 
-fn memory_help(e: &mut Engine, _: &Args) -> Result {
+fn memory_help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "MEMORY",
         &[
             ("DOCTOR", "What the figures suggest."),

@@ -1,8 +1,8 @@
 //! `SHARED`: the users and options that a group shares.
 
-use crate::engine::Engine;
 use crate::engine::handlers::Run;
 use crate::engine::sharing::{EntryState, FORGETS, Use};
+use crate::engine::{Core, Engine, sharing};
 use crate::error::Result;
 use ::shared::spread::Answer;
 use ::shared::{Kind, Record};
@@ -11,16 +11,16 @@ use std::collections::BTreeSet;
 
 /// The handlers of this family.
 pub(super) const COMMANDS: super::Family = &[
-    ("shared|force", Run::Admin(force)),
-    ("shared|help", Run::Admin(help)),
+    ("shared|force", Run::Core(force)),
+    ("shared|help", Run::Core(help)),
     ("shared|list", Run::Admin(list)),
     ("shared|merge", Run::Admin(merge)),
     ("shared|reset", Run::Sharing(reset)),
 ];
 
-fn force(e: &mut Engine, _: &Args) -> Result {
-    e.client().forces_change = true;
-    e.out.ok();
+fn force(core: &mut Core, _: &Args) -> Result {
+    core.client().forces_change = true;
+    core.out.ok();
     Ok(())
 }
 
@@ -28,9 +28,9 @@ fn force(e: &mut Engine, _: &Args) -> Result {
 fn list(e: &mut Engine, _: &Args) -> Result {
     let listed = e.sharing.table().iter().filter(|entry| entry.value.is_some() && entry.key.kind != Kind::Sharing);
     for kind in listed.map(|entry| &entry.key.kind).collect::<BTreeSet<_>>() {
-        e.check_use(Use::List, kind, &Record::default())?;
+        sharing::check_use(&e.core, Use::List, kind, &Record::default())?;
     }
-    let Engine { sharing, out, .. } = e;
+    let Engine { sharing, core: Core { out, .. }, .. } = e;
     out.counted(Out::array, |out| {
         let mut count = 0;
         for entry in sharing.table().iter().filter(|entry| entry.value.is_some() && entry.key.kind != Kind::Sharing) {
@@ -50,20 +50,20 @@ fn list(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn merge(e: &mut Engine, a: &Args) -> Result {
-    let Answer { digest, forgets } = e.merge_entries(&a[2], &a[3])?;
-    e.out.bulk(if forgets { format!("{digest:016x} {FORGETS}") } else { format!("{digest:016x}") }.as_bytes());
+    let Answer { digest, forgets } = e.sharing.merge_entries(&mut e.core, &a[2], &a[3])?;
+    e.core.out.bulk(if forgets { format!("{digest:016x} {FORGETS}") } else { format!("{digest:016x}") }.as_bytes());
     Ok(())
 }
 
 fn reset(e: &mut Engine, a: &Args) -> Result {
-    let count = e.reset_shared_options(a.iter_from(2))?;
-    e.out.int(count as i64);
+    let count = e.sharing.reset_shared_options(&mut e.core, a.iter_from(2))?;
+    e.core.out.int(count as i64);
     Ok(())
 }
 
-fn help(e: &mut Engine, _: &Args) -> Result {
+fn help(core: &mut Core, _: &Args) -> Result {
     crate::commands::help(
-        &mut e.out,
+        &mut core.out,
         "SHARED",
         &[
             ("FORCE", "Let this connection's next change of users lock out replicas and sentinels."),

@@ -11,9 +11,9 @@
 //! EXEC       judged as  any of its commands writes, not all of them may run while loading
 //! ```
 
+use super::{Conditions, Core};
 use crate::clients::ClientFlags;
 use crate::clients::pause::{Holder, Pause};
-use crate::engine::{Conditions, Engine};
 use crate::error::{self, Error};
 use crate::table::request::RequestFlags;
 use resp::Protocol;
@@ -142,7 +142,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
     if queues && !own.has(Flags::IN_MULTI) { Queue } else { Run }
 }
 
-impl Engine {
+impl Core {
     /// The code of the error that a client's `SET` would get now, or `PAUSED` if it would wait. It runs nothing.
     pub fn write_obstacle(&self) -> Option<String> {
         let flags = self.table.find_full(b"set").expect("SET is in the table").flags;

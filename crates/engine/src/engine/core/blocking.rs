@@ -1,15 +1,14 @@
 //! How [blocked clients](crate::clients::blocking) get their replies.
 
+use super::Core;
 use crate::clients::blocking::{Acknowledgements, End};
-use crate::clients::{ClientKey, Origin};
-use crate::engine::ClientFlags;
-use crate::engine::Engine;
-use crate::engine::host::Host;
+use crate::clients::{ClientFlags, ClientKey, Origin};
 use crate::error::Error;
+use crate::store::effects::Mark;
 use crate::table::request::Request;
 use resp::Args;
 
-impl Engine {
+impl Core {
     /// Whether the command that has just run, for the first time or again, has to wait.
     pub(crate) fn waits(&self) -> bool {
         match self.clients.origin {
@@ -30,7 +29,7 @@ impl Engine {
         self.blocking.wait_for(&mut self.clients, args, End::Shutdown);
     }
 
-    /// The running client waits for [`Engine::answer`].
+    /// The running client waits for [`Core::answer`].
     pub fn block_for_answer(&mut self, args: &Args) {
         self.blocking.wait_for(&mut self.clients, args, End::Answer);
     }
@@ -129,12 +128,12 @@ impl Engine {
 
     /// Begins to follow a primary: clients that wait would wait in the wrong place. They are told, and closed, since
     /// only then do their libraries look for the new primary.
-    pub(crate) fn dismiss_blocked(&mut self) {
+    pub(crate) fn dismiss_blocked(&mut self, keeps_key_waits: bool) {
         const ROLE_CHANGED: Error = Error::fixed(
             "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
         );
         for key in self.blocking.unblockable() {
-            if self.cluster.succession.holds_blocked() && self.blocking.waits_for_keys(key) {
+            if keeps_key_waits && self.blocking.waits_for_keys(key) {
                 continue;
             }
             self.unblock_with(key, Some(&ROLE_CHANGED));
@@ -153,11 +152,8 @@ impl Engine {
         }
     }
 
-    /// Answers those whose time is up.
-    pub fn end_waits(&mut self) {
-        if self.cluster.succession.is_overdue(self.clock.steady_ms) && !self.script_suspended() {
-            self.end_succession();
-        }
+    /// Answers the blocked clients whose timeouts have passed.
+    pub(crate) fn end_timed_out_waits(&mut self) {
         while let Some((key, error)) = self.blocking.next_timed_out(self.clock.steady_ms) {
             if self.store.footprints.is_recording() && self.blocking.waits_for_keys(key) {
                 self.note_timeout(key);
@@ -176,47 +172,33 @@ impl Engine {
         self.store.footprints.note_timeout(key, hashes);
     }
 
-    /// Runs the commands of waiting clients whose keys have got something.
-    #[cold]
-    pub fn serve_blocked(&mut self, host: &mut dyn Host) {
-        self.catch_up_time();
-        // Serving one client may make another key ready (BLMOVE), hence the outer loop.
-        while self.store.has_ready() {
-            for (db, name) in self.store.take_ready() {
-                let mut last = None;
-                while let Some((waiter, key)) = self.store.next_to_wake(db, &name, last) {
-                    last = Some(waiter);
-                    if !self.clients[key].flags.any(ClientFlags::UNHEARD) && !self.passes_over(key) {
-                        self.retry(host, key);
-                    }
-                }
-            }
+    /// A client that has waited has its reply, and continues.
+    pub(crate) fn end_wait(&mut self, key: ClientKey) {
+        self.end_linked_wait(key);
+        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+    }
+
+    /// Tells a link's journal of that reply.
+    pub(crate) fn end_linked_wait(&mut self, key: ClientKey) {
+        let is_running = key == self.clients.current;
+        let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) else { return };
+
+        if is_running {
+            client.end_linked_wait(&self.out);
+        } else {
+            let out = std::mem::take(&mut client.out);
+            client.end_linked_wait(&out);
+            client.out = out;
         }
     }
 
-    fn retry(&mut self, host: &mut dyn Host, key: ClientKey) {
-        let outer = self.step_aside();
-        let (request, db, outer_retry) = self.blocking.begin_retry(key);
-        self.begin(key);
-        self.store.db = db;
-        let args = request.args();
-        // Its user may have lost the right since.
-        let request = self.resolve(&args).map(|command| Request::new(command, &args));
-        if let Ok(request) = request.as_ref()
-            && self.refuse_without_right(request).is_none()
-        {
-            // `MIGRATE` may have taken its keys, which is what wakes a reader of a group.
-            match self.is_cluster().then(|| self.redirect_for(request, request.command.flags)).flatten() {
-                Some(error) => _ = self.refuse(Some(request.command), error),
-                None => self.call_again(host, request),
-            }
+    /// A client whose script was suspended has got its reply. The stream ended at `mark` before the script did.
+    pub(crate) fn write_late_receipt(&mut self, key: ClientKey, mark: Mark) {
+        if let Some(client) = self.clients.get_mut(key).filter(|client| client.has_receipts()) {
+            let out = std::mem::take(&mut client.out);
+            client.write_receipt(&out, &mut self.store.propagation, mark);
+            client.end_linked_wait(&out);
+            client.out = out;
         }
-        let served = self.blocking.end_retry(outer_retry);
-        self.end();
-        if served {
-            self.clients.note_output(key);
-            self.end_wait(key);
-        }
-        self.step_back(outer);
     }
 }

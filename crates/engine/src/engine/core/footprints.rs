@@ -1,7 +1,7 @@
 //! Which [footprints](crate::store::footprints) a command leaves.
 
+use super::status::Status;
 use crate::clients::{ClientFlags, Clients};
-use crate::engine::core::status::Status;
 use crate::store::Store;
 use crate::store::footprints::Footprint;
 use crate::table::Command;

@@ -9,8 +9,8 @@
 //!   │       └ Frame           the output of EXEC, the database of the caller
 //! ```
 
+use super::Core;
 use crate::clients::{ClientKey, Origin};
-use crate::engine::Engine;
 use resp::Out;
 
 /// What the engine was in the middle of when it turned to something else.
@@ -44,7 +44,7 @@ impl Frame {
     }
 }
 
-impl Engine {
+impl Core {
     /// Lays down what runs now. Another frame must be taken up, or a client begun, before a command runs.
     pub(crate) fn lay_down(&mut self) -> Frame {
         self.clients.deferred.protocol = self.clients.protocol(&self.out);
@@ -66,7 +66,7 @@ impl Engine {
         frame
     }
 
-    /// Goes on after [`Engine::step_aside`].
+    /// Goes on after [`Core::step_aside`].
     pub(crate) fn step_back(&mut self, mut frame: Frame) {
         if let Some(client) = self.clients.get_mut(frame.client) {
             frame.out = std::mem::take(&mut client.out);

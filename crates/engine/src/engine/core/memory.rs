@@ -4,10 +4,10 @@
 //! read, the parsed batch, the buffers of saves and full syncs, and those of clients that keep up ([`crate::clients::transit`]). Otherwise the `DEL`
 //! of each evicted key would evict the next one.
 
+use super::{Conditions, Core};
 use crate::clients::action::Action;
 use crate::clients::transit::Moment;
 use crate::clients::{Class, ClientKey};
-use crate::engine::Engine;
 use crate::store::eviction::Victims;
 use options::backlog::crowds_out_keys;
 use options::values::MaxMemoryPolicy::*;
@@ -62,7 +62,7 @@ pub enum Room {
     Lacking,
 }
 
-impl Engine {
+impl Core {
     /// Fits the backlog to `maxmemory`, and warns if it leaves little room for keys.
     pub(crate) fn apply_backlog(&mut self) {
         self.config.fit_backlog();
@@ -82,7 +82,7 @@ impl Engine {
     /// Whether the server may remove keys and hash fields unasked, by eviction or active expiry. Both are writes.
     pub fn may_remove_keys(&self) -> bool {
         !self.pause.holds_writes(self.clock.steady_ms)
-            && !self.conditions.any(crate::engine::Conditions::NO_QUORUM | crate::engine::Conditions::NO_STORAGE)
+            && !self.conditions.any(Conditions::NO_QUORUM | Conditions::NO_STORAGE)
             && !self.holds_events()
     }
 
@@ -92,7 +92,7 @@ impl Engine {
         self.evict() != Room::Lacking
     }
 
-    /// Whether [`Engine::make_room`] would fail now. It evicts nothing.
+    /// Whether [`Core::make_room`] would fail now. It evicts nothing.
     pub(crate) fn lacks_room(&self) -> bool {
         let limit = self.config.maxmemory.get() as usize;
         let is_exempt = self.store.is_replica && self.config.replica_ignore_maxmemory;
@@ -263,6 +263,35 @@ impl Engine {
             for key in self.clients.keys() {
                 self.count_client_memory(key);
             }
+        }
+    }
+
+    /// Reports the server's memory at the end of a round: the bytes that `maxmemory` does not count, such as what slow replicas have not
+    /// read yet, and the bytes that it counts but no eviction frees: those of the empty server and of the replication backlog.
+    #[inline]
+    pub fn set_server_memory(&mut self, uncounted_bytes: usize, startup_bytes: usize, backlog_bytes: usize) {
+        self.memory.uncounted_bytes = uncounted_bytes;
+        (self.memory.startup_bytes, self.memory.backlog_bytes) = (startup_bytes, backlog_bytes);
+    }
+
+    /// The server has allocated more that `maxmemory` does not count.
+    #[inline]
+    pub fn add_uncounted(&mut self, bytes: usize) {
+        self.memory.uncounted_bytes += bytes;
+    }
+
+    /// Another thread has been given this much more to free.
+    pub fn add_freeing(&mut self, bytes: usize) {
+        self.memory.freeing_bytes += bytes;
+    }
+
+    /// Another thread has this much left to free.
+    #[inline]
+    pub fn set_freeing(&mut self, bytes: usize) {
+        if bytes != self.memory.freeing_bytes {
+            // In this order nothing counts that has been freed meanwhile.
+            self.memory.freeing_bytes = bytes;
+            self.store.meter.refresh();
         }
     }
 }

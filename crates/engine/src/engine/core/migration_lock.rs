@@ -2,8 +2,8 @@
 //!
 //! The lock guards against a mistake, and is no right: the tool is known only by its client name.
 
+use super::{Conditions, Core};
 use crate::clients::ClientFlags;
-use crate::engine::{Conditions, Engine};
 use crate::error::Error;
 use spec::Flags;
 
@@ -12,7 +12,7 @@ pub(crate) const LOCKED: Error = Error::fixed(
      up with CONFIG SET migration-lock no",
 );
 
-impl Engine {
+impl Core {
     /// A client that waits for a key would take its element out of the copy, so it is refused too.
     pub(crate) fn apply_migration_lock(&mut self) {
         let was_locked = self.conditions.any(Conditions::MIGRATION_LOCK);

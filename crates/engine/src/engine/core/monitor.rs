@@ -1,29 +1,11 @@
 //! Observing each command: for clients in `MONITOR` mode, and for the statistics of slots.
 
-use crate::clients::ClientFlags;
-use crate::clients::Origin;
-use crate::engine::{Conditions, Engine};
+use super::Core;
+use crate::clients::{ClientFlags, Origin};
 use crate::table::Command;
-use crate::table::request::Request;
 use resp::Args;
-use spec::Flags;
 
-impl Engine {
-    /// A command has run, and its reply begins at `reply_start`.
-    #[cold]
-    pub(crate) fn observe(&mut self, request: &Request, took_ns: u64, reply_start: usize) {
-        if self.conditions.any(Conditions::SLOT_STATS) {
-            self.count_for_slot(request, took_ns, reply_start);
-        }
-        // It is shown when it first comes, and not again when it is tried again.
-        if self.conditions.any(Conditions::MONITORED)
-            && !request.command.flags.any(Flags::SKIP_MONITOR | Flags::ADMIN)
-            && !self.blocking.retries(self.clients.current)
-        {
-            self.feed_monitors(request.command, request.args);
-        }
-    }
-
+impl Core {
     /// Sends a copy of a request to the clients in MONITOR mode.
     #[cold]
     pub(crate) fn feed_monitors(&mut self, command: &Command, args: &Args) {

@@ -1,14 +1,16 @@
 //! How a primary writes and uses the [notes](crate::notes): its script cache belongs to the group, and so does
 //! the form of its cursors.
 
-use crate::engine::{Conditions, Engine};
+use super::{Conditions, Core};
 use crate::error::Result;
 use crate::notes::{GroupScript, Note, Notes};
-use crate::scripts::Sha;
+use crate::scripts::declared::Declared;
+use crate::scripts::{Sha, Terms};
 use crate::table::Command;
-use spec::Flags;
+use resp::Args;
+use spec::{Flags, NamedBy};
 
-impl Engine {
+impl Core {
     /// The notes have come with a data set.
     pub fn replace_notes(&mut self, notes: Notes) {
         self.notes = notes;
@@ -125,5 +127,33 @@ impl Engine {
         if self.has_group_scripts() {
             self.write_note(Note::Flush);
         }
+    }
+
+    /// What a command that runs a script or a function wants to do, as far as that declares it.
+    pub(crate) fn flags_of_program(&self, command: &Command, args: &Args) -> Flags {
+        let of_text = |text: &[u8]| Declared::of_script(text).ok().map(|(declared, _)| declared);
+        let of_sha = |sha| match self.scripts.get(&sha) {
+            Some(cached) => Some(cached.declared),
+            None => of_text(&self.group_script(&sha)?.text),
+        };
+        let program: Option<Option<Declared>> = match command.program {
+            Some(NamedBy::Text) => of_text(&args[1]),
+            Some(NamedBy::Sha) => crate::scripts::parse_sha(&args[1]).and_then(of_sha),
+            Some(NamedBy::Name) => self.scripts.functions.function(&args[1]).map(|function| Some(function.declared)),
+            None => None,
+        };
+        match program {
+            Some(Some(declared)) => declared.flags(command.flags),
+            // It may read anything, so old data is kept from it.
+            Some(None) => command.flags.without(Flags::STALE),
+            // It will be told that there is no such program.
+            None => command.flags,
+        }
+    }
+
+    /// The limits of the running client's scripts.
+    #[inline]
+    pub fn script_terms(&self) -> Terms {
+        Terms::new(&self.config, self.store.from_primary, self.clock.monotonic_ns)
     }
 }

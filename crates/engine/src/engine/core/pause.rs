@@ -1,9 +1,10 @@
 //! What the beginning and the end of a pause change in the engine.
 
+use super::{Conditions, Core};
+use crate::clients::action::Action;
 use crate::clients::pause::Holder;
-use crate::engine::{Action, Conditions, Engine};
 
-impl Engine {
+impl Core {
     /// Holds commands back until `until_ms`: all, or those that may write. Expiry and eviction write, and wait too.
     pub fn pause_begin(&mut self, holder: Holder, until_ms: i64, writes_only: bool) {
         self.pause.begin(holder, until_ms, writes_only);

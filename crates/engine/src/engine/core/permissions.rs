@@ -1,12 +1,11 @@
 //! What the rights of users mean for clients: who is which user, whose requests are looked at, who is cut off.
 //!
 //! Only clients of users who may not do everything are looked at: they have the flag [`ClientFlags::LIMITED`], which takes their
-//! requests off the short way through dispatch. For all others users cost nothing. Scripts ask with [`Engine::check_rights`] and
-//! refuse with [`Engine::refuse_right`].
+//! requests off the short way through dispatch. For all others users cost nothing. Scripts ask with [`Core::check_rights`] and
+//! refuse with [`Core::refuse_right`].
 
-use crate::clients::Origin;
-use crate::clients::{Class, ClientFlags, ClientKey, Kept};
-use crate::engine::{Engine, Flow};
+use super::Core;
+use crate::clients::{Class, ClientFlags, ClientKey, Kept, Origin};
 use crate::error::{self, Error, up_to_zero};
 use crate::stats::shortened;
 use crate::table::Command;
@@ -76,7 +75,7 @@ pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &A
     [b"User ", user, before.as_bytes(), object, after.as_bytes()].concat()
 }
 
-impl Engine {
+impl Core {
     /// Whether a client's user may run this request. Clients of a user who may do everything are not looked at, nor is the link to our primary.
     ///
     /// # Errors
@@ -95,12 +94,6 @@ impl Engine {
             !client.flags.any(ClientFlags::LIMITED)
                 || self.acl.users.get(client.user).may_read_all_keys(&request.for_acl())
         })
-    }
-
-    /// Has `QUIT question` answered with `proof`, which needs no login. So the server can tell without sending a
-    /// password whether an address leads back to it.
-    pub fn set_self_test(&mut self, question: &str, proof: &str) {
-        self.self_test = Some((question.to_owned(), proof.to_owned()));
     }
 
     /// Whether the running client may name another primary for this server.
@@ -122,7 +115,7 @@ impl Engine {
         self.client_may_send(client, words.iter().map(|word| word.as_bytes()))
     }
 
-    /// Like [`Engine::may_run`], for any client and for words that need not be text.
+    /// Like [`Core::may_run`], for any client and for words that need not be text.
     pub(crate) fn client_may_send<'a>(
         &self,
         client: ClientKey,
@@ -161,14 +154,6 @@ impl Engine {
         self.acl.log.add(refusal, self.store.now_ms, self.config.acllog_max_len.get() as usize);
     }
 
-    /// Refuses the running client's request if its user may not run it.
-    #[cold]
-    pub(crate) fn refuse_without_right(&mut self, request: &Request) -> Option<Flow> {
-        let denial = self.check_rights(self.clients.current, request).err()?;
-        let error = self.refuse_right(request, denial);
-        Some(self.refuse(Some(request.command), error))
-    }
-
     /// The error for a queued request that the running client's user may not run any more when EXEC comes to it.
     pub(crate) fn refuse_queued(&mut self, request: &Request) -> Option<Error> {
         self.clients.caller()?;
@@ -194,16 +179,16 @@ impl Engine {
         (!name.is_empty() && !users.default_user().is_enabled() && !takes_any_password).then_some(name)
     }
 
-    /// Makes the running client this user if the password is right.
-    pub(crate) fn log_in(&mut self, args: &Args, name: &[u8], password: &[u8]) -> error::Result {
+    /// Makes the running client this user if the password is right, and returns whether it is.
+    pub(crate) fn log_in(&mut self, args: &Args, name: &[u8], password: &[u8]) -> error::Result<bool> {
         if self.clients.origin.is_nested() && self.config.auth_failure_delay.get() > 0 {
             return Err(Error::fixed("ERR AUTH is not allowed inside a transaction while auth-failure-delay is set"));
         }
         if !self.become_user_with(self.clients.current, name, password) {
             self.note_refusal(args, Reason::Auth, &args[0], name);
-            return Err(self.refusal_of_early_login(name).unwrap_or(error::WRONG_PASS));
+            return Ok(false);
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Makes a client this user if the password is right, and returns whether it is. A session keeps both for the next primary.
@@ -374,6 +359,7 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::Engine;
     use acl::rules::Terms;
     use std::cell::Cell;
 
@@ -386,31 +372,31 @@ mod tests {
         let mut e = Engine::new(Config::default(), 1, || 0);
         let names: Vec<Vec<u8>> = (0..10_000).map(|i| format!("u{i}").into_bytes()).collect();
         let scans = CLIENT_SCANS.get();
-        names.iter().for_each(|name| e.set_user(name, &[b"on", b"nopass", b"&news"]).unwrap());
+        names.iter().for_each(|name| e.core.set_user(name, &[b"on", b"nopass", b"&news"]).unwrap());
         let clients = [&names[7], &names[9999]].map(|name| {
-            let client = e.clients.add("a:1".into(), "b:1".into(), -1, 0);
-            assert!(e.become_named_user(client, name));
+            let client = e.core.clients.add("a:1".into(), "b:1".into(), -1, 0);
+            assert!(e.core.become_named_user(client, name));
             client
         });
-        let mut narrowed = e.acl.users.clone();
+        let mut narrowed = e.core.acl.users.clone();
         for name in &names {
             narrowed.set(name, User::new(Terms::default()));
         }
-        e.replace_users(narrowed);
-        assert_eq!(e.delete_users(names[..9999].iter().chain(&names[..5]).map(Vec::as_slice)), 9999);
+        e.core.replace_users(narrowed);
+        assert_eq!(e.core.delete_users(names[..9999].iter().chain(&names[..5]).map(Vec::as_slice)), 9999);
         assert_eq!(CLIENT_SCANS.get() - scans, 3);
-        assert_eq!(clients.map(|client| e.clients[client].flags.any(ClientFlags::CLOSING)), [true, false]);
+        assert_eq!(clients.map(|client| e.core.clients[client].flags.any(ClientFlags::CLOSING)), [true, false]);
     }
 
     #[test]
     fn scripts_have_the_rights_of_who_runs_them() {
         let mut e = Engine::new(Config::default(), 1, || 0);
-        let client = e.clients.add("a:1".into(), "b:1".into(), -1, 0);
-        e.set_user(b"u", &[b"on", b"nopass", b"+get", b"~a"]).unwrap();
-        let id = e.acl.users.find(b"u").unwrap();
-        e.begin(client);
-        e.become_user(client, id, true);
-        e.clients.origin = Origin::Script;
+        let client = e.core.clients.add("a:1".into(), "b:1".into(), -1, 0);
+        e.core.set_user(b"u", &[b"on", b"nopass", b"+get", b"~a"]).unwrap();
+        let id = e.core.acl.users.find(b"u").unwrap();
+        e.core.begin(client);
+        e.core.become_user(client, id, true);
+        e.core.clients.origin = Origin::Script;
         for (words, expected) in [
             (&["get", "a"][..], None),
             (&["get", "b"], Some("ERR ACL failure in script: No permissions to access a key")),
@@ -418,13 +404,13 @@ mod tests {
         ] {
             let request = Kept::of_words(words.iter().map(|word| word.as_bytes()));
             let args = request.args();
-            let command = e.table.resolve(&args).unwrap();
+            let command = e.core.table.resolve(&args).unwrap();
             let request = Request::new(command, &args);
-            let refusal = e.check_rights(client, &request).err();
-            let error = refusal.map(|denial| e.refuse_right(&request, denial).to_string());
+            let refusal = e.core.check_rights(client, &request).err();
+            let error = refusal.map(|denial| e.core.refuse_right(&request, denial).to_string());
             assert_eq!(error.as_deref(), expected);
         }
-        let newest = e.acl.log.entries().next().unwrap();
+        let newest = e.core.acl.log.entries().next().unwrap();
         assert_eq!((newest.refusal.context, &*newest.refusal.object), (Context::Script, &b"del"[..]));
     }
 

@@ -2,9 +2,8 @@
 //!
 //! A transaction or script counts as one command, for the slot that its commands use. One that uses several slots counts for none.
 
-use crate::clients::Origin;
-use crate::clients::{ClientFlags, ClientKey};
-use crate::engine::{Conditions, Engine};
+use super::{Conditions, Core};
+use crate::clients::{ClientFlags, ClientKey, Origin};
 use crate::routing::Routes;
 use crate::table::Command;
 use crate::table::names::RoutedBy;
@@ -84,32 +83,37 @@ impl Meter {
     }
 }
 
-impl Engine {
+impl Core {
     /// Follows `cluster-slot-stats-enabled`.
     pub(crate) fn apply_slot_stats(&mut self) {
         self.conditions.set(Conditions::SLOT_STATS, self.config.counts_slot_usage());
         if !self.conditions.any(Conditions::SLOT_STATS) {
-            self.cluster.meter.running = Default::default();
+            self.slot_usage.running = Default::default();
         }
     }
 
     /// `CONFIG RESETSTAT`.
     pub fn reset_slot_stats(&mut self) {
-        self.cluster.meter.slots = Vec::new();
+        self.slot_usage.slots = Vec::new();
     }
 
     /// So many replicas get each propagated byte.
     pub fn set_replica_count(&mut self, replicas: usize) {
-        self.cluster.meter.replicas = replicas as u64;
+        self.slot_usage.replicas = replicas as u64;
     }
 
     /// Counts a command that has returned and has not been propagated yet. Its reply begins at `reply_start`.
-    pub(crate) fn count_for_slot(&mut self, request: &Request, took_ns: u64, reply_start: usize) {
+    pub(crate) fn count_for_slot(
+        &mut self,
+        request: &Request,
+        took_ns: u64,
+        reply_start: usize,
+        script_client: Option<ClientKey>,
+    ) {
         let &Request { command, args, .. } = request;
         let (is_suspended, is_exec) = (self.script_suspended(), command.routed_by == RoutedBy::Transaction);
         // A blocked command counts when it is served. What runs beside a suspended script uses no slot.
-        let is_left_out =
-            if is_suspended { self.client_of_script() != Some(self.clients.current) } else { self.waits() };
+        let is_left_out = if is_suspended { script_client != Some(self.clients.current) } else { self.waits() };
         if is_left_out && !self.clients.origin.is_nested() {
             return;
         }
@@ -122,7 +126,7 @@ impl Engine {
             } else {
                 request_bytes + u64::from(is_exec) * MULTI_BYTES
             },
-            bytes_out: self.store.fx.propagated_bytes(args.raw()) as u64 * self.cluster.meter.replicas,
+            bytes_out: self.store.fx.propagated_bytes(args.raw()) as u64 * self.slot_usage.replicas,
         };
         let has_ended = !self.clients.origin.is_nested() && !is_suspended;
         if has_ended {
@@ -134,9 +138,9 @@ impl Engine {
                 usage.bytes_out += self.out.buf.len().saturating_sub(reply_start) as u64;
             }
         }
-        self.cluster.meter.note(slot, usage);
+        self.slot_usage.note(slot, usage);
         if has_ended {
-            self.cluster.meter.end_command();
+            self.slot_usage.end_command();
         }
     }
 
@@ -145,8 +149,8 @@ impl Engine {
         if self.conditions.any(Conditions::SLOT_STATS) {
             let cpu_us = self.clock.now_ns().saturating_sub(began_ns) / 1000;
             let bytes_out = self.out.buf.len().saturating_sub(reply_start) as u64;
-            self.cluster.meter.note(None, Usage { cpu_us, bytes_in: 0, bytes_out });
-            self.cluster.meter.end_command();
+            self.slot_usage.note(None, Usage { cpu_us, bytes_in: 0, bytes_out });
+            self.slot_usage.end_command();
         }
     }
 
@@ -175,14 +179,14 @@ impl Engine {
         {
             let usage =
                 Usage { cpu_us: took_ns / 1000, bytes_in: args.raw().len() as u64, bytes_out: reply_bytes as u64 };
-            self.cluster.meter.add(slot, usage);
+            self.slot_usage.add(slot, usage);
         }
     }
 
     /// Counts what the subscribers of a shard channel were sent.
     pub(crate) fn count_messages_for_slot(&mut self, channel: &[u8], bytes: usize) {
         if self.conditions.any(Conditions::SLOT_STATS) {
-            self.cluster.meter.add(slot_of(channel), Usage { bytes_out: bytes as u64, ..Usage::default() });
+            self.slot_usage.add(slot_of(channel), Usage { bytes_out: bytes as u64, ..Usage::default() });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Counts what the applications of a group do that a second shard would break, so that `rekindle group` can warn of it.
 
+use super::Core;
 use crate::commands::sort;
-use crate::engine::Engine;
 use crate::table::Command;
 use crate::table::names::{RoutedBy, each_name};
 use base::slots::{Slot, slot_of};
@@ -12,7 +12,7 @@ use spec::{Flags, KeyParser};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ScriptHome(Option<Slot>);
 
-impl Engine {
+impl Core {
     /// A replica leaves the counting of its primary's writes to that server.
     fn counts_unshardable(&self) -> bool {
         self.config.group.is_set() && !self.store.from_primary

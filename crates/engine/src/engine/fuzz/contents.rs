@@ -54,12 +54,12 @@ pub(super) fn reloaded(snapshot: Snapshot, options: &SaveOptions, config: &Confi
 
 /// Saves databases and loads them again: the same must come out. Returns what they hold.
 pub(super) fn survives_a_save(engine: &Engine) -> Contents {
-    let keyspace = &engine.store.keyspace;
+    let keyspace = &engine.core.store.keyspace;
     let before = contents(keyspace);
     for compress in [false, true] {
         let mut options = engine.save_options(0, None);
         options.compress = compress;
-        let loaded = reloaded(keyspace.snapshot(), &options, &engine.config, engine.store.now_ms);
+        let loaded = reloaded(keyspace.snapshot(), &options, &engine.core.config, engine.core.store.now_ms);
         assert!(contents(&loaded) == before, "what was saved is what is loaded");
     }
     before

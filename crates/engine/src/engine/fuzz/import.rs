@@ -25,22 +25,22 @@ pub fn fuzz_import(data: &[u8]) {
     let options = format!("cluster-enabled yes\nmaxmemory {MAXMEMORY}\nmaxmemory-policy allkeys-lru\n");
     config.load(options.as_bytes(), &mut |_| Err("no files here".into())).expect("these are options");
     let mut target = Side::with_config(config);
-    target.engine.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
+    target.engine.core.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
     let own_slot = slot_of(OWN_KEYS[0].as_bytes());
     let imported: SlotSet = (0..16384).filter(|slot| *slot != own_slot).collect();
     let mut routes = Routes::new(Node::default());
     let source = routes.add_node(Node::default());
     routes.assign(&[own_slot].into_iter().collect(), NodeIndex::MYSELF);
     routes.assign(&imported, source);
-    target.engine.set_routes(routes);
+    target.engine.cluster.set_routes(&mut target.engine.core, routes);
     for key in OWN_KEYS {
         target.send(1, &["SET", key, "mine"]);
     }
-    target.engine.import_from(target.clients[0], imported);
+    target.engine.cluster.import_from(&mut target.engine.core, target.clients[0], imported);
     for line in data.split(|byte| *byte == b'\n').take(64) {
         let words: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
         target.send(0, &words);
-        let failures = target.engine.take_move_news().unwrap_or_default().failed;
+        let failures = target.engine.cluster.take_move_news().unwrap_or_default().failed;
         if announced(line).is_some_and(|size| size > MAXMEMORY) {
             assert!(
                 failures.iter().any(|(_, why)| why.starts_with(crate::error::IMPORT_OUT_OF_MEMORY)),
@@ -48,11 +48,11 @@ pub fn fuzz_import(data: &[u8]) {
             );
         }
         // The server would close the stream.
-        if !failures.is_empty() || !target.engine.clients[target.clients[0]].flags.any(ClientFlags::IMPORT) {
+        if !failures.is_empty() || !target.engine.core.clients[target.clients[0]].flags.any(ClientFlags::IMPORT) {
             break;
         }
     }
     for key in OWN_KEYS {
-        assert!(target.engine.store.keyspace.db(0).get(key.as_bytes()).is_some(), "{key} is gone");
+        assert!(target.engine.core.store.keyspace.db(0).get(key.as_bytes()).is_some(), "{key} is gone");
     }
 }

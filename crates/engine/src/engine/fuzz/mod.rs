@@ -42,7 +42,7 @@ struct Nowhere;
 
 impl Host for Nowhere {
     fn command(&mut self, _: HostCommand, engine: &mut Engine, _: &Args) -> Result {
-        if engine.client().flags.any(ClientFlags::IMPORT) {
+        if engine.core.client().flags.any(ClientFlags::IMPORT) {
             return Ok(());
         }
         Err(Error::fixed("ERR there is no server around this engine"))
@@ -62,8 +62,8 @@ impl Side {
 
     fn with_config(config: Config) -> Side {
         let mut engine = Engine::new(config, 1, || 0);
-        engine.store.propagation.enabled = true;
-        engine.set_time(START_MS);
+        engine.core.store.propagation.enabled = true;
+        engine.core.set_time(START_MS);
         let mut side = Side { engine, clients: Vec::new() };
         for _ in 0..CLIENTS {
             let client = side.connect();
@@ -75,16 +75,16 @@ impl Side {
     /// An engine that follows another one, with its link as the only client.
     fn replica(keyspace: Keyspace) -> Side {
         let mut side = Side::new();
-        side.engine.store.keyspace.replace(keyspace);
-        side.engine.store.is_replica = true;
+        side.engine.core.store.keyspace.replace(keyspace);
+        side.engine.core.store.is_replica = true;
         side.clients.truncate(1);
-        side.engine.clients[side.clients[0]].flags.set(ClientFlags::PRIMARY, true);
+        side.engine.core.clients[side.clients[0]].flags.set(ClientFlags::PRIMARY, true);
         side
     }
 
     fn connect(&mut self) -> ClientKey {
-        let now_ms = self.engine.store.now_ms;
-        self.engine.clients.add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, now_ms)
+        let now_ms = self.engine.core.store.now_ms;
+        self.engine.core.clients.add("127.0.0.1:1".into(), "127.0.0.1:6379".into(), -1, now_ms)
     }
 
     /// Runs all requests in `bytes`, which are whole.
@@ -95,11 +95,11 @@ impl Side {
             spans.clear();
             let status = parser.parse(bytes, limits, &mut spans).expect("what we encode is a request");
             let Status::Complete { len } = status else { panic!("what we encode is whole, not {status:?}") };
-            self.engine.begin(self.clients[client]);
+            self.engine.core.begin(self.clients[client]);
             let args = Args::new(&bytes[..len], &spans);
-            let plain = self.engine.find_plain(&args);
+            let plain = self.engine.core.find_plain(&args);
             let flow = self.engine.execute(&mut Nowhere, plain, &args);
-            self.engine.end();
+            self.engine.core.end();
             self.actions();
             bytes = &bytes[len..];
             if flow == Flow::Close {
@@ -110,7 +110,7 @@ impl Side {
     }
 
     fn send<W: AsRef<[u8]>>(&mut self, client: usize, request: &[W]) {
-        if self.engine.clients[self.clients[client]].flags.any(ClientFlags::BLOCKED) {
+        if self.engine.core.clients[self.clients[client]].flags.any(ClientFlags::BLOCKED) {
             return;
         }
         let mut bytes = Vec::new();
@@ -120,8 +120,8 @@ impl Side {
 
     /// Runs a program. Returns the results of its full syncs.
     fn run(&mut self, text: &[u8]) -> Vec<Start> {
-        self.engine.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
-        let [_, _, subscribers] = &mut self.engine.config.client_output_buffer_limit.0;
+        self.engine.core.config.proto_max_bulk_len.0 = STRING_BYTES_MAX;
+        let [_, _, subscribers] = &mut self.engine.core.config.client_output_buffer_limit.0;
         subscribers.hard_bytes = SUBSCRIBER_OUTPUT_BYTES_MAX;
         let (mut client, mut sync, mut starts) = (0, None::<FullSync>, Vec::new());
         for step in program(text) {
@@ -133,10 +133,10 @@ impl Side {
                 Step::Fill(request) => self.send(CLIENTS - 1, &request),
                 Step::Other => client = 1 - client,
                 Step::Pass(ms) => self.pass(ms.into()),
-                Step::Skip(ms) => self.engine.set_time(self.engine.store.now_ms + i64::from(ms)),
+                Step::Skip(ms) => self.engine.core.set_time(self.engine.core.store.now_ms + i64::from(ms)),
                 Step::Set(name, value) => {
                     let option = options::find(name.as_bytes()).expect("these are options");
-                    if option.parse(&mut self.engine.config, &[&value]).is_ok() {
+                    if option.parse(&mut self.engine.core.config, &[&value]).is_ok() {
                         self.engine.apply_config();
                         self.actions();
                     }
@@ -146,7 +146,7 @@ impl Side {
                     None => sync = Some(FullSync::begin(&mut self.engine)),
                 },
                 Step::Evict => {
-                    self.engine.evict_one();
+                    self.engine.core.evict_one();
                     self.actions();
                 }
             }
@@ -159,12 +159,12 @@ impl Side {
     fn insert_payload(&mut self, word: &mut Vec<u8>) {
         let Some(key) = word.strip_prefix(b"@") else { return };
         if let Some(Ok(payload)) =
-            crate::commands::dump::Dump::of(&mut self.engine.read_call(), key).map(|value| value.payload())
+            crate::commands::dump::Dump::of(&mut self.engine.core.read_call(), key).map(|value| value.payload())
         {
             *word = payload;
         }
         // The lookup may have removed an expired key.
-        self.engine.propagate(self.engine.store.db, b"");
+        self.engine.core.propagate(self.engine.core.store.db, b"");
     }
 
     fn replace(&mut self, client: usize) {
@@ -173,7 +173,7 @@ impl Side {
     }
 
     fn actions(&mut self) {
-        for order in std::mem::take(&mut self.engine.clients.actions) {
+        for order in std::mem::take(&mut self.engine.core.clients.actions) {
             match order {
                 Action::StreamBroken(_, what) => panic!("a replica refuses what its primary sends: {what}"),
                 Action::Close(key)
@@ -207,20 +207,20 @@ impl Side {
     }
 
     fn take_output(&mut self, client: usize) -> Vec<u8> {
-        std::mem::take(&mut self.engine.clients[self.clients[client]].out.buf)
+        std::mem::take(&mut self.engine.core.clients[self.clients[client]].out.buf)
     }
 
     fn pass(&mut self, ms: i64) {
-        let now_ms = self.engine.store.now_ms + ms;
-        self.engine.set_time(now_ms);
+        let now_ms = self.engine.core.store.now_ms + ms;
+        self.engine.core.set_time(now_ms);
         self.engine.end_waits();
-        self.engine.store.expire_tokens(20);
-        for db in 0..self.engine.store.keyspace.databases() {
-            self.engine.store.db = db;
-            self.engine.store.expire_some(db, 20);
-            self.engine.propagate(db, b"");
+        self.engine.core.store.expire_tokens(20);
+        for db in 0..self.engine.core.store.keyspace.databases() {
+            self.engine.core.store.db = db;
+            self.engine.core.store.expire_some(db, 20);
+            self.engine.core.propagate(db, b"");
         }
-        Pass::default().advance(&mut self.engine.store.keyspace, &mut Moves::default(), || true);
+        Pass::default().advance(&mut self.engine.core.store.keyspace, &mut Moves::default(), || true);
         self.actions();
     }
 }
@@ -233,17 +233,17 @@ impl Side {
 pub fn fuzz_commands(data: &[u8]) {
     let mut primary = Side::new();
     let starts = primary.run(data);
-    let effects = std::mem::take(&mut primary.engine.store.propagation.bytes);
-    if effects.is_empty() && !primary.engine.has_data() {
+    let effects = std::mem::take(&mut primary.engine.core.store.propagation.bytes);
+    if effects.is_empty() && !primary.engine.core.has_data() {
         return;
     }
     let ours = survives_a_save(&primary.engine);
-    let empty = Start { keyspace: Keyspace::new(primary.engine.store.keyspace.databases()), offset: 0 };
+    let empty = Start { keyspace: Keyspace::new(primary.engine.core.store.keyspace.databases()), offset: 0 };
     for Start { keyspace, offset } in [empty].into_iter().chain(starts) {
         let (mut replica, effects) = (Side::replica(keyspace), &effects[offset..]);
-        replica.engine.set_time(primary.engine.store.now_ms);
+        replica.engine.core.set_time(primary.engine.core.store.now_ms);
         replica.feed(0, effects);
-        let theirs = contents(&replica.engine.store.keyspace);
+        let theirs = contents(&replica.engine.core.store.keyspace);
         assert!(ours == theirs, "the replica has other data: {ours:?}, {theirs:?}, after {}", effects.escape_ascii());
     }
 }
@@ -262,13 +262,13 @@ pub fn fuzz_data(data: &[u8]) {
 
 fn work_with(file: &[u8]) {
     let mut side = Side::new();
-    let mut options = LoadOptions::from_config(&side.engine.config, START_MS);
+    let mut options = LoadOptions::from_config(&side.engine.core.config, START_MS);
     options.keep_expired = true;
     let Ok((loaded, _, _)) = load(file, &options) else { return };
-    side.engine.store.keyspace.replace(loaded.keyspace);
+    side.engine.core.store.keyspace.replace(loaded.keyspace);
     for (db, key) in survives_a_save(&side.engine).into_keys().take(20) {
         side.send(0, &[b"SELECT".as_slice(), db.to_string().as_bytes()]);
-        let Some(entry) = side.engine.store.keyspace.db(db).get(&key) else { continue };
+        let Some(entry) = side.engine.core.store.keyspace.db(db).get(&key) else { continue };
         let requests = with_type!(entry, value => value.probes());
         let general = [
             "OBJECT ENCODING K",

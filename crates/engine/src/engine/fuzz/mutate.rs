@@ -297,7 +297,7 @@ mod tests {
             let succeeds = (0..2000).any(|_| {
                 let mut side = Side::new();
                 side.run(&mutator.request(spec).join(&b' '));
-                let stats = &side.engine.stats.commands[usize::from(index)];
+                let stats = &side.engine.core.stats.commands[usize::from(index)];
                 stats.calls > stats.failed
             });
             assert!(succeeds, "{} needs a sample key or a vocabulary", spec.name);

@@ -27,12 +27,12 @@ pub(super) struct FullSync {
 impl FullSync {
     /// Takes the snapshot.
     pub(super) fn begin(engine: &mut Engine) -> Self {
-        engine.store.propagation.forget_selected();
-        let keyspace = &engine.store.keyspace;
+        engine.core.store.propagation.forget_selected();
+        let keyspace = &engine.core.store.keyspace;
         Self {
             expected: contents(keyspace),
             snapshot: keyspace.snapshot(),
-            offset: engine.store.propagation.bytes.len(),
+            offset: engine.core.store.propagation.bytes.len(),
         }
     }
 
@@ -42,7 +42,7 @@ impl FullSync {
     /// If a later write has changed the snapshot.
     pub(super) fn finish(self, engine: &Engine) -> Start {
         let options = engine.save_options(0, None);
-        let keyspace = reloaded(self.snapshot, &options, &Config::default(), engine.store.now_ms);
+        let keyspace = reloaded(self.snapshot, &options, &Config::default(), engine.core.store.now_ms);
         assert!(contents(&keyspace) == self.expected, "a snapshot keeps the data of the moment when it was taken");
         Start { keyspace, offset: self.offset }
     }

@@ -66,7 +66,7 @@ impl Engine {
     /// What a client that debugs may not do as others do.
     #[cold]
     pub(crate) fn admit_debugging(&mut self, command: &'static Command, args: &Args) -> Option<Flow> {
-        if self.client().flags.any(ClientFlags::DEBUGGING) {
+        if self.core.client().flags.any(ClientFlags::DEBUGGING) {
             return Some(self.tell_debugger(args));
         }
         let by_sha = command.program == Some(NamedBy::Sha) && crate::scripts::parse_sha(&args[1]).is_some();
@@ -76,7 +76,7 @@ impl Engine {
 
     /// A request of the running client is for its debugger. It waits for the answer.
     pub(crate) fn tell_debugger(&mut self, args: &Args) -> Flow {
-        self.block_for_script(args);
+        self.core.block_for_script(args);
         Flow::Blocked
     }
 
@@ -92,7 +92,7 @@ impl Engine {
             session: Session::new(&args[1]),
             stands: false,
             answer: Answer::Go,
-            resumed_ns: self.clock.now_ns(),
+            resumed_ns: self.core.clock.now_ns(),
             is_alone: false,
         };
         let run = self.begin_run(program, args, keys, read_only, Some(Box::new(debugged)))?;
@@ -102,13 +102,13 @@ impl Engine {
 
     /// The script that the running client wanted to debug cannot begin: the session ends before the error is told.
     pub(crate) fn end_session_unbegun(&mut self) {
-        if self.clients.origin.is_nested() {
+        if self.core.clients.origin.is_nested() {
             return;
         }
-        self.out.array(1);
-        self.out.simple("<endsession>");
-        self.client().flags.set(ClientFlags::DEBUGS | ClientFlags::DEBUGS_DATA, false);
-        self.clients.close_after_reply(self.clients.current);
+        self.core.out.array(1);
+        self.core.out.simple("<endsession>");
+        self.core.client().flags.set(ClientFlags::DEBUGS | ClientFlags::DEBUGS_DATA, false);
+        self.core.clients.close_after_reply(self.core.clients.current);
     }
 
     /// Whether a script that was put aside may go on. One that stands still hears what its client has said.
@@ -120,7 +120,7 @@ impl Engine {
         }
         let is_killed = matches!(run.answer, Answer::Kill(_));
         if debugged.stands && !is_killed {
-            let Some(request) = self.blocking.request_of(*client).cloned() else { return false };
+            let Some(request) = self.core.blocking.request_of(*client).cloned() else { return false };
             match debugged.session.hear(&request.args()) {
                 Reaction::Reply => {
                     self.show_lines(*client, &mut debugged.session);
@@ -134,7 +134,7 @@ impl Engine {
                     debugged.answer = Answer::Tell;
                 }
             }
-            debugged.resumed_ns = self.clock.now_ns();
+            debugged.resumed_ns = self.core.clock.now_ns();
         }
         debugged.stands = false;
         true
@@ -149,25 +149,25 @@ impl Engine {
 
     /// Sends a session's lines to its client.
     fn show_lines(&mut self, key: ClientKey, session: &mut Session) {
-        let Some(client) = self.clients.get_mut(key) else { return };
+        let Some(client) = self.core.clients.get_mut(key) else { return };
         session.write_lines(&mut client.out);
         if !std::mem::replace(&mut client.in_dirty_list, true) {
-            self.clients.dirty.push(key);
+            self.core.clients.dirty.push(key);
         }
     }
 
     /// The script stands still: what its client says next is for the debugger.
     fn hear_client(&mut self, key: ClientKey) {
-        if let Some(client) = self.clients.get_mut(key) {
+        if let Some(client) = self.core.clients.get_mut(key) {
             client.flags.set(ClientFlags::DEBUGGING, true);
         }
-        self.end_wait(key);
+        self.core.end_wait(key);
     }
 
     /// As [`Engine::drive`], for a script that is debugged: false, too, where it stops.
     pub(super) fn drive_debugged(&mut self, host: &mut dyn Host, run: &mut Run, client: ClientKey) -> bool {
         let Some(mut debugged) = run.debugged.take() else { return true };
-        let slice_ends_ns = self.clock.now_ns().saturating_add(SLICE_NS);
+        let slice_ends_ns = self.core.clock.now_ns().saturating_add(SLICE_NS);
         let has_ended = loop {
             let answer = std::mem::replace(&mut debugged.answer, Answer::Go);
             let is_killed = matches!(run.answer, Answer::Kill(_));
@@ -187,7 +187,7 @@ impl Engine {
                 Step::MayRun => self.tell_rights(run),
                 Step::Log(level) => self.log_of_script(run, level),
                 Step::Pause => {
-                    let now_ns = self.clock.now_ns();
+                    let now_ns = self.core.clock.now_ns();
                     if self.is_endless(now_ns.saturating_sub(debugged.resumed_ns)) {
                         debugged.time_is_up(run);
                     }
@@ -221,7 +221,7 @@ impl Engine {
         }
         if debugged.stands {
             self.hear_client(client);
-        } else if has_ended && let Some(client) = self.clients.get_mut(client) {
+        } else if has_ended && let Some(client) = self.core.clients.get_mut(client) {
             let all = ClientFlags::DEBUGS | ClientFlags::DEBUGS_DATA | ClientFlags::DEBUGGING;
             client.flags.set(all, false);
         }
@@ -230,7 +230,7 @@ impl Engine {
     }
 
     fn is_endless(&self, ran_ns: u64) -> bool {
-        let threshold_ms = match self.config.lua_time_limit.get() {
+        let threshold_ms = match self.core.config.lua_time_limit.get() {
             0 => ENDLESS_MS,
             ms => ms,
         };

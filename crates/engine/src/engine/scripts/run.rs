@@ -19,18 +19,19 @@ use crate::engine::core::frame::Frame;
 use crate::engine::core::migration_lock;
 use crate::engine::core::unshardable::ScriptHome;
 use crate::engine::host::Host;
-use crate::engine::{Action, BTreeMap, Conditions, Engine};
+use crate::engine::{Action, Conditions, Engine};
 use crate::error::{self, Error, Result};
 use crate::routing::ScriptRoutes;
 use crate::scripts::declared::Declared;
-use crate::scripts::{Sha, Terms, sha_text};
+use crate::scripts::{Sha, sha_text};
 use crate::store::effects::Route;
 use crate::store::footprints::Footprint;
 use crate::table::Command;
 use crate::table::request::Request;
 use resp::{Args, Out, Protocol};
 use script::{Answer, Function, Job, Kind, Running, Step};
-use spec::{Flags, NamedBy};
+use spec::Flags;
+use std::collections::BTreeMap;
 
 /// Nanoseconds after which a script lets the event loop do a round.
 const SLICE_NS: u64 = 5_000_000;
@@ -189,7 +190,7 @@ impl Engine {
     ) -> Result<Run> {
         let (kind, function, declared, name): (Kind, Function, Option<Declared>, Name) = match program {
             Program::Script(sha) => {
-                let (function, declared) = self.scripts.use_script(sha).ok_or(error::NO_SCRIPT)?;
+                let (function, declared) = self.core.scripts.use_script(sha).ok_or(error::NO_SCRIPT)?;
                 (Kind::Scripts, function, declared, Name::Script(*sha))
             }
             Program::Function(name, function, declared) => {
@@ -202,13 +203,14 @@ impl Engine {
         let declares = |flag| declared.is_some_and(|declared| declared.has(flag));
         // A script without a shebang is older than the rule of one slot.
         let may_cross_slots = declared.is_none() || declares(Declared::ALLOW_CROSS_SLOT_KEYS);
-        let routes = self.router().script_routes(args.get(first_key).filter(|_| keys > 0), may_cross_slots);
-        let home = self.home_of_script(args.get(first_key).filter(|_| keys > 0));
+        let routes = self.core.router().script_routes(args.get(first_key).filter(|_| keys > 0), may_cross_slots);
+        let home = self.core.home_of_script(args.get(first_key).filter(|_| keys > 0));
         if routes.is_some() && declares(Declared::NO_CLUSTER) {
             return Err(Error::fixed("ERR Can not run script on cluster, 'no-cluster' flag is set."));
         }
-        let command = self.clients.running.expect("a script runs in a command");
-        let out_of_memory = self.conditions.any(Conditions::MEMORY) && !self.store.from_primary && !self.make_room();
+        let command = self.core.clients.running.expect("a script runs in a command");
+        let out_of_memory =
+            self.core.conditions.any(Conditions::MEMORY) && !self.core.store.from_primary && !self.core.make_room();
         let given = args.iter_from(first_key);
         let (mut few, many): ([&[u8]; FEW], Vec<&[u8]>);
         let words = if given.len() <= FEW {
@@ -222,10 +224,10 @@ impl Engine {
         };
         let (keys, words) = words.split_at(keys);
 
-        let frozen_us = self.clock.time_us();
-        let mut vm = self.scripts.take_vm(self.script_terms(), kind);
-        let in_quorum = self.config.quorum_voters.get() > 0 || self.status.leads_quorum;
-        vm.set_must_propagate(in_quorum && !self.store.from_primary);
+        let frozen_us = self.core.clock.time_us();
+        let mut vm = self.core.scripts.take_vm(self.core.script_terms(), kind);
+        let in_quorum = self.core.config.quorum_voters.get() > 0 || self.core.status.leads_quorum;
+        vm.set_must_propagate(in_quorum && !self.core.store.from_primary);
         let (mut caller, own) = self.begin_script();
         let out = caller.take_out();
         let reply_start = out.buf.len();
@@ -242,37 +244,38 @@ impl Engine {
             out_of_memory,
             wrote: false,
             effects_max: self
+                .core
                 .store
                 .propagation
                 .pending_bytes()
-                .saturating_add(self.config.client_query_buffer_limit.get() as usize),
+                .saturating_add(self.core.config.client_query_buffer_limit.get() as usize),
             routes,
             home,
-            began_ns: self.clock.tick_ns,
+            began_ns: self.core.clock.tick_ns,
             standing: Standing::InTime,
             answer: Answer::Go,
             debugged,
         };
-        self.take_up(own);
-        self.store.propagation.begin_transaction();
-        self.clock.frozen_us = Some(frozen_us);
+        self.core.take_up(own);
+        self.core.store.propagation.begin_transaction();
+        self.core.clock.frozen_us = Some(frozen_us);
         Ok(run)
     }
 
     /// Lets a run go on until it ends; false where it has taken so long that others must be looked after.
     fn drive(&mut self, host: &mut dyn Host, run: &mut Run) -> bool {
-        let slice_ends_ns = self.clock.now_ns().saturating_add(SLICE_NS);
+        let slice_ends_ns = self.core.clock.now_ns().saturating_add(SLICE_NS);
         loop {
             match run.running.step(run.answer) {
                 Step::Call => {
                     self.call_of_script(host, run);
-                    if self.clock.tick_ns >= slice_ends_ns {
+                    if self.core.clock.tick_ns >= slice_ends_ns {
                         return false;
                     }
                 }
                 Step::MayRun => self.tell_rights(run),
                 Step::Log(level) => self.log_of_script(run, level),
-                Step::Pause if self.clock.now_ns() >= slice_ends_ns => return false,
+                Step::Pause if self.core.clock.now_ns() >= slice_ends_ns => return false,
                 // Only a run that is debugged tells of itself, and `debugging.rs` drives it.
                 Step::Pause | Step::Debug(_) => {}
                 Step::Done => return true,
@@ -283,13 +286,15 @@ impl Engine {
     /// A script asks whether its caller may run a command.
     pub(super) fn tell_rights(&mut self, run: &mut Run) {
         let args = run.running.request();
-        let named = match self.resolve(&args) {
+        let named = match self.core.resolve(&args) {
             Ok(command) => Some(command),
             // It may be asked for without its arguments, but not for a subcommand that is none.
             Err((command, _)) => command.filter(|command| command.subcommands.is_empty() || args.len() == 1),
         };
         *run.running.reply() = match named {
-            Some(command) if self.check_rights(self.clients.current, &Request::new(command, &args)).is_ok() => {
+            Some(command)
+                if self.core.check_rights(self.core.clients.current, &Request::new(command, &args)).is_ok() =>
+            {
                 b"1".to_vec()
             }
             Some(_) => b"0".to_vec(),
@@ -299,20 +304,20 @@ impl Engine {
 
     pub(super) fn log_of_script(&mut self, run: &Run, level: i32) {
         let text = String::from_utf8_lossy(&run.running.request()[0]).into_owned();
-        self.clients.actions.push_back(Action::Log(level as u8, text));
+        self.core.clients.actions.push_back(Action::Log(level as u8, text));
     }
 
     /// Runs a command that a script calls; false where it may not.
     #[inline(always)]
     pub(super) fn call_of_script(&mut self, host: &mut dyn Host, run: &mut Run) -> bool {
-        self.out.buf.clear();
-        self.out.protocol = run.running.protocol();
-        if let Some(client) = self.clients.caller_mut() {
+        self.core.out.buf.clear();
+        self.core.out.protocol = run.running.protocol();
+        if let Some(client) = self.core.clients.caller_mut() {
             client.traffic.commands += 1;
         }
         let args = run.running.request();
         let admitted = self.admit_from_script(run, &args).and_then(|request| match &mut run.routes {
-            Some(routes) => match self.route_from_script(routes, &request) {
+            Some(routes) => match self.cluster.route_from_script(&self.core, routes, &request) {
                 Ok(()) => Ok(request),
                 Err(error) => Err((Some(request.command), error)),
             },
@@ -321,34 +326,34 @@ impl Engine {
         let may_run = match admitted {
             Ok(request) => {
                 run.wrote |= request.command.flags.has(Flags::WRITE);
-                run.home.take_if(|home| self.note_call_of_script(*home, request.command, request.args));
+                run.home.take_if(|home| self.core.note_call_of_script(*home, request.command, request.args));
                 // What the script did before is not the command's time.
-                self.clock.restart_tick();
+                self.core.clock.restart_tick();
                 let destinations = run.running.destinations();
-                self.store.propagation.route = match (destinations.replicas, destinations.aof) {
+                self.core.store.propagation.route = match (destinations.replicas, destinations.aof) {
                     (true, _) => Route::Stream,
                     (false, true) => Route::Local,
                     (false, false) => Route::Nowhere,
                 };
                 self.call(host, &request);
-                self.store.propagation.route = Route::Stream;
-                if self.out.take_cut() {
-                    self.out.buf = Vec::new();
-                    self.fail(&Error::fixed("ERR not enough memory for the reply to this command"));
+                self.core.store.propagation.route = Route::Stream;
+                if self.core.out.take_cut() {
+                    self.core.out.buf = Vec::new();
+                    self.core.fail(&Error::fixed("ERR not enough memory for the reply to this command"));
                 }
                 true
             }
             Err((command, error)) => {
                 if let Some(command) = command {
-                    self.stats.commands[usize::from(command.index)].rejected += 1;
+                    self.core.stats.commands[usize::from(command.index)].rejected += 1;
                 }
                 // In a cluster, the refusal may show that a key is missing.
-                self.store.footprints.note(Footprint::Unknown);
-                self.fail(&error);
+                self.core.store.footprints.note(Footprint::Unknown);
+                self.core.fail(&error);
                 false
             }
         };
-        std::mem::swap(run.running.reply(), &mut self.out.buf);
+        std::mem::swap(run.running.reply(), &mut self.core.out.buf);
         may_run
     }
 
@@ -358,7 +363,7 @@ impl Engine {
         run: &Run,
         args: &'a Args<'a>,
     ) -> std::result::Result<Request<'a>, (Option<&'static Command>, Error)> {
-        let command = self.resolve(args).map_err(|(command, _)| {
+        let command = self.core.resolve(args).map_err(|(command, _)| {
             let text = match command {
                 None => "ERR Unknown Redis command called from script",
                 Some(_) => "ERR Wrong number of args calling Redis command from script",
@@ -367,16 +372,16 @@ impl Engine {
         })?;
         let refuse = |error| Err((Some(command), error));
         let flags = command.flags;
-        if flags.has(Flags::NOSCRIPT) && !self.scripts.may_call_all {
+        if flags.has(Flags::NOSCRIPT) && !self.core.scripts.may_call_all {
             return refuse(Error::fixed("ERR This Redis command is not allowed from script"));
         }
-        let obeyed = self.store.from_primary;
-        if self.conditions.any(Conditions::STALE) && !obeyed && !flags.has(Flags::STALE) {
+        let obeyed = self.core.store.from_primary;
+        if self.core.conditions.any(Conditions::STALE) && !obeyed && !flags.has(Flags::STALE) {
             return refuse(Error::fixed("ERR Can not execute the command on a stale replica"));
         }
         let request = Request::new(command, args);
-        if let Err(denial) = self.check_rights(self.clients.current, &request) {
-            return refuse(self.refuse_right(&request, denial));
+        if let Err(denial) = self.core.check_rights(self.core.clients.current, &request) {
+            return refuse(self.core.refuse_right(&request, denial));
         }
         if run.read_only && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) {
             return refuse(Error::fixed("ERR Write commands are not allowed from read-only scripts."));
@@ -384,7 +389,7 @@ impl Engine {
         // Effects stay in memory until the script ends, however little data they leave behind. Replicas have the same limit.
         if !obeyed
             && flags.any(Flags::WRITE | Flags::MAY_REPLICATE)
-            && self.store.propagation.pending_bytes() > run.effects_max
+            && self.core.store.propagation.pending_bytes() > run.effects_max
         {
             return refuse(Error::fixed("ERR not enough memory: the script's writes exceed client-query-buffer-limit"));
         }
@@ -392,20 +397,20 @@ impl Engine {
         if obeyed || run.wrote {
             return Ok(request);
         }
-        if (flags.has(Flags::WRITE) || self.is_committed_message(command, args))
-            && self.conditions.any(Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS)
+        if (flags.has(Flags::WRITE) || self.relayed.is_committed_message(&self.core, command, args))
+            && self.core.conditions.any(Conditions::READ_ONLY | Conditions::MISCONF | Conditions::FEW_REPLICAS)
         {
             for (gate, error) in [
                 (Conditions::READ_ONLY, error::READ_ONLY),
-                (Conditions::MISCONF, self.status.disk_error.clone()),
-                (Conditions::FEW_REPLICAS, self.conditions.too_few_replicas()),
+                (Conditions::MISCONF, self.core.status.disk_error.clone()),
+                (Conditions::FEW_REPLICAS, self.core.conditions.too_few_replicas()),
             ] {
-                if self.conditions.any(gate) {
+                if self.core.conditions.any(gate) {
                     return refuse(error);
                 }
             }
         }
-        if self.is_locked_out(flags) {
+        if self.core.is_locked_out(flags) {
             return refuse(migration_lock::LOCKED);
         }
         if run.out_of_memory && !run.allow_oom && flags.has(Flags::DENYOOM) {
@@ -417,8 +422,8 @@ impl Engine {
     /// A run has ended: the caller's frame comes back, with the reply.
     fn end_run(&mut self, run: Run) -> Result {
         let Run { mut running, kind, name, caller, reply_start, wrote, .. } = run;
-        let has_effects = self.store.propagation.end_transaction();
-        self.clock.frozen_us = None;
+        let has_effects = self.core.store.propagation.end_transaction();
+        self.core.clock.frozen_us = None;
         let failure = running.take_failure();
         let mut out = std::mem::take(running.out());
         let reply = out.buf.get(reply_start..).unwrap_or_default();
@@ -439,38 +444,39 @@ impl Engine {
                 Err(Error::new(text).counted_already(running.uncounted().next().is_none()))
             }
             None => {
-                running.uncounted().for_each(|code| self.stats.count_error(code));
+                running.uncounted().for_each(|code| self.core.stats.count_error(code));
                 Ok(())
             }
         };
-        self.scripts.give_vm(kind, running.finish());
-        let messages = std::mem::take(&mut self.clients.deferred.buf);
-        self.take_up(caller);
-        self.out = out;
-        self.clients.deferred.buf.extend_from_slice(&messages);
+        self.core.scripts.give_vm(kind, running.finish());
+        let messages = std::mem::take(&mut self.core.clients.deferred.buf);
+        self.core.take_up(caller);
+        self.core.out = out;
+        self.core.clients.deferred.buf.extend_from_slice(&messages);
 
         // The reply of a script without effects waits for no commit, so the end of the stream may never survive.
         if wrote
             && has_effects
-            && let Some(client) = self.clients.caller_mut()
+            && let Some(client) = self.core.clients.caller_mut()
         {
-            client.write_offset = self.store.propagation.end_offset;
+            client.write_offset = self.core.store.propagation.end_offset;
         }
         result
     }
 
     /// The run waits until the event loop has done a round; its client waits with it.
     pub(super) fn put_aside(&mut self, mut run: Run, args: &Args) {
-        let client = self.clients.current;
-        let time = (self.store.now_ms, self.clock.frozen_us.take().unwrap_or_default());
-        let own = self.lay_down();
+        let client = self.core.clients.current;
+        let time = (self.core.store.now_ms, self.core.clock.frozen_us.take().unwrap_or_default());
+        let own = self.core.lay_down();
         // The caller's frame stays with the run; until the command returns, one like it is here.
         let protocol = run.running.out().protocol;
-        self.take_up(run.caller.nested(run.caller.origin(), Out::new(protocol)));
-        self.block_for_script(args);
-        self.conditions.set(Conditions::SCRIPT, true);
-        let unwanted =
-            self.clients[client].flags.any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY);
+        self.core.take_up(run.caller.nested(run.caller.origin(), Out::new(protocol)));
+        self.core.block_for_script(args);
+        self.core.conditions.set(Conditions::SCRIPT, true);
+        let unwanted = self.core.clients[client]
+            .flags
+            .any(ClientFlags::REPLY_OFF | ClientFlags::REPLY_SKIP | ClientFlags::PRIMARY);
         let reply_start = match run.caller.origin() {
             Origin::Transaction => self.runs.unwanted_exec.unwrap_or(run.reply_start),
             Origin::Client | Origin::Script => run.reply_start,
@@ -478,12 +484,6 @@ impl Engine {
         let unwanted_from = unwanted.then_some(reply_start);
         let aside = Aside { run, own, client, time, rest: None, told: false, gone: false, unwanted_from };
         self.runs.aside = Some(Box::new(aside));
-    }
-
-    /// Whether a script has been put aside: the data is in the middle of a change.
-    #[inline]
-    pub fn script_suspended(&self) -> bool {
-        self.conditions.any(Conditions::SCRIPT)
     }
 
     /// Whose script has been put aside.
@@ -497,34 +497,12 @@ impl Engine {
         self.is_slow(run).then(|| busy_with(run.kind))
     }
 
-    /// What a command that runs a script or a function wants to do, as far as that declares it.
-    pub(crate) fn flags_of_program(&self, command: &Command, args: &Args) -> Flags {
-        let of_text = |text: &[u8]| Declared::of_script(text).ok().map(|(declared, _)| declared);
-        let of_sha = |sha| match self.scripts.get(&sha) {
-            Some(cached) => Some(cached.declared),
-            None => of_text(&self.group_script(&sha)?.text),
-        };
-        let program: Option<Option<Declared>> = match command.program {
-            Some(NamedBy::Text) => of_text(&args[1]),
-            Some(NamedBy::Sha) => crate::scripts::parse_sha(&args[1]).and_then(of_sha),
-            Some(NamedBy::Name) => self.scripts.functions.function(&args[1]).map(|function| Some(function.declared)),
-            None => None,
-        };
-        match program {
-            Some(Some(declared)) => declared.flags(command.flags),
-            // It may read anything, so old data is kept from it.
-            Some(None) => command.flags.without(Flags::STALE),
-            // It will be told that there is no such program.
-            None => command.flags,
-        }
-    }
-
     /// Shows MONITOR a command that calls others, before these.
     pub(crate) fn show_monitors(&mut self, args: &Args) {
-        if self.conditions.any(Conditions::MONITORED)
-            && let Some(command) = self.clients.running
+        if self.core.conditions.any(Conditions::MONITORED)
+            && let Some(command) = self.core.clients.running
         {
-            self.feed_monitors(command, args);
+            self.core.feed_monitors(command, args);
         }
     }
 
@@ -547,36 +525,36 @@ impl Engine {
         if told && run.debugged.is_none() {
             // A script that runs too long may wait for a time that never comes while its clock stands still. So `TIME` moves
             // on, but keys still must not expire between two of its commands.
-            time.1 = self.clock.time_us();
+            time.1 = self.core.clock.time_us();
         }
-        let mark = self.store.propagation.mark();
-        let outer = self.lay_down();
-        let outer_ms = self.store.now_ms;
-        self.take_up(own);
-        self.store.set_time(time.0);
-        self.clock.frozen_us = Some(time.1);
+        let mark = self.core.store.propagation.mark();
+        let outer = self.core.lay_down();
+        let outer_ms = self.core.store.now_ms;
+        self.core.take_up(own);
+        self.core.store.set_time(time.0);
+        self.core.clock.frozen_us = Some(time.1);
         let has_ended = match run.debugged {
             None => self.drive(host, &mut run),
             Some(_) => self.drive_debugged(host, &mut run, client),
         };
         if !has_ended {
-            self.clock.frozen_us = None;
-            let own = self.lay_down();
-            self.take_up(outer);
-            self.store.set_time(outer_ms);
+            self.core.clock.frozen_us = None;
+            let own = self.core.lay_down();
+            self.core.take_up(outer);
+            self.core.store.set_time(outer_ms);
             self.runs.aside = Some(Box::new(Aside { run, own, client, time, rest, told, gone, unwanted_from }));
             return;
         }
         let was_debugged = run.debugged.is_some();
         // A person's time is not the command's.
-        let began_ns = if was_debugged { self.clock.now_ns() } else { run.began_ns };
+        let began_ns = if was_debugged { self.core.clock.now_ns() } else { run.began_ns };
         let (command, reply_start) = (run.command, run.reply_start);
-        self.conditions.set(Conditions::SCRIPT, false);
+        self.core.conditions.set(Conditions::SCRIPT, false);
         let result = self.end_run(run);
         if let Err(error) = &result {
-            self.fail(error);
+            self.core.fail(error);
         }
-        self.store.set_time(outer_ms);
+        self.core.store.set_time(outer_ms);
         self.command_ended_late(command, began_ns, result.is_err());
         if let Some((queued, exec)) = rest.take() {
             if !self.run_queued(host, queued, exec) {
@@ -584,70 +562,70 @@ impl Engine {
                 if let Some(aside) = &mut self.runs.aside {
                     (aside.gone, aside.unwanted_from) = (gone, unwanted_from);
                 }
-                self.take_up(outer);
+                self.core.take_up(outer);
                 return;
             }
             self.command_ended_late(exec, began_ns, false);
         }
-        self.count_resumed_for_slot(began_ns, reply_start);
+        self.core.count_resumed_for_slot(began_ns, reply_start);
         self.end_late(client, outer, unwanted_from);
-        self.write_late_receipt(client, mark);
+        self.core.write_late_receipt(client, mark);
         if was_debugged {
-            self.clients.close_after_reply(client);
+            self.core.clients.close_after_reply(client);
         }
         if gone {
             self.remove_client(client);
         }
-        if self.store.has_ready() {
+        if self.core.store.has_ready() {
             self.serve_blocked(host);
         }
     }
 
     /// A command has ended that began in an earlier round.
     fn command_ended_late(&mut self, command: &'static Command, began_ns: u64, failed: bool) {
-        let took_ns = self.clock.now_ns().saturating_sub(began_ns);
-        self.stats.command_ran(command.index, took_ns, failed);
-        if took_ns >= self.stats.slow_ns
-            && let Some(request) = self.blocking.request_of(self.clients.current).cloned()
+        let took_ns = self.core.clock.now_ns().saturating_sub(began_ns);
+        self.core.stats.command_ran(command.index, took_ns, failed);
+        if took_ns >= self.core.stats.slow_ns
+            && let Some(request) = self.core.blocking.request_of(self.core.clients.current).cloned()
         {
-            self.stats.command_was_slow(
+            self.core.stats.command_was_slow(
                 command,
                 &request.args(),
                 took_ns,
-                self.store.now_ms / 1000,
-                &self.clients,
-                &self.config,
+                self.core.store.now_ms / 1000,
+                &self.core.clients,
+                &self.core.config,
             );
         }
     }
 
     /// The client of a script that was put aside gets its reply, and goes on.
     fn end_late(&mut self, key: ClientKey, outer: Frame, unwanted_from: Option<usize>) {
-        let (mut reply, db) = (std::mem::take(&mut self.out), self.store.db);
+        let (mut reply, db) = (std::mem::take(&mut self.core.out), self.core.store.db);
         reply.truncate(unwanted_from.unwrap_or(usize::MAX));
-        reply.buf.append(&mut self.clients.deferred.buf);
-        self.take_up(outer);
-        let Some(client) = self.clients.get_mut(key) else { return };
+        reply.buf.append(&mut self.core.clients.deferred.buf);
+        self.core.take_up(outer);
+        let Some(client) = self.core.clients.get_mut(key) else { return };
         client.db = db;
         client.flags.set(ClientFlags::REPLY_SKIP, false);
         // Messages that came meanwhile may have been sent: the reply follows them.
         client.out.protocol = reply.protocol;
         client.out.append(reply);
         if !std::mem::replace(&mut client.in_dirty_list, true) {
-            self.clients.dirty.push(key);
+            self.core.clients.dirty.push(key);
         }
         // Whoever has waited comes first: the next request of this one may be a script, too.
-        self.clients.actions.push_back(Action::ResumePostponed);
-        self.blocking.unblock(&mut self.store, &mut self.clients, key);
+        self.core.clients.actions.push_back(Action::ResumePostponed);
+        self.core.blocking.unblock(&mut self.core.store, &mut self.core.clients, key);
     }
 
     pub(super) fn ran_ms(&self, run: &Run) -> u64 {
-        self.clock.now_ns().saturating_sub(run.began_ns) / 1_000_000
+        self.core.clock.now_ns().saturating_sub(run.began_ns) / 1_000_000
     }
 
     /// Whether a run has taken longer than `busy-reply-threshold`.
     fn is_slow(&self, run: &Run) -> bool {
-        let threshold_ms = self.config.lua_time_limit.get();
+        let threshold_ms = self.core.config.lua_time_limit.get();
         threshold_ms > 0 && self.ran_ms(run) >= threshold_ms as u64
     }
 
@@ -659,11 +637,11 @@ impl Engine {
         };
         let text = run.name.text();
         let name = String::from_utf8_lossy(&text);
-        self.clients.actions.push_back(Action::Warn(format!(
+        self.core.clients.actions.push_back(Action::Warn(format!(
             "Slow script detected: still in execution after {ran_ms} milliseconds. You can try killing the script using the {command} command. Script name is: {name}."
         )));
         // Clients that have waited until now are told.
-        self.clients.actions.push_back(Action::ResumePostponed);
+        self.core.clients.actions.push_back(Action::ResumePostponed);
     }
 
     /// `SCRIPT KILL` and `FUNCTION KILL`.
@@ -671,7 +649,7 @@ impl Engine {
         let Some(aside) = &mut self.runs.aside else {
             return Err(Error::fixed("NOTBUSY No scripts in execution right now."));
         };
-        if self.clients.get(aside.client).is_some_and(|client| client.flags.any(ClientFlags::PRIMARY)) {
+        if self.core.clients.get(aside.client).is_some_and(|client| client.flags.any(ClientFlags::PRIMARY)) {
             return Err(Error::fixed(
                 "UNKILLABLE The busy script was sent by a master instance in the context of replication and cannot be killed.",
             ));
@@ -690,16 +668,10 @@ impl Engine {
 
     /// The frames of the caller, which is laid down, and of the commands that a script calls for it.
     fn begin_script(&mut self) -> (Frame, Frame) {
-        let caller = self.lay_down();
+        let caller = self.core.lay_down();
         // The reply of a command becomes values of the script: a larger one would find no room there.
-        let own = caller.nested(Origin::Script, Out::with_max(Protocol::V2, self.script_terms().memory_max));
+        let own = caller.nested(Origin::Script, Out::with_max(Protocol::V2, self.core.script_terms().memory_max));
         (caller, own)
-    }
-
-    /// The limits of the running client's scripts.
-    #[inline]
-    pub fn script_terms(&self) -> Terms {
-        Terms::new(&self.config, self.store.from_primary, self.clock.monotonic_ns)
     }
 }
 

@@ -35,14 +35,14 @@ pub(crate) struct ExecStart {
 impl Engine {
     /// Kills a suspended script that has passed the limit, or marks it as overdue.
     pub(super) fn apply_time_limit(&mut self, aside: &mut Aside) {
-        let limit_ms = self.config.script_time_limit.get() as u64;
+        let limit_ms = self.core.config.script_time_limit.get() as u64;
         let run = &mut aside.run;
         if limit_ms == 0 || run.standing != Standing::InTime || self.ran_ms(run) < limit_ms {
             return;
         }
 
         // The primary has run its script to the end, so a replica must do the same.
-        let is_from_primary = self.clients[aside.client].flags.any(ClientFlags::PRIMARY);
+        let is_from_primary = self.core.clients[aside.client].flags.any(ClientFlags::PRIMARY);
         let is_killed = !run.wrote && matches!(run.answer, Answer::Kill(_));
         if is_from_primary || is_killed {
             return;
@@ -56,7 +56,8 @@ impl Engine {
             "It has not written, and is killed"
         };
         let name = String::from_utf8_lossy(&run.name.text()).into_owned();
-        self.defer(Action::Warn(format!("The script {name} has passed script-time-limit ({limit_ms} ms). {outcome}.")));
+        self.core
+            .defer(Action::Warn(format!("The script {name} has passed script-time-limit ({limit_ms} ms). {outcome}.")));
     }
 
     /// Whether a script has passed the limit, and cannot be killed.
@@ -82,7 +83,7 @@ impl Engine {
         match aside.run.caller.origin() {
             Origin::Transaction => {
                 replies.truncate(self.runs.exec_start.output_len);
-                self.clients[key].db = self.runs.exec_start.db;
+                self.core.clients[key].db = self.runs.exec_start.db;
             }
             Origin::Client | Origin::Script => replies.truncate(aside.run.reply_start),
         }
@@ -90,9 +91,9 @@ impl Engine {
             replies.error(ABANDONED.text());
         }
 
-        self.clients[key].flags.set(ClientFlags::REPLY_SKIP, false);
-        self.clients[key].out.append(replies);
-        self.clients.note_output(key);
-        self.end_wait(key);
+        self.core.clients[key].flags.set(ClientFlags::REPLY_SKIP, false);
+        self.core.clients[key].out.append(replies);
+        self.core.clients.note_output(key);
+        self.core.end_wait(key);
     }
 }

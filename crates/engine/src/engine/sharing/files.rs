@@ -1,9 +1,10 @@
 //! The users of the ACL file and of the configuration file: reading and writing them while a group shares its users, and noticing where
 //! they differ from the group's.
 
-use super::Engine;
+use super::Sharing;
 use super::users::{decode, encode};
 use crate::clients::action::Action;
+use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use acl::file::{self, FileErrors};
 use acl::{DEFAULT_NAME, Right, User, Users};
@@ -111,31 +112,27 @@ impl Files {
     }
 }
 
-impl Engine {
-    fn parse_acl_file(&self, text: &[u8]) -> std::result::Result<Users, FileErrors> {
-        file::parse(self.config.aclfile.get(), text, self.config.plain_default_user(), self.config.terms())
-    }
-
+impl Sharing {
     /// Takes the users of the ACL file at the start.
     ///
     /// # Errors
     /// Some of its lines are invalid.
-    pub fn start_with_acl_file(&mut self, text: &[u8]) -> std::result::Result<(), FileErrors> {
-        let users = self.parse_acl_file(text)?;
-        self.sharing.files.note_acl_file(users.clone(), file::defines(text, DEFAULT_NAME));
-        self.replace_users(users);
+    pub fn start_with_acl_file(&mut self, core: &mut Core, text: &[u8]) -> std::result::Result<(), FileErrors> {
+        let users = parse_acl_file(core, text)?;
+        self.files.note_acl_file(users.clone(), file::defines(text, DEFAULT_NAME));
+        core.replace_users(users);
         Ok(())
     }
 
     /// Follows a [`Files::password_note`] at the start, unless the operator has given the default user another password since.
-    pub(super) fn follow_password_note(&mut self, note: Entry) {
-        let applies = note.key == password_note_key(&self.config) && !self.sharing.files.has_default_line;
+    pub(super) fn follow_password_note(&mut self, core: &mut Core, note: Entry) {
+        let applies = note.key == password_note_key(&core.config) && !self.files.has_default_line;
         let Some(value) = note.value.as_deref().filter(|_| applies) else { return };
-        let user = decode(DEFAULT_NAME, value).unwrap_or_else(|_| User::new(self.config.terms()));
-        let files = &mut self.sharing.files;
+        let user = decode(DEFAULT_NAME, value).unwrap_or_else(|_| User::new(core.config.terms()));
+        let files = &mut self.files;
         (files.password_note, files.is_requirepass_outdated) = (Some(note), true);
-        self.put_users(vec![(DEFAULT_NAME.into(), Some(user))]);
-        self.defer(Action::Notice(
+        core.put_users(vec![(DEFAULT_NAME.into(), Some(user))]);
+        core.defer(Action::Notice(
             "The default user is as at the last CONFIG REWRITE, because the group had replaced this server's requirepass".into(),
         ));
     }
@@ -144,79 +141,74 @@ impl Engine {
     ///
     /// # Errors
     /// A line is invalid. Under `replicate-acl` also if a shared user would change on a replica, or a replica or sentinel would be locked out.
-    pub fn load_acl_file(&mut self, text: &[u8]) -> Result {
-        let users = self.parse_acl_file(text).map_err(|errors| Error::new(format!("ERR {errors}")))?;
+    pub fn load_acl_file(&mut self, core: &mut Core, text: &[u8]) -> Result {
+        let users = parse_acl_file(core, text).map_err(|errors| Error::new(format!("ERR {errors}")))?;
         let has_default_line = file::defines(text, DEFAULT_NAME);
-        self.sharing.files.note_acl_file(users.clone(), has_default_line);
+        self.files.note_acl_file(users.clone(), has_default_line);
         // The file says nothing about the default user then, and `requirepass` may be older than the group's password.
         let keeps_default = !has_default_line
-            && (self.sharing.files.is_requirepass_outdated || self.sharing.is_group_user(DEFAULT_NAME))
+            && (self.files.is_requirepass_outdated || self.is_group_user(DEFAULT_NAME))
             && !breaks(Mutant::LoadUsesOwnRequirepass);
-        let outcome = self.load_users(users, keeps_default);
-        self.compare_files();
+        let outcome = self.load_users(core, users, keeps_default);
+        self.compare_files(core);
         outcome
     }
 
     /// `ACL SAVE` has written the users in force.
-    pub fn note_acl_file_saved(&mut self) {
-        self.sharing.files.note_acl_file(self.acl.users.clone(), true);
-        self.compare_files();
+    pub fn note_acl_file_saved(&mut self, core: &mut Core) {
+        self.files.note_acl_file(core.acl.users.clone(), true);
+        self.compare_files(core);
     }
 
-    /// The text that replaces the configuration file `old`. [`Engine::note_config_rewritten`] must follow when it is written.
+    /// The text that replaces the configuration file `old`. [`Sharing::note_config_rewritten`] must follow when it is written.
     ///
     /// # Errors
     /// An operator's rewrite could not save a user, because another file defines it.
-    pub fn rewritten_config(&self, old: &[u8], purpose: Rewrite) -> Result<Vec<u8>> {
-        let users = &self.acl.users;
-        let is_left_out = |name: &[u8]| self.leaves_out_shared_users(purpose) && self.sharing.is_group_user(name);
-        let overruled = self.config.user_overruled(users).filter(|(user, _)| !is_left_out(user.as_bytes()));
+    pub fn rewritten_config(&self, core: &Core, old: &[u8], purpose: Rewrite) -> Result<Vec<u8>> {
+        let users = &core.acl.users;
+        let is_left_out = |name: &[u8]| leaves_out_shared_users(core, purpose) && self.is_group_user(name);
+        let overruled = core.config.user_overruled(users).filter(|(user, _)| !is_left_out(user.as_bytes()));
         if let Some((user, other)) = overruled.filter(|_| purpose != Rewrite::Role) {
             return Err(Error::new(format!(
                 "ERR Rewriting config file: the line `user {user}` in {other} no longer says what is so, and would count at the next start. Take it out first"
             )));
         }
-        let mut config = if purpose == Rewrite::Role { self.own_config() } else { self.config.clone() };
+        let mut config = if purpose == Rewrite::Role { self.own_config(core) } else { core.config.clone() };
         if config.is_cluster() {
             // A node's primary is in nodes.conf, and the line would stop its next start.
             config.replicaof.0 = None;
         }
-        Ok(if self.leaves_out_shared_users(purpose) {
+        Ok(if leaves_out_shared_users(core, purpose) {
             options::rewrite_role(old, &config, users, &is_left_out)
         } else {
             options::rewrite(old, &config, users, purpose == Rewrite::AllOptions)
         })
     }
 
-    /// Under the option `group` no file holds a shared user, so a start without data cannot bring a deleted one back.
-    fn leaves_out_shared_users(&self, purpose: Rewrite) -> bool {
-        purpose == Rewrite::Role || self.config.group.is_set()
-    }
-
-    /// The configuration file has been replaced by [`Engine::rewritten_config`].
-    pub fn note_config_rewritten(&mut self, purpose: Rewrite) {
-        let leaves_out = self.leaves_out_shared_users(purpose);
-        let (in_force, plain, sharing) = (&self.acl.users, self.config.plain_default_user(), &mut self.sharing);
+    /// The configuration file has been replaced by [`Sharing::rewritten_config`].
+    pub fn note_config_rewritten(&mut self, core: &mut Core, purpose: Rewrite) {
+        let leaves_out = leaves_out_shared_users(core, purpose);
+        let in_force = &core.acl.users;
+        let plain = core.config.plain_default_user();
         let is_role = purpose == Rewrite::Role;
         if !is_role {
-            sharing.own_values.clear();
+            self.own_values.clear();
         }
-        if self.config.aclfile.get().is_empty() {
+        if core.config.aclfile.get().is_empty() {
             let mut written = Users::new(plain.clone());
             for (name, user) in in_force.iter() {
-                let old = &sharing.files.users;
-                if !leaves_out || !sharing.is_group_user(name) {
+                let old = &self.files.users;
+                if !leaves_out || !self.is_group_user(name) {
                     written.set(name, user.clone());
-                } else if let Some(id) =
-                    old.find(name).filter(|_| name != DEFAULT_NAME || sharing.files.has_default_line)
+                } else if let Some(id) = old.find(name).filter(|_| name != DEFAULT_NAME || self.files.has_default_line)
                 {
                     written.set(name, old.get(id).clone());
                 }
             }
-            sharing.files.has_default_line = *written.default_user() != plain;
-            sharing.files.users = written;
-        } else if !sharing.files.has_default_line {
-            let (files, key) = (&mut sharing.files, password_note_key(&self.config));
+            self.files.has_default_line = *written.default_user() != plain;
+            self.files.users = written;
+        } else if !self.files.has_default_line {
+            let (files, key) = (&mut self.files, password_note_key(&core.config));
             if !is_role && files.is_requirepass_outdated {
                 files.password_note = Some(Entry { key, version: 0, value: encode(in_force.default_user()) });
                 // The note lies with the data, so a start without data would still use `requirepass`.
@@ -226,30 +218,30 @@ impl Engine {
                 files.users.set(DEFAULT_NAME, plain);
             }
         }
-        sharing.files.note_change();
-        self.compare_files();
+        self.files.note_change();
+        self.compare_files(core);
     }
 
     /// Whether `CONFIG GET` must hide `requirepass`, because the group's default user does not have that password.
-    pub fn is_requirepass_void(&self) -> bool {
-        let user = self.acl.users.default_user();
-        self.sharing.files.is_requirepass_outdated
-            && (user.needs_no_password() || !user.may_log_in(self.config.requirepass.get().as_bytes()))
+    pub fn is_requirepass_void(&self, core: &Core) -> bool {
+        let user = core.acl.users.default_user();
+        self.files.is_requirepass_outdated
+            && (user.needs_no_password() || !user.may_log_in(core.config.requirepass.get().as_bytes()))
     }
 
     /// Compares the files with the group's users if either has changed, and logs the users that the files newly give too much.
-    pub(super) fn compare_files(&mut self) {
-        if !std::mem::take(&mut self.sharing.files.may_differ) {
+    pub(super) fn compare_files(&mut self, core: &mut Core) {
+        if !std::mem::take(&mut self.files.may_differ) {
             return;
         }
-        let (sharing, in_force) = (&self.sharing, &self.acl.users);
+        let (sharing, in_force) = (&self, &core.acl.users);
         let (mut granting, mut lacking) = (BTreeSet::new(), 0);
         if sharing.switches.users {
             let mut written = sharing.files.users.iter().filter(|(name, _)| sharing.is_group_user(name)).peekable();
-            let has_list = !self.config.aclfile.get().is_empty()
+            let has_list = !core.config.aclfile.get().is_empty()
                 || sharing.files.has_default_line
                 || sharing.files.users.iter().len() > 1;
-            let lists_users = has_list && written.peek().is_some() && !self.config.group.is_set();
+            let lists_users = has_list && written.peek().is_some() && !core.config.group.is_set();
             for (name, user) in written {
                 let is_covered = |live: &User| live == user || live.covers(user);
                 if user.is_enabled() && !in_force.find(name).is_some_and(|id| is_covered(in_force.get(id))) {
@@ -263,7 +255,7 @@ impl Engine {
             }
         }
         if let Some(name) = granting.difference(&sharing.files.granting).next() {
-            self.defer(Action::Warn(format!(
+            core.defer(Action::Warn(format!(
                 "This server's files disagree with the group's shared users, which win. The files give {} a password or a right that the group does not (users in all: {}), and a start without data would grant it. To keep the group's, run {}. To use the files' version, set it on the primary",
                 if **name == *DEFAULT_NAME {
                     "the default user (requirepass)".into()
@@ -271,26 +263,35 @@ impl Engine {
                     format!("the user {}", Private(base::text::quoted(name)))
                 },
                 granting.len(),
-                self.command_that_saves_users()
+                command_that_saves_users(core)
             )));
         }
-        (self.sharing.files.granting, self.sharing.files.lacking) = (granting, lacking);
+        (self.files.granting, self.files.lacking) = (granting, lacking);
     }
 
     /// The same after a load or a full sync, when the log also tells of users that the files lack.
-    pub(super) fn compare_files_with_data(&mut self) {
-        self.sharing.files.note_change();
-        self.compare_files();
-        let lacking = self.sharing.files.lacking;
+    pub(super) fn compare_files_with_data(&mut self, core: &mut Core) {
+        self.files.note_change();
+        self.compare_files(core);
+        let lacking = self.files.lacking;
         if lacking > 0 {
-            self.defer(Action::Warn(format!(
+            core.defer(Action::Warn(format!(
                 "This server's files disagree with the group's shared users, which win. The files lack users or rights that the group has (users in all: {lacking}). To keep them, run {}. To remove them, use ACL DELUSER or ACL SETUSER on the primary",
-                self.command_that_saves_users()
+                command_that_saves_users(core)
             )));
         }
     }
+}
 
-    fn command_that_saves_users(&self) -> &'static str {
-        if self.config.aclfile.get().is_empty() { "CONFIG REWRITE" } else { "ACL SAVE" }
-    }
+fn parse_acl_file(core: &Core, text: &[u8]) -> std::result::Result<Users, FileErrors> {
+    file::parse(core.config.aclfile.get(), text, core.config.plain_default_user(), core.config.terms())
+}
+
+/// Under the option `group` no file holds a shared user, so a start without data cannot bring a deleted one back.
+fn leaves_out_shared_users(core: &Core, purpose: Rewrite) -> bool {
+    purpose == Rewrite::Role || core.config.group.is_set()
+}
+
+fn command_that_saves_users(core: &Core) -> &'static str {
+    if core.config.aclfile.get().is_empty() { "CONFIG REWRITE" } else { "ACL SAVE" }
 }

@@ -20,14 +20,16 @@ mod shards;
 mod users;
 mod withdrawal;
 
+use crate::engine::core::Core;
 pub use files::{Disagreement, Rewrite};
 pub(super) use libraries::Deleted;
-pub(super) use rights::Use;
+pub(super) use rights::{Use, check_use};
 pub use settings::SharedSettings;
-pub use shards::{ClusterChange, FORGETS, HeldReply, NOT_SHARING, Place};
+pub use shards::{ClusterChange, FORGETS, HeldReply, NOT_SHARING, Place, release_reply};
 pub(super) use users::Manner;
 
-use super::{Action, Conditions, Engine};
+use crate::clients::action::Action;
+use crate::engine::core::Conditions;
 use crate::error::{self, Error, Result};
 use crate::table::Command;
 use base::private::Private;
@@ -213,26 +215,24 @@ impl Sharing {
     }
 }
 
-impl Engine {
+impl Sharing {
     /// Whether a request would change what the group shares. On a primary it is then admitted as a write.
     #[inline]
-    pub(super) fn changes_shared(&self, command: &Command, args: &Args) -> bool {
-        command.spec.shares.is_some_and(|shares| self.names_shared(shares, args))
+    pub(super) fn changes_shared(&self, core: &Core, command: &Command, args: &Args) -> bool {
+        command.spec.shares.is_some_and(|shares| self.names_shared(core, shares, args))
     }
 
-    fn names_shared(&self, shares: Shares, args: &Args) -> bool {
-        let is_shared_user = |name: &[u8]| self.sharing.follows(&Key::new(Kind::User, name));
+    fn names_shared(&self, core: &Core, shares: Shares, args: &Args) -> bool {
+        let is_shared_user = |name: &[u8]| self.follows(&Key::new(Kind::User, name));
         match shares {
-            _ if self.store.is_replica => false,
+            _ if core.store.is_replica => false,
             Shares::FirstUser => is_shared_user(&args[2]),
             Shares::Users => args.iter_from(2).any(is_shared_user),
-            Shares::AllUsers => self.sharing.switches.users,
-            Shares::Options => args
-                .iter_from(2)
-                .step_by(2)
-                .filter_map(options::find)
-                .any(|option| self.sharing.key_of(option).is_some()),
-            Shares::Entries => self.sharing.is_on(&Kind::Sharing),
+            Shares::AllUsers => self.switches.users,
+            Shares::Options => {
+                args.iter_from(2).step_by(2).filter_map(options::find).any(|option| self.key_of(option).is_some())
+            }
+            Shares::Entries => self.is_on(&Kind::Sharing),
         }
     }
 
@@ -240,32 +240,32 @@ impl Engine {
     ///
     /// # Errors
     /// The group shares the entry, and this server cannot change it now.
-    fn destination(&self, key: &Key, value: &Value) -> Result<Destination> {
-        if !self.sharing.follows(key) {
+    fn destination(&self, core: &Core, key: &Key, value: &Value) -> Result<Destination> {
+        if !self.follows(key) {
             return Ok(Destination::Server);
         }
-        self.destination_if_followed(key, value)
+        self.destination_if_followed(core, key, value)
     }
 
-    fn destination_if_followed(&self, key: &Key, value: &Value) -> Result<Destination> {
+    fn destination_if_followed(&self, core: &Core, key: &Key, value: &Value) -> Result<Destination> {
         // The data that is coming has a table of its own, which would undo the change.
-        if self.conditions.any(Conditions::LOADING | Conditions::RECEIVING) {
+        if core.conditions.any(Conditions::LOADING | Conditions::RECEIVING) {
             return Err(error::LOADING);
         }
-        if !self.store.is_replica {
+        if !core.store.is_replica {
             return Ok(Destination::Group);
         }
-        if !self.sharing.table.shares(&key.kind) {
+        if !self.table.shares(&key.kind) {
             return Ok(Destination::Server);
         }
         // Tools send one command to all servers, and the primary's change may have arrived first.
-        if self.sharing.table.get(key).and_then(|entry| entry.value.as_ref()) == value.as_ref() {
+        if self.table.get(key).and_then(|entry| entry.value.as_ref()) == value.as_ref() {
             return Ok(Destination::Nowhere);
         }
-        if self.sharing.follows_other_product {
+        if self.follows_other_product {
             return Ok(Destination::Server);
         }
-        let primary = match &self.status.primary {
+        let primary = match &core.status.primary {
             Some((host, port)) => format!("the primary, {host}:{port}"),
             None => "the primary, once the group has one".into(),
         };
@@ -274,119 +274,114 @@ impl Engine {
     }
 
     /// The record of a change on this primary.
-    fn record_of(&mut self, changes: Vec<(Key, Value)>) -> Result<Record> {
-        self.announce()?;
-        let mut record = self.sharing.table.change(self.store.now_ms, self.reach(), changes).map_err(too_large)?;
-        self.stamp(&mut record);
+    fn record_of(&mut self, core: &mut Core, changes: Vec<(Key, Value)>) -> Result<Record> {
+        self.announce(core)?;
+        let mut record = self.table.change(core.store.now_ms, self.reach(), changes).map_err(too_large)?;
+        self.stamp(core, &mut record);
         Ok(record)
     }
 
     /// Outside a cluster users have no versions, so a record that changes them notes the time.
-    fn stamp(&self, record: &mut Record) {
-        if !self.is_cluster() && record.entries.iter().any(|entry| entry.key.is_user()) {
-            let version = self.sharing.table.next_version(self.store.now_ms).max(self.sharing.saved.next_version());
+    fn stamp(&self, core: &Core, record: &mut Record) {
+        if !core.is_cluster() && record.entries.iter().any(|entry| entry.key.is_user()) {
+            let version = self.table.next_version(core.store.now_ms).max(self.saved.next_version());
             record.entries.push(Entry { key: Key::clock(), version: version.min(i64::MAX as u64), value: None });
         }
     }
 
     /// Puts a client's change into force, here, on the replicas and in the other shards.
-    fn publish_change(&mut self, record: Record) {
-        self.note_for_shards(&record);
-        self.publish_in_shard(record);
+    fn publish_change(&mut self, core: &mut Core, record: Record) {
+        self.note_for_shards(core, &record);
+        self.publish_in_shard(core, record);
     }
 
     /// Puts a record into force, here and on the replicas.
-    fn publish_in_shard(&mut self, record: Record) {
+    fn publish_in_shard(&mut self, core: &mut Core, record: Record) {
         if !record.entries.is_empty() {
             // It counts towards the `save` points.
-            self.stats.note_changes(1);
-            self.send_and_follow(record);
+            core.stats.note_changes(1);
+            self.send_and_follow(core, record);
             // The commit gate knows which requests write by their commands, so it must be told that this reply waits for a write.
-            if self.clients.caller().is_some() {
-                self.clients.note_output(self.clients.current);
+            if core.clients.caller().is_some() {
+                core.clients.note_output(core.clients.current);
             }
         }
     }
 
-    fn send_and_follow(&mut self, record: Record) {
+    fn send_and_follow(&mut self, core: &mut Core, record: Record) {
         // Other products and earlier releases ignore the argument of `PING`.
-        self.tell_replicas(&[b"PING", &record.encode()]);
-        self.sharing.has_changed_users |= record.entries.iter().any(|entry| entry.key.is_user());
-        self.follow(record);
+        core.tell_replicas(&[b"PING", &record.encode()]);
+        self.has_changed_users |= record.entries.iter().any(|entry| entry.key.is_user());
+        self.follow(core, record);
     }
 
     /// A primary that begins to share says so, and sends the whole table. Its users become the group's, and stay within its shard until they
     /// are changed: those of a new node must not replace a cluster's.
-    fn announce(&mut self) -> Result {
-        self.publish_saved_users();
-        self.demote_foreign_entries();
-        let kinds: Vec<Kind> = self.sharing.unannounced().collect();
-        if kinds.is_empty() && self.sharing.adopted.is_empty() {
+    fn announce(&mut self, core: &mut Core) -> Result {
+        self.publish_saved_users(core);
+        self.demote_foreign_entries(core);
+        let kinds: Vec<Kind> = self.unannounced().collect();
+        if kinds.is_empty() && self.adopted.is_empty() {
             return Ok(());
         }
         if kinds.contains(&Kind::User) {
-            self.withdraw_leftovers();
+            self.withdraw_leftovers(core);
         }
         let mut changes: Vec<(Key, Value)> = kinds.iter().map(|kind| (Key::marker(kind), Some([].into()))).collect();
-        changes.extend(self.unshared_users(kinds.contains(&Kind::User)));
-        let mut added = self.sharing.table.change(self.store.now_ms, Reach::Group, changes).map_err(too_large)?;
-        self.stamp(&mut added);
-        let mut record = self.sharing.table.whole();
+        changes.extend(self.unshared_users(core, kinds.contains(&Kind::User)));
+        let mut added = self.table.change(core.store.now_ms, Reach::Group, changes).map_err(too_large)?;
+        self.stamp(core, &mut added);
+        let mut record = self.table.whole();
         record.entries.extend(added.entries);
-        self.sharing.adopted.clear();
-        self.send_and_follow(record);
+        self.adopted.clear();
+        self.send_and_follow(core, record);
         Ok(())
     }
 
-    /// Whether this server may append to its stream without a client's write that has been admitted.
-    pub(super) fn may_write_by_itself(&self) -> bool {
-        !self.store.is_replica && !self.conditions.any(Conditions::OF_STATUS | Conditions::PAUSED | Conditions::SCRIPT)
-    }
-
     /// Lets a primary begin or cease to share, as soon as it takes writes. The server calls this at each tick.
-    pub fn update_sharing(&mut self) {
-        self.withdraw_entries();
-        if self.store.is_replica {
-            self.sharing.adopted.clear();
-            self.sharing.overruled.clear();
-            self.sharing.may_have_leftovers = true;
-            self.sharing.converted_digest = None;
+    pub fn update_sharing(&mut self, core: &mut Core) {
+        self.withdraw_entries(core);
+        if core.store.is_replica {
+            self.adopted.clear();
+            self.overruled.clear();
+            self.may_have_leftovers = true;
+            self.converted_digest = None;
             self.forget_unused_users();
-        } else if self.sharing.is_on(&Kind::Sharing) && self.may_write_by_itself() {
+        } else if self.is_on(&Kind::Sharing) && core.may_write_by_itself() {
             let marker = Key::marker(&Kind::User);
-            if !self.sharing.unapplied.contains_key(&marker)
-                && let Err(error) = self.announce()
+            if !self.unapplied.contains_key(&marker)
+                && let Err(error) = self.announce(core)
             {
-                self.report_unapplied(marker, error.logged());
+                self.report_unapplied(core, marker, error.logged());
             }
-            self.follow_libraries();
-            self.share_with_later_shards();
+            self.follow_libraries(core);
+            self.share_with_later_shards(core);
         }
-        self.compare_files();
+        self.compare_files(core);
     }
 
     /// The primary's stream has brought a record.
-    pub(super) fn receive_shared(&mut self, bytes: &[u8]) {
+    pub(super) fn receive_shared(&mut self, core: &mut Core, bytes: &[u8]) {
         match Record::parse(bytes) {
             Ok(mut record) => {
                 self.leave_out_unannounced(&mut record);
                 // A failover may come between an entry and the `FUNCTION` command that follows it.
-                self.sharing.libraries_may_differ = true;
-                self.stats.note_changes(1);
+                self.libraries_may_differ = true;
+                core.stats.note_changes(1);
                 // An earlier release does not note when it changes users. Nor does a shard that only forgets deleted ones.
-                let is_live = |key: &Key| self.sharing.table.get(key).is_some_and(|old| old.value.is_some());
+                let is_live = |key: &Key| self.table.get(key).is_some_and(|old| old.value.is_some());
                 let is_undated = time_of_user_change(&record) == Some(0)
                     && record.entries.iter().any(|new| new.key.is_user() && (new.value.is_some() || is_live(&new.key)));
                 if is_undated {
-                    self.sharing.saved.give_up();
+                    self.saved.give_up();
                 }
-                self.follow(record);
-                if is_undated && self.sharing.table.shares(&Kind::User) {
-                    self.end_logins_before_link();
+                self.follow(core, record);
+                if is_undated && self.table.shares(&Kind::User) {
+                    self.end_logins_before_link(core);
                 }
             }
             // It may hold a deletion, so nothing after it may run.
-            Err(malformed) => self.clients.break_stream(malformed.to_string()),
+            Err(malformed) => core.clients.break_stream(malformed.to_string()),
         }
     }
 
@@ -395,7 +390,7 @@ impl Engine {
         if record.is_whole || record.entries.iter().any(|entry| entry.key.kind == Kind::Sharing) {
             return;
         }
-        let table = &self.sharing.table;
+        let table = &self.table;
         record.entries.retain(|entry| {
             let is_new = entry.value.is_some() && table.get(&entry.key).is_none_or(|old| old.value != entry.value);
             let needs_marker = entry.version == 0 && matches!(entry.key.kind, Kind::User | Kind::Option);
@@ -404,101 +399,101 @@ impl Engine {
     }
 
     /// The data has been replaced by a file's or a primary's, which has this table.
-    pub fn replace_shared(&mut self, table: &Table) {
-        self.sharing.libraries_may_differ = true;
+    pub fn replace_shared(&mut self, core: &mut Core, table: &Table) {
+        self.libraries_may_differ = true;
         // The table does not show that a user was removed and made again.
-        self.acl.removals += 1;
-        self.sharing.may_have_leftovers = true;
+        core.acl.removals += 1;
+        self.may_have_leftovers = true;
         if table.is_empty() {
-            self.sharing.table.detach();
-            self.follow(Record::default());
+            self.table.detach();
+            self.follow(core, Record::default());
         } else {
-            self.follow(table.whole());
-            self.end_outdated_logins();
-            self.report_older_data();
+            self.follow(core, table.whole());
+            self.end_outdated_logins(core);
+            self.report_older_data(core);
         }
-        self.compare_files_with_data();
+        self.compare_files_with_data(core);
     }
 
     /// Takes a record into the table, and puts its entries into force.
-    fn follow(&mut self, record: Record) {
+    fn follow(&mut self, core: &mut Core, record: Record) {
         let (mut is_whole, changed_ms) = (record.is_whole, time_of_user_change(&record));
-        let mut keys = self.sharing.table.apply(record);
-        let (is_cluster, was_ahead) = (self.is_cluster(), self.sharing.saved.is_ahead());
-        keys.extend(self.sharing.saved.compare(&self.sharing.table, is_cluster));
-        is_whole |= was_ahead && !self.sharing.saved.is_ahead();
-        self.apply_entries(&keys, is_whole);
+        let mut keys = self.table.apply(record);
+        let (is_cluster, was_ahead) = (core.is_cluster(), self.saved.is_ahead());
+        keys.extend(self.saved.compare(&self.table, is_cluster));
+        is_whole |= was_ahead && !self.saved.is_ahead();
+        self.apply_entries(core, &keys, is_whole);
         // The change may reach this server long after it was made: a replica has been down, or a shard has been cut off.
         if let Some(changed_ms @ 1..) = changed_ms {
-            self.end_logins_after(changed_ms);
+            self.end_logins_after(core, changed_ms);
         }
     }
 
     /// Follows a change of `replicate-acl`, `replicate-config`, their lists of local names, or `replicate-functions`.
-    pub(super) fn apply_sharing_config(&mut self) {
-        let switches = Switches::of(&self.config);
-        if switches == self.sharing.switches {
+    pub(super) fn apply_sharing_config(&mut self, core: &mut Core) {
+        let switches = Switches::of(&core.config);
+        if switches == self.switches {
             return;
         }
         const KINDS: [Kind; 3] = [Kind::User, Kind::Option, Kind::Library];
-        self.withdraw_entries();
-        let were_on = KINDS.map(|kind| self.sharing.is_on(&kind));
-        let old = std::mem::replace(&mut self.sharing.switches, switches);
+        self.withdraw_entries(core);
+        let were_on = KINDS.map(|kind| self.is_on(&kind));
+        let old = std::mem::replace(&mut self.switches, switches);
         for (kind, was_on) in KINDS.iter().zip(were_on) {
-            if self.sharing.is_on(kind) {
+            if self.is_on(kind) {
                 // What could not be withdrawn until now is the group's again.
-                self.sharing.overruled.retain(|key| key.kind != *kind);
+                self.overruled.retain(|key| key.kind != *kind);
             } else if was_on {
-                self.overrule_all(kind);
+                self.overrule_all(core, kind);
             }
         }
-        self.withdraw_entries();
-        if !self.store.is_replica && self.sharing.switches.users {
+        self.withdraw_entries(core);
+        if !core.store.is_replica && self.switches.users {
             let adopted: Vec<String> =
-                old.local_users.into_iter().filter(|name| !self.sharing.is_local(name.as_bytes())).collect();
-            self.sharing.adopted.extend(adopted);
+                old.local_users.into_iter().filter(|name| !self.is_local(name.as_bytes())).collect();
+            self.adopted.extend(adopted);
         }
         // An option that becomes local keeps the value in force.
-        let Sharing { own_values, switches, .. } = &mut self.sharing;
+        let Self { own_values, switches, .. } = self;
         own_values.retain(|name, _| !switches.local_options.contains(name));
-        self.sharing.unapplied.clear();
-        self.sharing.libraries_may_differ = true;
-        let keys: Vec<Key> = self.sharing.table.iter().map(|entry| entry.key.clone()).collect();
-        self.apply_entries(&keys, true);
+        self.unapplied.clear();
+        self.libraries_may_differ = true;
+        let keys: Vec<Key> = self.table.iter().map(|entry| entry.key.clone()).collect();
+        self.apply_entries(core, &keys, true);
     }
 
     /// Makes the users and options with these keys what the table says. With `is_whole`, users that the table lacks are deleted too.
-    fn apply_entries(&mut self, keys: &[Key], is_whole: bool) {
+    fn apply_entries(&mut self, core: &mut Core, keys: &[Key], is_whole: bool) {
         let (mut users, mut options) = (Vec::new(), Vec::new());
         for key in keys {
-            self.sharing.unapplied.remove(key);
+            self.unapplied.remove(key);
             match key.kind {
-                _ if !self.sharing.follows(key) => {}
+                _ if !self.follows(key) => {}
                 // The primary does not share this kind, so the lack of an entry says nothing.
-                _ if !self.sharing.table.shares(&key.kind) && self.sharing.table.get(key).is_none() => {}
-                Kind::User if key.is_note() || self.sharing.saved.voids_users() || self.is_leftover(key) => {}
+                _ if !self.table.shares(&key.kind) && self.table.get(key).is_none() => {}
+                Kind::User if key.is_note() || self.saved.voids_users() || self.is_leftover(core, key) => {}
                 Kind::User => users.push(key),
                 Kind::Option => options.push(key),
-                Kind::Unknown(_) if self.sharing.table.get(key).is_some_and(|entry| entry.value.is_some()) => {
-                    self.report_unapplied(key.clone(), "this release does not know its kind".into());
+                Kind::Unknown(_) if self.table.get(key).is_some_and(|entry| entry.value.is_some()) => {
+                    self.report_unapplied(core, key.clone(), "this release does not know its kind".into());
                 }
                 Kind::Sharing | Kind::Library | Kind::Unknown(_) => {}
             }
         }
-        self.apply_shared_users(&users, is_whole);
-        self.apply_shared_options(&options);
-        self.sharing.files.note_change();
+        self.apply_shared_users(core, &users, is_whole);
+        self.apply_shared_options(core, &options);
+        self.files.note_change();
     }
 
-    fn report_unapplied(&mut self, key: Key, why: String) {
+    fn report_unapplied(&mut self, core: &mut Core, key: Key, why: String) {
         let (kind, name) = (key.kind.word(), base::text::quoted(&key.name));
         let name = if key.kind == Kind::Option || matches!(key.kind, Kind::Unknown(_)) {
             name
         } else {
             Private(name).to_string()
         };
-        self.defer(Action::Warn(format!("The shared {kind} {name} is kept and passed on, but not applied: {why}")));
-        self.sharing.unapplied.insert(key, why);
+        core.defer(Action::Warn(format!("The shared {kind} {name} is kept and passed on, but not applied: {why}")));
+        self.unapplied.insert(key, why);
     }
 }
 

@@ -13,8 +13,9 @@
 //! against the files. So if another shard still has entries from the copy's time, the copy is merged before them.
 //! Until then it is *unused*, and each later copy carries it along, since the server may restart again.
 
-use super::{Engine, Sharing};
+use super::Sharing;
 use crate::clients::action::Action;
+use crate::engine::core::Core;
 use shared::mutants::{Mutant, breaks};
 use shared::{Entry, Key, Kind, Record, Table, Value};
 use std::collections::BTreeMap;
@@ -205,21 +206,21 @@ impl Sharing {
     }
 }
 
-impl Engine {
+impl Sharing {
     /// Takes the copy that the server has found at its start, before the data and after the ACL file.
-    pub fn start_with_saved_users(&mut self, mut record: Record) {
+    pub fn start_with_saved_users(&mut self, core: &mut Core, mut record: Record) {
         for note in record.entries.extract_if(.., |entry| entry.key.kind == Kind::Option) {
             if !note.key.name.starts_with(UNUSED.as_bytes()) {
-                self.follow_password_note(note);
+                self.follow_password_note(core, note);
             } else if let Some(Ok(unused)) = note.value.as_deref().map(Record::parse)
-                && self.config.cluster_enabled
+                && core.config.cluster_enabled
             {
-                self.sharing.saved.unused.push(table_of(unused));
+                self.saved.unused.push(table_of(unused));
             }
         }
 
         let copy = table_of(record);
-        let saved = &mut self.sharing.saved;
+        let saved = &mut self.saved;
         let is_of_cluster = copy.iter().any(is_cluster_user);
         saved.on_disk = Some(Stamp { is_of_cluster, ..Stamp::of(&copy) });
         saved.newest = Some(copy.newest());
@@ -228,25 +229,25 @@ impl Engine {
 
     /// The copy that the server must write after `ACL SAVE`, `ACL LOAD` or an operator's `CONFIG REWRITE`, if any.
     pub fn users_to_save(&mut self) -> Option<Record> {
-        let Sharing { table, saved, .. } = &self.sharing;
+        let Self { table, saved, .. } = &*self;
         let is_relevant = if table.shares(&Kind::User) { self.shares_users() } else { saved.newest.is_some() };
         (is_relevant && saved.ahead.is_none()).then(|| self.copy_of_users())
     }
 
     /// The copy that has to replace one that would mislead the next start, if any. The server asks at each tick.
     pub fn users_to_save_again(&mut self) -> Option<Record> {
-        let (saved, now) = (&self.sharing.saved, Stamp::of(&self.sharing.table));
+        let (saved, now) = (&self.saved, Stamp::of(&self.table));
         let misleads = |old: Stamp| {
             let hides_change =
                 now.shares_users && (old.is_behind || old.version > now.version) && old.digest != now.digest;
-            let revives_users = old.is_of_cluster && has_left_cluster_since(&self.sharing.table, old.version);
+            let revives_users = old.is_of_cluster && has_left_cluster_since(&self.table, old.version);
             old.shares_users != now.shares_users || hides_change || revives_users
         };
         (saved.ahead.is_none() && (saved.is_due || saved.on_disk.is_some_and(misleads))).then(|| self.copy_of_users())
     }
 
     fn copy_of_users(&mut self) -> Record {
-        let Sharing { table, saved, files, .. } = &mut self.sharing;
+        let Self { table, saved, files, .. } = self;
         let (shares_users, marker) = (table.shares(&Kind::User), Key::marker(&Kind::User));
         let is_copied = |entry: &&Entry| shares_users && (entry.key.kind == Kind::User || entry.key == marker);
         let mut entries: Vec<Entry> = table.iter().filter(is_copied).cloned().collect();
@@ -268,18 +269,18 @@ impl Engine {
 
     /// A full sync is about to replace the data.
     pub fn expect_primarys_table(&mut self) {
-        self.sharing.saved.give_up();
-        self.sharing.saved.outdate();
+        self.saved.give_up();
+        self.saved.outdate();
     }
 
     /// Logs that the data which was just loaded is older than the copy.
-    pub(super) fn report_older_data(&mut self) {
-        let saved = &self.sharing.saved;
+    pub(super) fn report_older_data(&self, core: &mut Core) {
+        let saved = &self.saved;
         let count = saved.missing.keys().filter(|key| key.is_user()).count();
         if count == 0 || !self.shares_users() {
             return;
         }
-        self.defer(Action::Warn(if saved.voids_users() {
+        core.defer(Action::Warn(if saved.voids_users() {
             "The data is from before replicate-acl was last turned on or off, so its users are ignored".into()
         } else {
             format!(
@@ -289,22 +290,22 @@ impl Engine {
     }
 
     /// A primary that takes writes makes what was saved the group's.
-    pub(super) fn publish_saved_users(&mut self) {
-        let missing = std::mem::take(&mut self.sharing.saved.missing);
-        let lacks_data = self.is_cluster() && self.shares_users() && !has_users(&self.sharing.table);
-        let saved = &mut self.sharing.saved;
+    pub(super) fn publish_saved_users(&mut self, core: &mut Core) {
+        let missing = std::mem::take(&mut self.saved.missing);
+        let lacks_data = core.is_cluster() && self.shares_users() && !has_users(&self.table);
+        let saved = &mut self.saved;
         if let Some(copy) = saved.ahead.take() {
             saved.set_aside(copy, lacks_data);
         }
 
         if self.shares_users() {
-            self.publish_in_shard(Record { is_whole: false, entries: missing.into_values().collect() });
+            self.publish_in_shard(core, Record { is_whole: false, entries: missing.into_values().collect() });
         }
     }
 
     /// Merges the copy of a start without data, if this record of another shard could undo what the copy has.
-    pub(super) fn merge_saved_users_before(&mut self, theirs: &Record) {
-        let Sharing { table, saved, .. } = &mut self.sharing;
+    pub(super) fn merge_saved_users_before(&mut self, core: &mut Core, theirs: &Record) {
+        let Self { table, saved, .. } = self;
         // Every shard has had such a copy's revocations. Its notes are forgotten, and would now pass for missed ones.
         saved.take_unused(|copy| {
             copy.newest() < theirs.senders_horizon() || has_left_cluster_since(table, copy.newest())
@@ -320,16 +321,16 @@ impl Engine {
             return;
         };
         for copy in saved.take_unused(|copy| oldest <= copy.newest()) {
-            let record = merge_copy(&copy, &self.sharing.table);
-            self.publish_in_shard(record);
+            let record = merge_copy(&copy, &self.table);
+            self.publish_in_shard(core, record);
         }
     }
 
     /// The record of the table for a snapshot. A primary may serve a full sync before it may publish the saved users, so it adds them.
-    pub(in crate::engine) fn shared_for_snapshot(&self) -> Option<Record> {
-        let Sharing { table, saved, .. } = &self.sharing;
+    pub(in crate::engine) fn shared_for_snapshot(&self, core: &Core) -> Option<Record> {
+        let Self { table, saved, .. } = self;
         let mut record = table.whole();
-        if self.shares_users() && !self.store.is_replica {
+        if self.shares_users() && !core.store.is_replica {
             record.entries.extend(saved.missing.values().cloned());
         }
         (!table.is_empty()).then_some(record)
@@ -339,6 +340,7 @@ impl Engine {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::engine::Engine;
 
     #[test]
     fn a_released_file_brings_its_unused_copy_back() {
@@ -346,7 +348,7 @@ mod tests {
         let mut config = options::Config::default();
         config.cluster_enabled = true;
         let mut engine = Engine::new(config, 1, || 0);
-        engine.start_with_saved_users(Record::parse(file).unwrap());
+        engine.sharing.start_with_saved_users(&mut engine.core, Record::parse(file).unwrap());
 
         let [copy] = &engine.sharing.saved.unused[..] else { panic!("the file has one unused copy") };
         assert_eq!(copy.get(&Key::new(Kind::User, b"ops")).map(|entry| &entry.value), Some(&None));

@@ -1,10 +1,11 @@
 //! Shared options: `CONFIG SET` for the whole group, and giving an option back to each server's file.
 
 use super::logins::UNCONFIRMED;
-use super::rights::Use;
+use super::rights::{Use, check_use};
 use super::users::{Manner, UserChanges};
-use super::{Destination, Engine, Sharing};
+use super::{Destination, Sharing};
 use crate::clients::action::Action;
+use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use acl::DEFAULT_NAME;
 use options::{Config, Hook, Mark, OptionSpec};
@@ -84,72 +85,84 @@ fn set(config: &mut Config, option: &'static OptionSpec, value: &[u8]) -> std::r
     Ok(())
 }
 
-impl Engine {
+impl Sharing {
     /// Checks the shared part of a `CONFIG SET` that gives the options `chosen` their values in `next`.
     ///
     /// # Errors
     /// This server cannot change one of them for the group, or `requirepass` would lock out a replica or sentinel.
-    pub fn prepare_shared_settings(&mut self, chosen: &[&'static OptionSpec], next: &Config) -> Result<SharedSettings> {
+    pub fn prepare_shared_settings(
+        &mut self,
+        core: &mut Core,
+        chosen: &[&'static OptionSpec],
+        next: &Config,
+    ) -> Result<SharedSettings> {
         let (mut changes, mut users, mut disowned) = (Vec::new(), UserChanges::default(), Vec::new());
         for option in chosen {
             // Tools set the same values on all servers.
-            let is_in_force = option.hook != Hook::Password && option.as_set(next) == option.as_set(&self.config);
-            if is_in_force && self.store.is_replica && option.is(Mark::Shared) {
+            let is_in_force = option.hook != Hook::Password && option.as_set(next) == option.as_set(&core.config);
+            if is_in_force && core.store.is_replica && option.is(Mark::Shared) {
                 continue;
             }
             // Without its login a replica could not finish the sync.
-            if self.is_caller_unconfirmed() && !(self.store.is_replica && option.is(Mark::PrimaryLogin)) {
+            if self.is_caller_unconfirmed(core) && !(core.store.is_replica && option.is(Mark::PrimaryLogin)) {
                 return Err(UNCONFIRMED);
             }
             if next.replicate_config_local.0.contains(&option.name) {
                 continue;
             }
             if option.hook == Hook::Password && self.shares_users() {
-                self.check_edit(DEFAULT_NAME)?;
-                let mut user = self.acl.users.default_user().clone();
+                self.check_edit(core, DEFAULT_NAME)?;
+                let mut user = core.acl.users.default_user().clone();
                 user.set_password(next.requirepass.get().as_bytes());
-                users = self.check_user_changes(vec![(DEFAULT_NAME.into(), Some(user))], Manner::Edit)?;
+                users = self.check_user_changes(core, vec![(DEFAULT_NAME.into(), Some(user))], Manner::Edit)?;
                 changes.append(&mut users.shared);
-            } else if let Some(key) = entry_of(option).filter(|key| self.sharing.is_on(&key.kind)) {
+            } else if let Some(key) = entry_of(option).filter(|key| self.is_on(&key.kind)) {
                 let value = Some(option.as_set(next).as_bytes().into());
-                match self.destination_if_followed(&key, &value)? {
+                match self.destination_if_followed(core, &key, &value)? {
                     Destination::Group => changes.push((key, value)),
                     Destination::Server => disowned.push(key),
                     Destination::Nowhere => {}
                 }
             }
         }
-        let record = if changes.is_empty() { Record::default() } else { self.record_of(changes)? };
+        let record = if changes.is_empty() { Record::default() } else { self.record_of(core, changes)? };
         Ok(SharedSettings { record, users, disowned })
     }
 
     /// Sets the options `chosen` to their values in `next`, and passes the shared ones on.
-    pub fn set_options(&mut self, chosen: &[&'static OptionSpec], next: &Config, shared: SharedSettings) {
-        self.change_local_users(shared.users);
-        self.publish_change(shared.record);
+    pub fn set_options(
+        &mut self,
+        core: &mut Core,
+        chosen: &[&'static OptionSpec],
+        next: &Config,
+        shared: SharedSettings,
+    ) {
+        self.change_local_users(core, shared.users);
+        self.publish_change(core, shared.record);
         for key in &shared.disowned {
-            self.sharing.disown(key);
+            self.disown(key);
         }
         for option in chosen {
             if let Some(key) = entry_of(option) {
-                self.overrule(key);
+                self.overrule(core, key);
             }
             if option.hook == Hook::Password {
-                self.sharing.files.set_requirepass_outdated(false);
+                self.files.set_requirepass_outdated(false);
             }
-            if self.sharing.key_of(option).is_none_or(|key| self.sharing.table.get(&key).is_none()) {
-                self.sharing.own_values.remove(option.name);
+            if self.key_of(option).is_none_or(|key| self.table.get(&key).is_none()) {
+                self.own_values.remove(option.name);
             }
-            self.config.take(option, next);
-            self.defer(Action::SettingChanged(option.hook));
+            core.config.take(option, next);
+            core.defer(Action::SettingChanged(option.hook));
         }
-        self.apply_config();
+        core.apply_options();
+        self.apply_sharing_config(core);
     }
 
     /// The options that this server has by itself, without what the group shares.
-    pub fn own_config(&self) -> Config {
-        let mut config = self.config.clone();
-        for (name, own) in &self.sharing.own_values {
+    pub fn own_config(&self, core: &Core) -> Config {
+        let mut config = core.config.clone();
+        for (name, own) in &self.own_values {
             if let Some(option) = options::find(name.as_bytes()) {
                 // A value that conflicts with a later change of another option stays as it is in force.
                 _ = own.restore(&mut config, option);
@@ -161,72 +174,78 @@ impl Engine {
     /// `SHARED RESET`: each server of the group uses its own values of these options again. Returns how many were shared.
     pub(in crate::engine) fn reset_shared_options<'a>(
         &mut self,
+        core: &mut Core,
         names: impl Iterator<Item = &'a [u8]>,
     ) -> Result<usize> {
-        self.check_use(Use::Reset, &Kind::Option, &Record::default())?;
+        check_use(core, Use::Reset, &Kind::Option, &Record::default())?;
         let mut changes: Vec<(Key, Value)> = Vec::new();
         for name in names {
             // An option of a later release can be reset too.
             let key = Key::new(Kind::Option, options::find(name).map_or(name, |option| option.name.as_bytes()));
-            let is_shared = self.sharing.table.get(&key).is_some_and(|entry| entry.value.is_some());
+            let is_shared = self.table.get(&key).is_some_and(|entry| entry.value.is_some());
             if !is_shared && !options::find(name).is_some_and(|option| option.is(Mark::Shared)) {
                 return Err(Error::quoting("ERR '", name, "' is not an option that a group can share"));
             }
-            if !self.sharing.is_on(&key.kind) || self.destination_if_followed(&key, &None)? != Destination::Group {
+            if !self.is_on(&key.kind) || self.destination_if_followed(core, &key, &None)? != Destination::Group {
                 return Err(Error::fixed("ERR SHARED RESET needs a primary with replicate-config yes"));
             }
             if is_shared && changes.iter().all(|(other, _)| *other != key) {
                 changes.push((key, None));
             }
         }
-        let (count, record) = (changes.len(), self.record_of(changes)?);
-        self.publish_change(record);
+        let (count, record) = (changes.len(), self.record_of(core, changes)?);
+        self.publish_change(core, record);
         Ok(count)
     }
 
     /// Makes these options what the table says.
-    pub(super) fn apply_shared_options(&mut self, keys: &[&Key]) {
+    pub(super) fn apply_shared_options(&mut self, core: &mut Core, keys: &[&Key]) {
         for &key in keys {
-            let value = self.sharing.table.get(key).and_then(|entry| entry.value.clone());
+            let value = self.table.get(key).and_then(|entry| entry.value.clone());
             let outcome = match (options::find(&key.name).filter(|option| option.is(Mark::Shared)), value) {
-                (Some(option), Some(value)) => self.override_option(option, &value),
-                (Some(option), None) => self.restore_option(option),
+                (Some(option), Some(value)) => self.override_option(core, option, &value),
+                (Some(option), None) => self.restore_option(core, option),
                 (None, Some(_)) => Err("this release shares no option of that name".into()),
                 (None, None) => Ok(()),
             };
             if let Err(why) = outcome {
-                self.report_unapplied(key.clone(), why);
+                self.report_unapplied(core, key.clone(), why);
             }
         }
         if !keys.is_empty() {
-            self.apply_options();
-            self.defer(Action::Reconfigure);
+            core.apply_options();
+            core.defer(Action::Reconfigure);
         }
     }
 
-    fn override_option(&mut self, option: &'static OptionSpec, value: &[u8]) -> std::result::Result<(), String> {
-        let (own, before) = (OwnValue::of(&self.config, option), option.as_set(&self.config));
-        set(&mut self.config, option, value)?;
-        let (name, after) = (option.name, option.as_set(&self.config));
-        if after != before && !self.sharing.own_values.contains_key(name) {
-            self.defer(Action::Notice(format!(
+    fn override_option(
+        &mut self,
+        core: &mut Core,
+        option: &'static OptionSpec,
+        value: &[u8],
+    ) -> std::result::Result<(), String> {
+        let (own, before) = (OwnValue::of(&core.config, option), option.as_set(&core.config));
+        set(&mut core.config, option, value)?;
+        let (name, after) = (option.name, option.as_set(&core.config));
+        if after != before && !self.own_values.contains_key(name) {
+            core.defer(Action::Notice(format!(
                 "{name} is {after:?}, as the group shares it. That wins over this server's own {before:?}; SHARED RESET {name} on the primary gives it back"
             )));
         }
-        self.sharing.own_values.entry(name).or_insert(own);
-        self.defer(Action::SettingChanged(option.hook));
+        self.own_values.entry(name).or_insert(own);
+        core.defer(Action::SettingChanged(option.hook));
         Ok(())
     }
 
-    fn restore_option(&mut self, option: &'static OptionSpec) -> std::result::Result<(), String> {
-        let Some(own) = self.sharing.own_values.remove(option.name) else { return Ok(()) };
-        own.restore(&mut self.config, option)?;
-        let own = option.as_set(&self.config);
-        self.defer(Action::Notice(format!(
+    fn restore_option(&mut self, core: &mut Core, option: &'static OptionSpec) -> std::result::Result<(), String> {
+        let Some(own) = self.own_values.remove(option.name) else { return Ok(()) };
+        own.restore(&mut core.config, option)?;
+        let own = option.as_set(&core.config);
+        core.defer(Action::Notice(format!(
             "{} is no longer shared, and is this server's own {own:?} again",
             option.name
         )));
-        self.defer(Action::SettingChanged(option.hook));
+        core.defer(Action::SettingChanged(option.hook));
         Ok(())
     }
 }

@@ -1,7 +1,8 @@
 //! Shared users: their entries, and changes that go to the group or stay on this server.
 
-use super::{Destination, Engine, conflicts};
+use super::{Destination, Sharing, conflicts};
 use crate::clients::action::Action;
+use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use acl::rules::{Terms, is_user_name};
 use acl::{DEFAULT_NAME, User, Users};
@@ -51,41 +52,46 @@ pub(super) fn decode(name: &[u8], value: &[u8]) -> std::result::Result<User, &'s
         .map_err(|_| "this release does not know one of its rules, so the user is off")
 }
 
-impl Engine {
+impl Sharing {
     /// Whether `replicate-acl` is on.
     pub(super) fn shares_users(&self) -> bool {
-        self.sharing.switches.users
+        self.switches.users
     }
 
     /// Changes users: all of them or none.
-    pub(in crate::engine) fn change_users(&mut self, changes: Vec<UserChange>, manner: Manner) -> Result {
+    pub(in crate::engine) fn change_users(
+        &mut self,
+        core: &mut Core,
+        changes: Vec<UserChange>,
+        manner: Manner,
+    ) -> Result {
         if !self.shares_users() {
             for (name, _) in &changes {
-                self.overrule(Key::new(Kind::User, name));
+                self.overrule(core, Key::new(Kind::User, name));
             }
-            self.put_users(changes);
+            core.put_users(changes);
             return Ok(());
         }
-        let mut checked = self.check_user_changes(changes, manner)?;
+        let mut checked = self.check_user_changes(core, changes, manner)?;
         let shared = std::mem::take(&mut checked.shared);
-        let record = if shared.is_empty() { Record::default() } else { self.record_of(shared)? };
-        self.change_local_users(checked);
-        self.publish_change(record);
+        let record = if shared.is_empty() { Record::default() } else { self.record_of(core, shared)? };
+        self.change_local_users(core, checked);
+        self.publish_change(core, record);
         Ok(())
     }
 
     /// A change that builds on a user is shared as a whole user. This fails if the one here may not be the group's.
-    pub(in crate::engine) fn check_edit(&self, name: &[u8]) -> Result {
+    pub(in crate::engine) fn check_edit(&self, core: &Core, name: &[u8]) -> Result {
         let key = Key::new(Kind::User, name);
-        let is_forced = self.clients.caller().is_some_and(|client| client.forces_change);
-        if is_forced || self.store.is_replica || !self.sharing.follows(&key) || self.acl.users.find(name).is_none() {
+        let is_forced = core.clients.caller().is_some_and(|client| client.forces_change);
+        if is_forced || core.store.is_replica || !self.follows(&key) || core.acl.users.find(name).is_none() {
             return Ok(());
         }
-        if self.sharing.unapplied.contains_key(&key) {
+        if self.unapplied.contains_key(&key) {
             let after = "' has a rule that this release does not know. Begin the rules with reset to replace the user";
             return Err(Error::quoting("ERR The shared user '", name, after));
         }
-        if self.may_lack_entries() {
+        if self.may_lack_entries(core) {
             let after = "' on another shard. Try again, begin the rules with reset, or send SHARED FORCE first";
             return Err(Error::quoting(
                 "TRYAGAIN This primary has been away or is cut off, and may have missed a change of the user '",
@@ -97,20 +103,20 @@ impl Engine {
     }
 
     /// `ACL LOAD`: these become all users. With `keeps_default` the default user stays as it is.
-    pub(super) fn load_users(&mut self, mut users: Users, keeps_default: bool) -> Result {
+    pub(super) fn load_users(&mut self, core: &mut Core, mut users: Users, keeps_default: bool) -> Result {
         if keeps_default {
-            users.set(DEFAULT_NAME, self.acl.users.default_user().clone());
+            users.set(DEFAULT_NAME, core.acl.users.default_user().clone());
         }
         if !self.shares_users() {
-            self.overrule_all(&Kind::User);
-            self.replace_users(users);
+            self.overrule_all(core, &Kind::User);
+            core.replace_users(users);
             return Ok(());
         }
-        let present = &self.acl.users;
+        let present = &core.acl.users;
         // In a cluster, users that this shard has from its start must reach the other shards too.
         let is_unspread = |name: &[u8]| {
-            let entry = || self.sharing.table.get(&Key::new(Kind::User, name));
-            self.reach() == Reach::Cluster && !self.store.is_replica && entry().is_none_or(|entry| entry.version == 0)
+            let entry = || self.table.get(&Key::new(Kind::User, name));
+            self.reach() == Reach::Cluster && !core.store.is_replica && entry().is_none_or(|entry| entry.version == 0)
         };
         let mut changes: Vec<UserChange> = Vec::new();
         // Both are in the order of their names, and one pass over them stalls the server less than a search for each user.
@@ -125,21 +131,26 @@ impl Engine {
         }
         changes.extend(olds.map(|(gone, _)| (gone.into(), None)));
         changes.retain(|(name, _)| !keeps_default || **name != *DEFAULT_NAME);
-        self.change_users(changes, Manner::Replace)
+        self.change_users(core, changes, Manner::Replace)
     }
 
-    pub(super) fn check_user_changes(&mut self, changes: Vec<UserChange>, manner: Manner) -> Result<UserChanges> {
-        let is_forced = self.clients.caller_mut().is_some_and(|client| std::mem::take(&mut client.forces_change));
+    pub(super) fn check_user_changes(
+        &self,
+        core: &mut Core,
+        changes: Vec<UserChange>,
+        manner: Manner,
+    ) -> Result<UserChanges> {
+        let is_forced = core.clients.caller_mut().is_some_and(|client| std::mem::take(&mut client.forces_change));
         let mut checked = UserChanges::default();
         for (name, user) in &changes {
             let (key, value) = (Key::new(Kind::User, name), user.as_ref().and_then(encode));
-            match self.destination(&key, &value)? {
+            match self.destination(core, &key, &value)? {
                 Destination::Group => {
                     if self.reach() == Reach::Cluster {
-                        let old = self.acl.users.find(name).filter(|_| manner == Manner::Edit);
+                        let old = core.acl.users.find(name).filter(|_| manner == Manner::Edit);
                         let notes = match (old, user, &value) {
                             (Some(old), Some(new), Some(value)) => {
-                                conflicts::losses(name, self.acl.users.get(old), new, value)
+                                conflicts::losses(name, core.acl.users.get(old), new, value)
                             }
                             _ => vec![Key::loss(name, ALL_RIGHTS)],
                         };
@@ -152,34 +163,33 @@ impl Engine {
             }
         }
         if !is_forced {
-            super::lockout::check(&self.clients, &self.acl.users, self.table, &changes)?;
+            super::lockout::check(&core.clients, &core.acl.users, core.table, &changes)?;
         }
         Ok(checked)
     }
 
-    pub(super) fn change_local_users(&mut self, checked: UserChanges) {
+    pub(super) fn change_local_users(&mut self, core: &mut Core, checked: UserChanges) {
         for (name, _) in &checked.local {
             let key = Key::new(Kind::User, name);
-            if !self.sharing.is_local(name) {
-                self.sharing.disown(&key);
-                self.sharing.files.note_change();
-            } else if !self.store.is_replica && self.sharing.table.get(&key).is_some_and(|entry| entry.value.is_some())
-            {
-                self.defer(Action::Warn(format!(
+            if !self.is_local(name) {
+                self.disown(&key);
+                self.files.note_change();
+            } else if !core.store.is_replica && self.table.get(&key).is_some_and(|entry| entry.value.is_some()) {
+                core.defer(Action::Warn(format!(
                     "The user {} is in replicate-acl-local, so this change stays here. The group's user of that name is unchanged, and returns when it leaves that list",
                     Private(base::text::quoted(name))
                 )));
             }
         }
-        self.put_users(checked.local);
+        core.put_users(checked.local);
     }
 
     /// The entries for the users that the table lacks: all of them, or only those that have stopped being local.
-    pub(super) fn unshared_users(&self, all: bool) -> Vec<(Key, Value)> {
+    pub(super) fn unshared_users(&self, core: &Core, all: bool) -> Vec<(Key, Value)> {
         let mut entries = Vec::new();
-        for (name, user) in self.acl.users.iter().filter(|(name, _)| all || self.is_adopted(name)) {
+        for (name, user) in core.acl.users.iter().filter(|(name, _)| all || self.is_adopted(name)) {
             let key = Key::new(Kind::User, name);
-            if self.sharing.follows(&key) && self.sharing.table.get(&key).is_none() {
+            if self.follows(&key) && self.table.get(&key).is_none() {
                 entries.push((key, encode(user)));
             }
         }
@@ -187,45 +197,45 @@ impl Engine {
     }
 
     fn is_adopted(&self, name: &[u8]) -> bool {
-        self.sharing.adopted.iter().any(|adopted| adopted.as_bytes() == name)
+        self.adopted.iter().any(|adopted| adopted.as_bytes() == name)
     }
 
     /// Makes these users what the table says. With `is_whole`, the table has all users that are not local.
-    pub(super) fn apply_shared_users(&mut self, keys: &[&Key], is_whole: bool) {
+    pub(super) fn apply_shared_users(&mut self, core: &mut Core, keys: &[&Key], is_whole: bool) {
         let mut changes: Vec<UserChange> = Vec::new();
-        let has_all = is_whole && self.sharing.table.shares(&Kind::User) && !self.sharing.saved.voids_users();
+        let has_all = is_whole && self.table.shares(&Kind::User) && !self.saved.voids_users();
         for &key in keys {
-            let value = self.sharing.user_value(key).cloned().flatten();
+            let value = self.user_value(key).cloned().flatten();
             let user = value.map(|value| {
                 decode(&key.name, &value).unwrap_or_else(|why| {
                     // The unknown rule may be one that denies something.
-                    self.report_unapplied(key.clone(), why.into());
+                    self.report_unapplied(core, key.clone(), why.into());
                     User::new(Terms::default())
                 })
             });
             if let Some(user) = user.as_ref().filter(|_| *key.name == *DEFAULT_NAME) {
-                self.sharing.files.set_requirepass_outdated(*user != self.config.plain_default_user());
+                self.files.set_requirepass_outdated(*user != core.config.plain_default_user());
             }
             if is_user_name(&key.name) {
                 changes.push(((*key.name).into(), user));
             }
         }
         if has_all && self.shares_users() {
-            changes.extend(self.users_outside_table().into_iter().map(|name| (name, None)));
+            changes.extend(self.users_outside_table(core).into_iter().map(|name| (name, None)));
         }
-        self.put_users(changes);
+        core.put_users(changes);
     }
 
     /// The users that this server has only from its own files, and logs that they go.
-    fn users_outside_table(&mut self) -> Vec<Box<[u8]>> {
+    fn users_outside_table(&self, core: &mut Core) -> Vec<Box<[u8]>> {
         let is_outside = |name: &[u8]| {
-            let is_kept = name == DEFAULT_NAME || self.sharing.is_local(name) || self.is_adopted(name);
-            !is_kept && self.sharing.user_value(&Key::new(Kind::User, name)).is_none()
+            let is_kept = name == DEFAULT_NAME || self.is_local(name) || self.is_adopted(name);
+            !is_kept && self.user_value(&Key::new(Kind::User, name)).is_none()
         };
         let names: Vec<Box<[u8]>> =
-            self.acl.users.iter().map(|(name, _)| name).filter(|name| is_outside(name)).map(Into::into).collect();
+            core.acl.users.iter().map(|(name, _)| name).filter(|name| is_outside(name)).map(Into::into).collect();
         if let Some(first) = names.first() {
-            self.defer(Action::Warn(format!(
+            core.defer(Action::Warn(format!(
                 "The group's shared users win over this server's own, so the users that the group lacks are removed: {} in all, such as {}. To keep a user, create it on the primary, or list it in replicate-acl-local",
                 names.len(),
                 Private(base::text::quoted(first))

@@ -27,8 +27,8 @@ impl Host<'_> {
     /// Gives the engine the core's view of who serves which slot.
     pub fn update_routes(&mut self) {
         let core = super::core(self.membership);
-        self.engine.set_routes(routes::routes(core));
-        self.engine.set_place(core.myself().id().to_string(), sharing::place(core, self.engine.config()));
+        self.engine.cluster.set_routes(&mut self.engine.core, routes::routes(core));
+        self.engine.sharing.set_place(core.myself().id().to_string(), sharing::place(core, self.engine.config()));
     }
 }
 
@@ -54,7 +54,7 @@ impl ClusterHost for Host<'_> {
     }
 
     fn round_ms(&self) -> i64 {
-        self.engine.steady_ms()
+        self.engine.core.steady_ms()
     }
 
     fn node_with_facts(&mut self) -> (&mut DataNode, impl cluster::Facts) {
@@ -62,37 +62,37 @@ impl ClusterHost for Host<'_> {
     }
 
     fn has_data(&self) -> bool {
-        self.engine.has_data()
+        self.engine.core.has_data()
     }
 
     fn is_script_suspended(&self) -> bool {
-        self.engine.script_suspended()
+        self.engine.core.script_suspended()
     }
 
     fn close_script_client(&mut self) {
         if let Some(client) = self.engine.client_of_script() {
-            self.engine.close(client);
+            self.engine.core.close(client);
         }
     }
 
     fn are_writes_paused(&self) -> bool {
-        self.engine.pause().holds_writes(self.engine.steady_ms())
+        self.engine.pause().holds_writes(self.engine.core.steady_ms())
     }
 
     fn may_remove_keys(&self) -> bool {
-        self.engine.may_remove_keys()
+        self.engine.core.may_remove_keys()
     }
 
     fn has_migrating_keys(&self) -> bool {
-        self.engine.has_migrating_keys()
+        self.engine.cluster.has_migrating_keys()
     }
 
     fn is_dropping(&self, slots: &SlotSet) -> bool {
-        self.engine.is_dropping(slots)
+        self.engine.cluster.is_dropping(slots)
     }
 
     fn take_synced_slots(&mut self) -> Option<String> {
-        self.engine.take_synced_slots()
+        self.engine.cluster.take_synced_slots()
     }
 
     fn next_move_event(&mut self) -> Option<MoveEvent> {
@@ -109,24 +109,24 @@ impl ClusterHost for Host<'_> {
                 let words: Vec<_> = ["CLUSTER"].into_iter().chain(words.iter().map(String::as_str)).collect();
                 let mut bytes = Vec::new();
                 resp::encode_command(&mut bytes, words.into_iter().map(str::as_bytes));
-                return self.engine.propagate_raw(&bytes);
+                return self.engine.core.propagate_raw(&bytes);
             }
-            StreamCommand::Imports(list) => Engine::words_for_imports(&list),
+            StreamCommand::Imports(list) => engine::engine::cluster::words_for_imports(&list),
             StreamCommand::SyncSlots(words) => moves::syncslots(words),
         };
-        self.engine.tell_replicas(&words.iter().map(String::as_bytes).collect::<Vec<_>>());
+        self.engine.core.tell_replicas(&words.iter().map(String::as_bytes).collect::<Vec<_>>());
     }
 
     fn ask_replicas(&mut self) {
-        self.engine.defer(engine::engine::Action::AskReplicas);
+        self.engine.core.defer(engine::engine::Action::AskReplicas);
     }
 
     fn answer_setslot(&mut self, client: ClientId, reply: Reply) {
         let Some(key) = self.driver.waiting.remove(&client) else { return };
         if let Reply::Error(text) = reply {
-            self.engine.unblock_with(key, Some(&Error::new(text)));
+            self.engine.core.unblock_with(key, Some(&Error::new(text)));
         } else {
-            self.engine.answer(key, |out| replies::write(out, &reply));
+            self.engine.core.answer(key, |out| replies::write(out, &reply));
         }
     }
 
@@ -144,10 +144,10 @@ impl ClusterHost for Host<'_> {
             Action::Flush => engine.empty_all(),
             Action::DropSlots(slots) => drop_slots(engine, &slots),
             Action::Move(action) => driver.moves.carry_out(engine, action),
-            Action::Deliver { sharded, channel, message } => engine.deliver_from_bus(sharded, &channel, &message),
+            Action::Deliver { sharded, channel, message } => engine.core.deliver_from_bus(sharded, &channel, &message),
             Action::Reply { client, reply } => {
                 if let Some(key) = driver.waiting.remove(&client) {
-                    engine.answer(key, |out| replies::write(out, &reply));
+                    engine.core.answer(key, |out| replies::write(out, &reply));
                 }
             }
             Action::Exit => std::process::exit(1),
@@ -160,11 +160,11 @@ impl ClusterHost for Host<'_> {
 }
 
 fn drop_slots(engine: &mut Engine, slots: &SlotSet) {
-    let keys: usize = slots.iter().map(|slot| engine.keys_in_slot(slot)).sum();
+    let keys: usize = slots.iter().map(|slot| engine.core.keys_in_slot(slot)).sum();
     if keys > 0 {
         write_log(LogLevel::Notice, &format!("Deleting {keys} keys of slots that now belong to other shards."));
     }
-    engine.drop_slots(slots);
+    engine.cluster.drop_slots(&mut engine.core, slots);
 }
 
 /// The facts about the data and the links that a `CLUSTER` command may need.
@@ -179,7 +179,7 @@ impl cluster::Facts for Facts<'_> {
     }
 
     fn has_keys_in(&self, slot: u16) -> bool {
-        self.engine.keys_in_slot(slot) > 0
+        self.engine.core.keys_in_slot(slot) > 0
     }
 
     fn send_buffer(&self, link: LinkId) -> (usize, usize) {

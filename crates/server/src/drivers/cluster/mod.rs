@@ -206,33 +206,33 @@ impl Driver {
             return self.sync_slots(engine, membership, args);
         }
         let imports = is(&args[1], "SETSLOT") && args.get(3).is_some_and(|action| is(action, "IMPORTING"));
-        if imports && engine.awaits_quorum() {
+        if imports && engine.core.awaits_quorum() {
             // Without a commit quorum this node would refuse the first migrated key, and the slot would stay open.
             return Err(Error::fixed(
                 "ERR This node has no commit quorum yet: add its replicas before it gets slots, and let them finish their sync",
             ));
         }
-        let (is_primary, client) = (engine.store().from_primary, &engine.clients()[engine.current()]);
+        let (is_primary, client) = (engine.store().from_primary, &engine.clients()[engine.core.current()]);
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());
-        let client = Some(id).filter(|_| !is_primary && !engine.is_nested());
+        let client = Some(id).filter(|_| !is_primary && !engine.core.is_nested());
         let (caller, words) = (Caller { client, is_primary, is_tls, is_ipv6 }, args.iter_from(1).collect::<Vec<_>>());
-        let form = replies::Form::of(core(membership), &words, caller, engine.out().protocol);
+        let form = replies::Form::of(core(membership), &words, caller, engine.core.out().protocol);
         if let Some(bytes) = form.and_then(|form| self.cache.get(form)) {
-            engine.out().raw(bytes);
+            engine.core.out().raw(bytes);
             return Ok(());
         }
         let propagate = |Host { engine, .. }: &mut Host| {
             engine.store_mut().fx.always();
-            engine.propagate(engine.store().db, args.raw());
+            engine.core.propagate(engine.store().db, args.raw());
         };
         let respond = |Host { driver, engine, .. }: &mut Host, answer| {
             match (answer, form) {
                 (Answer::Now(Reply::Error(text)), _) => return Err(Error::new(text)),
-                (Answer::Now(reply), Some(form)) => engine.out().raw(driver.cache.put(form, &reply)),
-                (Answer::Now(reply), None) => replies::write(engine.out(), &reply),
+                (Answer::Now(reply), Some(form)) => engine.core.out().raw(driver.cache.put(form, &reply)),
+                (Answer::Now(reply), None) => replies::write(engine.core.out(), &reply),
                 (Answer::Later, _) => {
-                    driver.waiting.insert(id, engine.current());
-                    engine.block_for_answer(args);
+                    driver.waiting.insert(id, engine.core.current());
+                    engine.core.block_for_answer(args);
                 }
             }
             Ok(())
@@ -243,13 +243,13 @@ impl Driver {
     /// Handles `CLUSTER SYNCSLOTS` from a migration's source. Only the first message of a stream gets a reply, when the core is ready.
     fn sync_slots(&mut self, engine: &mut Engine, membership: &mut Membership, args: &Args) -> Result {
         let words: Vec<_> = args.iter_from(2).collect();
-        if let Some(job) = self.moves.job_of(engine.client().id) {
+        if let Some(job) = self.moves.job_of(engine.core.client().id) {
             let unknown = |_| JobEvent::Broken("Unknown SYNCSLOTS subcommand used".into());
             let event = Message::parse(&words).map_or_else(unknown, JobEvent::Message);
             self.handle(engine, membership, Event::Move(MoveEvent::Job(job, event)));
             return Ok(());
         }
-        if engine.is_nested() || engine.client().class() != engine::clients::Class::Normal {
+        if engine.core.is_nested() || engine.core.client().class() != engine::clients::Class::Normal {
             return Err(Error::fixed("ERR CLUSTER SYNCSLOTS needs a connection of its own"));
         }
         let outcome = clustered::call(&mut self.host(engine, membership), |host, now| {
@@ -271,7 +271,7 @@ impl Driver {
         if let Reply::Error(text) = reply {
             return Err(Error::new(text));
         }
-        replies::write(engine.out(), &reply);
+        replies::write(engine.core.out(), &reply);
         Ok(())
     }
 
@@ -334,7 +334,7 @@ impl Driver {
             }
         });
         // Exempt the buffer's growth from `maxmemory` now, because this round's commands run before the links are measured again.
-        cx.engine.add_uncounted(self.links.input_capacity(link).saturating_sub(capacity_before));
+        cx.engine.core.add_uncounted(self.links.input_capacity(link).saturating_sub(capacity_before));
     }
 
     /// A send on a link has completed.
@@ -358,7 +358,7 @@ impl Driver {
     pub fn end_round(&mut self, cx: &mut Context) {
         let (connections, encryption) = (&mut *cx.connections, cx.encryption);
         clustered::end_batch(&mut self.host(cx.engine, cx.membership), |Host { driver, engine, membership }| {
-            engine.set_replica_count(membership.replicas().len());
+            engine.core.set_replica_count(membership.replicas().len());
             driver.moves.flush(&mut Context { engine, membership, connections, encryption });
         });
         self.flush_links(cx);

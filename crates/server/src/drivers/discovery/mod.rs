@@ -37,7 +37,7 @@ pub fn recall(engine: &Engine) -> Start {
     Start {
         follows: config.replicaof.0.clone(),
         hint: config.sentinel_hint.0.clone(),
-        recalled: files.recall(engine.steady_ms()),
+        recalled: files.recall(engine.core.steady_ms()),
         sentinels_file: files.existing_path().display().to_string(),
         ..Start::default()
     }

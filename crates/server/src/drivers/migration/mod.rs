@@ -66,7 +66,7 @@ struct Job {
 impl Job {
     /// Notes what has happened to the node's role and to the slot.
     fn review(&mut self, engine: &Engine) {
-        let (is_replica, has_slot) = (engine.store().is_replica, engine.has_slot(self.slot));
+        let (is_replica, has_slot) = (engine.store().is_replica, engine.core.has_slot(self.slot));
         let had_lost_slot = self.changes.has_lost_slot.fetch_or(!has_slot, Ordering::Relaxed);
         self.changes.is_replaced.fetch_or(is_replica && has_slot && !had_lost_slot, Ordering::Relaxed);
         self.is_overtaken |= is_replica || (had_lost_slot && has_slot);
@@ -97,7 +97,10 @@ impl Migration {
     pub fn migrate(&mut self, engine: &mut Engine, args: &Args, exchange: Exchange, copy: bool) -> Result {
         // The keys that this node has kept of a lost slot must not replace the owner's.
         let slot = slot_of(exchange.values[0].key());
-        exchange.changes.has_lost_slot.store(engine.is_cluster() && !engine.has_slot(slot), Ordering::Relaxed);
+        exchange
+            .changes
+            .has_lost_slot
+            .store(engine.core.is_cluster() && !engine.core.has_slot(slot), Ordering::Relaxed);
 
         let cached = self.targets.take(&exchange.destination);
         let Some((hold, socket)) = hold(engine, &exchange) else {
@@ -106,12 +109,12 @@ impl Migration {
             }
             let now_ms = engine.store().now_ms;
             let outcome = crate::os::hangs::excused(|| exchange.run(cached, || now_ms));
-            return self.conclude(engine, outcome, !copy).map(|()| engine.out().ok());
+            return self.conclude(engine, outcome, !copy).map(|()| engine.core.out().ok());
         };
         let (turn, waiter) = exchange.destination.takes_turns.then(|| Turn::new(exchange.timeout)).unzip();
         self.jobs.push(Job {
             hold,
-            client: replica_id(engine, engine.current()),
+            client: replica_id(engine, engine.core.current()),
             db: engine.store().db,
             slot,
             copy,
@@ -121,7 +124,7 @@ impl Migration {
             outcome: None,
             _socket: socket,
         });
-        engine.block_for_answer(args);
+        engine.core.block_for_answer(args);
         let threads = self.threads.clone();
         let work = move || {
             let outcome = match waiter {
@@ -160,7 +163,7 @@ impl Migration {
         match event {
             WorkerEvent::HasTurn(hold) => self.job(hold).turn.iter_mut().for_each(Turn::see_taken),
             WorkerEvent::Sent(hold, outcome) => self.job(hold).outcome = Some(outcome),
-            WorkerEvent::Decoded(hold, result) => engine.decoded(hold, result),
+            WorkerEvent::Decoded(hold, result) => engine.cluster.decoded(&mut engine.core, hold, result),
         }
     }
 
@@ -182,10 +185,10 @@ impl Migration {
     /// caller must report the returned turns to the cluster's core before the next request runs.
     pub fn end_round(&mut self, engine: &mut Engine, may_write: bool) -> Vec<Ended> {
         for job in self.jobs.iter().filter(|job| job.changes.is_sent.load(Ordering::Relaxed)) {
-            engine.forget_buffers_of(job.hold);
+            engine.cluster.forget_buffers_of(job.hold);
         }
         let mut ended = Vec::new();
-        while let Some(decoding) = engine.next_decoding() {
+        while let Some(decoding) = engine.cluster.next_decoding() {
             let id = decoding.id;
             let work = move || WorkerEvent::Decoded(id, Some(decoding.run()));
             self.start(engine, "rk-restore", work, move |_| WorkerEvent::Decoded(id, None));
@@ -197,7 +200,7 @@ impl Migration {
                 ended.extend(job.ended());
                 self.finish(engine, job);
             }
-            engine.wake_passed_over();
+            engine.cluster.wake_passed_over(&mut engine.core);
         }
         ended
     }
@@ -211,14 +214,14 @@ impl Migration {
             store.removals.note(&store.keyspace, key);
         }
         let result = self.conclude(engine, *outcome, !job.copy && !job.is_overtaken);
-        engine.propagate_apart();
+        engine.core.propagate_apart();
         engine.store_mut().db = outer_db;
-        engine.release(job.hold);
+        engine.cluster.release(&mut engine.core, job.hold);
         let Some(client) = job.client.and_then(|id| client_of(engine, id)) else { return };
         engine.clients_mut()[client].write_offset = engine.propagation().end_offset;
         match if job.is_overtaken && !job.copy { Err(OVERTAKEN) } else { result } {
-            Ok(()) => engine.answer(client, resp::Out::ok),
-            Err(error) => _ = engine.unblock_with(client, Some(&error)),
+            Ok(()) => engine.core.answer(client, resp::Out::ok),
+            Err(error) => _ = engine.core.unblock_with(client, Some(&error)),
         }
     }
 
@@ -228,7 +231,7 @@ impl Migration {
             // Idle connections must leave room for one full sync.
             && let [Some(_), Some(_)] = [Lease::take(engine.config()), Lease::take(engine.config())]
         {
-            self.targets.keep(destination, connection, lease, engine.steady_ms());
+            self.targets.keep(destination, connection, lease, engine.core.steady_ms());
         }
         if deletes {
             delete(engine, &outcome.moved);
@@ -239,9 +242,11 @@ impl Migration {
 
 /// Holds the keys of these values, if a thread is to send them.
 fn hold(engine: &mut Engine, Exchange { values, destination, .. }: &Exchange) -> Option<(HoldId, Lease)> {
-    let socket = engine.is_cluster().then(|| Lease::take(engine.config()))??;
+    let socket = engine.core.is_cluster().then(|| Lease::take(engine.config()))??;
     let bytes = values.iter().map(Dump::bytes).sum();
-    Some((engine.hold_for_migration(values.iter().map(Dump::key), bytes, destination.takes_turns)?, socket))
+    let keys = values.iter().map(Dump::key);
+    let hold = engine.cluster.hold_for_migration(&mut engine.core, keys, bytes, destination.takes_turns)?;
+    Some((hold, socket))
 }
 
 fn delete(engine: &mut Engine, keys: &[Box<[u8]>]) {

@@ -113,13 +113,13 @@ pub fn location(config: &Config) -> Location {
 
 /// Called when the append-only file begins to fail.
 pub fn failed(engine: &mut Engine, membership: &Membership) {
-    engine.note_fault("aof-error");
+    engine.core.note_fault("aof-error");
     // A script that has begun to write runs to its end, but its reply must not suggest that its writes are durable.
     let promises = engine.config().appendfsync == AppendFsync::Always && !membership.is_replica();
     if let Some(key) = engine.client_of_script()
         && promises
     {
-        engine.close(key);
+        engine.core.close(key);
     }
 }
 
@@ -190,7 +190,7 @@ impl Appending {
             }
             Action::Run(job) => self.send_job(engine.config(), job),
             Action::Snapshot { position, rdb } => {
-                engine.begin_log_reader();
+                engine.core.begin_log_reader();
                 let mut base = Base::new(engine, rdb, position.and(membership.snapshot_position(engine)));
                 self.cancel = Arc::default();
                 base.options.cancel = Some(self.cancel.clone());

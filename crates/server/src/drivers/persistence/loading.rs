@@ -386,8 +386,8 @@ impl Loading {
         if opened.as_ref().is_some_and(|opened| matches!(opened.rollback, aof::Rollback::Done { .. })) {
             // The saved users and the known imports of slots may come from the dropped tail. A primary that has
             // imports lists them for each replica that connects.
-            engine.expect_primarys_table();
-            engine.note_imports(String::new());
+            engine.sharing.expect_primarys_table();
+            engine.cluster.note_imports(&engine.core, String::new());
         }
         files.aof = opened;
         files.is_replayed = is_replayed;
@@ -471,7 +471,7 @@ impl Loading {
             for (db, key) in &expired {
                 let word = engine.store().expire_word;
                 engine.store_mut().fx.rewrite(*db, &[word, key]);
-                engine.propagate(*db, b"");
+                engine.core.propagate(*db, b"");
             }
         }
         true
@@ -542,7 +542,7 @@ pub(super) fn explain(engine: &Engine, error: LoadError) {
 
 /// `DEBUG LOADAOF`: replaces the data with that of the files, on the event loop.
 pub fn reload_aof(engine: &mut Engine) -> Result<(), Error> {
-    if engine.script_suspended() {
+    if engine.core.script_suspended() {
         return Err(Error::fixed("BUSY a script is running"));
     }
     replay_files(engine).map_err(|error| Error::new(format!("ERR Error trying to load the AOF files: {error}")))

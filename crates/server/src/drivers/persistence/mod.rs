@@ -101,7 +101,7 @@ impl Persistence {
         if self.loading.install(engine) {
             self.saving.note_saved(engine);
         }
-        membership.handle(engine, Event::Installed { is_empty: !engine.has_data() });
+        membership.handle(engine, Event::Installed { is_empty: !engine.core.has_data() });
     }
 
     /// Takes a thread's report. Returns `Break` if the server cannot start.

@@ -76,7 +76,7 @@ impl Saving {
             number: 0,
             is_scheduled: false,
             last_failed: false,
-            last_save_ms: engine.steady_ms(),
+            last_save_ms: engine.core.steady_ms(),
             last_try_ms: 0,
             last_save_s: engine.store().now_ms / 1000,
             last_took_s: -1,
@@ -103,7 +103,7 @@ impl Saving {
 
     /// Notes the time of the last save: the data has just been saved, or has just been loaded from the disk.
     pub(super) fn note_saved(&mut self, engine: &Engine) {
-        (self.last_save_s, self.last_save_ms) = (engine.store().now_ms / 1000, engine.steady_ms());
+        (self.last_save_s, self.last_save_ms) = (engine.store().now_ms / 1000, engine.core.steady_ms());
     }
 
     // On this thread.
@@ -120,7 +120,7 @@ impl Saving {
         let (options, path) = (dataset::save_options(engine, membership), data_path(engine));
         let result =
             save_snapshot(engine.store().keyspace.snapshot(), &options, &path, &temporary_path(&path, None), Room::All);
-        self.last_try_ms = engine.steady_ms();
+        self.last_try_ms = engine.core.steady_ms();
         match &result {
             Ok(()) => {
                 engine.stats_mut().dirty = 0;
@@ -150,7 +150,7 @@ impl Saving {
 
     /// Begins a background save, or schedules one if it cannot begin now.
     pub fn begin(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        if self.running.is_some() || engine.script_suspended() || membership.loading().awaits_data() {
+        if self.running.is_some() || engine.core.script_suspended() || membership.loading().awaits_data() {
             self.is_scheduled = true;
         } else {
             self.start(engine, membership, None);
@@ -161,11 +161,12 @@ impl Saving {
     /// halfway through.
     pub fn start(&mut self, engine: &mut Engine, membership: &mut Membership, thread: Option<worker::Reserved>) {
         let cancel = Arc::<CancelToken>::default();
-        let running = Running { since_ms: engine.steady_ms(), cancel: cancel.clone(), dirty: engine.stats().dirty };
+        let running =
+            Running { since_ms: engine.core.steady_ms(), cancel: cancel.clone(), dirty: engine.stats().dirty };
         self.set(engine, membership, Some(running), self.last_failed);
-        (self.last_try_ms, self.is_scheduled, self.number) = (engine.steady_ms(), false, self.number + 1);
+        (self.last_try_ms, self.is_scheduled, self.number) = (engine.core.steady_ms(), false, self.number + 1);
         // A FLUSHALL of this batch needs no save of its own, because this snapshot already reflects it.
-        engine.withdraw(&Action::Flushed);
+        engine.core.withdraw(&Action::Flushed);
         let (number, path, mut options) = (self.number, data_path(engine), dataset::save_options(engine, membership));
         options.cancel = Some(cancel);
         let begun_ns = clock::monotonic_ns();
@@ -198,7 +199,7 @@ impl Saving {
 
     /// No thread could be started for a background save.
     pub fn could_not_start(&mut self, engine: &mut Engine, membership: &mut Membership) {
-        self.last_try_ms = engine.steady_ms();
+        self.last_try_ms = engine.core.steady_ms();
         self.set(engine, membership, None, true);
     }
 
@@ -214,7 +215,7 @@ impl Saving {
         self.last_took_s = (took_ms / 1000) as i64;
         if let Some(error) = error {
             self.set(engine, membership, None, true);
-            engine.note_fault("rdb-error");
+            engine.core.note_fault("rdb-error");
             log!(Warning, "Background saving error: {error}");
         } else {
             engine.stats_mut().dirty = engine.stats().dirty.saturating_sub(*dirty);
@@ -252,7 +253,7 @@ impl Saving {
         if self.is_scheduled {
             return self.begin(engine, membership);
         }
-        let (now_ms, dirty) = (engine.steady_ms(), engine.stats().dirty);
+        let (now_ms, dirty) = (engine.core.steady_ms(), engine.stats().dirty);
         let may_retry = !self.last_failed || now_ms - self.last_try_ms > RETRY_MS;
         let since_s = (now_ms - self.last_save_ms) / 1000;
         let due =
@@ -271,7 +272,7 @@ impl Saving {
         let (has_points, is_cancelled) = (!engine.config().save.0.is_empty(), self.cancel_and_log(engine, membership));
         // Schedule the save for later: a file must not hold half of a script's writes, and a save that cannot be cancelled must finish
         // first.
-        if engine.script_suspended() || !is_cancelled {
+        if engine.core.script_suspended() || !is_cancelled {
             self.is_scheduled |= has_points;
             return;
         }
@@ -279,7 +280,7 @@ impl Saving {
             self.begin(engine, membership);
         }
         if !has_points || self.running.is_some() {
-        } else if engine.has_data() || membership.aof().hangs() {
+        } else if engine.core.has_data() || membership.aof().hangs() {
             // The data written since the flush, or the disk, may make the save slow, so save in the background.
             self.begin(engine, membership);
         } else if membership.loading() == member::Loading::No {

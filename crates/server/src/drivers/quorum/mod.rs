@@ -126,11 +126,11 @@ impl Quorum {
             let Some(key) = client_of(cx.engine, client) else { continue };
 
             let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            let has_right = cx.engine.client_may_replace_primary(key);
+            let has_right = cx.engine.core.client_may_replace_primary(key);
             let request = PeerRequest { words: &words, seen_ip: &seen_ip, has_right };
             match self.answer(cx.engine, cx.membership, client, request) {
-                Some(Ok(line)) => cx.engine.answer(key, |out| out.simple(&line)),
-                Some(Err(error)) => _ = cx.engine.unblock_with(key, Some(&error)),
+                Some(Ok(line)) => cx.engine.core.answer(key, |out| out.simple(&line)),
+                Some(Err(error)) => _ = cx.engine.core.unblock_with(key, Some(&error)),
                 None => {}
             }
         }
@@ -153,7 +153,7 @@ impl Quorum {
 }
 
 fn close_clients(cx: &mut Context, waiting: &[Waiting]) {
-    let succession = cx.engine.succession();
+    let succession = cx.engine.cluster.succession();
     if succession.holds_all() {
         return;
     }
@@ -174,7 +174,7 @@ fn close_clients(cx: &mut Context, waiting: &[Waiting]) {
             // The engine redirects this client when the bus has named the successor.
         } else if flags.any(ClientFlags::BLOCKED) {
             // A script is still running. It either belongs to this client or could wake this client.
-            cx.engine.close(key);
+            cx.engine.core.close(key);
         } else if !flags.any(ClientFlags::VOTER | ClientFlags::CLOSE_AFTER_REPLY) {
             cx.engine.clients_mut().close_after_reply(key);
         }

@@ -2,6 +2,7 @@
 
 use crate::dispatch::Membership;
 use engine::engine::Engine;
+use engine::engine::relayed;
 use relay::{Applied, Data, History, Kind, Position, Read, Reason, UsedKey};
 use resp::Args;
 
@@ -20,12 +21,12 @@ pub fn position(membership: &Membership) -> Option<Position> {
 impl Data for ReplicaData<'_> {
     #[inline]
     fn kind_of(&self, args: &Args) -> Kind {
-        self.engine.kind_of_request(args)
+        relayed::kind_of_request(&self.engine.core, args)
     }
 
     fn applied(&self) -> Result<Applied, Reason> {
         let position = position(self.membership).filter(|_| self.membership.is_linked()).ok_or(Reason::Replica)?;
-        self.engine.may_read_locally()?;
+        relayed::may_read_locally(&self.engine.core, &self.engine.sharing)?;
         Ok(Applied {
             position,
             deviation: self.engine.store().deviation.number(),
@@ -35,10 +36,10 @@ impl Data for ReplicaData<'_> {
 
     #[inline]
     fn user_removals(&self) -> u64 {
-        self.engine.user_removals()
+        self.engine.core.user_removals()
     }
 
     fn read(&mut self, read: Read, replies: &mut Vec<u8>, used: &mut dyn FnMut(UsedKey)) -> Result<(), Reason> {
-        self.engine.read_locally(read, replies, used)
+        relayed::read_locally(&mut self.engine.core, &self.engine.sharing, read, replies, used)
     }
 }

@@ -90,13 +90,13 @@ impl Links {
 
     /// Passes an event on. [`Links::run`] has to follow.
     pub fn handle(&mut self, cx: &Context, event: LinkEvent<ConnId>) {
-        self.core.handle(cx.engine.steady_ms(), event, &ServerNetwork(cx));
+        self.core.handle(cx.engine.core.steady_ms(), event, &ServerNetwork(cx));
     }
 
     /// Tells the relay which trunks have brought bytes.
     #[inline]
     pub fn listen(&mut self, cx: &Context, relay: &mut relay::Relay) {
-        let now_ms = cx.engine.steady_ms();
+        let now_ms = cx.engine.core.steady_ms();
         let network = ServerNetwork(cx);
 
         self.core.listen(now_ms, &network);
@@ -138,17 +138,17 @@ impl Links {
                         "{}: a trunk is silent although the primary answers. A firewall may have dropped it",
                         super::name_in_log(cx)
                     );
-                    relay.end_contact(cx.engine.steady_ms());
+                    relay.end_contact(cx.engine.core.steady_ms());
                 }
                 LinkAction::Close(conn) => cx.discard(conn),
-                LinkAction::Fail(link, failure) => relay.handle_link(cx.engine.steady_ms(), link, failure.event()),
+                LinkAction::Fail(link, failure) => relay.handle_link(cx.engine.core.steady_ms(), link, failure.event()),
             }
         }
     }
 
     fn find(&mut self, cx: &Context, link: LinkId, target: HostPort) {
         let is_encrypted = cx.engine.config().tls_replication;
-        let now_ms = cx.engine.steady_ms();
+        let now_ms = cx.engine.core.steady_ms();
         let is_heard = self.core.hears(now_ms, &target);
 
         let event = match self.names.find(now_ms, &target, ServerNetwork(cx).is_member(), is_heard) {

@@ -16,6 +16,7 @@ mod proxies;
 mod reports;
 mod trunks;
 
+use engine::engine::relayed;
 pub use names::Resolved;
 
 use crate::config::proxy_files::{NoEpochs, ProxyFiles};
@@ -170,7 +171,7 @@ impl Relay {
         let (files, memory) = ProxyFiles::open(engine.config())?;
         self.files = Some(files);
         self.core.configure(self.settings(engine));
-        self.core.find_primary(engine.steady_ms(), engine.config().proxy_seeds(), memory);
+        self.core.find_primary(engine.core.steady_ms(), engine.config().proxy_seeds(), memory);
         Ok(())
     }
 
@@ -215,7 +216,7 @@ impl Relay {
     /// The server is ready to exit. Returns whether the sessions have ended, or have had their time. The caller repeats
     /// the call until then.
     pub fn stop(&mut self, cx: &mut Context, has_listener: bool) -> bool {
-        let now_ms = cx.engine.steady_ms();
+        let now_ms = cx.engine.core.steady_ms();
         let waited_ms = now_ms - *self.ready_to_exit_ms.get_or_insert(now_ms);
 
         let is_new = |client: &Client| client.lacks_session() && now_ms - client.created_ms < HANDSHAKE_MS;
@@ -268,7 +269,7 @@ impl Relay {
         while let Some(id) = cx.engine.sessions_mut().relayed.next_killed() {
             self.close(cx, id);
         }
-        let (now_ms, member) = (cx.engine.steady_ms(), &*cx.membership);
+        let (now_ms, member) = (cx.engine.core.steady_ms(), &*cx.membership);
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
@@ -306,7 +307,7 @@ impl Relay {
             };
             if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
                 cx.engine.sessions_mut().moving.push(key);
-            } else if let Some(leaving) = cx.engine.take_session(key) {
+            } else if let Some(leaving) = relayed::take_session(&mut cx.engine.core, key) {
                 self.take_over(cx, key, conn, leaving);
             }
         }
@@ -333,13 +334,13 @@ impl Relay {
 
     fn configure(&mut self, cx: &Context) {
         self.core.configure(self.settings(cx.engine));
-        self.core.note_user_removals(cx.engine.user_removals());
+        self.core.note_user_removals(cx.engine.core.user_removals());
     }
 
     fn settings(&self, engine: &Engine) -> Settings {
         let config = engine.config();
         let login = crate::config::login(config).unwrap_or_default();
-        let knows_commands = !engine.has_renamed_commands();
+        let knows_commands = !engine.core.has_renamed_commands();
         Settings {
             group_name: config.group_name.is_set().then(|| config.group_name.to_string()),
             timeout_ms: config.primary_port_timeout.get(),
@@ -376,7 +377,7 @@ impl Relay {
         for id in 0..self.sessions.len() {
             if let Some(Sockets { ending: Ending::Broken(until_ms) | Ending::HalfClosed(until_ms), .. }) =
                 self.sessions[id]
-                && cx.engine.steady_ms() >= until_ms
+                && cx.engine.core.steady_ms() >= until_ms
             {
                 self.close(cx, id);
             }
@@ -395,7 +396,7 @@ impl Relay {
     /// Returns a session as stalled if its client has sent no first request, or has read nothing since the last check.
     fn check_progress(&mut self, cx: &mut Context, id: SessionId) -> Option<Stalled> {
         let (now_ms, usage, memory_bytes) =
-            (cx.engine.steady_ms(), self.core.sessions().usage(id), self.memory_of(cx.connections, id));
+            (cx.engine.core.steady_ms(), self.core.sessions().usage(id), self.memory_of(cx.connections, id));
         let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
         let is_sending = sockets.is_sending(cx.connections);
         let has_stalled = is_sending && !sockets.outflow.poll_progress(cx.connections, sockets.client);
@@ -462,7 +463,7 @@ impl Relay {
 
     fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
         let Leaving { token, drops_scripts, origin, mut replay, framer } = leaving;
-        let (now_ms, client) = (cx.engine.steady_ms(), &mut cx.engine.clients_mut()[key]);
+        let (now_ms, client) = (cx.engine.core.steady_ms(), &mut cx.engine.clients_mut()[key]);
         if let Some(mut framer) = framer {
             let Some(socket) = cx.connections.get_mut(conn) else { return };
             framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);
@@ -501,7 +502,7 @@ impl Relay {
         }
         let engine = &mut *cx.engine;
         let fd = cx.connections.net().fd(conn).map_or(-1, |fd| fd.as_raw_fd());
-        let key = engine.add_client(address, cx.connections.addresses(conn).1, fd);
+        let key = engine.core.add_client(address, cx.connections.addresses(conn).1, fd);
         engine.clients_mut()[key].flags.set(ClientFlags::TLS, sockets.is_encrypted);
         let client = &mut engine.clients_mut()[key];
         sockets.outflow.hand_back(client, replies, is_sending);
@@ -513,17 +514,17 @@ impl Relay {
         cx.connections.attach_client(conn, key.0, requests);
         cx.connections.set_reading(conn, true);
         cx.connections.touch(conn);
-        engine.begin(key);
-        let now_ms = engine.steady_ms();
+        engine.core.begin(key);
+        let now_ms = engine.core.steady_ms();
         let resumed = self.primary.sessions.resume_own(now_ms, token, &mut SessionHost::new(engine, cx.membership));
-        engine.end();
-        engine.count_client_memory(key);
+        engine.core.end();
+        engine.core.count_client_memory(key);
         if let Err(unfit) = resumed {
             log!(Verbose, "primary-port closes {}: {unfit}", engine.clients()[key].addr);
             engine.clients_mut().close_after_reply(key);
         } else if engine.store().is_replica {
             // The relay's view dates from the end of the last round, and this server has become a replica since.
-            engine.move_sessions(cx.membership.history().id.as_str());
+            relayed::move_sessions(&mut engine.core, &mut engine.workers, cx.membership.history().id.as_str());
         }
     }
 
@@ -566,7 +567,7 @@ impl Relay {
             Some(Side::Client(id)) => {
                 // A client may write a whole pipeline before it reads.
                 if let Some(sockets) = &mut self.sessions[id] {
-                    sockets.progress_ms = cx.engine.steady_ms();
+                    sockets.progress_ms = cx.engine.core.steady_ms();
                 }
                 (LinkId::Session(id), Event::FromClient(bytes))
             }
@@ -578,7 +579,7 @@ impl Relay {
             }
         };
 
-        self.core.handle_link(cx.engine.steady_ms(), link, event);
+        self.core.handle_link(cx.engine.core.steady_ms(), link, event);
         self.run(cx);
         self.poll_link(cx, link);
 
@@ -638,7 +639,7 @@ impl Relay {
     fn client_left(&mut self, cx: &mut Context, id: SessionId, is_broken: bool) {
         let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
         match sockets.ending {
-            Ending::Open if is_broken => sockets.ending = Ending::Broken(cx.engine.steady_ms() + LAST_REQUESTS_MS),
+            Ending::Open if is_broken => sockets.ending = Ending::Broken(cx.engine.core.steady_ms() + LAST_REQUESTS_MS),
             Ending::Open | Ending::Broken(_) => {}
             Ending::HalfClosed(_) => return self.close(cx, id),
         }
@@ -648,7 +649,7 @@ impl Relay {
 
     /// A name has been resolved.
     pub fn resolved(&mut self, cx: &mut Context, resolved: Resolved) {
-        let target = self.links.names.resolved(cx.engine.steady_ms(), resolved);
+        let target = self.links.names.resolved(cx.engine.core.steady_ms(), resolved);
         self.tell_links(cx, LinkEvent::Resolved(target));
         self.continue_woken(cx);
     }
@@ -663,7 +664,7 @@ impl Relay {
     }
 
     fn report(&mut self, cx: &mut Context, link: LinkId, event: Event) {
-        self.core.handle_link(cx.engine.steady_ms(), link, event);
+        self.core.handle_link(cx.engine.core.steady_ms(), link, event);
         self.run(cx);
         self.poll_link(cx, link);
     }
@@ -675,7 +676,7 @@ impl Relay {
         self.run_actions(cx);
         // Only now, because a later action may have given the link up.
         while let Some(link) = self.links.core.next_opened() {
-            self.core.handle_link(cx.engine.steady_ms(), link, Event::Connected);
+            self.core.handle_link(cx.engine.core.steady_ms(), link, Event::Connected);
             self.poll_link(cx, link);
             self.run_actions(cx);
         }
@@ -703,7 +704,7 @@ impl Relay {
                 }
                 Action::AskHere(id, question) => {
                     let answer = self.primary.resolve_own(cx, &question.0, &question.1);
-                    self.core.resolve_here(cx.engine.steady_ms(), id, answer);
+                    self.core.resolve_here(cx.engine.core.steady_ms(), id, answer);
                 }
                 Action::Found((host, port), epoch) => {
                     log!(Notice, "The primary is {}:{port}, in epoch {epoch}", base::text::as_word(&host));
@@ -762,7 +763,7 @@ impl Relay {
         }
 
         let sockets = self.sessions[id].as_mut().expect("a session has its sockets");
-        sockets.ending = Ending::HalfClosed(cx.engine.steady_ms() + HALF_CLOSED_MS);
+        sockets.ending = Ending::HalfClosed(cx.engine.core.steady_ms() + HALF_CLOSED_MS);
         cx.connections.net_mut().send_close_notify(sockets.client);
         cx.connections.shut_output(sockets.client);
         cx.connections.set_reading(sockets.client, true);
@@ -773,7 +774,7 @@ impl Relay {
         if let Some(sockets) = self.sessions[id].take() {
             cx.discard(sockets.client);
         }
-        self.core.handle(cx.engine.steady_ms(), id, Event::ClientGone);
+        self.core.handle(cx.engine.core.steady_ms(), id, Event::ClientGone);
         self.forget(cx, id);
         self.run(cx);
     }
@@ -813,7 +814,7 @@ impl Relay {
         }
 
         let data = ReplicaData { engine: cx.engine, membership: cx.membership };
-        self.core.classify_requests(data.engine.steady_ms(), id, &data);
+        self.core.classify_requests(data.engine.core.steady_ms(), id, &data);
 
         let connections = &mut *cx.connections;
         let client = sockets.client;

@@ -27,7 +27,7 @@ impl Primary {
 
     #[inline]
     fn handle(&mut self, cx: &mut Context, event: Event) {
-        self.sessions.handle(cx.engine.steady_ms(), event, &mut SessionHost::with_sockets(cx));
+        self.sessions.handle(cx.engine.core.steady_ms(), event, &mut SessionHost::with_sockets(cx));
     }
 
     /// Before any input is read: closes the links of relays that have given this server up.
@@ -56,13 +56,13 @@ impl Primary {
         doubt: &LinkDoubt,
     ) -> Result<Resolution, Refusal> {
         // The question needs the session's user, and its connection is still the relay's.
-        let key = cx.engine.add_client(String::new(), String::new(), -1);
-        cx.engine.begin(key);
+        let key = cx.engine.core.add_client(String::new(), String::new(), -1);
+        cx.engine.core.begin(key);
 
-        let now_ms = cx.engine.steady_ms();
+        let now_ms = cx.engine.core.steady_ms();
         let answer = self.sessions.resolve_own(now_ms, (token, doubt), &mut SessionHost::new(cx.engine, cx.membership));
 
-        cx.engine.end();
+        cx.engine.core.end();
         cx.engine.remove_client(key);
         answer
     }

@@ -25,7 +25,7 @@ impl Proxies {
         }
         self.left_in_doubt = (self.left_in_doubt + u64::from(question.left_in_doubt)).min(i64::MAX as u64);
 
-        let is_new = self.unreachable.insert(engine.client().id, question.unreachable).is_none();
+        let is_new = self.unreachable.insert(engine.core.client().id, question.unreachable).is_none();
         if is_new && self.unreachable.len() > 2 * engine.clients().len() {
             self.unreachable.retain(|id, _| engine.clients().key_of(*id).is_some());
         }

@@ -26,7 +26,7 @@ impl Reports {
 
     /// Closes the links that their relays have left open. Call it once a second.
     pub fn close_overdue(&mut self, cx: &mut Context) {
-        let now_ms = cx.engine.steady_ms();
+        let now_ms = cx.engine.core.steady_ms();
         for (conn, until_ms) in std::mem::take(&mut self.links) {
             let has_progress = cx.key(conn).is_some() && cx.connections.poll_peer_progress(conn);
             if has_progress && let Some(key) = cx.key(conn) {
@@ -48,5 +48,5 @@ impl Reports {
 fn is_delivering(cx: &Context, conn: ConnId) -> bool {
     let Some(client) = cx.key(conn).and_then(|key| cx.engine.clients().get(key)) else { return false };
     let has_output = client.traffic.sending_bytes > 0 || !client.out.buf.is_empty();
-    has_output && cx.engine.steady_ms() - client.active_ms < RELAY_BUFFERS_MS
+    has_output && cx.engine.core.steady_ms() - client.active_ms < RELAY_BUFFERS_MS
 }

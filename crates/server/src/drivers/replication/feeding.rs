@@ -109,7 +109,7 @@ impl Source<'_> {
         let mut plain_bytes = 0;
         while !encoder.input().is_empty() {
             plain_bytes += encoder.input().len();
-            encoder.encode(engine.steady_ms(), buf);
+            encoder.encode(engine.core.steady_ms(), buf);
 
             // io_uring would need a second round for the bytes beyond `FEED_BYTES`, so leave room for a step and its headers.
             let has_room = buf.len() + STEP_BYTES + 1024 <= FEED_BYTES && plain_bytes < COMPRESSED_FEED_BYTES;

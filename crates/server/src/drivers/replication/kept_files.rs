@@ -106,7 +106,7 @@ impl KeptFiles {
     pub(super) fn find(engine: &Engine) -> Self {
         let mut files = Self { summary: Summary::default(), look_at_ms: None };
         if !engine.config().has_no_data() {
-            files.seen(engine.steady_ms(), Place::of(engine).summarize().ok());
+            files.seen(engine.core.steady_ms(), Place::of(engine).summarize().ok());
         }
         if let Some(newest) = &files.summary.newest {
             log!(Notice, "Data that a full sync has replaced is still kept: the newest copy is {newest}");
@@ -130,7 +130,7 @@ impl KeptFiles {
     }
 
     pub(super) fn tick(&mut self, engine: &Engine, threads: &LoopHandle<WorkerEvent>) {
-        if self.look_at_ms.take_if(|at_ms| *at_ms <= engine.steady_ms()).is_some() {
+        if self.look_at_ms.take_if(|at_ms| *at_ms <= engine.core.steady_ms()).is_some() {
             let place = Place::of(engine);
             let work = move |handle: &LoopHandle<_>| handle.send(WorkerEvent::CopiesSeen(place.summarize().ok()));
             worker::start("rk-kept", threads.clone(), work, |_| vec![WorkerEvent::CopiesSeen(None)]);

@@ -222,7 +222,7 @@ impl PrimaryLink {
         let connector = cx.encryption.connector(cx.engine.config()).map(|all| all.for_host(host));
 
         let mut failure = io::Error::other("the name has no address");
-        while let Some(addr) = self.candidates.advance(cx.engine.steady_ms()) {
+        while let Some(addr) = self.candidates.advance(cx.engine.core.steady_ms()) {
             match cx.connections.connect(Peer::Primary, addr, cx.engine.config().bind_source_addr.0, connector.as_ref())
             {
                 Ok(id) => {
@@ -230,7 +230,7 @@ impl PrimaryLink {
                     self.is_encrypted = connector.is_some();
                     self.unproven = cx.membership.primary().map(|primary| (primary.clone(), addr));
                     self.renewal.address = Some(addr);
-                    self.opened_ms = cx.engine.steady_ms();
+                    self.opened_ms = cx.engine.core.steady_ms();
                     return log!(Notice, "MASTER <-> REPLICA sync started");
                 }
                 Err(error) => failure = error,
@@ -247,7 +247,7 @@ impl PrimaryLink {
 
     /// Tries the primary's next address if the current one stays silent.
     pub(super) fn skip_silent_address(&mut self, cx: &mut Context) {
-        if let Some(addr) = self.candidates.take_overdue(cx.engine.steady_ms()) {
+        if let Some(addr) = self.candidates.take_overdue(cx.engine.core.steady_ms()) {
             log!(Notice, "The address {addr} of the MASTER does not answer, trying the next");
             self.connect(cx);
         }
@@ -341,7 +341,7 @@ impl PrimaryLink {
     fn run_stream(&mut self, cx: &mut Context, id: ConnId, rest: Vec<u8>, db: Option<usize>) {
         self.unproven = None;
         let (addr, laddr) = cx.connections.addresses(id);
-        let key = cx.engine.add_client(addr, laddr, -1);
+        let key = cx.engine.core.add_client(addr, laddr, -1);
         let client = &mut cx.engine.clients_mut()[key];
         client.flags.set(ClientFlags::PRIMARY, true);
         client.logged_in = true;
@@ -499,7 +499,7 @@ impl PrimaryLink {
         }
 
         if let Some(id) = self.conn.take() {
-            let has_waited = cx.engine.steady_ms() - self.opened_ms >= STALLED_HANDSHAKE_MS;
+            let has_waited = cx.engine.core.steady_ms() - self.opened_ms >= STALLED_HANDSHAKE_MS;
             if has_waited && cx.connections.net_mut().awaits_handshake(id) {
                 log!(Warning, "The MASTER did not finish the TLS handshake: `tls-replication yes` needs its tls-port");
             }
@@ -522,7 +522,7 @@ impl PrimaryLink {
             return false;
         }
 
-        if !cx.engine.script_suspended() {
+        if !cx.engine.core.script_suspended() {
             self.receive(cx);
         } else if let Some(id) = self.conn {
             // Stop reading, and leave the new data in the socket: the suspended script may still be working on the old data.
@@ -537,8 +537,8 @@ impl PrimaryLink {
         let attempt = self.attempt;
         let Some(detached) = cx.connections.detach(id) else { return report(cx, Event::LinkFailed { attempt }) };
 
-        let is_empty = !cx.engine.has_data();
-        let now_ms = cx.engine.steady_ms();
+        let is_empty = !cx.engine.core.has_data();
+        let now_ms = cx.engine.core.steady_ms();
         let begun = cx.membership.change(cx.engine, |member, now| member.begin_reception(now, attempt, is_empty));
         let Some(begun) = begun else { return };
         let keeping = Keeping::prepare(cx.engine, &begun, &self.threads);
@@ -636,14 +636,15 @@ impl PrimaryLink {
 
         let db = loaded.stream_db;
         let keys = loaded.keys;
-        cx.engine.note_synced_slots(loaded.open_slots().into());
+        cx.engine.cluster.note_synced_slots(loaded.open_slots().into());
         let imports = loaded.aux.iter().filter(|(name, _)| name == persist::format::AUX_SLOT_IMPORT);
-        cx.engine.note_imports(imports.map(|(_, import)| import.as_str()).collect::<Vec<_>>().join(" "));
+        let imports = imports.map(|(_, import)| import.as_str()).collect::<Vec<_>>().join(" ");
+        cx.engine.cluster.note_imports(&cx.engine.core, imports);
         if let Some(ancestry) = loaded.replication.as_ref().and_then(|position| position.ancestry.clone()) {
             cx.handle(member::Event::Quorum(member::quorum::Event::Ancestry(ancestry)));
         }
 
-        cx.engine.expect_primarys_table();
+        cx.engine.sharing.expect_primarys_table();
         let header = Header::of(&loaded, cx.engine.config());
         dataset::replace_data(cx.engine, loaded, "the primary");
 
@@ -656,7 +657,7 @@ impl PrimaryLink {
         let sync = self.last_sync.insert(LastSync {
             reason: if incoming.was_refused { SyncReason::Refused } else { SyncReason::NoData },
             way: if incoming.to_disk { "disk" } else { "memory" },
-            took_ms: cx.engine.steady_ms() - incoming.since_ms,
+            took_ms: cx.engine.core.steady_ms() - incoming.since_ms,
             bytes: incoming.arrival.bytes(),
             keys,
         });
@@ -705,5 +706,5 @@ impl PrimaryLink {
 }
 
 fn has_listeners(cx: &Context) -> bool {
-    cx.engine.has_listeners() || cx.membership.replicas().has_readers()
+    cx.engine.core.has_listeners() || cx.membership.replicas().has_readers()
 }

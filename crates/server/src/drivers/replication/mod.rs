@@ -155,7 +155,7 @@ impl Replication {
             Action::ReleaseTransfer(replica) => self.transfers.release(replica),
             // The role may have changed since the action was queued.
             Action::Append(signal) if cx.engine.propagation().enabled => {
-                cx.engine.propagate_raw(&signal.encode(cx.engine.store().now_ms));
+                cx.engine.core.propagate_raw(&signal.encode(cx.engine.store().now_ms));
                 cx.membership.catch_up(cx.engine);
             }
             Action::Append(_) => {}
@@ -163,7 +163,7 @@ impl Replication {
             // the server that handed the role to it.
             Action::SaveRole => {
                 if cx.engine.config().file.is_some()
-                    && !cx.engine.is_cluster()
+                    && !cx.engine.core.is_cluster()
                     && !cx.engine.config().group.is_set()
                     && let Err(error) = crate::config::rewrite_file(cx.engine, crate::config::Rewrite::Role)
                 {
@@ -191,7 +191,7 @@ impl Replication {
             WorkerEvent::LoginTried(trial) => self.link.login_tried(cx, trial),
             WorkerEvent::ProductFound(finding) => self.link.product_found(cx, finding),
             WorkerEvent::SuccessorRefused(why) => cx.handle(Event::Replication(repl::Event::SuccessorRefused(why))),
-            WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.steady_ms(), summary),
+            WorkerEvent::CopiesSeen(summary) => self.kept.seen(cx.engine.core.steady_ms(), summary),
             WorkerEvent::StartFileKept => cx.handle(Event::StartFileKept),
             WorkerEvent::SyncReceived(attempt, path) => return self.link.sync_received(cx, attempt, path),
             WorkerEvent::SyncLoaded(attempt, result) => return self.link.sync_loaded(cx, attempt, result),
@@ -220,8 +220,8 @@ impl Replication {
     /// Rule 64: after a batch, passes on whether any replica has somebody who waits for messages.
     #[inline]
     pub fn follow_listeners(&self, cx: &mut Context) {
-        if cx.engine.status().leads_quorum {
-            cx.engine.allow_deferred_messages(!cx.membership.replicas().have_listeners());
+        if cx.engine.core.status().leads_quorum {
+            cx.engine.relayed.allow_deferred_messages(&mut cx.engine.core, !cx.membership.replicas().have_listeners());
         } else {
             self.link.announce_listeners(cx);
         }
@@ -277,7 +277,7 @@ pub fn replica_attached(cx: &mut Context, key: ClientKey) {
 /// must connect again.
 fn reconnect_new_voters(cx: &mut Context) {
     let clients = cx.membership.replicas_without_right().filter_map(|replica| client_of(cx.engine, replica));
-    let allowed: Vec<ClientKey> = clients.filter(|key| cx.engine.client_may_replace_primary(*key)).collect();
+    let allowed: Vec<ClientKey> = clients.filter(|key| cx.engine.core.client_may_replace_primary(*key)).collect();
     for key in allowed {
         if let Some(id) = cx.conn_of(key) {
             cx.close(id);

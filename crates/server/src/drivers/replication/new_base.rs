@@ -53,7 +53,7 @@ pub(super) fn offer(cx: &mut Context, header: Header, file: &mut TemporaryFile) 
     cx.membership.change(cx.engine, |member, now| member.adopt_base(now, received, stated.quorum.as_deref()))?;
 
     // These have changed the old data.
-    cx.engine.local_effects().clear();
+    cx.engine.core.local_effects().clear();
     file.hand_over();
     Ok(())
 }

@@ -29,12 +29,12 @@ impl Product {
     /// A link begins to stream. Only a partial resync needs the check: after a full sync the data shows what the primary shares.
     pub fn reset(&mut self, cx: &mut Context, is_partial: bool) {
         (self.link, self.is_due) = (self.link + 1, is_partial);
-        cx.engine.sharing_mut().set_follows_other_product(false);
+        cx.engine.sharing.set_follows_other_product(false);
     }
 
     /// Asks the primary on a separate connection, if the check is due.
     pub fn ask(&mut self, cx: &Context, threads: &LoopHandle<WorkerEvent>, renewal: &Renewal) {
-        let (config, table) = (cx.engine.config(), cx.engine.sharing().table());
+        let (config, table) = (cx.engine.config(), cx.engine.sharing.table());
         let refuses_changes =
             config.replicate_acl && table.shares(&Kind::User) || config.replicate_config && table.shares(&Kind::Option);
         let (Some(address), Some((host, _))) = (renewal.address, cx.membership.primary()) else { return };
@@ -65,7 +65,7 @@ impl Product {
         self.is_due = is_other.is_none();
         if is_other == Some(true) {
             log!(Notice, "The MASTER shares no users or options, so this replica takes changes of them itself");
-            cx.engine.sharing_mut().set_follows_other_product(true);
+            cx.engine.sharing.set_follows_other_product(true);
         }
     }
 }

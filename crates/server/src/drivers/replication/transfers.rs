@@ -146,12 +146,12 @@ impl Transfers {
 
     /// Begins full syncs to the replicas that wait for one.
     pub(super) fn begin(&mut self, cx: &mut Context) {
-        if cx.engine.script_suspended() {
+        if cx.engine.core.script_suspended() {
             // The data is in the middle of a change; the next tick asks again.
             return;
         }
         cx.membership.catch_up(cx.engine);
-        cx.engine.begin_log_reader();
+        cx.engine.core.begin_log_reader();
         let replicas = cx.membership.replicas();
         let waiting: Vec<ReplicaId> = replicas.readers().filter(|(_, r)| r.is_waiting()).map(|(id, _)| id).collect();
         // Wait for a replica whose connection is about to come back from an I/O thread, so that it can share the transfer. The next tick
@@ -237,7 +237,7 @@ impl Transfers {
         let begun_ns = crate::os::clock::monotonic_ns();
         let mut options = dataset::save_options(cx.engine, cx.membership);
         options.cancel = Some(group.cancel.clone());
-        options.add_open_slots(cx.engine.open_slots());
+        options.add_open_slots(cx.engine.core.open_slots());
         options.audience = audience;
         // zstd finds less in values that LZF has compressed one by one. But the replica stores what zstd gives back.
         options.compress &= !(is_compressed && is_hurried);

@@ -139,7 +139,7 @@ impl Driver {
 
     /// Runs a client's `SENTINEL`, `PUBLISH` or `ROLE` command.
     pub fn command(&mut self, engine: &mut Engine, args: &Args) -> Result {
-        let id = ClientId(engine.client().id);
+        let id = ClientId(engine.core.client().id);
         self.handle(Event::Command { client: id, args: args.iter().map(<[u8]>::to_vec).collect() });
         // The command may have named another password file. The links that it has closed need the new password when they reconnect.
         if self.todo.iter().any(|action| matches!(action, Action::Save { .. } | Action::Close { .. })) {
@@ -151,11 +151,11 @@ impl Driver {
                 if let Reply::Error(text) = &reply {
                     engine.stats_mut().count_error(text.split(|b| *b == b' ').next().unwrap_or_default());
                 }
-                write_reply(engine.out(), &reply);
+                write_reply(engine.core.out(), &reply);
             }
             _ => {
-                self.waiting.insert(id.0, engine.current());
-                engine.block_for_answer(args);
+                self.waiting.insert(id.0, engine.core.current());
+                engine.core.block_for_answer(args);
             }
         }
         Ok(())
@@ -234,12 +234,12 @@ impl Driver {
             }
             Action::Answer { client, reply } => {
                 let key = self.waiting.remove(&client.0)?;
-                cx.engine.answer(key, |out| write_reply(out, &reply));
+                cx.engine.core.answer(key, |out| write_reply(out, &reply));
             }
             Action::Emit { level, name, text } => {
                 write_log(level, format!("{name} {text}").trim_end());
                 if level > LogLevel::Debug {
-                    cx.engine.publish(name.as_bytes(), text.as_bytes());
+                    cx.engine.core.publish(name.as_bytes(), text.as_bytes());
                 }
             }
             Action::Log { level, text } => write_log(level, &text),

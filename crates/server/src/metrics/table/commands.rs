@@ -13,7 +13,7 @@ const OTHER_ERRORS: &str = "other";
 
 /// The commands that a client has sent, by name.
 fn used(e: &Engine) -> impl Iterator<Item = (&'static str, &CommandStats)> {
-    let all = e.table().iter_all().map(|command| (command, &e.stats().commands[usize::from(command.index)]));
+    let all = e.core.table().iter_all().map(|command| (command, &e.stats().commands[usize::from(command.index)]));
     all.filter(|(_, s)| s.calls > 0 || s.rejected > 0 || s.failed > 0).map(|(command, s)| (command.spec.name, s))
 }
 

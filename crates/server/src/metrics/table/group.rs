@@ -14,7 +14,7 @@ pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &m
         return group_options::count_unsafe(source, out);
     }
     let is_busy = services.obstacles(e).any(|obstacle| obstacle == NotReady::Busy);
-    let obstacle = if is_busy { Some("BUSY".into()) } else { e.write_obstacle() };
+    let obstacle = if is_busy { Some("BUSY".into()) } else { e.core.write_obstacle() };
     rows!(out, "group_writes" => obstacle.unwrap_or_else(|| "ok".into()););
     if let Some(machine) = &e.config().group_machine.0 {
         rows!(out, "group_machine" => machine.to_string(););

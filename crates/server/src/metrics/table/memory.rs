@@ -87,11 +87,11 @@ pub(super) fn memory(source: Source, out: &mut Snapshot) {
             Gauge "redis_mem_fragmentation_ratio": "Resident memory divided by memory in use.";
         "mem_fragmentation_bytes" => more(f.resident, f.used),
             Gauge "redis_mem_fragmentation_bytes": "Resident memory less memory in use.";
-        "mem_not_counted_for_evict" => e.exempt_bytes(),
+        "mem_not_counted_for_evict" => e.core.exempt_bytes(),
             Gauge "redis_mem_not_counted_for_eviction_bytes": "Memory in use that does not count against the limit.";
         "mem_replication_backlog" => f.backlog,
             Gauge "redis_mem_replication_backlog_bytes": "Memory of the backlog.";
-        "mem_total_replication_buffers" => services.membership.log().memory_bytes() as u64 + services.membership.replication_report(e.steady_ms()).stored_bytes,
+        "mem_total_replication_buffers" => services.membership.log().memory_bytes() as u64 + services.membership.replication_report(e.core.steady_ms()).stored_bytes,
             Gauge "redis_mem_total_replication_buffers_bytes": "The backlog and what slow replicas hold back, in memory or on disk.";
         "mem_clients_slaves" => f.replicas,
             Gauge "redis_mem_clients_slaves": "Memory for replicas, in bytes.";

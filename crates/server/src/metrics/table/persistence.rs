@@ -12,7 +12,7 @@ const OK: &[&str; 2] = &["ok", "err"];
 
 pub(super) fn persistence(Source { services, e, .. }: Source, out: &mut Snapshot) {
     let (saving, aof) = (&services.persistence.saving, services.membership.aof());
-    let now_ms = e.steady_ms();
+    let now_ms = e.core.steady_ms();
     // A missing base counts as being rewritten as soon as it is needed, unless something delays the rewrite.
     let is_rewriting = aof.is_rewriting()
         || aof.lacks_base() && aof.stats().failed_rewrites == 0 && !services.membership.loading().awaits_data();

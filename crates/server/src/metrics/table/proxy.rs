@@ -10,7 +10,7 @@ const REASON: Labels = &[("reason", RECORD_ID)];
 const NAMED_MAX: usize = 3;
 
 pub(super) fn proxy(Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let search = services.relay.core().search(e.steady_ms());
+    let search = services.relay.core().search(e.core.steady_ms());
     rows!(out,
         "proxy_has_primary" => search.obstacle.is_none(),
             Gauge "rekindle_proxy_has_primary": "1 while the primary answers the proxy.";

@@ -22,7 +22,7 @@ const CERTIFICATE: Labels = &[("certificate", RECORD_ID)];
 const LIMIT: Labels = &[("class", RECORD_ID), ("limit", "_limit")];
 
 pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snapshot) {
-    let uptime_s = (e.steady_ms() - services.facts.started_ms) / 1000;
+    let uptime_s = (e.core.steady_ms() - services.facts.started_ms) / 1000;
     rows!(out,
         "redis_version" => REDIS_VERSION;
         "redis_git_sha1" => "00000000";
@@ -70,7 +70,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         rows!(out, "group_migration_lock" => e.config().migration_lock;);
     }
     if let Some(deadline_ms) = services.membership.stop_deadline_ms() {
-        rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.steady_ms()).max(0););
+        rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.core.steady_ms()).max(0););
     }
     let of_port = |name, port: i64| (port > 0).then_some((name, &e.config().bind.0[..], Some(port)));
     let socket = [e.config().unixsocket.get().to_owned()];
@@ -95,7 +95,7 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
             Gauge "redis_up": "Always 1. For a server that is down, Prometheus sets the series up to 0.";
         "_" => 1,
             Gauge "redis_instance_info" by INSTANCE: "Always 1; the labels describe the server.";
-        "_" => (e.store().now_ms - (e.steady_ms() - services.facts.started_ms)) / 1000,
+        "_" => (e.store().now_ms - (e.core.steady_ms() - services.facts.started_ms)) / 1000,
             Gauge "redis_start_time_seconds": "Unix time at which the server started.";
         "_" => 1,
             Gauge "rekindle_build_info" by BUILD: "Always 1; the labels describe the program.";

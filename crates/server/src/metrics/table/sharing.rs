@@ -5,7 +5,7 @@ use super::{Snapshot, Source, rows};
 use shared::Kind;
 
 pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
-    let (config, table) = (e.config(), e.sharing().table());
+    let (config, table) = (e.config(), e.sharing.table());
     // Keep only the digest's upper 32 bits, because a Prometheus sample is a double and cannot hold all 64.
     let as_sample = |digest: u64| digest >> 32;
     rows!(out,
@@ -29,11 +29,11 @@ pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
             Gauge "rekindle_shared_digest": "Checksum of the table. The members of a group have the same one at the same offset.";
         "_" => as_sample(table.cluster_digest()),
             Gauge "rekindle_shared_cluster_digest": "Checksum of the entries that all shards of a cluster have in the end.";
-        "shared_unapplied" => e.sharing().unapplied(),
+        "shared_unapplied" => e.sharing.unapplied(),
             Gauge "rekindle_shared_unapplied": "Shared entries that this server should apply and cannot.";
-        "shared_files_granting" => e.sharing().disagreement().granting,
+        "shared_files_granting" => e.sharing.disagreement().granting,
             Gauge "rekindle_shared_files_granting": "Shared users to which this server's files give a password or a right that the group does not.";
-        "shared_files_lacking" => e.sharing().disagreement().lacking,
+        "shared_files_lacking" => e.sharing.disagreement().lacking,
             Gauge "rekindle_shared_files_lacking": "Shared users that this server's files lack, or lack a right of.";
         "shared_local_users" => config.replicate_acl_local.0.len(),
             Gauge "rekindle_shared_local_users": "Names in replicate-acl-local.";

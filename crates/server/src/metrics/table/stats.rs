@@ -6,7 +6,7 @@ use acl::log::Reason;
 pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
     let (s, moves) = (e.stats(), services.defragmenter.moves());
     let store = &e.store().stats;
-    let over_memory_ms = s.over_memory_ms(e.steady_ms());
+    let over_memory_ms = s.over_memory_ms(e.core.steady_ms());
     rows!(out,
         "total_connections_received" => s.connections,
             Counter "redis_connections_received_total": "Accepted connections.";
@@ -86,8 +86,8 @@ pub(super) fn stats(Source { services, e, .. }: Source, out: &mut Snapshot) {
             Gauge "redis_defrag_key_hits": "Keys that defragmentation moved.";
         "active_defrag_key_misses" => moves.skipped_keys,
             Gauge "redis_defrag_key_misses": "Keys that defragmentation skipped.";
-        "total_active_defrag_time" => services.defragmenter.total_ms(e.steady_ms());
-        "current_active_defrag_time" => services.defragmenter.current_ms(e.steady_ms());
+        "total_active_defrag_time" => services.defragmenter.total_ms(e.core.steady_ms());
+        "current_active_defrag_time" => services.defragmenter.current_ms(e.core.steady_ms());
         "tracking_total_keys" => e.store().tracking.keys(),
             Gauge "redis_tracking_total_keys": "Keys that clients cache.";
         "tracking_total_items" => e.store().tracking.items,

@@ -220,7 +220,7 @@ impl World {
             if self.accepted(at) != first || !first.contains(&login) {
                 return Err(format!("the server {at} ends with {:?}, and the first with {first:?}", self.accepted(at)));
             }
-            if self.is_cluster() && server.engine.sharing().table().forgettable_bytes() > 0 {
+            if self.is_cluster() && server.engine.sharing.table().forgettable_bytes() > 0 {
                 return Err(format!("the server {at} never forgets its deletions"));
             }
         }
@@ -390,7 +390,7 @@ impl World {
         let node = &mut self.nodes[at];
         node.server.files.snapshot = Some(node.server.snapshot());
         node.snapshot_position = node.position;
-        let has_users = self.shares && node.server.engine.sharing().table().shares(&Kind::User);
+        let has_users = self.shares && node.server.engine.sharing.table().shares(&Kind::User);
         node.knows.with_data = has_users.then(|| node.knows.now.clone());
     }
 
@@ -446,7 +446,7 @@ impl World {
         (shard.history, shard.stream, shard.spreader) = (shard.history + 1, Vec::new(), Spreader::default());
         let node = &mut self.nodes[shard.primary];
         node.position = Some((shard.history, 0));
-        node.server.engine.set_entries_current_until(i64::MIN);
+        node.server.engine.sharing.set_entries_current_until(i64::MIN);
     }
 
     // What the servers do by themselves.
@@ -482,7 +482,7 @@ impl World {
                 node.position = Some((*history, stream.len()));
                 // What the primary has lost is lost, as any write.
                 node.knows.retain(|login| known.contains(login));
-                if self.shares && !snapshot.is_empty() && node.server.engine.sharing().table().shares(&Kind::User) {
+                if self.shares && !snapshot.is_empty() && node.server.engine.sharing.table().shares(&Kind::User) {
                     node.knows.now = known;
                 }
             }
@@ -493,14 +493,14 @@ impl World {
     fn pass_time(&mut self) {
         self.now_ms += STEP_MS;
         for node in &mut self.nodes {
-            node.server.engine.set_time(self.now_ms);
+            node.server.engine.core.set_time(self.now_ms);
             node.server.tick();
         }
         if self.is_cluster() {
             for shard in 0..self.shards.len() {
                 self.spread(shard);
             }
-            let digest = |shard: &Shard| self.nodes[shard.primary].server.engine.sharing().table().cluster_digest();
+            let digest = |shard: &Shard| self.nodes[shard.primary].server.engine.sharing.table().cluster_digest();
             if self.shards.iter().all(|shard| digest(shard) == digest(&self.shards[0])) {
                 self.stale_shard = None;
             }
@@ -518,12 +518,12 @@ impl World {
             |other: &Shard| Primary { id: other.primary, is_failing: is_cut_off || other.is_cut_off, has_slots: true };
         let others: Vec<_> = self.shards.iter().filter(|other| other.primary != own).map(seen).collect();
         let mut events = std::collections::VecDeque::from([Event::Primaries { own, others: others.clone() }]);
-        for change in self.nodes[own].server.engine.take_cluster_changes() {
+        for change in self.nodes[own].server.engine.sharing.take_cluster_changes() {
             events.push_back(Event::Changed { keys: change.keys, waiter: (), patience_ms: 3000 });
         }
         events.push_back(Event::Tick);
         while let Some(event) = events.pop_front() {
-            let table = self.nodes[own].server.engine.sharing().table();
+            let table = self.nodes[own].server.engine.sharing.table();
             for action in self.shards[shard].spreader.handle(self.now_ms, table, event) {
                 match action {
                     Action::Send { to, exchange, record } => {
@@ -534,21 +534,23 @@ impl World {
                     }
                     Action::Forget { has_other_shards } => {
                         self.trace.push(format!("{own}: forgets"));
-                        self.nodes[own].server.engine.forget_deleted_users(has_other_shards);
+                        let engine = &mut self.nodes[own].server.engine;
+                        engine.sharing.forget_deleted_users(&mut engine.core, has_other_shards);
                     }
                     Action::Release(..) | Action::Report(..) => {}
                 }
             }
         }
         let until_ms = if self.shards[shard].spreader.is_current() { i64::MAX } else { i64::MIN };
-        self.nodes[own].server.engine.set_entries_current_until(until_ms);
+        self.nodes[own].server.engine.sharing.set_entries_current_until(until_ms);
     }
 
     fn merge(&mut self, from: usize, to: usize, record: Record) -> Result<Answer, Trouble> {
-        let record = self.nodes[from].server.engine.sealed(record).encode();
+        let record =
+            self.nodes[from].server.engine.sharing.sealed(&self.nodes[from].server.engine.core, record).encode();
         let reply = self.nodes[to].server.run(&[b"SHARED", b"MERGE", to.to_string().as_bytes(), &record]);
         assert!(reply.starts_with(b"$"), "{}", String::from_utf8_lossy(&reply));
-        let [sent, digest] = [from, to].map(|at| self.nodes[at].server.engine.sharing().table().cluster_digest());
+        let [sent, digest] = [from, to].map(|at| self.nodes[at].server.engine.sharing.table().cluster_digest());
         if sent == digest {
             let both: Logins = self.nodes[from].knows.now.union(&self.nodes[to].knows.now).cloned().collect();
             self.nodes[from].knows.now.clone_from(&both);

@@ -24,14 +24,14 @@ pub(super) struct Files {
 
 impl Files {
     fn save_users(&mut self, engine: &mut Engine) {
-        if let Some(record) = engine.users_to_save() {
+        if let Some(record) = engine.sharing.users_to_save() {
             self.saved_users = Some(record.encode());
         }
     }
 
     fn rewrite(&mut self, engine: &mut Engine, purpose: Rewrite) -> Result {
-        self.config = engine.rewritten_config(&self.config, purpose)?;
-        engine.note_config_rewritten(purpose);
+        self.config = engine.sharing.rewritten_config(&engine.core, &self.config, purpose)?;
+        engine.sharing.note_config_rewritten(&mut engine.core, purpose);
         Ok(())
     }
 }
@@ -40,11 +40,11 @@ impl Host for Files {
     fn command(&mut self, command: HostCommand, engine: &mut Engine, args: &Args) -> Result {
         let no_file = || Error::fixed("ERR no ACL file");
         if command == HostCommand::AclLoad {
-            engine.load_acl_file(self.acl.as_deref().ok_or_else(no_file)?)?;
+            engine.sharing.load_acl_file(&mut engine.core, self.acl.as_deref().ok_or_else(no_file)?)?;
             self.save_users(engine);
         } else if command == HostCommand::AclSave {
             self.acl = Some(acl::file::rewrite(self.acl.as_deref().ok_or_else(no_file)?, &engine.acl().users));
-            engine.note_acl_file_saved();
+            engine.sharing.note_acl_file_saved(&mut engine.core);
             self.save_users(engine);
         } else if command == HostCommand::ConfigRewrite {
             self.rewrite(engine, Rewrite::Options)?;
@@ -53,10 +53,10 @@ impl Host for Files {
             assert_eq!(command, HostCommand::ConfigSet);
             let (option, mut next) = (options::find(&args[2]).expect("it is an option"), engine.config().clone());
             option.parse(&mut next, &[&args[3]]).expect("it is a value");
-            let shared = engine.prepare_shared_settings(&[option], &next)?;
-            engine.set_options(&[option], &next, shared);
+            let shared = engine.sharing.prepare_shared_settings(&mut engine.core, &[option], &next)?;
+            engine.sharing.set_options(&mut engine.core, &[option], &next, shared);
         }
-        engine.out().ok();
+        engine.core.out().ok();
         Ok(())
     }
 }
@@ -83,25 +83,32 @@ impl Server {
         config.load(&files.config, &mut |_| Err("no includes".into())).expect("a server has written the file");
         (config.replicate_acl, config.cluster_enabled) = (shares, id.is_some());
         let mut server = Self { engine: Engine::new(config, 1, || 0), files, id };
-        server.engine.set_time(now_ms);
+        server.engine.core.set_time(now_ms);
         if let Some(text) = &server.files.acl {
-            server.engine.start_with_acl_file(text).expect("a server has written the file");
+            server
+                .engine
+                .sharing
+                .start_with_acl_file(&mut server.engine.core, text)
+                .expect("a server has written the file");
         }
         if let Some(bytes) = &server.files.saved_users {
-            server.engine.start_with_saved_users(Record::parse(bytes).expect("an engine has encoded it"));
+            server.engine.sharing.start_with_saved_users(
+                &mut server.engine.core,
+                Record::parse(bytes).expect("an engine has encoded it"),
+            );
         }
         server.set_role(is_replica);
         if let Some(record) = &server.files.snapshot {
-            server.engine.replace_shared(&table_of(record));
+            server.engine.sharing.replace_shared(&mut server.engine.core, &table_of(record));
         }
         server
     }
 
     pub fn set_role(&mut self, is_replica: bool) {
         let conditions = if is_replica { Conditions::READ_ONLY } else { Conditions::default() };
-        self.engine.apply(Status { is_replica, records: !is_replica, conditions, ..self.engine.status().clone() });
+        self.engine.apply(Status { is_replica, records: !is_replica, conditions, ..self.engine.core.status().clone() });
         if let Some(id) = self.id {
-            self.engine.set_place(id.to_string(), if is_replica { Place::Replica } else { Place::Primary });
+            self.engine.sharing.set_place(id.to_string(), if is_replica { Place::Replica } else { Place::Primary });
         }
     }
 
@@ -111,9 +118,9 @@ impl Server {
     }
 
     pub fn tick(&mut self) {
-        self.engine.update_sharing();
+        self.engine.sharing.update_sharing(&mut self.engine.core);
         let has_older_state = self.files.snapshot.is_some() || self.files.saved_users.is_some();
-        if let Some(record) = self.engine.users_to_save_again().filter(|_| has_older_state) {
+        if let Some(record) = self.engine.sharing.users_to_save_again().filter(|_| has_older_state) {
             self.files.saved_users = Some(record.encode());
         }
     }
@@ -124,14 +131,14 @@ impl Server {
     }
 
     pub fn sync_fully(&mut self, snapshot: &[u8]) {
-        self.engine.expect_primarys_table();
-        self.engine.replace_shared(&table_of(snapshot));
+        self.engine.sharing.expect_primarys_table();
+        self.engine.sharing.replace_shared(&mut self.engine.core, &table_of(snapshot));
     }
 
     /// What it has added to its replication stream since the last call.
     pub fn take_stream(&mut self) -> Vec<u8> {
         let mut stream = Vec::new();
-        self.engine.take_effects(|bytes| stream.extend_from_slice(bytes));
+        self.engine.core.take_effects(|bytes| stream.extend_from_slice(bytes));
         stream
     }
 
@@ -148,11 +155,11 @@ impl Server {
     }
 
     fn run_requests(&mut self, mut bytes: &[u8], is_primary: bool) -> Vec<u8> {
-        let key: ClientKey = self.engine.add_client("127.0.0.1:1".into(), "127.0.0.1:2".into(), -1);
+        let key: ClientKey = self.engine.core.add_client("127.0.0.1:1".into(), "127.0.0.1:2".into(), -1);
         let client = &mut self.engine.clients_mut()[key];
         client.flags.set(ClientFlags::PRIMARY, is_primary);
         (client.logged_in, client.authenticated) = (true, true);
-        self.engine.begin(key);
+        self.engine.core.begin(key);
         while !bytes.is_empty() {
             let (mut spans, limits) = (Vec::new(), Limits { bulk_bytes_max: i64::MAX, authenticated: true });
             let parsed = RequestParser::default().parse(bytes, limits, &mut spans);
@@ -160,7 +167,7 @@ impl Server {
             self.engine.execute(&mut self.files, None, &Args::new(&bytes[..len], &spans));
             bytes = &bytes[len..];
         }
-        self.engine.end();
+        self.engine.core.end();
         let reply = self.engine.clients_mut()[key].out.take_flat();
         self.engine.remove_client(key);
         reply

@@ -68,7 +68,7 @@ impl Streams {
 
     /// The next event for the core.
     pub fn next_event(&mut self, engine: &mut Engine) -> Option<MoveEvent> {
-        if let Some(news) = engine.take_move_news() {
+        if let Some(news) = engine.cluster.take_move_news() {
             for (id, why) in news.failed {
                 self.events.extend(self.job_of(id).map(|job| MoveEvent::Job(job, JobEvent::Broken(why))));
             }
@@ -94,9 +94,9 @@ impl Streams {
 
     /// Makes the running client the stream of a new import job.
     pub fn adopt(&mut self, engine: &mut Engine, job: JobId) {
-        let (key, id) = (engine.current(), engine.client().id);
+        let (key, id) = (engine.core.current(), engine.core.client().id);
         self.imports.insert(job, Import { key, id, heard: (0, 0) });
-        engine.import_from(key, SlotSet::default());
+        engine.cluster.import_from(&mut engine.core, key, SlotSet::default());
     }
 
     /// The client with this id is gone.
@@ -151,8 +151,8 @@ impl Streams {
             }
             MoveAction::Accept(job, slots) => {
                 if let Some(key) = self.imports.get(&job).and_then(|import| import.client(engine)) {
-                    engine.import_from(key, *slots);
-                    engine.output_of(key).ok();
+                    engine.cluster.import_from(&mut engine.core, key, *slots);
+                    engine.core.output_of(key).ok();
                 }
             }
             MoveAction::Send(job, message) => self.send(engine, job, &message),
@@ -163,11 +163,13 @@ impl Streams {
                     if let Some(key) = import.client(engine) {
                         engine.clients_mut().close_after_reply(key);
                     }
-                    engine.end_import(import.id);
+                    engine.cluster.end_import(&mut engine.core, import.id);
                 }
             }
-            MoveAction::Empty(_, slots) => engine.drop_slots(&slots),
-            MoveAction::Restrict { held, sealed, hidden } => engine.restrict_slots(&held, &sealed, &hidden),
+            MoveAction::Empty(_, slots) => engine.cluster.drop_slots(&mut engine.core, &slots),
+            MoveAction::Restrict { held, sealed, hidden } => {
+                engine.cluster.restrict_slots(&mut engine.core, &held, &sealed, &hidden)
+            }
             // The node holds these actions until it may append to the replication stream.
             MoveAction::ListImports(_) | MoveAction::Replicate(_) => {}
         }
@@ -177,21 +179,21 @@ impl Streams {
         let words = syncslots(message.words());
         self.sort_writes(engine);
         if let Some(export) = self.exports.get_mut(&job) {
-            let is_busy = || export.outflow.slots().is_some_and(|slots| engine.has_migrating_keys_in(slots));
+            let is_busy = || export.outflow.slots().is_some_and(|slots| engine.cluster.has_migrating_keys_in(slots));
             if *message == Message::Paused && is_busy() {
                 export.owes_paused = true;
             } else {
                 export.outflow.push_words(words.iter().map(String::as_bytes));
             }
         } else if let Some(key) = self.imports.get(&job).and_then(|import| import.client(engine)) {
-            resp::encode_command(&mut engine.output_of(key).buf, words.iter().map(String::as_bytes));
+            resp::encode_command(&mut engine.core.output_of(key).buf, words.iter().map(String::as_bytes));
         }
     }
 
     /// Gives each export the writes to its slots. The engine keeps writes only while an export wants them.
     fn sort_writes(&mut self, engine: &mut Engine) {
         let keeps = self.exports.values().any(|export| export.outflow.slots().is_some());
-        engine.take_slot_writes(keeps, |slot, db, command| {
+        engine::engine::cluster::take_slot_writes(&mut engine.core, keeps, |slot, db, command| {
             let mut outflows = self.exports.values_mut().map(|export| &mut export.outflow);
             if let Some(outflow) = outflows.find(|outflow| outflow.slots().is_some_and(|slots| slots.contains(slot))) {
                 outflow.push_write(db, command);
@@ -211,8 +213,8 @@ impl Streams {
         let engine = &mut *cx.engine;
         for (job, import) in &mut self.imports {
             let bytes = import.client(engine).map_or(0, |key| engine.clients()[key].traffic.received_bytes);
-            if bytes > import.heard.0 && engine.steady_ms() >= import.heard.1 + HEARD_MS {
-                import.heard = (bytes, engine.steady_ms());
+            if bytes > import.heard.0 && engine.core.steady_ms() >= import.heard.1 + HEARD_MS {
+                import.heard = (bytes, engine.core.steady_ms());
                 self.events.push_back(MoveEvent::Job(*job, JobEvent::Heard));
             }
         }
@@ -234,7 +236,7 @@ impl Streams {
                 slowed = SlotSet::from_bytes(&std::array::from_fn(|at| slowed.as_bytes()[at] | slots.as_bytes()[at]));
             }
         }
-        cx.engine.slow_slots(&slowed);
+        cx.engine.cluster.slow_slots(&mut cx.engine.core, &slowed);
     }
 }
 

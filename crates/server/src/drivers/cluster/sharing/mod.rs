@@ -135,15 +135,19 @@ impl Sharing {
     /// Gives the spreader what has happened in this round.
     #[inline]
     pub fn end_round(&mut self, engine: &mut Engine, core: &Cluster, encryption: &Encryption) {
-        let changes = engine.take_cluster_changes();
-        if engine.spreads_entries() || self.view.is_some() || !changes.is_empty() || !self.answers.is_empty() {
+        let changes = engine.sharing.take_cluster_changes();
+        if engine.sharing.spreads_entries(&engine.core)
+            || self.view.is_some()
+            || !changes.is_empty()
+            || !self.answers.is_empty()
+        {
             self.run(engine, core, encryption, changes);
         }
     }
 
     fn run(&mut self, engine: &mut Engine, core: &Cluster, encryption: &Encryption, changes: Vec<ClusterChange>) {
-        let (now_ms, mut events) = (engine.steady_ms(), Vec::new());
-        let view = engine.spreads_entries().then(|| core.slots_version());
+        let (now_ms, mut events) = (engine.core.steady_ms(), Vec::new());
+        let view = engine.sharing.spreads_entries(&engine.core).then(|| core.slots_version());
         if std::mem::replace(&mut self.view, view) != view {
             events.push(if view.is_some() { primaries(core) } else { Event::Stopped });
         }
@@ -173,11 +177,11 @@ impl Sharing {
         }
 
         for event in events {
-            for action in self.spreader.handle(now_ms, engine.sharing().table(), event) {
+            for action in self.spreader.handle(now_ms, engine.sharing.table(), event) {
                 self.carry_out(engine, core, encryption, action);
             }
         }
-        engine.set_entries_current_until(if self.spreader.is_current() { lease_end_ms } else { i64::MIN });
+        engine.sharing.set_entries_current_until(if self.spreader.is_current() { lease_end_ms } else { i64::MIN });
     }
 
     fn carry_out(
@@ -192,15 +196,17 @@ impl Sharing {
             Action::Send { to, exchange, record } => {
                 let (address, connector) = (address_of(core, config, to), encryption.connector(config));
                 let login = crate::config::login(config);
-                let probe = engine.sealed(Record::default());
-                let record = (!record.entries.is_empty()).then(|| engine.sealed(record));
+                let probe = engine.sharing.sealed(&engine.core, Record::default());
+                let record = (!record.entries.is_empty()).then(|| engine.sharing.sealed(&engine.core, record));
                 let link = self.links.remove(&to);
                 Exchange { to, address, connector, login, probe, record, link }.start(self.threads.clone(), exchange);
             }
-            Action::Forget { has_other_shards } => engine.forget_deleted_users(has_other_shards),
+            Action::Forget { has_other_shards } => {
+                engine.sharing.forget_deleted_users(&mut engine.core, has_other_shards)
+            }
             Action::Release(Some(reply), outcome) => {
                 let outcome = outcome.map_err(|shortfall| error_for(core, config, shortfall));
-                engine.release_reply(&reply, outcome);
+                engine::engine::sharing::release_reply(&mut engine.core, &reply, outcome);
             }
             Action::Release(None, _) => {}
             Action::Report(id, trouble) => report(&name_of(core, config, id), trouble),
