@@ -1,7 +1,7 @@
 //! Fail-overs between containers, by each of Docker's ways to take one away.
 
-use crate::containers::engine::{Engine, LIMIT, join_network_of};
-use crate::containers::figures::report;
+use super::figures::report;
+use crate::support::docker::{Engine, LIMIT, join_network_of};
 use crate::support::{Killed, wait_until};
 use redis::sentinel::{Sentinel, SentinelNodeConnectionInfo};
 use redis::{Commands, RedisConnectionInfo, RedisResult};

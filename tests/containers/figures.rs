@@ -1,6 +1,6 @@
 //! How soon a container serves.
 
-use crate::containers::engine::{Engine, LIMIT, release_program};
+use crate::support::docker::{Engine, LIMIT, release_program};
 use crate::support::{Client, wait_until};
 use std::time::{Duration, Instant};
 

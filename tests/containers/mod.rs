@@ -8,7 +8,6 @@
 //! `.ci/packages`, the times that are otherwise only printed must keep their limits.
 
 mod chart;
-mod engine;
 mod failover;
 mod figures;
 mod package;

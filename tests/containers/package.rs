@@ -1,6 +1,6 @@
 //! The Debian package on machines whose administrator has files, tools and services of their own.
 
-use crate::containers::engine::Engine;
+use crate::support::docker::Engine;
 
 const BOOT: &str = r#""$REPOSITORY/tests/containers/debian/boot" host redis-sentinel"#;
 

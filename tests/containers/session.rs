@@ -1,6 +1,6 @@
 //! Replays the `console` blocks of documents with a container engine at hand.
 
-use crate::containers::engine::{Engine, LIMIT};
+use crate::support::docker::{Engine, LIMIT};
 use crate::support::session::{self, Terminal};
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The image under Swarm, which counts a task as started only when its health check has passed.
 
-use crate::containers::engine::Engine;
+use crate::support::docker::Engine;
 
 /// Docker's own time for something, in milliseconds.
 fn time_of(engine: &Engine, object: &str, field: &str) -> i64 {

@@ -1,6 +1,6 @@
 //! Sessions at a terminal: those of the documents, and those in `sessions/`, which check more than a reader wants to type.
 
-use crate::containers::engine::Engine;
+use crate::support::docker::Engine;
 
 fn replay(document: &str) {
     let Some(engine) = Engine::start() else { return };

@@ -1,7 +1,8 @@
 //! Applications as the user `app` of a group from `rekindle init`.
 
-use super::{JOBS, LIMIT, Language, printed};
+use super::{LIMIT, printed};
 use crate::support::groups::shop::Shop;
+use crate::support::languages::{JOBS, Language};
 use crate::support::session::document;
 use crate::support::{Product, free_range, have, missing, ours};
 use base::rights::Role;

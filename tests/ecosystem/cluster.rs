@@ -2,9 +2,9 @@
 //!
 //! A writer prints a line for every 50 writes. When its input ends, it reads all keys back and prints how many are wrong.
 
-use super::Language;
-use crate::it::cluster::{Nodes, expect, ok, reshard};
 use crate::support::Product;
+use crate::support::groups::nodes::{Nodes, expect, ok, reshard};
+use crate::support::languages::Language;
 use crate::support::waiting::{Ending, SILENCE_LIMIT};
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;

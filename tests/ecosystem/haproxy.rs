@@ -1,7 +1,7 @@
 //! `deploy/haproxy/haproxy.cfg` in Debian's HAProxy, with this test's addresses: no client stays on a replica.
 
-use super::group::{Change, Group, Layout};
 use crate::support::client::text;
+use crate::support::groups::changing::{Change, Group, Layout};
 use crate::support::session::document;
 use crate::support::{Client, Folder, Killed, PATIENCE, free_port, have, wait_until};
 use std::process::Command;

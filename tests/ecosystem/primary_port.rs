@@ -6,9 +6,9 @@
 //!
 //! `PRIMARY_PORT_ROUNDS` says how often the primary changes. With `--nocapture` the tests print each writer's longest gap.
 
-use super::group::{Change, Group, Layout};
-use super::{JOBS, Language};
 use crate::support::client::texts;
+use crate::support::groups::changing::{Change, Group, Layout};
+use crate::support::languages::{JOBS, Language};
 use crate::support::proxy::{Proxy, Route, Shape, loopback};
 use crate::support::waiting::Ending;
 use crate::support::{Killed, PATIENCE, Server, have, missing, wait_until};

@@ -1,10 +1,11 @@
 //! The archiver follows each new primary, and a restore has the writes of all of them.
 
 use super::writes::{Writes, through, to};
-use crate::support::archive::{Archive, address};
+use crate::support::archive::Archive;
 use crate::support::data::assert_same;
 use crate::support::groups::replicas::Group;
 use crate::support::groups::shop::Shop;
+use crate::support::lookups::address;
 use crate::support::{PATIENCE, Product, wait_until};
 
 #[test]

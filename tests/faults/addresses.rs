@@ -1,6 +1,6 @@
 //! Which addresses a server takes for its own.
 
-use super::net::{Net, ip};
+use crate::support::hosts::net::{Net, ip};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{PATIENCE, Product, missing, ours, wait_until};
 use std::process::Command;

@@ -5,9 +5,6 @@
 //! `REQUIRE_PEERS=1`. Each test has a network of its own, so that all may run at once.
 
 mod addresses;
-mod net;
 mod quorum;
 mod tests;
 mod whole_product;
-mod world;
-mod writer;

@@ -1,8 +1,8 @@
 //! The faults, each over groups of different makers.
 
-use crate::faults::world::{Plan, SENTINEL, World};
-use crate::faults::writer::{Outcome, Writer};
 use crate::support::Product::{Ours, Redis};
+use crate::support::hosts::world::{Plan, SENTINEL, World};
+use crate::support::hosts::writer::{Outcome, Writer};
 use crate::support::sentinel::NAME;
 use crate::support::time_bounds::expect_within;
 use crate::support::{PATIENCE, have};

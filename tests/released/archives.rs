@@ -2,8 +2,9 @@
 
 use super::{FIXTURES, assert_holds, fixtures, run_file};
 use crate::support::archive::disaster::{Disaster, KEYS, assert_warns};
-use crate::support::archive::{Archive, address, join_an_earlier_save};
+use crate::support::archive::{Archive, join_an_earlier_save};
 use crate::support::groups::nodes::{Nodes, ok};
+use crate::support::lookups::address;
 use crate::support::sentinel::Group;
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
 use std::path::Path;

@@ -294,3 +294,12 @@ impl Client {
         false
     }
 }
+
+pub fn id_of(session: &mut Client) -> String {
+    let Value::Int(id) = session.call(&["CLIENT", "ID"]) else { panic!("an ID is a number") };
+    id.to_string()
+}
+
+pub fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}

@@ -3,17 +3,24 @@
 
 pub mod admission;
 pub mod archive;
+pub mod big_reads;
 pub mod certificates;
 pub mod client;
 pub mod container;
 pub mod data;
+pub mod docker;
 pub mod faulty_disk;
 pub mod firewall;
 pub mod groups;
+pub mod hosts;
 pub mod impostor;
+pub mod kept_copies;
+pub mod languages;
+pub mod listening;
 pub mod load;
 pub mod logs;
 pub mod long_link;
+pub mod lookups;
 pub mod memory;
 pub mod monitoring;
 mod ports;
@@ -26,8 +33,10 @@ pub mod signals;
 mod skipping;
 pub mod small_disk;
 pub mod stalled_backup;
+pub mod starts;
 pub mod system;
 pub mod time_bounds;
+pub mod up;
 pub mod waiting;
 pub mod watchdog;
 

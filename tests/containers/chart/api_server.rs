@@ -1,8 +1,8 @@
 //! Installs and upgrades of the chart on a real kube-apiserver with its etcd. Nothing runs the pods.
 
 use super::{CHART, EVERYTHING, LAYOUTS, Tools};
-use crate::containers::engine::LIMIT;
 use crate::support::certificates::Certificates;
+use crate::support::docker::LIMIT;
 use crate::support::{Killed, free_port, holds_within, wait_until};
 use serde_json::{Value, json};
 use std::fs::{self, File};

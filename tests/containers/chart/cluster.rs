@@ -1,8 +1,8 @@
 //! A real Kubernetes cluster for one test: the script `node` runs it, with images that Docker has built.
 
 use super::Tools;
-use crate::containers::engine::{Engine, LIMIT, ROOT};
 use crate::support::certificates::Certificates;
+use crate::support::docker::{Engine, LIMIT, ROOT};
 use crate::support::{holds_within, missing};
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};

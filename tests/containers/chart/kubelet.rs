@@ -35,7 +35,7 @@ impl<'a> Release<'a> {
     /// The reply to a command that goes through the Service.
     fn call(&self, words: &[&str]) -> resp::Value {
         let mut client = connect(&self.address, self.user, &self.password).expect("the Service takes a connection");
-        client.set_limit(crate::containers::engine::LIMIT);
+        client.set_limit(crate::support::docker::LIMIT);
         client.call(words)
     }
 

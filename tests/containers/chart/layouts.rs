@@ -2,7 +2,7 @@
 
 use super::pods::{PASSWORD, Pods, SECURED};
 use super::writer::Writer;
-use crate::containers::engine::LIMIT;
+use crate::support::docker::LIMIT;
 use crate::support::wait_until;
 
 /// A writer that takes the pods in turn, as the main Service would.

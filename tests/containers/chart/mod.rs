@@ -11,7 +11,7 @@ mod pods;
 mod sidecar;
 mod writer;
 
-use crate::containers::engine::ROOT;
+use crate::support::docker::ROOT;
 use crate::support::{Folder, free_port, missing};
 use base::rights::Role;
 use serde_json::{Value, json};

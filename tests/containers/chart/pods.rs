@@ -2,8 +2,8 @@
 //! mounts, user and readiness probes. As in Kubernetes, a pod keeps its name and its volume, and gets a new address at each start.
 
 use super::Tools;
-use crate::containers::engine::{Engine, LIMIT};
 use crate::support::certificates::Certificates;
+use crate::support::docker::{Engine, LIMIT};
 use crate::support::holds_within;
 use serde_json::Value;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! A client of the main Service, which adds numbers to a set and remembers those that were acknowledged.
 
-use crate::containers::engine::LIMIT;
 use crate::support::Client;
+use crate::support::docker::LIMIT;
 use crate::support::load::{Load, Pace, Reconnecting};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 //! `compare.py` fetches and runs them. `local_reads.py` runs others of redis-py's through `primary-port`, and `through_proxy.py`
 //! through `rekindle proxy`. Each suite takes minutes.
 
-use super::JOBS;
+use crate::support::languages::JOBS;
 use crate::support::{have, program};
 use std::path::Path;
 use std::process::Command;

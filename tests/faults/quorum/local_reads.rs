@@ -1,9 +1,9 @@
 //! Faults while all clients use `primary-port`, and replicas answer their reads.
 
-use super::history::History;
-use super::load::HOSTS;
 use super::round::{ALL, Round, others, rounds};
-use crate::faults::world::SERVER;
+use crate::support::hosts::callers::HOSTS;
+use crate::support::hosts::history::History;
+use crate::support::hosts::world::SERVER;
 use crate::support::{Client, PATIENCE, client, holds_within, wait_until};
 use std::time::Duration;
 

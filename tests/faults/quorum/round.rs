@@ -1,9 +1,9 @@
 //! One round: a new group under load, a fault, the recovery, and the verdict.
 
-use super::history::{History, Step};
-use super::load::{Load, read_all};
-use crate::faults::world::{SERVER, World};
 use crate::support::Product::{Ours, Redis};
+use crate::support::hosts::callers::{Load, read_all};
+use crate::support::hosts::history::{History, Step};
+use crate::support::hosts::world::{SERVER, World};
 use crate::support::{client, have};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

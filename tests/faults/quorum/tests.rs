@@ -1,9 +1,9 @@
 //! The faults. A plain test run has time for only some of them; `.ci/nightly` runs the ignored ones too.
 
-use super::history::History;
-use super::load::HOSTS;
 use super::round::{ALL, Failover, Round, others, rounds};
-use crate::faults::world::Node;
+use crate::support::hosts::callers::HOSTS;
+use crate::support::hosts::history::History;
+use crate::support::hosts::world::Node;
 use resp::Value;
 use std::ops::Range;
 use std::time::Instant;

@@ -6,10 +6,10 @@
 //! The two programs of web requests count their errors instead.
 
 use super::balancer::{self, BALANCER, Balancer};
-use super::proxy::Proxy;
-use super::site::{CLIENT_HOSTS, Site, wait_for};
-use crate::ecosystem::Language;
-use crate::faults::net::ip;
+use crate::support::hosts::net::ip;
+use crate::support::hosts::proxy::Proxy;
+use crate::support::hosts::site::{CLIENT_HOSTS, Site, wait_for};
+use crate::support::languages::Language;
 use crate::support::{Killed, have, signals};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::collections::BTreeSet;

@@ -1,8 +1,8 @@
 //! HAProxy with the configuration that `rekindle init --address` has written, unchanged.
 
-use super::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
-use crate::faults::net::ip;
 use crate::support::groups::shop::Running;
+use crate::support::hosts::net::ip;
+use crate::support::hosts::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
 use crate::support::{Client, have};
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,16 +1,17 @@
 //! HAProxy with the configuration of `rekindle init`, for machines with host names. All run in one network namespace.
 
-use super::site::wait_for;
-use crate::faults::net::{Net, ip};
 use crate::support::admission::admit;
 use crate::support::groups::deployment::PATIENT_TIMERS;
 use crate::support::groups::shop::Running;
+use crate::support::hosts::net::{Net, ip};
+use crate::support::hosts::site::wait_for;
 use crate::support::{Client, Folder, have, missing, program};
 use std::fs;
 use std::net::UdpSocket;
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 const PORTS: [u16; 3] = [7000, 7003, 7006];

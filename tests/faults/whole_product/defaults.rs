@@ -1,10 +1,10 @@
 //! What a new group does at its limit of memory, and after a power cut with `--durability memory`.
 
-use super::proxy::Proxy;
-use super::site::{CLIENT_HOSTS, Site, wait_for};
-use crate::faults::net::ip;
 use crate::support::Client;
 use crate::support::client::{bulk, text, texts};
+use crate::support::hosts::net::ip;
+use crate::support::hosts::proxy::Proxy;
+use crate::support::hosts::site::{CLIENT_HOSTS, Site, wait_for};
 use resp::Value;
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,8 @@
 //! What befalls the group. Each fault begins with a whole group, and ends with all of the group's machines running and connected.
 
-use super::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
-use crate::faults::net::ip;
-use crate::faults::quorum::load::Load;
+use crate::support::hosts::callers::Load;
+use crate::support::hosts::net::ip;
+use crate::support::hosts::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
 use base::rng::Rng;
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! What becomes of the clients of a replica that loses its power, or that is cut off from the primary.
 
-use super::site::{CLIENT_HOSTS, Site, wait_for};
 use crate::support::Client;
 use crate::support::client::{bulk, is_closing, text};
+use crate::support::hosts::site::{CLIENT_HOSTS, Site, wait_for};
 use crate::support::time_bounds::expect_within;
 use resp::Value;
 use std::time::{Duration, Instant};

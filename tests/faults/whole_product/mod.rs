@@ -14,22 +14,21 @@ mod lost_relays;
 mod narrow_links;
 mod once;
 mod probes;
-mod proxy;
 mod proxy_names;
 mod replies;
-mod site;
 mod timers;
 
-use super::net::ip;
-use super::quorum::history::{Call, KEYS, Step};
-use super::quorum::load::{Load, key_name};
+use crate::support::hosts::callers::{Load, key_name};
+use crate::support::hosts::history::{Call, KEYS, Step};
+use crate::support::hosts::net::ip;
+use crate::support::hosts::site::{self, CLIENT_HOSTS, Site, wait_for};
 use crate::support::waiting::StopAtEnd;
 use crate::support::{Client, Folder, client, ours};
 use base::rng::Rng;
 use faults::Fault;
 use resp::Value;
-use site::{CLIENT_HOSTS, Site, wait_for};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::{Duration, Instant};
 
 const LEAVER: (&str, &str) = ("leaver", "leaver-password");

@@ -1,9 +1,9 @@
 //! A machine whose link drops large packets, in a group from `init` with its own timers (rules 56 and 57).
 
 use super::probes::{FOR_CLIENTS, READY, probe};
-use super::site::{APP_PORT, Site, wait_for};
 use crate::support::client::text;
 use crate::support::holds_within;
+use crate::support::hosts::site::{APP_PORT, Site, wait_for};
 use std::time::{Duration, Instant};
 
 const NARROW_BYTES: usize = 1450;

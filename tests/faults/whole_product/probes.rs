@@ -1,8 +1,8 @@
 //! `/readyz` and `/readyz?for=clients` in partitions and elections.
 
-use super::site::{APP_PORT, Site, wait_for};
-use crate::faults::net::ip;
 use crate::support::holds_within;
+use crate::support::hosts::net::ip;
+use crate::support::hosts::site::{APP_PORT, Site, wait_for};
 use std::io::{Read, Write};
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,9 +1,9 @@
 //! A proxy whose machines have got new addresses, as pods do.
 
-use super::site::wait_for;
-use crate::faults::net::{Net, ip};
 use crate::support::admission::admit;
 use crate::support::groups::shop::Running;
+use crate::support::hosts::net::{Net, ip};
+use crate::support::hosts::site::wait_for;
 use crate::support::time_bounds::expect_within;
 use crate::support::{Client, Folder, have, missing, program};
 use base::machine::PROXY_PORT;

@@ -3,10 +3,10 @@
 //! Groups with different timers run side by side at full load, and each gets the same disturbances at the same moments.
 //! `TIMERS_SECONDS` says for how long. `TIMERS_MS` adds further timers, whose elections are only printed.
 
-use super::proxy::Proxy;
-use super::site::{CLIENT_HOSTS, Site};
 use crate::support::groups::deployment::INIT_FAILOVER_AFTER_MS;
 use crate::support::groups::shop::Running;
+use crate::support::hosts::proxy::Proxy;
+use crate::support::hosts::site::{CLIENT_HOSTS, Site};
 use resp::Value;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,9 +1,10 @@
 //! Whose archive it is: strangers, copies, a group that has changed, and a server that has lost its data.
 
 use super::{Archive, address, now_ms, time};
-use crate::it::cluster::nodes::{self, Nodes, ok};
-use crate::it::quorum::Voters;
 use crate::support::data::assert_same;
+use crate::support::groups::nodes;
+use crate::support::groups::nodes::{Nodes, ok};
+use crate::support::groups::voters::Voters;
 use crate::support::sentinel::Group;
 use crate::support::{PATIENCE, Product, Server, holds_within, ours, products, wait_until};
 use std::time::Duration;

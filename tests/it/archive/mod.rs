@@ -16,4 +16,5 @@ mod stores;
 mod upgrades;
 mod wrong_times;
 
-use crate::support::archive::{Archive, address, now_ms, parse_time, signal, time};
+use crate::support::archive::{Archive, now_ms, parse_time, signal, time};
+use crate::support::lookups::address;

@@ -2,9 +2,10 @@
 
 use super::ledger::{TAGS, Writer, key, read};
 use super::{Archive, address, now_ms};
-use crate::it::cluster::nodes::{self, Nodes, ok, run};
-use crate::it::quorum::Voters;
 use crate::support::client::texts;
+use crate::support::groups::nodes;
+use crate::support::groups::nodes::{Nodes, ok, run};
+use crate::support::groups::voters::Voters;
 use crate::support::router::Router;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, wait_until};

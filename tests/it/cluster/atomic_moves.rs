@@ -1,9 +1,9 @@
 //! Atomic slot migration: moves under writers, streams that break, and nodes that die in the middle.
 
-use super::nodes::{Nodes, flat, ok, run, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
 use crate::support::certificates::Certificates;
 use crate::support::client::{encoded, text, texts};
+use crate::support::groups::nodes::{Nodes, flat, ok, run, view, wait_for};
 use crate::support::load::{Load, Pace};
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
 use resp::Value;

@@ -1,6 +1,6 @@
 //! `MIGRATE` of a big value holds only its key. A target that pauses its writers keeps each move under way for as long as a test needs.
 
-use super::nodes::{Nodes, flat, ok, run, wait_for};
+use crate::support::groups::nodes::{Nodes, flat, ok, run, wait_for};
 use crate::support::{Client, Product};
 
 const LEN: &str = "2000001";

@@ -1,7 +1,7 @@
 //! What each blocking command is told when its slot moves key by key. The peers run the same table.
 
-use super::nodes::{flat, ok, run};
 use super::own_tools::pair;
+use crate::support::groups::nodes::{flat, ok, run};
 use crate::support::{Client, PATIENCE, Product, Server, newest_products, wait_until};
 
 /// Each command, and its error. All keys are in slot 3300, and only the streams exist.

@@ -1,7 +1,7 @@
 //! The links of the bus: bad input, certificates, and a publisher that is faster than a node.
 
-use super::nodes::{Nodes, flat, ok, run, start, wait_for};
 use crate::support::certificates::Certificates;
+use crate::support::groups::nodes::{Nodes, flat, ok, run, start, wait_for};
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, free_node_port, wait_until};
 use std::io::{Read, Write};
 use std::net::TcpStream;

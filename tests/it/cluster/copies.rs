@@ -1,8 +1,8 @@
 //! Copies of the data directories of a running cluster, and nodes of another group.
 
 use super::file::refusal;
-use super::nodes::{Nodes, node, ok, run, start, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
+use crate::support::groups::nodes::{Nodes, node, ok, run, start, view, wait_for};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, free_node_port, peer_products, wait_until};
 use std::fs;
 

@@ -1,8 +1,8 @@
 //! Nodes fail, stop, hand over and come back.
 
-use super::nodes::{KEYS, Nodes, ok, run, view, wait_for};
 use super::traffic::Writer;
 use crate::support::client::is_closing;
+use crate::support::groups::nodes::{KEYS, Nodes, ok, run, view, wait_for};
 use crate::support::{PATIENCE, Product, Server, holds_within, wait_until};
 
 fn epoch(nodes: &Nodes, at: usize) -> u64 {

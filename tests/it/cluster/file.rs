@@ -1,6 +1,6 @@
 //! `nodes.conf` on the disk, and the options that a node needs to start.
 
-use super::nodes::{Nodes, node, ok, run, start, view, wait_for};
+use crate::support::groups::nodes::{Nodes, node, ok, run, start, view, wait_for};
 use crate::support::{Product, Server};
 use std::fs;
 

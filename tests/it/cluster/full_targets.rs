@@ -1,8 +1,7 @@
 //! Atomic moves into a target that is at its `maxmemory`.
 
 use super::atomic_moves::{PATIENT, begin, job, move_slots, wait_for_state};
-use super::nodes::{Nodes, ok, run};
-use super::own_tools::{expect, reshard};
+use crate::support::groups::nodes::{Nodes, expect, ok, reshard, run};
 use crate::support::{PATIENCE, Product, Server, newest, wait_until};
 
 /// Node 0 is the target. It has so many keys of [`VALUE_BYTES`].

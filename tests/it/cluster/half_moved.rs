@@ -1,8 +1,7 @@
 //! A slot whose move has stopped half-way loses no key to `--cluster fix` or to commands by hand.
 
-use super::nodes::{Nodes, ok, run, view, wait_for};
-use super::own_tools::expect;
 use super::tools::cli;
+use crate::support::groups::nodes::{Nodes, expect, ok, run, view, wait_for};
 use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::{PATIENCE, Product, have, holds_within, newest_products};
 use std::time::Duration;

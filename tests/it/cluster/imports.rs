@@ -1,7 +1,7 @@
 //! From a group of `rekindle init`, which has TLS, into a cluster with another authority.
 
-use super::nodes::{KEYS, Nodes, ok, run};
 use crate::support::certificates::Certificates;
+use crate::support::groups::nodes::{KEYS, Nodes, expect, ok, run};
 use crate::support::groups::shop::{Outcome, Shop};
 use crate::support::{BUS_OFFSET, Product, Server, free_node_port, ours};
 use resp::Value;
@@ -75,12 +75,12 @@ fn import_from_a_server_without_tls_cluster_keeps_expiries_and_overwrites_only_i
 
     ok(&source, "SET b moved EX 5000");
     ok(&nodes[0], "SET b own");
-    super::expect(&import, false, "BUSYKEY");
+    expect(&import, false, "BUSYKEY");
     assert_eq!([run(&source, "GET b"), run(&nodes[0], "GET b")], ["moved", "own"]);
 
     ok(&source, "MSET c moved a moved");
     for (flag, left) in [("--cluster-replace --cluster-copy", 3), ("--cluster-replace", 0)] {
-        super::expect(&format!("{import} {flag}"), true, "Importing 3 keys");
+        expect(&format!("{import} {flag}"), true, "Importing 3 keys");
         assert!((4000..=5000).contains(&nodes[0].int(&["TTL", "b"])));
         assert_eq!(nodes[1].int(&["TTL", "c"]), -1);
         assert_eq!(source.int(&["DBSIZE"]), left);

@@ -1,10 +1,10 @@
 //! What an operator does to a running cluster with the stock tool loses no acknowledged write.
 //! `CLUSTER_ROUNDS` says how often each test under load repeats its operation.
 
-use super::nodes::{Nodes, ok, run, start, wait_for};
 use super::tools::{check, cli};
 use super::traffic::{Load, Writer};
 use crate::support::client::texts;
+use crate::support::groups::nodes::{Nodes, ok, run, start, wait_for};
 use crate::support::waiting::Ending;
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
 use std::process::{Command, Stdio};

@@ -1,10 +1,10 @@
 //! In a shard that is a commit quorum, the bus carries a message only when the earlier writes are committed (rule 65).
 
-use super::nodes::{ok, run, wait_for};
 use super::quorum::one_shard;
-use crate::it::quorum::listeners::{SUSPENSION, has_heard};
 use crate::support::PATIENCE;
 use crate::support::client::texts;
+use crate::support::groups::nodes::{ok, run, wait_for};
+use crate::support::listening::{SUSPENSION, has_heard};
 
 #[test]
 fn subscribers_of_other_nodes_hear_of_a_write_only_after_its_commit() {

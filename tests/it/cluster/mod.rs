@@ -52,7 +52,7 @@ mod names;
 mod operators;
 mod own_tools;
 mod partial_jobs;
-pub mod quorum;
+mod quorum;
 mod quorum_clients;
 mod quorum_members;
 mod quorum_moves;
@@ -67,7 +67,3 @@ mod trimming;
 mod up;
 mod upgrades;
 mod verdict;
-
-pub use crate::support::groups::nodes;
-pub use nodes::{Nodes, ok};
-pub use own_tools::{expect, reshard};

@@ -1,6 +1,6 @@
 //! The move of a slot key by key: its open slots reach the replicas, and outlive failovers.
 
-use super::nodes::{Nodes, ok, run, view, wait_for};
+use crate::support::groups::nodes::{Nodes, ok, run, view, wait_for};
 use crate::support::{PATIENCE, Product, have, holds_within, newest};
 
 /// Waits until these nodes show exactly this open slot, or none.

@@ -1,7 +1,6 @@
 //! Host names in `cluster-announce-ip`.
 
-use super::nodes::{KEYS, Nodes, node, ok, run, start, view, wait_for};
-use super::own_tools::{expect, reshard};
+use crate::support::groups::nodes::{KEYS, Nodes, expect, node, ok, reshard, run, start, view, wait_for};
 use crate::support::system::System;
 use crate::support::{Folder, Product};
 use std::fs;

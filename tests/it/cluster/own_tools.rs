@@ -1,30 +1,10 @@
 //! `rekindle benchmark --cluster`, and what `rekindle cli --cluster` does with data: atomic moves, `import` and `backup`.
 
-use super::nodes::{KEYS, Nodes, ok, run, start, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
+use crate::support::groups::nodes::{KEYS, Nodes, expect, ok, outcome, reshard, run, start, view, wait_for};
 use crate::support::waiting::Ending;
 use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, Server, have, newest, ours, program, wait_until};
 use std::process::{Command, Stdio};
-
-/// Whether the program has succeeded, and all that it has printed.
-fn outcome(command: &mut Command) -> (bool, String) {
-    let output = command.env_remove("REDISCLI_AUTH").stdin(Stdio::null()).output().unwrap();
-    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
-}
-
-/// Runs `rekindle` with these words, and expects its success or failure, and a part of its output.
-#[track_caller]
-pub fn expect(line: &str, succeeds: bool, part: &str) -> String {
-    let (has_succeeded, printed) = outcome(Command::new(program()).args(line.split(' ')));
-    assert!(has_succeeded == succeeds && printed.contains(part), "{line}: success is {has_succeeded}\n{printed}");
-    printed
-}
-
-/// The words that move the lowest slots of one node to another.
-pub fn reshard(nodes: &Nodes, from: usize, to: usize, count: usize) -> String {
-    let route = format!("--cluster-from {} --cluster-to {}", nodes.ids[from], nodes.ids[to]);
-    format!("cli --cluster reshard {} {route} --cluster-slots {count} --cluster-yes", nodes.address(from))
-}
 
 fn key_counts(nodes: &Nodes) -> [i64; 3] {
     [0, 1, 2].map(|at| nodes[at].int(&["DBSIZE"]))

@@ -1,7 +1,6 @@
 //! `rekindle cli --cluster` with nodes that are dead or were removed: it does its whole job, or fails and says what is left.
 
-use super::nodes::{Nodes, ok, run, wait_for};
-use super::own_tools::expect;
+use crate::support::groups::nodes::{Nodes, expect, ok, run, wait_for};
 use crate::support::{Folder, Killed, Product, Server, ours, peer_products, program};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};

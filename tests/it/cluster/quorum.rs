@@ -1,32 +1,11 @@
 //! Shards that are commit quorums, with real processes. `tests/faults/quorum/` has the partitions.
 
-use super::nodes::{KEYS, Nodes, flat, ok, run, view, wait_for};
-use super::own_tools::{expect, reshard};
 use super::tools::{check, cli};
 use super::traffic::{Load, Writer};
 use crate::support::faulty_disk::FaultyDisk;
+use crate::support::groups::nodes::{KEYS, Nodes, expect, flat, ok, reshard, run, view, wait_for};
+use crate::support::groups::voting_shards::{OPTIONS, members, shards, wait_for_voters};
 use crate::support::{Client, PATIENCE, Product, have, holds_within, wait_until};
-
-pub const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
-
-/// The primary and the replicas of a shard of [`shards`] at its start.
-pub fn members(shard: usize) -> [usize; 3] {
-    [shard, 3 + shard, 6 + shard]
-}
-
-#[track_caller]
-pub fn wait_for_voters(nodes: &Nodes, primary: usize) {
-    wait_for(&nodes[primary], "INFO replication", "quorum_state:leading");
-    wait_for(&nodes[primary], "INFO replication", "quorum_voters_up:3");
-}
-
-/// Three shards of three voters.
-pub fn shards(more: &[&str]) -> Nodes {
-    let nodes = Nodes::form(Product::Ours, &[0, 1, 2, 0, 1, 2], &[&OPTIONS, more].concat());
-    (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
-    nodes.set("cluster-manual-failover-timeout", "60000");
-    nodes
-}
 
 /// A cluster that is one shard: node 0 has all slots.
 pub fn one_shard(more: &[&str]) -> Nodes {

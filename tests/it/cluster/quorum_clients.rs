@@ -1,8 +1,9 @@
 //! What the clients of a cluster of commit quorums are told while a node loads or hands over.
 
 use super::blocked::{WAITS, block};
-use super::nodes::{Nodes, flat, ok, run, start, wait_for};
-use super::quorum::{OPTIONS, one_shard};
+use super::quorum::one_shard;
+use crate::support::groups::nodes::{Nodes, flat, ok, run, start, wait_for};
+use crate::support::groups::voting_shards::OPTIONS;
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, newest, wait_until};
 
 /// Node `successor` takes over from node 0 under each kind of blocked client.

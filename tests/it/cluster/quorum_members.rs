@@ -1,10 +1,10 @@
 //! Nodes that leave or enter a cluster of commit quorums.
 
-use super::nodes::{KEYS, Nodes, node, ok, run, start, wait_for};
-use super::own_tools::expect;
-use super::quorum::{OPTIONS, fail_over, one_shard, wait_for_voters};
+use super::quorum::{fail_over, one_shard};
 use super::verdict::{OUTSIDE, advice, verdict_at};
-use crate::it::monitoring::get;
+use crate::support::groups::nodes::{KEYS, Nodes, expect, node, ok, run, start, wait_for};
+use crate::support::groups::voting_shards::{OPTIONS, wait_for_voters};
+use crate::support::monitoring::get;
 use crate::support::{PATIENCE, Product, Server, free_port, wait_until};
 
 const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];

@@ -3,10 +3,11 @@
 use super::atomic_moves::{
     FILLED, PATIENT, SLOT, begin, contents, fill, job, move_slots, wait_for_keys, wait_for_state,
 };
-use super::nodes::{Nodes, flat, ok, run, wait_for};
-use super::quorum::{fail_over, members, shards, wait_for_voters};
+use super::quorum::fail_over;
 use super::traffic::Writer;
 use crate::support::Product;
+use crate::support::groups::nodes::{Nodes, expect, flat, ok, run, wait_for};
+use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
 
 /// Fills [`SLOT`], and moves it from node 0 to node 1 as far as the grant. Returns what it holds.
 pub fn grant(nodes: &Nodes) -> Vec<String> {
@@ -34,7 +35,7 @@ fn readers_wait_from_the_grant_on_and_no_write_is_lost() {
     assert!(run(source, "CLUSTER CANCELSLOTMIGRATIONS").starts_with("ERR No migrations ongoing that can be cancelled"));
     wait_for(source, "CLUSTER GETSLOTMIGRATIONS", "has not confirmed");
     for command in ["check", "fix"] {
-        super::expect(&format!("cli --cluster {command} {}", nodes.address(2)), false, "is stuck in an atomic move");
+        expect(&format!("cli --cluster {command} {}", nodes.address(2)), false, "is stuck in an atomic move");
     }
     ok(target, "DEBUG SLOTMIGRATION PREVENT-FAILOVER 0");
     assert_eq!(flat(&reader.reply()), format!("MOVED 3300 {}", nodes.address(1)));

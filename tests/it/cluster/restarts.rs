@@ -1,7 +1,7 @@
 //! A primary restarts with less data than its replica has.
 
-use super::nodes::{Nodes, ok, run, start, view, wait_for};
-use crate::it::replication::kept_copies::{copies, open_first_copy};
+use crate::support::groups::nodes::{Nodes, ok, run, start, view, wait_for};
+use crate::support::kept_copies::{copies, open_first_copy};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, newest, wait_until};
 use std::fs;
 

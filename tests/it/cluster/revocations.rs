@@ -1,8 +1,9 @@
 //! A revocation on one shard is final on all, and the cluster forgets it only when that is safe.
 
-use super::nodes::{Nodes, node, ok, run, wait_for};
 use super::shared::{ON, agreed, cluster, has_user};
-use crate::it::shared::logs_in;
+use crate::support::groups::nodes;
+use crate::support::groups::nodes::{Nodes, node, ok, run, wait_for};
+use crate::support::lookups::logs_in;
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, wait_until};
 
 /// Waits until the servers keep nothing but their users and options: each name of a deleted user takes more than this.
@@ -34,7 +35,7 @@ fn a_later_edit_on_another_shard_undoes_no_revocation_of_a_shard_that_was_cut_of
     {
         client.call(&[&["ACL"][..], &line.split(' ').collect::<Vec<_>>()].concat());
     }
-    assert_eq!(super::nodes::flat(&client.call(&["EXEC"])), "[2 OK OK OK]");
+    assert_eq!(nodes::flat(&client.call(&["EXEC"])), "[2 OK OK OK]");
     nodes[0].freeze();
     for other in &nodes.all[1..] {
         other.thaw();

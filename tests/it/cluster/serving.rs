@@ -1,6 +1,7 @@
 //! What clients of a cluster see: redirections, reads from replicas, Pub/Sub, a slot that moves, and announced addresses.
 
-use super::nodes::{Nodes, flat, ok, run, start, wait_for};
+use crate::support::groups::nodes;
+use crate::support::groups::nodes::{Nodes, flat, ok, run, start, wait_for};
 use crate::support::waiting::connection;
 use crate::support::{Client, Product, free_port};
 use std::io::{Read, Write};
@@ -130,8 +131,8 @@ fn one_node_changes_its_slots_in_a_transaction_and_reports_its_state() {
 #[test]
 fn a_node_has_the_series_that_the_alerts_for_clusters_use() {
     let port = crate::support::free_port();
-    let _node = super::nodes::start(Product::Ours, &["--admin-port", &port.to_string()]);
-    let metrics = crate::it::monitoring::get(port, "/metrics").1;
+    let _node = nodes::start(Product::Ours, &["--admin-port", &port.to_string()]);
+    let metrics = crate::support::monitoring::get(port, "/metrics").1;
     let rules = crate::support::session::document("deploy/prometheus/rules.yml");
     let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');
     let series: Vec<&str> = words.filter(|word| word.contains("_cluster_")).collect();

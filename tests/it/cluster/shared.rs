@@ -1,10 +1,10 @@
 //! Users, options and functions that all shards share. `crates/shared` simulates the faults of the network.
 
-use super::nodes::{KEYS, Nodes, flat, ok, run, view, wait_for};
-use super::own_tools::expect;
-use super::quorum::{fail_over, members, shards, wait_for_voters};
+use super::quorum::fail_over;
 use super::tools::cli;
 use crate::support::certificates::Certificates;
+use crate::support::groups::nodes::{KEYS, Nodes, expect, flat, ok, run, view, wait_for};
+use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
 use crate::support::load::{Load, Pace};
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, have, wait_until};
 use std::sync::{Arc, RwLock};

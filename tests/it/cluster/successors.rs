@@ -1,6 +1,6 @@
 //! A primary of a cluster hands over before it stops, although its first choice cannot be reached.
 
-use super::nodes::{Nodes, ok, run};
+use crate::support::groups::nodes::{Nodes, ok, run};
 use crate::support::{Product, free_port};
 
 #[test]

@@ -1,8 +1,8 @@
 //! The stock `redis-cli` and `valkey-cli` create, check, grow and shrink a cluster.
 
-use super::nodes::{Nodes, flat, ok, run, view, wait_for};
 use super::traffic::{PASSWORD, Writer};
 use crate::support::certificates::Certificates;
+use crate::support::groups::nodes::{Nodes, flat, ok, run, view, wait_for};
 use crate::support::session::{document, replay, with_own_ports};
 use crate::support::shell::Shell;
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, free_node_port, have, newest_peers, wait_until};

@@ -1,7 +1,7 @@
 //! Loads on a cluster, which check afterwards that nothing acknowledged is lost.
 
-use super::nodes::{Nodes, flat};
 use crate::support::client::texts;
+use crate::support::groups::nodes::{Nodes, flat};
 use crate::support::load::{self, Pace};
 use crate::support::router::{Router, is_error};
 use crate::support::{PATIENCE, holds_within};

@@ -1,7 +1,8 @@
 //! `TRIMSLOTS`, which Redis 8 sends to its replicas after its own atomic move of slots.
 
-use super::nodes::{KEYS, ok, run, wait_for};
 use super::own_tools::pair;
+use crate::support::groups::nodes;
+use crate::support::groups::nodes::{KEYS, ok, run, wait_for};
 use crate::support::{BUS_OFFSET, Product, newest, ours};
 
 #[test]
@@ -10,7 +11,7 @@ fn replicas_follow_an_atomic_move_between_nodes_of_redis_8() {
     let Some(redis) = newest("redis-server") else { return };
     let mut nodes = pair(redis, &[]);
     for primary in 0..2 {
-        let replica = super::nodes::start(Product::Ours, &["--appendonly", "yes"]);
+        let replica = nodes::start(Product::Ours, &["--appendonly", "yes"]);
         ok(&replica, &format!("CLUSTER MEET 127.0.0.1 {} {}", nodes[0].port, nodes[0].port + BUS_OFFSET));
         wait_for(&replica, &format!("CLUSTER REPLICATE {}", nodes.ids[primary]), "OK");
         replica.wait_for_link();
@@ -43,7 +44,7 @@ fn replicas_follow_an_atomic_move_between_nodes_of_redis_8() {
 #[test]
 fn trimslots_of_a_client_is_answered_as_by_redis_8() {
     let Some(redis) = newest("redis-server") else { return };
-    let nodes = [Product::Ours, redis].map(|product| super::nodes::start(product, &[]));
+    let nodes = [Product::Ours, redis].map(|product| nodes::start(product, &[]));
     for node in &nodes {
         ok(node, "CLUSTER ADDSLOTSRANGE 100 200");
     }

@@ -1,9 +1,8 @@
 //! `rekindle up --cluster`.
 
-use super::nodes::flat;
-use super::own_tools::expect;
-use crate::it::tools::up::{Running, in_terminal};
 use crate::support::admission::admit;
+use crate::support::groups::nodes::{expect, flat};
+use crate::support::up::{Running, in_terminal};
 use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_node_range, have, holds_within, program};
 use std::io::{BufRead, BufReader, Write};

@@ -1,12 +1,13 @@
 //! The nodes of an earlier release, upgraded and given a `group-name` while clients write. `RELEASED_PROGRAM` names its build.
 
 use super::atomic_moves::{FILLED, PATIENT, contents, wait_for_keys, wait_for_state};
-use super::nodes::{Nodes, node, ok, run};
-use super::quorum::{fail_over, members, shards, wait_for_voters};
+use super::quorum::fail_over;
 use super::quorum_members::{replace_dead_node, restart_all_beside};
 use super::quorum_moves::grant;
 use super::traffic::Writer;
-use crate::it::sentinel::upgrades::start_earlier_release;
+use crate::support::groups::nodes::{Nodes, node, ok, run};
+use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
+use crate::support::starts::start_earlier_release;
 use crate::support::{BUS_OFFSET, Product};
 
 fn upgrade(voters: &str) {

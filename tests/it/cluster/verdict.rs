@@ -1,8 +1,8 @@
 //! The verdict on clusters. Each loopback address stands for a machine, and the tests carry out the fixes.
 
-use super::nodes::{Nodes, ok, run, wait_for};
-use super::own_tools::expect;
-use super::quorum::{fail_over, wait_for_voters};
+use super::quorum::fail_over;
+use crate::support::groups::nodes::{Nodes, expect, ok, run, wait_for};
+use crate::support::groups::voting_shards::wait_for_voters;
 use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, Server, holds_within, program};
 use serde_json::Value as Json;
 use std::process::Command;

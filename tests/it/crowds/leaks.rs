@@ -1,7 +1,7 @@
 //! An application holds all the connections that it can get.
 
-use crate::it::server::unusual_systems::start_after;
 use crate::support::groups::shop::Shop;
+use crate::support::starts::start_after;
 use crate::support::waiting::connection;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, holds_within, ours, wait_until};
 use resp::Value;

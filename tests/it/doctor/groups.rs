@@ -1,9 +1,9 @@
 //! Groups under sentinels, commit quorums and clusters.
 
 use super::{PASSWORD, at, expect, healthy, nodes, pair, printed, run, send, start};
-use crate::it::cluster::nodes::{Nodes, ok};
-use crate::it::quorum::Voters;
+use crate::support::groups::nodes::{Nodes, ok};
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{BUS_OFFSET, Product, Server, peer_products};
 

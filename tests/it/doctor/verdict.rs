@@ -1,9 +1,9 @@
 //! `rekindle group`, `doctor`, `top` and the page give one verdict on a group.
 
 use super::{PASSWORD, at, expect, printed, send, start};
-use crate::it::monitoring::get;
-use crate::it::quorum::Voters;
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
+use crate::support::monitoring::get;
 use crate::support::{Folder, PATIENCE, Product, Server, free_port, holds_within, program};
 use serde_json::Value as Json;
 use std::process::{Command, Output};

@@ -16,6 +16,7 @@ mod shared_entries;
 mod tools;
 
 use crate::support::faulty_disk::FaultyDisk;
+use crate::support::lookups::aof_dir;
 use crate::support::{Folder, PATIENCE, Product, Server, ours, wait_until};
 use std::fs;
 use std::path::PathBuf;
@@ -33,10 +34,6 @@ fn replica_of(primary: &Server, options: &[&str]) -> Server {
     replica.wait_for_link();
     wait_for_rewrite(&replica);
     replica
-}
-
-fn aof_dir(server: &Server) -> PathBuf {
-    server.folder.path().join("appendonlydir")
 }
 
 fn manifest(server: &Server) -> PathBuf {

@@ -1,9 +1,10 @@
 //! The file of a full sync becomes the base of the append-only file.
 
-use super::{aof_dir, appending, on_faulty_disk, replica_of};
-use crate::it::replication::kept_copies::open_first_copy;
+use super::{appending, on_faulty_disk, replica_of};
 use crate::support::data::{assert_same, fill, random_writes};
 use crate::support::groups::shop::Shop;
+use crate::support::kept_copies::open_first_copy;
+use crate::support::lookups::aof_dir;
 use crate::support::small_disk::SmallDisk;
 use crate::support::{PATIENCE, Product, Server, ours, peer_products, wait_until};
 use std::fs;

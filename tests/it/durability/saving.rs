@@ -1,6 +1,7 @@
 //! Ending a save that is running: by FLUSHALL, by a stop, by an operator who insists.
 
 use crate::support::client::texts;
+use crate::support::lookups::temporary_files;
 use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, Server, ours, wait_until};
 use std::time::{Duration, Instant};
@@ -13,11 +14,6 @@ fn slow_to_save(keys: usize, options: &[&str]) -> Server {
     }
     server.ok(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]);
     server
-}
-
-fn temporary_files(server: &Server) -> usize {
-    let is_temporary = |entry: &std::fs::DirEntry| entry.file_name().to_string_lossy().starts_with("temp-");
-    std::fs::read_dir(server.folder.path()).unwrap().flatten().filter(is_temporary).count()
 }
 
 fn begin_save(server: &Server) {

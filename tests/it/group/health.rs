@@ -1,8 +1,8 @@
 //! "Healthy" means healthy: the verdict on a group from `rekindle init` warns in time, and raises no false alarm.
 
-use crate::it::monitoring::{get, get_with};
 use crate::support::client::texts;
 use crate::support::groups::shop::{Running, Shop};
+use crate::support::monitoring::{get, get_with};
 use crate::support::small_disk::SmallDisk;
 use crate::support::system::System;
 use crate::support::{PATIENCE, free_port, ours, wait_until};

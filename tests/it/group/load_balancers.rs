@@ -1,8 +1,8 @@
 //! What a load balancer gets from a group of `rekindle init`: `/readyz?for=clients`, and the configuration of HAProxy.
 //! The partitions are in `tests/faults/whole_product/`.
 
-use crate::it::monitoring::{get, monitored};
 use crate::support::groups::shop::{Running, Shop};
+use crate::support::monitoring::{get, monitored};
 use crate::support::{Client, PATIENCE, free_port, have, ours, wait_until};
 use std::fs;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! The verdict on the options and the clocks of a group from `rekindle init`, and whether its advice works.
 
-use crate::it::monitoring::get_with;
 use crate::support::groups::shop::Shop;
+use crate::support::monitoring::get_with;
 use crate::support::system::System;
 use crate::support::{PATIENCE, wait_until};
 use std::fs;

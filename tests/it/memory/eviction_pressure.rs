@@ -1,7 +1,7 @@
 //! `maxmemory` in both directions: keys are evicted for data, and not for what only passes through the server's buffers; and whatever those
 //! buffers hold, the data stays within the limit.
 
-use crate::it::memory::ordinary_load::{Entrance, compare_with_valkey};
+use super::ordinary_load::{Entrance, compare_with_valkey};
 use crate::support::certificates::Certificates;
 use crate::support::client::encoded;
 use crate::support::data::Random;

@@ -1,8 +1,8 @@
 //! A real Prometheus with the files of `rekindle init`, beside that group.
 
-use super::get;
 use super::prometheus::{DEPLOY, has_result, queries};
 use crate::support::groups::shop::{Running, Shop};
+use crate::support::monitoring::get;
 use crate::support::system::System;
 use crate::support::{PATIENCE, free_port, have, holds_within, wait_until};
 use serde_json::Value;

@@ -1,7 +1,8 @@
 //! `/metrics` beside redis_exporter. `REDIS_EXPORTER` names another build of it than Debian's.
 
-use super::{Labels, Page, busy_group, get};
+use super::{Labels, Page, busy_group};
 use crate::support::load::{Load, Pace, acknowledgement};
+use crate::support::monitoring::get;
 use crate::support::{Killed, PATIENCE, Server, free_port, have, holds_within, wait_until};
 use std::collections::BTreeSet;
 use std::process::{Command, Stdio};

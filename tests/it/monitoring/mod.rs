@@ -9,8 +9,7 @@ mod port;
 mod prometheus;
 mod roles;
 
-use crate::support::monitoring::{busy_group, exchange};
-pub use crate::support::monitoring::{get, get_with, monitored};
+use crate::support::monitoring::{busy_group, exchange, get};
 use std::collections::BTreeMap;
 
 type Labels = BTreeMap<String, String>;

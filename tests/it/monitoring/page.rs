@@ -1,9 +1,9 @@
 //! The live picture in a browser. With `PICTURES=docs/pictures` these tests also take the manual's screenshots.
 
 use super::browser::Browser;
-use super::monitored;
-use crate::it::cluster::nodes::Nodes;
 use crate::support::client::Client;
+use crate::support::groups::nodes::Nodes;
+use crate::support::monitoring::monitored;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Killed, PATIENCE, Product, Server, free_port, wait_until};
 use serde_json::json;
@@ -224,7 +224,7 @@ fn the_page_shows_shared_entries_and_what_a_replica_does_with_reads() {
 #[ignore = "runs in .ci/nightly"]
 fn the_page_shows_the_archive_and_the_loss_of_its_archiver() {
     let (server, port) = monitored(&[]);
-    let archiver = crate::it::archive::archivers::Archiver::stored(&server);
+    let archiver = crate::support::archive::link::Archiver::stored(&server);
     let Some(mut page) = Browser::open(port) else { return };
     server.ok(&["SET", "k", &"v".repeat(5000)]);
     page.wait_for("#servers li", &["archive ", " kB behind"]);

@@ -1,8 +1,9 @@
 //! `/topology`, the data of the live picture: whom a server asks, with which password, and what it passes on.
 
-use super::{exchange, get, get_with, monitored};
-use crate::it::cluster::nodes::Nodes;
+use super::exchange;
 use crate::support::certificates::Certificates;
+use crate::support::groups::nodes::Nodes;
+use crate::support::monitoring::{get, get_with, monitored};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{PATIENCE, Product, Server, free_port, have, holds_within, redis, wait_until};
 use serde_json::{Value, json};
@@ -270,7 +271,7 @@ fn the_metrics_the_picture_and_the_doctor_show_how_far_the_archive_is_behind() {
         doctor.args(["doctor", &format!("127.0.0.1:{}", server.port)]);
         String::from_utf8(doctor.output().unwrap().stdout).unwrap()
     };
-    let archiver = crate::it::archive::archivers::Archiver::stored(&server);
+    let archiver = crate::support::archive::link::Archiver::stored(&server);
     server.ok(&["SET", "k", &"v".repeat(5000)]);
     picture(port, |picture| {
         archive(picture)["has_archiver"] == true && archive(picture)["lag_bytes"].as_u64() > Some(5000)

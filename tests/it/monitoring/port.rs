@@ -1,7 +1,8 @@
 //! Probes, credentials and hostile requests.
 
-use super::{Page, exchange, get, get_with, monitored};
+use super::{Page, exchange};
 use crate::support::certificates::Certificates;
+use crate::support::monitoring::{get, get_with, monitored};
 use crate::support::{Folder, PATIENCE, Product, Server, free_port, have, ours, wait_until};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -3,7 +3,8 @@
 //! Besides ours it evaluates the exporter's dashboard (Grafana 763), which Debian installs, and the files in `FOREIGN_QUERIES`, separated
 //! by colons: dashboards, rules in YAML, or those of a mixin.
 
-use super::{busy_group, get};
+use super::busy_group;
+use crate::support::monitoring::get;
 use crate::support::{Folder, Killed, PATIENCE, free_port, have, holds_within, wait_until};
 use serde_json::Value;
 use std::fs::read_to_string;

@@ -1,6 +1,7 @@
 //! `/primary` and `/replica`.
 
-use super::{exchange, get, monitored};
+use super::exchange;
+use crate::support::monitoring::{get, monitored};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{PATIENCE, Product, free_port, ours, redis, wait_until};
 use std::net::TcpListener;

@@ -1,7 +1,7 @@
 //! A session's big reads run on the primary's workers, and follow the role.
 
 use super::{group, runs_on};
-use crate::it::server::big_reads::{BusyWorkers, LOW_THRESHOLD, fill_list};
+use crate::support::big_reads::{BusyWorkers, LOW_THRESHOLD, fill_list};
 use crate::support::client::texts;
 
 #[test]

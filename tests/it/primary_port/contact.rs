@@ -1,9 +1,9 @@
 //! In a commit quorum a relay's links last as long as the contact between the two servers. Partitions are in `tests/faults`.
 
 use super::{Node, assert_cut, group};
-use crate::it::quorum::Voters;
 use crate::support::client::{bulk, texts};
 use crate::support::firewall::Firewall;
+use crate::support::groups::voters::Voters;
 use crate::support::proxy::Proxy;
 use crate::support::{Client, PATIENCE, free_port, holds_within, ours, wait_until};
 use resp::Value;

@@ -1,9 +1,9 @@
 //! What becomes of sessions when the primary hands over, crashes or hangs.
 
 use super::{Node, assert_cut, group, runs_on};
-use crate::it::quorum::{Voters, state};
 use crate::support::client::{bulk, encoded, text, texts};
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::{Voters, state};
 use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};

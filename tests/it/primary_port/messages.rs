@@ -3,8 +3,8 @@
 use super::assert_cut;
 use super::proxy::{Proxy, group};
 use super::upgrades::hand_over;
-use crate::it::quorum::{Voters, state};
 use crate::support::client::{text, texts};
+use crate::support::groups::voters::{Voters, state};
 use crate::support::{Client, PATIENCE, Server, signals, wait_until};
 use resp::Value;
 use std::ops::Range;

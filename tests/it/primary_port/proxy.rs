@@ -3,10 +3,10 @@
 use super::receipts::RECEIPTS;
 use super::upgrades::hand_over;
 use super::{Node, assert_cut, runs_on};
-use crate::it::quorum::Voters;
 use crate::support::client::{encoded, text, texts};
 use crate::support::groups::nodes;
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
 use crate::support::logs::expect_log;
 use crate::support::memory::peak_bytes;
 use crate::support::monitoring::get;

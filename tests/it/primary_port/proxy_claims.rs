@@ -2,8 +2,8 @@
 
 use super::failovers::voters_with;
 use super::receipts::RECEIPTS;
-use crate::it::quorum::Voters;
 use crate::support::client::{bulk, encoded, text, texts};
+use crate::support::groups::voters::Voters;
 use crate::support::waiting::connection;
 use crate::support::{Client, Server};
 use resp::Value;

@@ -2,8 +2,8 @@
 
 use super::proxy::{Proxy, group};
 use super::upgrades::hand_over;
-use crate::it::quorum::Voters;
 use crate::support::client::{is_closing, text};
+use crate::support::groups::voters::Voters;
 use crate::support::{Client, PATIENCE, wait_until};
 use resp::Value;
 

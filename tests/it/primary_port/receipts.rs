@@ -3,11 +3,11 @@
 use super::assert_cut;
 use super::failovers::voters_with;
 use super::proxy::{APP, Proxy};
-use crate::it::quorum::Voters;
 use crate::support::archive::Archive;
-use crate::support::client::{bulk, encoded, text, texts};
+use crate::support::client::{bulk, encoded, text, texts, words};
 use crate::support::data::assert_same;
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
 use crate::support::monitoring::get;
 use crate::support::proxy::{self as network, Route, Shape};
 use crate::support::{Client, PATIENCE, Server, free_port, ours, peer_products, wait_until};
@@ -17,10 +17,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) const RECEIPTS: [&str; 2] = ["--primary-port-receipts", "yes"];
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 /// Three voters whose relays reach the first one over a network that can hold the replies of their sessions back.
 struct Crash {

@@ -8,7 +8,7 @@
 //! | subscriptions | `subscribers.rs` |
 
 use super::{Node, assert_cut, group, runs_on};
-use crate::support::client::{bulk, text, texts};
+use crate::support::client::{bulk, id_of, text, texts};
 use crate::support::{Client, PATIENCE, wait_until};
 use resp::Value;
 
@@ -43,11 +43,6 @@ const CHANGES: [Change; 2] = [Change::Handover, Change::Crash];
 /// The SHA-1 of a text, without caching that text as a script.
 fn sha_of(node: &Node, script: &str) -> String {
     node.text(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", script])
-}
-
-fn id_of(session: &mut Client) -> String {
-    let Value::Int(id) = session.call(&["CLIENT", "ID"]) else { panic!("an ID is a number") };
-    id.to_string()
 }
 
 /// What Bull does: a transaction whose script the library believes to be there.

@@ -5,8 +5,8 @@ use super::messages::{crash_behind, session_after, start};
 use super::proxy::Proxy;
 use super::receipts::RECEIPTS;
 use super::{assert_cut, group};
-use crate::it::quorum::Voters;
 use crate::support::client::text;
+use crate::support::groups::voters::Voters;
 use crate::support::{Client, PATIENCE, Server, signals, wait_until};
 use resp::Value;
 

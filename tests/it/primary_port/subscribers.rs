@@ -2,8 +2,8 @@
 
 use super::failovers::voters;
 use super::{assert_cut, group};
-use crate::it::quorum::state;
 use crate::support::client::{text, texts};
+use crate::support::groups::voters::state;
 use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{Client, PATIENCE, Product, holds_within, wait_until};

@@ -1,7 +1,7 @@
 //! Addresses that change, lead to the wrong server, or are reused (rules 25 to 27).
 
-use super::{Voters, state, voter_file};
 use crate::support::admission::admit;
+use crate::support::groups::voters::{Voters, state, voter_file};
 use crate::support::system::System;
 use crate::support::{Client, Folder, Product, Server, free_port, ours, program, redis};
 use std::fs;

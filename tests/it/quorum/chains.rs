@@ -1,7 +1,7 @@
 //! A chain from a group of `rekindle init` through Redis to two of our servers (rule 2).
 
-use super::state;
 use crate::support::groups::shop::Shop;
+use crate::support::groups::voters::state;
 use crate::support::{PATIENCE, ours, redis, wait_until};
 
 #[test]

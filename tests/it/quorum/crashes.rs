@@ -1,7 +1,7 @@
 //! Voters that find the primary's process gone do not wait for their timer.
 
-use super::Voters;
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
 use crate::support::logs::expect_log;
 use crate::support::{Product, Server};
 

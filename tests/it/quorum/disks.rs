@@ -1,8 +1,8 @@
 //! What the group promises while an append-only file lacks its base, or cannot be written (rules 4 and 18).
 
-use super::{Voters, state};
-use crate::it::replication::kept_copies::open_first_copy;
 use crate::support::client::text;
+use crate::support::groups::voters::{Voters, state};
+use crate::support::kept_copies::open_first_copy;
 use crate::support::{Product, Server, holds_within, ours};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! A request that changes nothing waits only for its own keys (rules 15 and 30), and a message for no sync (rule 64).
 
-use super::Voters;
 use super::replies::{begin, is_silent, payload};
+use crate::support::groups::voters::Voters;
 use crate::support::{Client, Server, free_port};
 use resp::Value;
 

@@ -1,7 +1,7 @@
 //! Founding a group on command, and founding it again by `FORCE` (rules 13 and 14).
 
-use super::{Voters, state, voter_file};
 use crate::support::client::texts;
+use crate::support::groups::voters::{Voters, state, voter_file};
 use crate::support::{Folder, Product, Server, ours};
 use std::fs;
 

@@ -1,6 +1,6 @@
 //! What a restart keeps (rule 3).
 
-use super::{Voters, voter_file};
+use crate::support::groups::voters::{Voters, voter_file};
 use crate::support::system::System;
 use crate::support::{PATIENCE, Product, Server};
 use std::fs;

@@ -1,8 +1,8 @@
 //! `FORCE` is final, a lone survivor can serve, and planned stops keep the majority (rules 12 to 14, and 33).
 
-use super::{Voters, state, voter_file};
-use crate::it::replication::kept_copies::open_first_copy;
 use crate::support::client::text;
+use crate::support::groups::voters::{Voters, state, voter_file};
+use crate::support::kept_copies::open_first_copy;
 use crate::support::{Server, ours};
 use std::fs;
 

@@ -1,22 +1,16 @@
 //! No client hears of another client's write before that is committed, however slow its script is (rule 65).
 
-use super::Voters;
 use super::bad_disks::{ALL, ask, on_faulty_disks, roles, wait_for_disks, write};
 use super::replies::begin;
 use crate::support::client::{is_closing, text, texts};
 use crate::support::faulty_disk::FaultyDisk;
+use crate::support::groups::voters::Voters;
+use crate::support::listening::{GHOST, SUSPENSION, has_heard, hear};
 use crate::support::{Client, PATIENCE, Product, Server, free_port, ours, wait_until};
 use resp::Value;
-use std::io;
-use std::time::Duration;
 
-/// Each key, channel and message of the writes has this word in it.
-const GHOST: &str = "ghost";
 const WRITES: [&[&str]; 4] =
     [&["SET", GHOST, "1"], &["PUBLISH", "news", GHOST], &["SPUBLISH", "news", GHOST], &["RPUSH", "jobs", GHOST]];
-/// A script's clock does not advance until the script has been suspended, and has passed `busy-reply-threshold`.
-pub const SUSPENSION: &str =
-    "local began = redis.call('TIME')[2] repeat for i = 1, 1e5 do end until redis.call('TIME')[2] ~= began";
 const ENDLESS: &str = "while true do end";
 const OPTIONS: [&str; 4] = ["--busy-reply-threshold", "20", "--notify-keyspace-events", "E$"];
 
@@ -32,25 +26,6 @@ fn transaction<'a>(before: &[&[&'a str]], script: &'a str) -> Vec<Vec<&'a str>> 
     requests.extend(before.iter().map(|words| words.to_vec()));
     requests.extend([vec!["EVAL", script, "0"], vec!["EVAL", SUSPENSION, "0"], vec!["EXEC"]]);
     requests
-}
-
-fn mentions_ghost(value: &Value) -> bool {
-    match value {
-        Value::Array(parts) | Value::Push(parts) => parts.iter().any(mentions_ghost),
-        other => other.as_bytes().is_some_and(|bytes| String::from_utf8_lossy(bytes).contains(GHOST)),
-    }
-}
-
-/// Reads until the client hears of the writes. The error says why it has not.
-fn hear(client: &mut Client, limit: Duration) -> io::Result<()> {
-    client.set_limit(limit);
-    while !mentions_ghost(&client.try_reply()?) {}
-    Ok(())
-}
-
-/// Whether the client has heard of the writes by now.
-pub fn has_heard(client: &mut Client) -> bool {
-    hear(client, Duration::from_millis(5)).is_ok()
 }
 
 fn client_after(mut client: Client, lines: &[&str]) -> Client {

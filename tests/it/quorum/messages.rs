@@ -1,7 +1,7 @@
 //! Peer messages that must change nothing, and the rights that peers need.
 
-use super::{Voters, state};
 use crate::support::Server;
+use crate::support::groups::voters::{Voters, state};
 
 #[test]
 fn a_malformed_foreign_or_unauthorized_message_changes_nothing_and_is_logged_once() {

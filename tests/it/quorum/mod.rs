@@ -15,7 +15,7 @@ mod founding;
 mod hung_disks;
 mod identity;
 mod last_resorts;
-pub mod listeners;
+mod listeners;
 mod messages;
 mod narrow_links;
 mod padding;
@@ -31,5 +31,3 @@ mod twins;
 mod unreadable_files;
 mod upgrades;
 mod zones;
-
-pub use crate::support::groups::voters::{Voters, state, voter_file};

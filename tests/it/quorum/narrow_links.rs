@@ -1,12 +1,13 @@
 //! A primary notices a link that drops the large packets which are sent to it, and blames no slow link (rule 56).
 
-use super::{Voters, state};
 use crate::support::admission::admit;
+use crate::support::groups::voters::{Voters, state};
 use crate::support::proxy::{Bandwidth, Proxy, Route, Shape};
 use crate::support::time_bounds::expect_within;
 use crate::support::{PATIENCE, ours, wait_until};
 use std::net::Ipv4Addr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 

@@ -1,10 +1,10 @@
 //! The padding of a voter's append-only file: when the file has it, and who can read such a file.
 
-use super::Voters;
 use super::recoveries::DURABLE;
-use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::data::{assert_same, fill};
 use crate::support::faulty_disk::FaultyDisk;
+use crate::support::groups::voters::{Voters, voter_file};
+use crate::support::starts::start_earlier_release;
 use crate::support::{Product, Server, peer_products, program};
 use std::fs;
 use std::path::PathBuf;
@@ -68,7 +68,7 @@ fn the_peers_and_the_voter_itself_load_its_padded_file_after_a_kill() {
     assert!(check.status.success(), "{check:?}");
     assert!(String::from_utf8_lossy(&check.stdout).contains("bytes of padding follow"), "{check:?}");
 
-    let voter_file = fs::read_to_string(super::voter_file(&group.0[2])).unwrap();
+    let voter_file = fs::read_to_string(voter_file(&group.0[2])).unwrap();
     group.0[2].restart();
     group.settle(3);
     assert!(voter_file.contains(&group.0[2].info("quorum_id")));

@@ -1,8 +1,8 @@
 //! A member returns without a full sync: across elections, and with writes that only it has.
 
-use super::Voters;
 use crate::support::data::{assert_same, fill};
 use crate::support::groups::shop::Shop;
+use crate::support::groups::voters::Voters;
 use crate::support::{Folder, PATIENCE, Server, holds_within};
 use std::fs;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Which replies wait for a majority, and what becomes of them without one (rules 15 to 17).
 
-use super::{Voters, state};
 use crate::support::client::{bulk, is_closing, text};
+use crate::support::groups::voters::{Voters, state};
 use crate::support::{Client, PATIENCE, Server};
 use resp::Value;
 use std::time::Duration;

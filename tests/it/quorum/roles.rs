@@ -1,9 +1,9 @@
 //! Founding, elections, handover, changes of the list, and ending a group (rules 7 to 14 and 18).
 
-use super::{Voters, state, voter_file};
-use crate::it::monitoring::{get, monitored};
 use crate::support::client::{bulk, texts};
+use crate::support::groups::voters::{Voters, state, voter_file};
 use crate::support::load::{Load, Pace};
+use crate::support::monitoring::{get, monitored};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::session::document;
 use crate::support::{Product, Server, have, holds_within, ours, redis};

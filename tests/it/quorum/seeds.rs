@@ -1,8 +1,8 @@
 //! The option `group`, written by hand, and `QUORUM REMOVE`. The folders of `rekindle init` have tests of their own.
 
-use super::{Voters, state};
 use crate::support::admission::admit;
 use crate::support::client::{bulk, texts};
+use crate::support::groups::voters::{Voters, state};
 use crate::support::{Client, Folder, Product, Server, free_range, program};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

@@ -5,11 +5,11 @@ mod full_link;
 mod promotions;
 mod proxies;
 
-use crate::it::monitoring::get_with;
 use crate::support::client::{encoded, text};
 use crate::support::data::Random;
 use crate::support::groups::sites::{FAR, MAIN, Sites};
 use crate::support::load::{Load, Pace, Reconnecting};
+use crate::support::monitoring::get_with;
 use crate::support::{Client, PATIENCE, free_port, ours, program, wait_until};
 use resp::Value;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,7 +1,7 @@
 //! Slow, steady work deposes no primary.
 
-use super::Voters;
 use crate::support::client::text;
+use crate::support::groups::voters::{Voters, state};
 use crate::support::proxy::Proxy;
 use crate::support::{PATIENCE, Product, Server, wait_until};
 use resp::Value;
@@ -82,7 +82,7 @@ fn a_primary_whose_event_loop_hangs_is_replaced() {
     // Notices would postpone the election until after the sleep.
     let mut sleeper = group.0[0].client();
     sleeper.send(&["DEBUG", "SLEEP", "25"]);
-    group.wait(|| group.0[1..].iter().any(|server| super::state(server) == "leading"));
+    group.wait(|| group.0[1..].iter().any(|server| state(server) == "leading"));
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! A commit quorum of an earlier release, upgraded while it runs.
 
-use super::Voters;
 use super::recoveries::{DURABLE, replace_primary, write_tail};
-use crate::it::sentinel::upgrades::start_earlier_release;
 use crate::support::data::{assert_same, fill};
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
+use crate::support::starts::start_earlier_release;
 use crate::support::{Product, Server};
 
 /// `RELEASED_PROGRAM` names a build of a release with commit quorums.

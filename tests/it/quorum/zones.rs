@@ -1,7 +1,7 @@
 //! Zones and priorities with real servers. The simulator has the delays between zones.
 
-use super::{Voters, state};
 use crate::support::groups::shop::Shop;
+use crate::support::groups::voters::{Voters, state};
 use crate::support::{PATIENCE, wait_until};
 
 #[test]

@@ -1,8 +1,8 @@
 //! A write that a replica or a start cannot run is never skipped in silence.
 
-use crate::it::monitoring::{get, monitored};
 use crate::support::client::{bulk, encoded};
 use crate::support::impostor::{ID, Impostor};
+use crate::support::monitoring::{get, monitored};
 use crate::support::{PATIENCE, Product, Server, free_port, ours, program, wait_until};
 use std::fs;
 use std::io::{Read, Write};

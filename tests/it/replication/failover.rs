@@ -2,16 +2,12 @@
 
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};
+use crate::support::groups::replicas::wait_for_end;
 use crate::support::load::{Load, Pace, Reconnecting};
-use crate::support::{PATIENCE, Product, Server, have, holds_within, ours, wait_until};
+use crate::support::{PATIENCE, Product, Server, have, ours, wait_until};
 use resp::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-
-fn wait_for_end(server: &Server) {
-    let ended = holds_within(PATIENCE, || server.info("master_failover_state") == "no-failover");
-    assert!(ended, "the failover does not end:\n{}", server.log());
-}
 
 fn is_online(primary: &Server, replica: &Server) -> bool {
     primary

@@ -1,31 +1,13 @@
 //! A full sync that no operator asked for keeps a copy of data that the primary may lack.
 
-use crate::it::quorum::Voters;
+use crate::support::groups::voters::Voters;
+use crate::support::kept_copies::{FIRST, copies, open_first_copy};
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{PATIENCE, Product, Server, data, ours, peer_products, products, wait_until};
 use std::fs;
 
 const SAVES: [&str; 2] = ["--save", "3600 1"];
 const APPENDS: [&str; 2] = ["--appendonly", "yes"];
-const FIRST: &str = "dump.rdb.kept-1-1";
-
-/// The names of a server's copies, whole or not.
-pub fn copies(server: &Server) -> Vec<String> {
-    let files = fs::read_dir(server.folder.path()).unwrap();
-    let mut names: Vec<_> = files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
-    names.retain(|name| name.starts_with("dump.rdb.ke"));
-    names.sort();
-    names
-}
-
-/// Starts a server on another one's first copy.
-#[track_caller]
-pub fn open_first_copy(server: &Server) -> Server {
-    let mut reader = Server::prepare(Product::Ours, &[]);
-    fs::copy(server.folder.file(FIRST), reader.folder.file("dump.rdb")).expect("no copy was kept");
-    reader.restart();
-    reader
-}
 
 fn wait_for_value(server: &Server, value: &str) {
     wait_until(PATIENCE, || server.call(&["GET", "k"]) == crate::support::client::bulk(value));

@@ -2,9 +2,9 @@
 
 use super::gate::Gate;
 use super::{Backup, LIBRARY, Run, populate, run, uri};
-use crate::it::cluster::nodes::{KEYS, Nodes, flat};
 use crate::support::client::texts;
 use crate::support::data::contents;
+use crate::support::groups::nodes::{KEYS, Nodes, flat};
 use crate::support::{Folder, Product, Server, have, newest_products, ours};
 use base::slots::slot_of;
 use std::collections::BTreeSet;

@@ -2,8 +2,8 @@
 
 use super::gate::Gate;
 use super::{Backup, populate, run, uri};
-use crate::it::quorum::Voters;
 use crate::support::data::contents;
+use crate::support::groups::voters::Voters;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{PATIENCE, Product, Server, have, ours, products, wait_until};
 

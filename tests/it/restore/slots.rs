@@ -3,10 +3,10 @@
 use super::archives::await_archive;
 use super::gate::Gate;
 use super::{Backup, LIBRARY, Run, populate, run, uri};
-use crate::it::cluster::nodes::{KEYS, Nodes, node, ok, wait_for};
-use crate::it::cluster::quorum::{members, shards, wait_for_voters};
 use crate::support::client::texts;
+use crate::support::groups::nodes::{KEYS, Nodes, node, ok, wait_for};
 use crate::support::groups::shop::{Running, Shop};
+use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
 use crate::support::{Folder, PATIENCE, Product, Server, free_port, ours, peer_products, program, wait_until};
 use base::slots::slot_of;
 use std::process::Command;

@@ -1,6 +1,6 @@
 //! `group-name`: processes with different names refuse each other, whatever addresses they inherit.
 
-use crate::it::quorum::Voters;
+use crate::support::groups::voters::Voters;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, Product, Server, free_port, ours, products};
 use resp::Value;

@@ -1,6 +1,6 @@
 //! A group gets a new primary although the first choice cannot be reached, or the old primary has become a replica.
 
-use crate::it::quorum::Voters;
+use crate::support::groups::voters::Voters;
 use crate::support::sentinel::{Group, Sentinel};
 use crate::support::{PATIENCE, Product, Server, free_port, have, holds_within, ours};
 use std::net::TcpListener;

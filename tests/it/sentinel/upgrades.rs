@@ -1,18 +1,10 @@
 //! Servers and sentinels of an earlier release, upgraded and given a `group-name` while they run.
 
 use crate::support::sentinel::{Group, NAME, Sentinel};
+use crate::support::starts::start_earlier_release;
 use crate::support::{PATIENCE, Product, Server, holds_within, wait_until};
 
 const NAMED: [&str; 2] = ["--group-name", "shop"];
-
-pub fn start_earlier_release(server: &mut Server) {
-    // The program acts by the name that it is called by.
-    let link = server.folder.path().join("redis-server");
-    std::os::unix::fs::symlink(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM"), &link).unwrap();
-    server.program = Some(link);
-    server.restart();
-    assert_ne!(server.info("rekindle_version"), env!("CARGO_PKG_VERSION"), "it runs the earlier release");
-}
 
 /// Has one sentinel move the primary, waits until all agree, and returns the new primary's number.
 fn fail_over(group: &Group, sentinels: &[Sentinel], leader: usize) -> usize {

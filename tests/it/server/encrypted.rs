@@ -1,13 +1,13 @@
 //! Encrypted connections: clients, replicas and sentinels, ours and Redis's at either end.
 
-use crate::it::tools::up::up;
 use crate::support::certificates::Certificates;
 use crate::support::client::{bulk, text};
 use crate::support::data::{assert_same, fill};
-use crate::support::free_range;
 use crate::support::sentinel::{NAME, Sentinel};
+use crate::support::up::up;
 use crate::support::{
-    Client, Folder, PATIENCE, Product, Server, have, holds_within, ours, products, program, refused, wait_until,
+    Client, Folder, PATIENCE, Product, Server, free_range, have, holds_within, ours, products, program, refused,
+    wait_until,
 };
 use resp::Value;
 use std::process::{Command, Stdio};

@@ -1,5 +1,6 @@
 //! Systems that lack something: a supervisor's socket, sizes or locks of a file system, descriptors.
 
+use crate::support::starts::start_after;
 use crate::support::system::System;
 use crate::support::{Client, Folder, Killed, PATIENCE, Product, Server, missing, ours, program, wait_until};
 use std::os::unix::fs::PermissionsExt;
@@ -26,17 +27,6 @@ fn a_server_daemonizes_when_the_named_supervisor_has_not_started_it() {
         assert_eq!(server.info("process_supervised"), "no");
         server.expect_log(&format!("{variable} not found"));
     }
-}
-
-/// Starts a prepared server after a shell command, which `before` runs.
-pub fn start_after(server: &Server, before: &[&str], setup: &str) -> Killed {
-    let (command, log) = (server.command(), std::fs::File::create(server.folder.file("log")).unwrap());
-    let mut shell = Command::new(before[0]);
-    shell.args(&before[1..]).args(["-c", &format!("{setup} && exec \"$@\""), "sh"]);
-    shell.arg(command.get_program()).args(command.get_args()).current_dir(server.folder.path());
-    let child = Killed(shell.stdout(log).spawn().unwrap());
-    wait_until(PATIENCE, || Client::tcp(server.port).is_ok_and(|mut client| client.answers()));
-    child
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Real client libraries that write through HAProxy, with the code of docs/shards.md, and the check of what they wrote.
 
 use super::page::examples;
-use crate::ecosystem::Language;
 use crate::support::groups::shards::Shards;
 use crate::support::groups::shop::Running;
+use crate::support::languages::Language;
 use crate::support::{PATIENCE, have, holds_within, wait_until};
 use client::Pipeline;
 use std::collections::{BTreeMap, BTreeSet, HashSet};

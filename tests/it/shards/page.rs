@@ -1,9 +1,9 @@
 //! "Run it with shards" is replayed with its own host names and ports, in a network of its own.
 
 use super::load;
-use crate::ecosystem::Language;
 use crate::support::admission::admit;
 use crate::support::have;
+use crate::support::languages::Language;
 use crate::support::session::{document, replay};
 use crate::support::shell::Shell;
 

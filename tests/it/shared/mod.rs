@@ -6,7 +6,6 @@ mod rotation;
 mod settings;
 mod users;
 
-use crate::support::client::{Client, texts};
 use crate::support::{PATIENCE, Server, holds_within, ours};
 
 pub const SHARING: [&str; 4] = ["--replicate-acl", "yes", "--replicate-config", "yes"];
@@ -30,27 +29,6 @@ pub fn replica_of(primary: &Server, options: &[&str]) -> Server {
 pub fn catch_up(replica: &Server, primary: &Server) {
     replica.wait_for_link();
     replica.wait_for_offset_of(primary);
-}
-
-/// Whether a new connection can log in.
-pub fn logs_in(server: &Server, user: &str, password: &str) -> bool {
-    let login = ["AUTH", user, password];
-    if let Ok(reply) = Client::tcp(server.port).unwrap().try_call(&login) {
-        return crate::support::client::text(&reply) == "OK";
-    }
-
-    // A deletion of the user right after the login closes the connection before the reply. The user is then gone.
-    let reply = Client::tcp(server.port).unwrap().text(&login);
-    assert!(reply.starts_with("WRONGPASS"), "the server closed a login of {user}, and then replied {reply}");
-    false
-}
-
-pub fn users(server: &Server) -> Vec<String> {
-    texts(&server.call(&["ACL", "LIST"]))
-}
-
-pub fn option(server: &Server, name: &str) -> String {
-    texts(&server.call(&["CONFIG", "GET", name])).remove(1)
 }
 
 #[track_caller]

@@ -1,8 +1,9 @@
 //! Sharing beside other products and later releases.
 
-use super::{catch_up, logs_in, option, replica_of, sharing, users, wait_on};
+use super::{catch_up, replica_of, sharing, wait_on};
 use crate::support::client::{bulk, encoded, texts};
 use crate::support::impostor::{ID, Impostor};
+use crate::support::lookups::{logs_in, option, users};
 use crate::support::{Server, ours, peer_products};
 use std::io::Write;
 use std::net::TcpStream;

@@ -1,9 +1,10 @@
 //! Older files, snapshots and replicas give back no right that was taken away.
 
-use super::{SHARING, catch_up, logs_in, option, replica_of, sharing, users, wait_on};
-use crate::it::cluster::nodes::flat;
-use crate::it::quorum::Voters;
+use super::{SHARING, catch_up, replica_of, sharing, wait_on};
 use crate::support::client::Client;
+use crate::support::groups::nodes::flat;
+use crate::support::groups::voters::Voters;
+use crate::support::lookups::{logs_in, option, users};
 use crate::support::{Folder, PATIENCE, Product, Server, ours, program};
 use std::fs;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Passwords in files: a rotation under load, a password that is refused, and files that are unusable.
 
-use crate::it::quorum::Voters;
 use crate::support::client::text;
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::Voters;
 use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Client, Folder, PATIENCE, Product, Server, free_port, holds_within, ours, redis, wait_until};

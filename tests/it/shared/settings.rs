@@ -1,7 +1,8 @@
 //! `replicate-config`.
 
-use super::{catch_up, option, replica_of, sharing, wait_on};
+use super::{catch_up, replica_of, sharing, wait_on};
 use crate::support::client::texts;
+use crate::support::lookups::option;
 use crate::support::{Folder, ours};
 
 #[test]

@@ -1,8 +1,9 @@
 //! `replicate-acl`.
 
-use super::{SHARING, catch_up, logs_in, option, replica_of, sharing, users, wait_on};
-use crate::it::quorum::Voters;
+use super::{SHARING, catch_up, replica_of, sharing, wait_on};
 use crate::support::client::{Client, text};
+use crate::support::groups::voters::Voters;
+use crate::support::lookups::{logs_in, option, users};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Folder, Product, Server, ours};
 use std::time::Duration;
@@ -267,7 +268,7 @@ fn a_change_that_the_next_primary_lacks_is_undone() {
     old.call(&["ACL", "DELUSER", "app"]);
     old.follow(&new);
     catch_up(&old, &new);
-    assert_eq!((users(&old), super::option(&old, "timeout")), (users(&new), "0".into()));
+    assert_eq!((users(&old), option(&old, "timeout")), (users(&new), "0".into()));
     assert!(logs_in(&old, "app", "secret"));
 }
 

@@ -168,7 +168,7 @@ fn a_database_that_one_server_lacks_counts_as_empty() {
 #[test]
 fn what_cannot_be_compared_gives_status_2_and_the_cause() {
     let (open, locked) = (ours(&[]), ours(&["--requirepass", "s3cret"]));
-    let node = crate::it::cluster::nodes::start(Product::Ours, &[]);
+    let node = crate::support::groups::nodes::start(Product::Ours, &[]);
     send(
         &locked,
         "SET key 1; ACL SETUSER few on >s3cret ~* +info +scan +type +pexpiretime; ACL SETUSER blind on >s3cret +@all",

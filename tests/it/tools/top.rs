@@ -1,7 +1,7 @@
 //! `rekindle top`, without a terminal and on one.
 
-use crate::it::tools::up::in_terminal;
 use crate::support::sentinel::Group;
+use crate::support::up::in_terminal;
 use crate::support::{Folder, PATIENCE, Product, have, holds_within, products, program};
 use std::io::Write;
 use std::process::Command;

@@ -4,42 +4,14 @@ use crate::support::admission::admit;
 use crate::support::client::{bulk, text, texts};
 use crate::support::session::{Terminal, expect};
 use crate::support::shell::Shell;
+use crate::support::up::{Running, in_terminal, up};
 use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, PATIENCE, free_range, have, holds_within, program, signals, wait_until};
 use resp::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
-
-/// Starts `rekindle up` with its six processes on the ports from `first` on.
-pub fn up(first: u16, options: &[&str]) -> Command {
-    admit(6);
-    let mut command = Command::new(program());
-    command.args(["up", "--port", &first.to_string(), "--sentinel-port", &(first + 3).to_string()]).args(options);
-    command
-}
-
-/// `rekindle up`, or what runs it: told to stop at the end of the test, however that comes, so that it stops all others.
-pub struct Running(pub Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        if self.0.try_wait().is_ok_and(|end| end.is_none()) {
-            let _ = Command::new("kill").arg(self.0.id().to_string()).status();
-            let _ = self.0.wait();
-        }
-    }
-}
-
-/// Runs a line of the shell in a terminal, whose keys come from a pipe; what it shows is in the file `screen`.
-pub fn in_terminal(line: &str, folder: &Folder) -> Running {
-    admit(6);
-    let mut command = Command::new("script");
-    command.args(["-q", "-f", "-c", line]).arg(folder.file("screen")).env("TERM", "xterm");
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    Running(command.spawn().unwrap())
-}
 
 fn process_id(port: u16) -> String {
     let info = Client::tcp(port).unwrap().text(&["INFO", "server"]);
@@ -506,11 +478,11 @@ fn its_replicas_answer_reads_on_request_and_the_picture_counts_them() {
     session.call(&["SCAN", "0"]);
     wait_until(PATIENCE, || {
         session.call(&["GET", "k"]);
-        let picture = crate::it::monitoring::get(page, "/topology").1;
+        let picture = crate::support::monitoring::get(page, "/topology").1;
         let mut counts = picture.split(r#""local_reads":"#).skip(1);
         counts.any(|rest| !rest.starts_with('0')) && picture.contains(r#"{"reason":"command","reads":1}"#)
     });
-    let metrics = crate::it::monitoring::get(page + 2, "/metrics").1;
+    let metrics = crate::support::monitoring::get(page + 2, "/metrics").1;
     assert!(metrics.contains("rekindle_relayed_reads_total{reason=\"command\"} 1\n"), "{metrics}");
 }
 
@@ -521,7 +493,7 @@ fn it_serves_the_live_picture_on_request_and_names_its_address() {
     let mut running = Running(command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(running.0.stdout.take().unwrap()).lines();
     assert_eq!(lines.nth(1).unwrap().unwrap(), format!("the dashboard is at http://127.0.0.1:{}/", page + 1));
-    let get = crate::it::monitoring::get;
+    let get = crate::support::monitoring::get;
     wait_until(PATIENCE, || get(page + 1, "/topology").1.contains(&format!("127.0.0.1:{port}")));
     assert_eq!([page, page + 2].map(|page| get(page, "/").0), [200; 2]);
 

@@ -1,10 +1,12 @@
 //! An archive, the archiver that writes it, and the tools that read it.
 
 pub mod disaster;
+pub mod link;
 
 use super::client::text;
 use super::groups::shop::Shop;
 use super::{Folder, Killed, PATIENCE, Product, Server, holds_within, program, wait_until};
+use crate::support::lookups::address;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -19,10 +21,6 @@ pub fn time(unix_ms: i64) -> String {
 
 pub fn parse_time(text: &str) -> Option<i64> {
     Some(text.parse::<jiff::Timestamp>().ok()?.as_millisecond())
-}
-
-pub fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port)
 }
 
 /// Sets a key through a machine of a group, which may be electing its primary.

@@ -1,5 +1,6 @@
 //! The harnesses that start groups of servers.
 
+pub mod changing;
 pub mod deployment;
 pub mod nodes;
 pub mod replicas;
@@ -8,3 +9,4 @@ pub mod shop;
 pub mod sites;
 mod tools;
 pub mod voters;
+pub mod voting_shards;

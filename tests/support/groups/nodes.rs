@@ -2,9 +2,10 @@
 
 use crate::support::admission::admit;
 use crate::support::client::{text, texts};
-use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, free_node_port, holds_within};
+use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, free_node_port, holds_within, program};
 use resp::Value;
 use std::collections::BTreeSet;
+use std::process::{Command, Stdio};
 
 /// A key of each of the three shards of [`Nodes::form`]. Their slots are 3300, 7365 and 15495.
 pub const KEYS: [&str; 3] = ["b", "c", "a"];
@@ -187,4 +188,24 @@ impl Nodes {
     pub fn address(&self, at: usize) -> String {
         format!("127.0.0.1:{}", self[at].port)
     }
+}
+
+/// Whether the program has succeeded, and all that it has printed.
+pub fn outcome(command: &mut Command) -> (bool, String) {
+    let output = command.env_remove("REDISCLI_AUTH").stdin(Stdio::null()).output().unwrap();
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+/// Runs `rekindle` with these words, and expects its success or failure, and a part of its output.
+#[track_caller]
+pub fn expect(line: &str, succeeds: bool, part: &str) -> String {
+    let (has_succeeded, printed) = outcome(Command::new(program()).args(line.split(' ')));
+    assert!(has_succeeded == succeeds && printed.contains(part), "{line}: success is {has_succeeded}\n{printed}");
+    printed
+}
+
+/// The words that move the lowest slots of one node to another.
+pub fn reshard(nodes: &Nodes, from: usize, to: usize, count: usize) -> String {
+    let route = format!("--cluster-from {} --cluster-to {}", nodes.ids[from], nodes.ids[to]);
+    format!("cli --cluster reshard {} {route} --cluster-slots {count} --cluster-yes", nodes.address(from))
 }

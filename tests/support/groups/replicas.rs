@@ -103,3 +103,8 @@ impl Group {
         lines
     }
 }
+
+pub fn wait_for_end(server: &Server) {
+    let ended = holds_within(PATIENCE, || server.info("master_failover_state") == "no-failover");
+    assert!(ended, "the failover does not end:\n{}", server.log());
+}

@@ -1,9 +1,9 @@
 //! A cut between a proxy and the group costs its clients no more than it would cost clients of the primary itself.
 
 use super::HOST;
-use crate::faults::whole_product::proxy::{Proxy, assert_gets_job, outlast_promise};
-use crate::faults::whole_product::site::{Site, wait_for};
 use crate::support::client::{bulk, is_closing, texts};
+use crate::support::hosts::proxy::{Proxy, assert_gets_job, outlast_promise};
+use crate::support::hosts::site::{Site, wait_for};
 use crate::support::load::{Load, Pace};
 use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE};

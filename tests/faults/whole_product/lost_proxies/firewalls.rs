@@ -1,8 +1,8 @@
 //! An operator learns what a proxy cannot reach, without looking at the proxy's machine.
 
-use crate::faults::net::ip;
-use crate::faults::whole_product::proxy::Proxy;
-use crate::faults::whole_product::site::{CLIENT_HOSTS, PORT, Site, wait_for};
+use crate::support::hosts::net::ip;
+use crate::support::hosts::proxy::Proxy;
+use crate::support::hosts::site::{CLIENT_HOSTS, PORT, Site, wait_for};
 use std::fs;
 
 /// What `rekindle group` prints. It must report health.

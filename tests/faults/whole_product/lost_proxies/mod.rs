@@ -4,7 +4,7 @@ mod cuts;
 mod firewalls;
 mod workers;
 
-use super::site::CLIENT_HOSTS;
+use crate::support::hosts::site::CLIENT_HOSTS;
 
 /// The host of the proxy and its clients.
 const HOST: usize = CLIENT_HOSTS[0];

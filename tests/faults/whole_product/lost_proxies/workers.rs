@@ -1,10 +1,10 @@
 //! The primary gives no job to a worker whose proxy is silent, or has closed it.
 
 use super::HOST;
-use crate::faults::whole_product::proxy::{
+use crate::support::hosts::proxy::{
     Proxy, assert_gets_job, assert_no_worker_takes_jobs, outlast_promise, waiting_workers,
 };
-use crate::faults::whole_product::site::Site;
+use crate::support::hosts::site::Site;
 use crate::support::time_bounds::expect_within;
 use crate::support::{Client, PATIENCE, holds_within};
 use resp::Value;

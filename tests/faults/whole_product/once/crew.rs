@@ -10,9 +10,9 @@
 //! | `missed` | A subscriber has not got so many messages |
 //! | `writes`, `doubled`, `lost` | What the counters and lists show, after the program's input has ended |
 
-use crate::ecosystem::Language;
-use crate::faults::whole_product::site::{CLIENT_HOSTS, Site, wait_for};
 use crate::support::Killed;
+use crate::support::hosts::site::{CLIENT_HOSTS, Site, wait_for};
+use crate::support::languages::Language;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};

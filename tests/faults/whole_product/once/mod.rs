@@ -7,7 +7,7 @@ mod primary_port;
 mod proxy;
 mod report;
 
-use super::site::{Site, wait_for};
+use crate::support::hosts::site::{Site, wait_for};
 use crew::Crew;
 
 fn fault_count() -> usize {

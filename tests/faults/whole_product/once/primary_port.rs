@@ -3,9 +3,9 @@
 use super::crew::{Counts, Crew, Entrance, Events, add};
 use super::report::{CONTINUED, Report, growth};
 use super::{Fault, fault_count};
-use crate::faults::net::ip;
-use crate::faults::whole_product::site::{APP_PORT, Site, wait_for};
 use crate::support::client::{text, texts};
+use crate::support::hosts::net::ip;
+use crate::support::hosts::site::{APP_PORT, Site, wait_for};
 use std::collections::BTreeMap;
 
 /// Without receipts, a kill doubles a write only if that has just reached a replica.

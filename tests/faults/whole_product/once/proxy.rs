@@ -3,10 +3,10 @@
 use super::crew::{Counts, Crew, Entrance, HOST, add};
 use super::report::{CONTINUED, Report, growth};
 use super::{Fault, fault_count};
-use crate::faults::net::ip;
-use crate::faults::whole_product::proxy::{Proxy, assert_no_worker_takes_jobs};
-use crate::faults::whole_product::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
 use crate::support::have;
+use crate::support::hosts::net::ip;
+use crate::support::hosts::proxy::{Proxy, assert_no_worker_takes_jobs};
+use crate::support::hosts::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
 use std::time::Duration;
 
 /// How long the proxy's machine is cut off. TCP resumes some seconds later, which is still within the libraries' timeouts.

@@ -4,18 +4,19 @@
 
 mod conversation;
 
-use super::proxy::Proxy;
-use super::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
-use crate::faults::net::ip;
 use crate::support::Client;
 use crate::support::client::{bulk, is_closing};
+use crate::support::hosts::net::ip;
+use crate::support::hosts::proxy::Proxy;
+use crate::support::hosts::site::{APP_PORT, CLIENT_HOSTS, Site, wait_for};
 use crate::support::waiting::{SILENCE_LIMIT, StopAtEnd};
 use base::rng::Rng;
 use conversation::{Conversation, End};
 use resp::Value;
 use std::io;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! A trunk breaks while a session's big read waits for its worker, with a write behind it.
 
 use super::{Guarded, TRUNK, linked};
-use crate::it::server::big_reads::{BusyWorkers, LOW_THRESHOLD, fill_list};
+use crate::support::big_reads::{BusyWorkers, LOW_THRESHOLD, fill_list};
 use crate::support::client::{bulk, encoded};
 use crate::support::{Client, PATIENCE, Server, wait_until};
 use resp::Value;

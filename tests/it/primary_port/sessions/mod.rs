@@ -10,9 +10,9 @@ mod stalls;
 
 use super::proxy::{APP, Proxy};
 use super::receipts::RECEIPTS;
-use crate::it::quorum::Voters;
 use crate::support::admission::admit;
 use crate::support::firewall::Firewall;
+use crate::support::groups::voters::Voters;
 use crate::support::{Client, PATIENCE, Product, Server, free_port, wait_until};
 
 /// A word of the first request of each trunk, be it a server's or a proxy's.

@@ -1,10 +1,10 @@
 //! A switch over a link that carries one copy of the writes, but not three (rule 46).
 
 use super::{FAR, MAIN, Sites};
-use crate::it::monitoring::get_with;
 use crate::support::client::encoded;
 use crate::support::data::Random;
 use crate::support::load::{Failure, Load, Pace};
+use crate::support::monitoring::get_with;
 use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{PATIENCE, wait_until};
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,7 +1,7 @@
 //! A group of servers and sentinels, one of each to a host, each of whichever maker; and what they say of themselves.
 
-use crate::faults::net::{Net, ip};
 use crate::support::admission::admit;
+use crate::support::hosts::net::{Net, ip};
 use crate::support::sentinel::NAME;
 use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{Client, Folder, PATIENCE, Product, client, holds_within, missing, program, signals, wait_until};

@@ -1,16 +1,17 @@
 //! Clients on two hosts that together write 5,000 times a second, also read, and record every call.
 
-use super::history::{Call, DIGITS, History, KEYS, Step};
-use crate::faults::net::Net;
-use crate::faults::world::{SERVER, World};
-use crate::faults::writer::{find_primary, reach};
 use crate::support::Client;
 use crate::support::client::encoded;
+use crate::support::hosts::history::{Call, DIGITS, History, KEYS, Step};
+use crate::support::hosts::net::Net;
+use crate::support::hosts::world::{SERVER, World};
+use crate::support::hosts::writer::{find_primary, reach};
 use resp::Value;
 use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 

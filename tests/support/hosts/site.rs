@@ -1,10 +1,10 @@
 //! Machines with supervisors, an operator's machine with the archiver, and how a test reaches them.
 
-use crate::faults::net::{Net, ip};
-use crate::faults::quorum::load::{Load, Reach};
 use crate::support::admission::admit;
 use crate::support::container::Container;
 use crate::support::faulty_disk::FaultyDisk;
+use crate::support::hosts::callers::{Load, Reach};
+use crate::support::hosts::net::{Net, ip};
 use crate::support::waiting::{SILENCE_LIMIT, is_late};
 use crate::support::{Client, Folder, Killed, client, have, missing, program};
 use std::collections::{BTreeMap, BTreeSet};

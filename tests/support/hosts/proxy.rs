@@ -1,10 +1,9 @@
 //! `rekindle proxy` on an application's host, and its clients.
 
-use super::site::{Site, wait_for};
 use crate::support::client::{bulk, text};
 use crate::support::groups::shop::Running;
-use crate::support::time_bounds;
-use crate::support::{Client, program};
+use crate::support::hosts::site::{Site, wait_for};
+use crate::support::{Client, program, time_bounds};
 use base::machine::PROXY_PORT;
 use resp::Value;
 use std::io::{self, Read, Write};

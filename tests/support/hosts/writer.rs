@@ -1,8 +1,8 @@
 //! A client that writes key after key to the primary that the sentinels name, as the client libraries do it, and notes each write
 //! that was acknowledged, by whom and when.
 
-use crate::faults::net::ip;
-use crate::faults::world::{SENTINEL, SERVER, World};
+use crate::support::hosts::net::ip;
+use crate::support::hosts::world::{SENTINEL, SERVER, World};
 use crate::support::load::{Load, Pace, Reconnecting, Record, Step};
 use crate::support::sentinel::NAME;
 use crate::support::{Client, client};
