@@ -686,6 +686,21 @@ fn the_table_of_dependencies_agrees_with_the_manifests() {
     complain("correct DEPENDENCIES.md", wrong);
 }
 
+/// The tests of one folder may share helpers. What two folders need belongs into the harness.
+#[test]
+fn tests_import_only_from_the_harness_and_their_own_folder() {
+    let mut wrong = Vec::new();
+    for (name, text) in sources().iter().filter(|(name, _)| name.starts_with("tests/") && name != "tests/tidy.rs") {
+        for path in text.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)) {
+            let leaves_harness = path.starts_with("crate::") && !path.starts_with("crate::support");
+            if leaves_harness || path.starts_with("super::super") {
+                wrong.push(format!("{name}: {path}"));
+            }
+        }
+    }
+    complain("move what these tests import into tests/support", wrong);
+}
+
 #[test]
 fn tests_skip_only_in_the_way_that_ci_can_forbid() {
     let skips = |(path, text): &(String, String)| {

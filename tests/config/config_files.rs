@@ -1,6 +1,7 @@
 //! Configuration and ACL files as people, editors and containers write them.
 
 use crate::support::client::texts;
+use crate::support::lookups::option;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{
     Client, Folder, Killed, PATIENCE, Product, Server, free_port, ours, products, refused, wait_until,
@@ -12,10 +13,6 @@ use std::process::Stdio;
 const BOM: &[u8] = "\u{feff}".as_bytes();
 /// "# 配置" in GBK, and "# Größe" in Latin-1.
 const FOREIGN_COMMENTS: &[u8] = b"# \xc5\xe4\xd6\xc3\n# Gr\xf6\xdfe\n";
-
-fn option(server: &Server, name: &str) -> String {
-    texts(&server.call(&["CONFIG", "GET", name])).remove(1)
-}
 
 fn written(folder: &Folder, name: &str, bytes: impl AsRef<[u8]>) -> String {
     fs::write(folder.file(name), bytes).unwrap();

@@ -2,14 +2,14 @@
 //!
 //! The mounts are made in a namespace of the process; the file is mounted over itself, so that the test sees from outside what it holds.
 
-use crate::support::{Client, Folder, PATIENCE, free_port, missing, ours, program, wait_until};
+use crate::support::{Client, Folder, Killed, PATIENCE, free_port, missing, ours, program, wait_until};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// A process in a namespace of its own; it is killed at the end.
 struct Running {
-    child: Child,
+    child: Killed,
     port: u16,
 }
 
@@ -32,7 +32,7 @@ impl Running {
             .current_dir(folder.path())
             .spawn()
             .unwrap();
-        Some(Self { child, port })
+        Some(Self { child: Killed(child), port })
     }
 
     /// Spawns the process and waits until it answers.
@@ -44,13 +44,6 @@ impl Running {
 
     fn client(&self) -> Client {
         Client::tcp(self.port).unwrap()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -142,7 +135,7 @@ fn a_manifest_that_cannot_be_replaced_is_refused_at_the_start_and_by_config_set(
     let cure =
         "appendonly.aof.manifest is mounted by itself, so no rewrite could replace it: mount its whole directory";
     let Some(mut running) = Running::spawn(&manifest, &args("yes"), port, &folder) else { return };
-    wait_until(PATIENCE, || running.child.try_wait().unwrap().is_some_and(|status| !status.success()));
+    wait_until(PATIENCE, || running.child.0.try_wait().unwrap().is_some_and(|status| !status.success()));
     assert!(std::fs::read_to_string(folder.file("log")).unwrap().contains(cure));
     let running = Running::start(&manifest, &args("no"), port, &folder).unwrap();
     assert!(running.client().text(&["CONFIG", "SET", "appendonly", "yes"]).contains(cure));

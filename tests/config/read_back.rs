@@ -1,7 +1,7 @@
 //! Whatever a server or a sentinel accepts is read back after a restart: from redis.conf, the ACL file and sentinel.conf.
 
 use super::config_values::{all_options, is_disruptive, pick, random_value};
-use crate::support::client::texts;
+use crate::support::lookups::users;
 use crate::support::sentinel::Sentinel;
 use crate::support::{Folder, Product, Server, ours};
 use base::rng::Rng;
@@ -35,10 +35,6 @@ fn change_users(rng: &mut Rng, server: &Server) -> usize {
     }
     server.call(&["ACL", "DELUSER", pick::<&str>(rng, &["a", "b"])]);
     accepted
-}
-
-fn users(server: &Server) -> Vec<String> {
-    texts(&server.call(&["ACL", "LIST"]))
 }
 
 /// A main file with lines above and below an `include` that sets the same options.

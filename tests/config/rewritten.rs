@@ -2,39 +2,27 @@
 
 use crate::support::client::{Client, text, texts};
 use crate::support::sentinel::Sentinel;
-use crate::support::{Folder, PATIENCE, Product, Server, free_port, have, peers, program, wait_until};
+use crate::support::{Folder, Killed, PATIENCE, Product, Server, free_port, have, peers, program, wait_until};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-/// A process that is killed at the end.
-struct Running(Child);
-
-impl Running {
-    fn start(program: &Path, args: &[&str], folder: &Folder, port: u16) -> Self {
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(folder.file("log")).unwrap();
-        let child = Command::new(program)
-            .args(args)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone().unwrap())
-            .stderr(log)
-            .current_dir(folder.path())
-            .spawn()
-            .unwrap();
-        let mut running = Self(child);
-        wait_until(PATIENCE, || {
-            let ended = running.0.try_wait().unwrap().is_some();
-            assert!(!ended, "{}", std::fs::read_to_string(folder.file("log")).unwrap());
-            Client::tcp(port).is_ok_and(|mut client| client.try_call(&["PING"]).is_ok())
-        });
-        running
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start(program: &Path, args: &[&str], folder: &Folder, port: u16) -> Killed {
+    let log = std::fs::OpenOptions::new().create(true).append(true).open(folder.file("log")).unwrap();
+    let child = Command::new(program)
+        .args(args)
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().unwrap())
+        .stderr(log)
+        .current_dir(folder.path())
+        .spawn()
+        .unwrap();
+    let mut running = Killed(child);
+    wait_until(PATIENCE, || {
+        let ended = running.0.try_wait().unwrap().is_some();
+        assert!(!ended, "{}", std::fs::read_to_string(folder.file("log")).unwrap());
+        Client::tcp(port).is_ok_and(|mut client| client.try_call(&["PING"]).is_ok())
+    });
+    running
 }
 
 /// Options that are not changed: what they ask for ends our start (see `unsupported`), or would end the test.
@@ -98,7 +86,7 @@ fn a_file_rewritten_by_a_peer_starts_ours() {
             let (folder, port) = (Folder::new(), free_port());
             let file = folder.file("r.conf");
             std::fs::write(&file, format!("port {port}\nenable-protected-configs yes\n")).unwrap();
-            let theirs = Running::start(&peer, &[&file], &folder, port);
+            let theirs = start(&peer, &[&file], &folder, port);
             let mut client = Client::tcp(port).unwrap();
             let changed = change_all(&mut client);
             assert!(changed.len() > 110, "{}: {}", peer.display(), changed.len());
@@ -112,7 +100,7 @@ fn a_file_rewritten_by_a_peer_starts_ours() {
             drop(theirs);
             let written = std::fs::read_to_string(&file).unwrap();
             assert!(written.contains("\nuser default on "), "{written}");
-            let ours = Running::start(Path::new(program()), &["server", &file], &folder, port);
+            let ours = start(Path::new(program()), &["server", &file], &folder, port);
             let mut client = Client::tcp(port).unwrap();
             if !password.is_empty() {
                 assert!(client.text(&["PING"]).starts_with("NOAUTH"));
@@ -131,7 +119,7 @@ fn a_file_rewritten_by_a_peer_starts_ours() {
             client.ok(&["CONFIG", "SET", "requirepass", "new"]);
             client.ok(&["CONFIG", "REWRITE"]);
             drop(ours);
-            let _again = Running::start(Path::new(program()), &["server", &file], &folder, port);
+            let _again = start(Path::new(program()), &["server", &file], &folder, port);
             let mut client = Client::tcp(port).unwrap();
             assert!(client.text(&["AUTH", "old"]).starts_with("WRONGPASS"));
             client.ok(&["AUTH", "new"]);
@@ -152,7 +140,7 @@ fn a_file_rewritten_by_a_peers_sentinel_starts_ours() {
                     client.ok(&["AUTH", "secret"]);
                 }
             };
-            let theirs = Running::start(&peer, &[&file], &folder, port);
+            let theirs = start(&peer, &[&file], &folder, port);
             let mut client = Client::tcp(port).unwrap();
             log_in(&mut client);
             client.ok(&["SENTINEL", "SET", "m", "auth-pass", "a#b", "down-after-milliseconds", "1234"]);
@@ -162,7 +150,7 @@ fn a_file_rewritten_by_a_peers_sentinel_starts_ours() {
             drop(theirs);
             let written = std::fs::read_to_string(&file).unwrap();
             assert!(written.contains("\nuser default on "), "{written}");
-            let _ours = Running::start(Path::new(program()), &["sentinel", &file], &folder, port);
+            let _ours = start(Path::new(program()), &["sentinel", &file], &folder, port);
             let mut client = Client::tcp(port).unwrap();
             if !password.is_empty() {
                 assert!(client.text(&["PING"]).starts_with("NOAUTH"));

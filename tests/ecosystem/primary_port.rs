@@ -65,7 +65,7 @@ struct Printed {
     longest_gap: Duration,
 }
 
-struct Writer {
+struct Library {
     key: String,
     process: Killed,
     tap: Tap,
@@ -91,7 +91,7 @@ fn command(library: &str, port: u16) -> Option<Command> {
     }
 }
 
-impl Writer {
+impl Library {
     fn start(library: &str, server: usize, group: &Group) -> Option<Self> {
         let (key, tap) =
             (format!("{library}@{server}"), Tap::start([0, 1, 2].map(|i| group.extra_ports[(server + i) % 3])));
@@ -154,8 +154,8 @@ impl Writer {
 }
 
 #[track_caller]
-fn await_writes(writers: &[Writer]) {
-    let before: Vec<usize> = writers.iter().map(Writer::writes).collect();
+fn await_writes(writers: &[Library]) {
+    let before: Vec<usize> = writers.iter().map(Library::writes).collect();
     wait_until(PATIENCE, || writers.iter().zip(&before).all(|(writer, before)| writer.writes() > before + 20));
 }
 
@@ -165,7 +165,7 @@ fn write_through(layout: Layout, change: Change) {
     let mut group = Group::start(layout, change, "--primary-port");
     let mut writers = Vec::new();
     for library in libraries {
-        writers.extend((0..3).filter_map(|server| Writer::start(library, server, &group)));
+        writers.extend((0..3).filter_map(|server| Library::start(library, server, &group)));
         await_writes(&writers);
     }
     // The start of the other writers is no part of a gap.

@@ -3,7 +3,7 @@
 use super::writes::{Writes, to};
 use crate::support::client::bulk;
 use crate::support::data::{assert_same, fill};
-use crate::support::groups::replicas::Group;
+use crate::support::groups::replicas::{Group, wait_for_end};
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
 
 /// A primary and its replicas, which all have data of each type.
@@ -14,11 +14,6 @@ fn filled<const COUNT: usize>() -> [Server; COUNT] {
         replica.wait_for_offset_of(&servers[0]);
     }
     servers.try_into().unwrap()
-}
-
-#[track_caller]
-fn wait_for_end(server: &Server) {
-    wait_until(PATIENCE, || server.info("master_failover_state") == "no-failover");
 }
 
 #[test]

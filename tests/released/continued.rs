@@ -3,17 +3,14 @@
 use super::ancestry::start_from;
 use super::{FIXTURES, copy_folder, fixtures};
 use crate::support::groups::voters::{Voters, voter_file};
+use crate::support::lookups::aof_dir;
 use crate::support::{Server, newest};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const BY_REDIS: &str = "aof-continued-by-redis";
 const BY_RELEASE: &str = "aof-continued-by-release";
 const DURABLE: [&str; 4] = ["--appendonly", "yes", "--appendfsync", "always"];
-
-fn aof_dir(server: &Server) -> PathBuf {
-    server.folder.path().join("appendonlydir")
-}
 
 /// Increments `n` on the first server, and kills the second when it has synced that.
 fn count_and_kill(group: &mut Voters, times: usize) {

@@ -2,6 +2,7 @@
 
 use crate::support::admission::admit_whole_core;
 use crate::support::sentinel::Sentinel;
+use crate::support::signals::Daemon;
 use crate::support::{Killed, PATIENCE, Product, Server, holds_within, ours, products, wait_until};
 use std::process::Command;
 
@@ -131,15 +132,6 @@ fn a_sentinel_takes_signals_as_a_server_does() {
             assert!(sentinel.launch(), "{}", sentinel.log());
         }
         check(&mut sentinel, signal, does);
-    }
-}
-
-/// A process that is nobody's child; it is killed at the end, if it is still there.
-struct Daemon(String);
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _ = Command::new("sh").args(["-c", &format!("kill -KILL {} 2>/dev/null", self.0)]).status();
     }
 }
 

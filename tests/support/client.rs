@@ -301,5 +301,5 @@ pub fn id_of(session: &mut Client) -> String {
 }
 
 pub fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
+    line.split_whitespace().collect()
 }

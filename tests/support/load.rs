@@ -5,7 +5,7 @@
 
 use super::client::texts;
 use super::sentinel::NAME;
-use super::{Client, PATIENCE, holds_within};
+use super::{Client, PATIENCE, Server, holds_within};
 use resp::Value;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -139,11 +139,6 @@ impl Load {
         Self::start(pace, move |number| client.write(&["SET", &format!("{prefix}{number}"), "1"]))
     }
 
-    /// Adds each step's number to a set.
-    pub fn of_members(pace: Pace, set: &'static str, mut client: Reconnecting) -> Self {
-        Self::start(pace, move |number| client.write(&["SADD", set, &number.to_string()]))
-    }
-
     /// How many writes have been acknowledged.
     pub fn writes(&self) -> u64 {
         self.record.lock().unwrap().writes
@@ -195,6 +190,53 @@ impl Drop for Load {
         {
             panic::resume_unwind(cause);
         }
+    }
+}
+
+/// A load that adds the number of each step to the set `numbers`.
+pub struct Counter {
+    load: Load,
+    patience: Duration,
+}
+
+impl Counter {
+    /// After an error it tries the next of these servers.
+    pub fn among(servers: &[&Server]) -> Self {
+        Self::start(Reconnecting::among(servers.iter().map(|server| server.port).collect()), 1, PATIENCE)
+    }
+
+    pub fn start(mut client: Reconnecting, pause_ms: u64, patience: Duration) -> Self {
+        let add = move |number: u64| client.write(&["SADD", "numbers", &number.to_string()]);
+        let counter = Self { load: Load::start(Pace::PauseMs(pause_ms), add), patience };
+        counter.wait_for_more();
+        counter
+    }
+
+    #[track_caller]
+    pub fn wait_for_more(&self) {
+        self.load.wait_for_more_within(self.patience, 20);
+    }
+
+    /// Waits for more writes, and checks that `stored` has all numbers that were ever acknowledged. Returns how many those are.
+    #[track_caller]
+    pub fn check(&self, stored: impl FnOnce() -> Vec<String>) -> usize {
+        self.wait_for_more();
+        let record = self.load.record();
+        let lost = record.lost("", stored());
+        assert!(lost.is_empty(), "lost: {lost:?}");
+        record.acknowledged.len()
+    }
+
+    /// Stops once writes flow, and finds each acknowledged one on the primary.
+    #[track_caller]
+    pub fn assert_none_lost(self, primary: &Server) {
+        self.wait_for_more();
+        assert_eq!(self.load.stop().lost("", texts(&primary.call(&["SMEMBERS", "numbers"]))).len(), 0);
+    }
+
+    /// The longest time between two acknowledgements, of which the second came after `since`.
+    pub fn longest_pause(&self, since: Instant) -> Duration {
+        self.load.record().longest_pause_since(since)
     }
 }
 

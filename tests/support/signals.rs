@@ -33,3 +33,22 @@ pub fn is_frozen(pid: u32) -> bool {
         stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['T', 'Z', 'X']))
     })
 }
+
+/// A process that is no child of the test, by its ID. It is killed at the end.
+pub struct Daemon(pub String);
+
+impl Daemon {
+    /// An orphan that has ended may stay a zombie.
+    pub fn runs(&self) -> bool {
+        let stat = fs::read_to_string(format!("/proc/{}/stat", self.0)).unwrap_or_default();
+        stat.rsplit_once(") ").is_some_and(|(_, fields)| !fields.starts_with(['Z', 'X']))
+    }
+}
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        if self.runs() {
+            let _ = Command::new("sh").args(["-c", &format!("kill -KILL {}", self.0)]).status();
+        }
+    }
+}

@@ -1,9 +1,10 @@
 //! The layout `quorum` in a real cluster, with the chart's default timers, under a writer that goes through the Service.
 
 use super::cluster::Cluster;
-use super::writer::{Writer, connect};
+use super::writer::{connect, start_counter};
 use super::{CHART, EARLIER};
 use crate::support::client::{text, texts};
+use crate::support::load::Counter;
 use crate::support::{missing, ours};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -19,7 +20,7 @@ struct Release<'a> {
     address: String,
     user: &'static str,
     password: String,
-    writer: Writer,
+    writer: Counter,
 }
 
 impl<'a> Release<'a> {
@@ -28,7 +29,7 @@ impl<'a> Release<'a> {
         cluster.await_pods(name, pods);
         let address = cluster.kubectl(&format!("get service {name} -o jsonpath={{.spec.clusterIP}}:6379"));
         let (password, service) = (cluster.secret(name, key), address.clone());
-        let writer = Writer::start(user, &password, move |_| Some(service.clone()));
+        let writer = start_counter(user, &password, move |_| Some(service.clone()));
         Self { cluster, name, address, user, password, writer }
     }
 
@@ -47,7 +48,7 @@ impl<'a> Release<'a> {
         self.cluster.await_pods(self.name, pods);
         let verdict = format!("is healthy, and survives the loss of {} machine", pods / 2);
         self.cluster.expect(&format!("exec {}-0 -- rekindle group", self.name), &verdict);
-        let writes = self.writer.check(|| texts(&self.call(&["SMEMBERS", "numbers"])).join("\n"));
+        let writes = self.writer.check(|| texts(&self.call(&["SMEMBERS", "numbers"])));
         let (time, pause) = (began.elapsed(), self.writer.longest_pause(began));
         println!("{}: {what}: {time:.0?}, the longest pause {pause:.1?}, none of {writes} writes lost", self.name);
     }
@@ -75,7 +76,7 @@ impl<'a> Release<'a> {
     fn write_without(&self, pod: &str) {
         self.cluster.kubectl("cordon node");
         self.cluster.kubectl(&format!("delete pod {pod}"));
-        self.writer.await_writes();
+        self.writer.wait_for_more();
         self.cluster.kubectl("uncordon node");
     }
 

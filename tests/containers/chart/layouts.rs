@@ -1,20 +1,21 @@
 //! Each layout's pods through failovers, rolling updates and lost volumes.
 
 use super::pods::{PASSWORD, Pods, SECURED};
-use super::writer::Writer;
+use super::writer::start_counter;
 use crate::support::docker::LIMIT;
+use crate::support::load::Counter;
 use crate::support::wait_until;
 
 /// A writer that takes the pods in turn, as the main Service would.
-fn start_writer(pods: &Pods) -> Writer {
+fn start_writer(pods: &Pods) -> Counter {
     let (addresses, port) = (pods.addresses.clone(), pods.service_port());
     let address = move |number: usize| Some(format!("{}:{port}", addresses.lock().unwrap().get(&(number % 3))?));
-    Writer::start("default", PASSWORD, address)
+    start_counter("default", PASSWORD, address)
 }
 
 #[track_caller]
-fn check(writer: &Writer, pods: &Pods) {
-    writer.check(|| pods.engine.run(&pods.cli(pods.primary(), "smembers numbers")));
+fn check(writer: &Counter, pods: &Pods) {
+    writer.check(|| pods.engine.run(&pods.cli(pods.primary(), "smembers numbers")).lines().map(String::from).collect());
 }
 
 fn expect_waiting(pods: &Pods, ordinal: usize) {
@@ -181,7 +182,7 @@ fn voters_lose_no_write_in_a_crash_a_rolling_update_or_with_their_volumes() {
 
     // The pod that founded the group fails, and comes back empty.
     pods.lose_volume(0);
-    writer.await_writes();
+    writer.wait_for_more();
     pods.start(0);
     pods.wait_until_ready();
     pods.roll();

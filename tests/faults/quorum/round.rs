@@ -1,7 +1,7 @@
 //! One round: a new group under load, a fault, the recovery, and the verdict.
 
 use crate::support::Product::{Ours, Redis};
-use crate::support::hosts::callers::{Load, read_all};
+use crate::support::hosts::callers::{Callers, read_all};
 use crate::support::hosts::history::{History, Step};
 use crate::support::hosts::world::{SERVER, World};
 use crate::support::{client, have};
@@ -30,7 +30,7 @@ pub enum Failover {
 pub struct Round {
     name: String,
     has_quorum: bool,
-    load: Load,
+    load: Callers,
     pub world: World,
     /// The primary's host before the fault.
     pub primary: usize,
@@ -139,7 +139,7 @@ impl Round {
         let is_complete = || if has_quorum { leader_of_all(&world).is_some() } else { others(0).iter().all(is_linked) };
         wait_for(&world, "a complete group", || is_complete().then_some(()));
         world.start_sentinels();
-        let load = Load::start(&world, one_address);
+        let load = Callers::start(&world, one_address);
         let mut round = Self { name: name.to_owned(), has_quorum, load, world, primary: 0, rate_before: 0.0 };
         round.rate_before = round.measure_rate();
         round.primary = round.settle();

@@ -1,6 +1,6 @@
 //! What befalls the group. Each fault begins with a whole group, and ends with all of the group's machines running and connected.
 
-use crate::support::hosts::callers::Load;
+use crate::support::hosts::callers::Callers;
 use crate::support::hosts::net::ip;
 use crate::support::hosts::site::{CLIENT_HOSTS, MACHINE_HOSTS, Site, wait_for};
 use base::rng::Rng;
@@ -27,7 +27,7 @@ impl Fault {
         all
     }
 
-    pub fn strike(self, site: &Site, load: &Load, rng: &mut Rng) {
+    pub fn strike(self, site: &Site, load: &Callers, rng: &mut Rng) {
         let (primary, machines) = (site.settle(), site.machines());
         let others: Vec<usize> = machines.iter().copied().filter(|host| *host != primary).collect();
         let any = if rng.below(2) == 0 { primary } else { others[rng.below(others.len() as u64) as usize] };

@@ -18,7 +18,7 @@ mod proxy_names;
 mod replies;
 mod timers;
 
-use crate::support::hosts::callers::{Load, key_name};
+use crate::support::hosts::callers::{Callers, key_name};
 use crate::support::hosts::history::{Call, KEYS, Step};
 use crate::support::hosts::net::ip;
 use crate::support::hosts::site::{self, CLIENT_HOSTS, Site, wait_for};
@@ -48,7 +48,7 @@ fn a_group_from_init_keeps_its_promises_under_faults_and_operations() {
 
 fn round(site: &Site, seed: u64) {
     let (began, rng) = (Instant::now(), &mut Rng::new(seed));
-    let mut load = Load::of_applications(&site.net, CLIENT_HOSTS, site.application());
+    let mut load = Callers::of_applications(&site.net, CLIENT_HOSTS, site.application());
     site.wait_for_service(&load);
     delete_user_behind_a_dead_machine(site);
 

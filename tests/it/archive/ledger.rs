@@ -55,12 +55,12 @@ pub struct Ledger {
 }
 
 /// A load that keeps a [`Ledger`].
-pub struct Writer {
+pub struct LedgerWriter {
     load: Load,
     ledger: Arc<Mutex<Ledger>>,
 }
 
-impl Writer {
+impl LedgerWriter {
     pub fn start(mut router: Router, rate: u64) -> Self {
         let ledger = Arc::new(Mutex::new(Ledger { is_cluster: router.is_cluster, rate, ..Ledger::default() }));
         let shared = ledger.clone();

@@ -1,6 +1,6 @@
 //! The archive in a real S3 store, at full size. `.ci/minio` installs the store, and `.ci/nightly archive` runs these tests.
 
-use super::ledger::Writer;
+use super::ledger::LedgerWriter;
 use super::sources::{Size, commit_quorum, resharded_cluster, sentinel_group};
 use super::{Archive, address, signal};
 use crate::support::certificates::Certificates;
@@ -76,7 +76,7 @@ impl Minio {
 fn at_full_size(scenario: impl FnOnce(&mut Archive, Size)) {
     let mut minio = Minio::start(None);
     let mut archive = minio.archive();
-    let mut disturb = |archive: &mut Archive, writer: &Writer, round: usize| {
+    let mut disturb = |archive: &mut Archive, writer: &LedgerWriter, round: usize| {
         writer.wait_for(2 * RATE);
         match round % 4 {
             0 => {}

@@ -1,6 +1,6 @@
 //! Groups and clusters under a writer, through failovers and moves of slots. `minio.rs` runs the same at full size.
 
-use super::ledger::{TAGS, Writer, key, read};
+use super::ledger::{LedgerWriter, TAGS, key, read};
 use super::{Archive, address, now_ms};
 use crate::support::client::texts;
 use crate::support::groups::nodes;
@@ -19,7 +19,7 @@ pub struct Size<'a> {
     pub moments: usize,
     pub options: &'a [&'a str],
     /// Runs once in each round.
-    pub disturb: &'a mut dyn FnMut(&mut Archive, &Writer, usize),
+    pub disturb: &'a mut dyn FnMut(&mut Archive, &LedgerWriter, usize),
 }
 
 fn restored_counts(archive: &Archive, options: &[&str]) -> Vec<u64> {
@@ -38,7 +38,7 @@ pub fn wait_for_present(archive: &Archive) {
     assert!(holds_within(3 * PATIENCE, is_offered), "{}\n{}", archive.tool("archive list", &[]).1, archive.log());
 }
 
-fn finish(archive: &mut Archive, writer: Writer) -> super::ledger::Ledger {
+fn finish(archive: &mut Archive, writer: LedgerWriter) -> super::ledger::Ledger {
     wait_for_present(archive);
     let ledger = writer.stop();
     archive.stop();
@@ -59,7 +59,7 @@ pub fn sentinel_group(product: Product, archive: &mut Archive, size: Size) {
         product == Product::Ours,
         "only Rekindle's primary does not count an archiver"
     );
-    let writer = Writer::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
+    let writer = LedgerWriter::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
     for round in 0..size.rounds {
         wait_for_present(archive);
         group.0[primary].kill();
@@ -83,7 +83,7 @@ pub fn commit_quorum(archive: &mut Archive, size: Size) {
     let mut group = Voters::start(&["--quorum-failover-after", "1000", "--appendonly", "yes"]);
     archive.start(&address(&group.0[1]), size.options);
     archive.expect_log("Following");
-    let writer = Writer::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
+    let writer = LedgerWriter::start(Router::new(group.0.iter().map(|server| server.port).collect(), false), size.rate);
     let leader = |group: &Voters| {
         group.0.iter().position(|server| server.launched() && server.info("quorum_state") == "leading")
     };
@@ -119,7 +119,7 @@ fn owner_of(nodes: &Nodes, key: &str) -> usize {
 }
 
 /// Moves the slot of a key one key at a time, slowly, so that some moments fall into the move.
-fn move_key_by_key(nodes: &Nodes, key: &str, to: usize, writer: &Writer, rate: u64) {
+fn move_key_by_key(nodes: &Nodes, key: &str, to: usize, writer: &LedgerWriter, rate: u64) {
     let (slot, from) = (slot_of(key.as_bytes()).to_string(), owner_of(nodes, key));
     ok(&nodes[to], &format!("CLUSTER SETSLOT {slot} IMPORTING {}", nodes.ids[from]));
     ok(&nodes[from], &format!("CLUSTER SETSLOT {slot} MIGRATING {}", nodes.ids[to]));
@@ -170,7 +170,8 @@ pub fn resharded_cluster(product: Product, archive: &mut Archive, size: Size) {
     (0..4).for_each(|_| _ = add_node(&mut nodes, product));
     nodes.join(&[0], |server| server.port + BUS_OFFSET);
     archive.start(&nodes.address(1), size.options);
-    let writer = Writer::start(Router::new(nodes.all.iter().map(|server| server.port).collect(), true), size.rate);
+    let writer =
+        LedgerWriter::start(Router::new(nodes.all.iter().map(|server| server.port).collect(), true), size.rate);
     wait_for_present(archive);
     let added = add_node(&mut nodes, product);
     ok(&nodes[1], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[added].port));

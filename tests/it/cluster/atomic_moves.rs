@@ -1,8 +1,8 @@
 //! Atomic slot migration: moves under writers, streams that break, and nodes that die in the middle.
 
-use super::traffic::{PASSWORD, Writer};
+use super::traffic::{KeyWriter, PASSWORD};
 use crate::support::certificates::Certificates;
-use crate::support::client::{encoded, text, texts};
+use crate::support::client::{encoded, text, texts, words};
 use crate::support::groups::nodes::{Nodes, flat, ok, run, view, wait_for};
 use crate::support::load::{Load, Pace};
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, Server, have, holds_within, newest, wait_until};
@@ -61,10 +61,6 @@ pub fn fill(server: &Server) {
         "XREADGROUP GROUP group reader STREAMS {b}stream >",
     ];
     lines.iter().for_each(|line| assert!(!matches!(server.call(&words(line)), Value::Error(_)), "{line}"));
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 pub fn contents(server: &Server) -> Vec<String> {
@@ -162,7 +158,7 @@ fn slots_move_with_their_keys_or_not_at_all() {
     wait_for_keys(source, 0);
     wait_for(replica, "DBSIZE", "7");
 
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     move_slots(&nodes, 0, 1, "0 3000 4000 5000");
     move_slots(&nodes, 1, 0, "0 3000");
     writer.finish(&nodes);
@@ -402,7 +398,7 @@ fn slots_move_to_and_from_valkey() {
         wait_for_keys(&nodes[from], 0);
         wait_for(&nodes[replica], "DBSIZE", &FILLED.to_string());
     }
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     move_slots(&nodes, 0, 1, "0 5000");
     writer.wait_for_more();
     move_slots(&nodes, 1, 0, "0 5000 5461 10000");

@@ -1,7 +1,7 @@
 //! Copies of the data directories of a running cluster, and nodes of another group.
 
 use super::file::refusal;
-use super::traffic::{PASSWORD, Writer};
+use super::traffic::{KeyWriter, PASSWORD};
 use crate::support::groups::nodes::{Nodes, node, ok, run, start, view, wait_for};
 use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, free_node_port, peer_products, wait_until};
 use std::fs;
@@ -28,7 +28,7 @@ in_each_mix!(copies_of_a_running_cluster_do_not_start);
 fn copies_of_a_running_cluster_do_not_start(other: Product) {
     let options = ["--requirepass", PASSWORD, "--masterauth", PASSWORD];
     let nodes = Nodes::form(other, &[0], &options);
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     for (at, original) in nodes.all.iter().enumerate() {
         let log = refusal(&mut copy_of(original, Product::Ours, &options));
         assert!(
@@ -43,7 +43,7 @@ fn copies_of_a_running_cluster_do_not_start(other: Product) {
 fn copies_that_cannot_ask_their_originals_are_refused_on_the_bus_and_stop() {
     // Without `masterauth` a copy cannot log in.
     let nodes = Nodes::form(Product::Ours, &[], &["--requirepass", PASSWORD]);
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     let mut copies: Vec<_> = nodes.running().map(|original| copy_of(original, Product::Ours, &[])).collect();
     for copy in &mut copies {
         copy.launch();

@@ -1,6 +1,6 @@
 //! Nodes fail, stop, hand over and come back.
 
-use super::traffic::Writer;
+use super::traffic::KeyWriter;
 use crate::support::client::is_closing;
 use crate::support::groups::nodes::{KEYS, Nodes, ok, run, view, wait_for};
 use crate::support::{PATIENCE, Product, Server, holds_within, wait_until};
@@ -42,7 +42,7 @@ fn a_planned_failover_and_a_stop_with_handover_lose_no_write(other: Product) {
     for server in nodes.running().filter(|server| server.product == Product::Ours) {
         ok(server, "CONFIG SET cluster-manual-failover-timeout 60000 shutdown-timeout 60");
     }
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     assert_eq!(run(&nodes[0], "CLUSTER FAILOVER"), "ERR You should send CLUSTER FAILOVER to a replica");
     for (old, new) in [(0, 3), (3, 0)] {
         // Redis and Valkey give one vote for a shard in two node timeouts, unless that is short.
@@ -170,7 +170,7 @@ in_each_mix!(
 );
 fn nodes_restart_one_after_another_with_their_ids_slots_and_keys(other: Product) {
     let mut nodes = Nodes::form(other, &[0], &["--appendonly", "yes"]);
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     for at in 0..4 {
         nodes[at].signal("TERM");
         assert!(nodes.all[at].wait_for_end().success());

@@ -2,7 +2,7 @@
 //! `CLUSTER_ROUNDS` says how often each test under load repeats its operation.
 
 use super::tools::{check, cli};
-use super::traffic::{Load, Writer};
+use super::traffic::{KeyWriter, ListWriters};
 use crate::support::client::texts;
 use crate::support::groups::nodes::{Nodes, ok, run, start, wait_for};
 use crate::support::waiting::Ending;
@@ -26,7 +26,7 @@ fn under_load(mut operation: impl FnMut(&mut Nodes, usize)) {
         return;
     }
     let mut nodes = shards();
-    let load = Load::start(&nodes);
+    let load = ListWriters::start(&nodes);
     for round in 0..std::env::var("CLUSTER_ROUNDS").map_or(2, |text| text.parse().expect("CLUSTER_ROUNDS is a number"))
     {
         operation(&mut nodes, round);
@@ -213,7 +213,7 @@ fn the_stock_tool_imports_the_keys_of_each_product() {
 
 fn import_from(source: Product, other: Product) {
     let (nodes, plain) = (Nodes::form(Product::Ours, &[], &[]), Server::start(source, &[]));
-    let (written, writer) = (fill(&plain, "imported:"), Writer::start(&nodes));
+    let (written, writer) = (fill(&plain, "imported:"), KeyWriter::start(&nodes));
     for (option, left) in [("--cluster-copy", 300), ("--cluster-replace", 0)] {
         cli(other, &format!("--cluster import {} --cluster-from 127.0.0.1:{} {option}", nodes.address(0), plain.port));
         assert_eq!((plain.int(&["DBSIZE"]), &keys(&nodes, "imported:*")), (left, &written));
@@ -235,7 +235,7 @@ fn a_running_cluster_is_replaced_node_by_node(other: Product) {
     nodes.all.extend([(); 3].map(|()| start(other, &options)));
     nodes.ids = nodes.running().map(|server| run(server, "CLUSTER MYID")).collect();
     nodes.join(&[], |server| server.port + BUS_OFFSET);
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     // The last step takes a shard back.
     for (old, product) in [(0, Product::Ours), (1, Product::Ours), (2, Product::Ours), (3, other)] {
         let new = add(&mut nodes, start(product, &options), old);

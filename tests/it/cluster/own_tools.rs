@@ -1,6 +1,6 @@
 //! `rekindle benchmark --cluster`, and what `rekindle cli --cluster` does with data: atomic moves, `import` and `backup`.
 
-use super::traffic::{PASSWORD, Writer};
+use super::traffic::{KeyWriter, PASSWORD};
 use crate::support::groups::nodes::{KEYS, Nodes, expect, ok, outcome, reshard, run, start, view, wait_for};
 use crate::support::waiting::Ending;
 use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, Server, have, newest, ours, program, wait_until};
@@ -111,7 +111,7 @@ pub fn pair(product: Product, options: &[&str]) -> Nodes {
 
 fn move_atomically(product: Product) {
     let nodes = pair(product, &[]);
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     let moved = format!("Moved 3000 slots from {} to {} atomically", nodes.address(0), nodes.address(1));
     expect(&reshard(&nodes, 0, 1, 3000), true, &moved);
     assert_eq!(view(&nodes[0], &nodes.ids[1])[8..], ["0-2999"]);

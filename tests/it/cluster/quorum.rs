@@ -1,7 +1,7 @@
 //! Shards that are commit quorums, with real processes. `tests/faults/quorum/` has the partitions.
 
 use super::tools::{check, cli};
-use super::traffic::{Load, Writer};
+use super::traffic::{KeyWriter, ListWriters};
 use crate::support::faulty_disk::FaultyDisk;
 use crate::support::groups::nodes::{KEYS, Nodes, expect, flat, ok, reshard, run, view, wait_for};
 use crate::support::groups::voting_shards::{OPTIONS, members, shards, wait_for_voters};
@@ -43,7 +43,7 @@ fn a_shard_replaces_a_killed_primary_long_before_its_timers() {
 #[test]
 fn each_kind_of_manual_failover_is_an_election_of_the_voters() {
     let nodes = one_shard(&[]);
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     for (successor, mode) in [(1, ""), (2, " FORCE"), (0, " TAKEOVER")] {
         let epoch = nodes[successor].number("quorum_epoch");
         fail_over(&nodes, [0, 1, 2], successor, mode);
@@ -215,7 +215,7 @@ fn the_stock_tool_creates_grows_and_shrinks_a_cluster_of_quorums_under_load() {
     let addresses: Vec<String> = (0..9).map(|at| nodes.address(at)).collect();
     cli(Product::Ours, &format!("--cluster create {} --cluster-replicas 2 --cluster-yes", addresses.join(" ")));
     (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
-    let load = Load::start(&nodes);
+    let load = ListWriters::start(&nodes);
     let new = [(); 3].map(|()| nodes.add(&[]));
     for at in new {
         let role = if at == new[0] {
@@ -329,7 +329,7 @@ fn a_target_refuses_the_keys_of_a_turn_that_is_over() {
 #[ignore = "runs in .ci/nightly"]
 fn a_rolling_restart_of_quorums_under_load_loses_no_write() {
     let mut nodes = shards(&["--shutdown-on-sigterm", "failover", "--shutdown-timeout", "60", "--appendonly", "yes"]);
-    let load = Load::start(&nodes);
+    let load = ListWriters::start(&nodes);
     for at in members(0).into_iter().chain([1]) {
         nodes[at].signal("TERM");
         assert!(nodes.all[at].wait_for_end().success());

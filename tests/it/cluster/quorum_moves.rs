@@ -4,7 +4,7 @@ use super::atomic_moves::{
     FILLED, PATIENT, SLOT, begin, contents, fill, job, move_slots, wait_for_keys, wait_for_state,
 };
 use super::quorum::fail_over;
-use super::traffic::Writer;
+use super::traffic::KeyWriter;
 use crate::support::Product;
 use crate::support::groups::nodes::{Nodes, expect, flat, ok, run, wait_for};
 use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
@@ -44,7 +44,7 @@ fn readers_wait_from_the_grant_on_and_no_write_is_lost() {
     members(0).into_iter().for_each(|at| wait_for_keys(&nodes[at], 0));
     nodes.settle();
 
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     move_slots(&nodes, 0, 1, "0 3000 4000 5000");
     move_slots(&nodes, 1, 0, "0 3000");
     writer.finish(&nodes);

@@ -1,6 +1,6 @@
 //! The stock `redis-cli` and `valkey-cli` create, check, grow and shrink a cluster.
 
-use super::traffic::{PASSWORD, Writer};
+use super::traffic::{KeyWriter, PASSWORD};
 use crate::support::certificates::Certificates;
 use crate::support::groups::nodes::{Nodes, flat, ok, run, view, wait_for};
 use crate::support::session::{document, replay, with_own_ports};
@@ -90,7 +90,7 @@ fn the_stock_tool_grows_and_shrinks_a_cluster_under_a_writer(other: Product) {
         return;
     }
     let mut nodes = Nodes::form(other, &[], &["--cluster-allow-replica-migration", "no"]);
-    let (writer, first) = (Writer::start(&nodes), nodes.address(0));
+    let (writer, first) = (KeyWriter::start(&nodes), nodes.address(0));
     let primary = nodes.add(&[]);
     cli(other, &format!("--cluster add-node {} {first}", nodes.address(primary)));
     nodes.settle();
@@ -141,7 +141,7 @@ fn slots_move_and_a_replica_takes_over_with_tls_and_a_password(other: Product) {
     secure.ok(&["AUTH", PASSWORD]);
     assert_eq!(secure.text(&["GET", "c"]), format!("MOVED 7365 127.0.0.1:{}", tls_ports[1]));
     assert_eq!(run(&nodes[0], "GET c"), format!("MOVED 7365 {}", nodes.address(1)));
-    let (writer, words) = (Writer::start(&nodes), certificates.words().join(" "));
+    let (writer, words) = (KeyWriter::start(&nodes), certificates.words().join(" "));
     let (from, to) = (&nodes.ids[0], &nodes.ids[1]);
     let slots = format!("--cluster-from {from} --cluster-to {to} --cluster-slots 40 --cluster-yes");
     cli(other, &format!("{words} -a {PASSWORD} --cluster reshard 127.0.0.1:{} {slots}", tls_ports[0]));

@@ -2,7 +2,7 @@
 
 use crate::support::client::texts;
 use crate::support::groups::nodes::{Nodes, flat};
-use crate::support::load::{self, Pace};
+use crate::support::load::{Load, Pace};
 use crate::support::router::{Router, is_error};
 use crate::support::{PATIENCE, holds_within};
 use std::collections::BTreeSet;
@@ -41,12 +41,12 @@ fn step(n: u64, key: &str) -> (Vec<&str>, Vec<&str>) {
 }
 
 /// Writes a new key about every millisecond, until it is dropped.
-pub struct Writer(load::Load);
+pub struct KeyWriter(Load);
 
-impl Writer {
+impl KeyWriter {
     pub fn start(nodes: &Nodes) -> Self {
         let mut router = router(nodes);
-        let writer = Self(load::Load::start(Pace::PauseMs(1), move |n| {
+        let writer = Self(Load::start(Pace::PauseMs(1), move |n| {
             router.call(&step(n, &format!("written:{n}")).0);
             Ok(1)
         }));
@@ -78,13 +78,13 @@ impl Writer {
     }
 }
 
-/// Writes of [`Load`] in a second.
+/// Writes of [`ListWriters`] in a second.
 const RATE: u64 = 5000;
 const LANES: u64 = 5;
 /// Writes in one pipeline.
 const PIPELINE: u64 = 20;
 
-/// The lists of [`Load`]. They are in the first slots of each shard, which the tools move first.
+/// The lists of [`ListWriters`]. They are in the first slots of each shard, which the tools move first.
 fn lists() -> Vec<String> {
     let is_early = |key: &String| base::slots::slot_of(key.as_bytes()) % 5461 < 20;
     (0..).map(|n| format!("list:{n}")).filter(is_early).take(100).collect()
@@ -92,20 +92,20 @@ fn lists() -> Vec<String> {
 
 /// Several clients that append unique numbers to lists, [`RATE`] a second if the machine keeps up, until this is dropped.
 /// The lists exist while their slots move, so a write can also be lost inside a key.
-pub struct Load {
-    lanes: Vec<load::Load>,
+pub struct ListWriters {
+    lanes: Vec<Load>,
 }
 
 fn numbers_of(pipeline: u64) -> std::ops::Range<u64> {
     pipeline * PIPELINE..(pipeline + 1) * PIPELINE
 }
 
-impl Load {
+impl ListWriters {
     pub fn start(nodes: &Nodes) -> Self {
         let start_lane = |lane: u64| {
             let mut router = router(nodes);
             let lists = lists();
-            load::Load::start(Pace::PerSecond(RATE / PIPELINE / LANES), move |number| {
+            Load::start(Pace::PerSecond(RATE / PIPELINE / LANES), move |number| {
                 let pipeline = number * LANES + lane;
                 push_all(&mut router, &lists[pipeline as usize % lists.len()], numbers_of(pipeline));
                 Ok(PIPELINE)

@@ -4,7 +4,7 @@ use super::atomic_moves::{FILLED, PATIENT, contents, wait_for_keys, wait_for_sta
 use super::quorum::fail_over;
 use super::quorum_members::{replace_dead_node, restart_all_beside};
 use super::quorum_moves::grant;
-use super::traffic::Writer;
+use super::traffic::KeyWriter;
 use crate::support::groups::nodes::{Nodes, node, ok, run};
 use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
 use crate::support::starts::start_earlier_release;
@@ -38,7 +38,7 @@ fn upgrade(voters: &str) {
     };
     let ids =
         |nodes: &Nodes, at: usize| (run(&nodes[at], "CLUSTER MYID"), has_quorum.then(|| nodes[at].info("quorum_id")));
-    let writer = Writer::start(&nodes);
+    let writer = KeyWriter::start(&nodes);
     for shard in [0, 1, 2].map(members) {
         let mut primary = shard[0];
         wait_for_shard(&nodes, primary);

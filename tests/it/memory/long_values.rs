@@ -1,7 +1,7 @@
 //! Long values that are received into their chunks and sent from them: no client, replica or file sees a difference.
 
 use crate::support::certificates::Certificates;
-use crate::support::client::{encoded, text, texts};
+use crate::support::client::{encoded, id_of, text, texts};
 use crate::support::memory::peak_bytes;
 use crate::support::{Client, PATIENCE, Server, free_port, ours, wait_until};
 use resp::Value;
@@ -32,11 +32,6 @@ fn ok() -> Value {
 #[track_caller]
 fn expect_string(client: &mut Client, expected: &[u8]) {
     assert!(client.reply().as_bytes() == Some(expected), "another reply than the string of {} bytes", expected.len());
-}
-
-fn id_of(client: &mut Client) -> String {
-    let Value::Int(id) = client.call(&["CLIENT", "ID"]) else { panic!("an id is a number") };
-    id.to_string()
 }
 
 fn field(server: &Server, id: &str, name: &str) -> usize {

@@ -3,6 +3,7 @@
 use super::browser::Browser;
 use crate::support::client::Client;
 use crate::support::groups::nodes::Nodes;
+use crate::support::lookups::address;
 use crate::support::monitoring::monitored;
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{Killed, PATIENCE, Product, Server, free_port, wait_until};
@@ -10,10 +11,6 @@ use serde_json::json;
 use std::io::Write;
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
-
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port)
-}
 
 /// Writes to a server until the result is dropped.
 fn writer(server: &Server) -> Killed {

@@ -1,8 +1,9 @@
 //! `rekindle migrate --by-copy` from a Redis 8.8 that forbids what managed services forbid, and between clusters.
 
-use super::{Tool, address};
+use super::Tool;
 use crate::support::data::{assert_same, fill};
 use crate::support::groups::nodes::{Nodes, run};
+use crate::support::lookups::address;
 use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::session::document;
 use crate::support::{PATIENCE, Product, Server, newest, ours, program, wait_until};

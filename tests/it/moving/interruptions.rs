@@ -1,11 +1,13 @@
 //! A move whose tool is killed, or whose switch fails halfway.
 
-use super::{Counter, Tool, assert_follows, migrate, old_product};
+use super::{Tool, assert_follows, migrate, old_product};
 use crate::support::data::{assert_same, fill};
+use crate::support::load::Counter;
 use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::{PATIENCE, Product, Server, ours, wait_until};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A relay before the target, which announces it as its own port, so that the source connects there in its `FAILOVER`. It holds a
 /// replica's handshake until it is opened, and then closes the connection in place of the answer to `PSYNC`.

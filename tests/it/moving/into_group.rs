@@ -1,9 +1,10 @@
 //! `rekindle migrate` from a running server into a group of `rekindle init`, with TLS and a commit quorum.
 
-use super::{Tool, address, old_product, with_file};
+use super::{Tool, old_product, with_file};
 use crate::support::client::{text, texts};
 use crate::support::data::fill;
 use crate::support::groups::shop::Shop;
+use crate::support::lookups::address;
 use crate::support::{Client, PATIENCE, Product, Server, newest_products, program, wait_until};
 use resp::Value;
 use std::collections::BTreeSet;

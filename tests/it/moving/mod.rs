@@ -8,18 +8,14 @@ mod refusals;
 mod sentinels;
 
 use crate::support::certificates::Certificates;
-use crate::support::client::texts;
 use crate::support::data::{assert_same, fill};
-use crate::support::load::{Load, Pace, Reconnecting};
+use crate::support::load::Counter;
+use crate::support::lookups::address;
 use crate::support::waiting::Ending;
 use crate::support::{Killed, Product, Server, have, peer_products, program};
 use resp::Value;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Command, Stdio};
-
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port)
-}
 
 /// The installed Redis, or else one of ours.
 fn old_product() -> Product {
@@ -111,40 +107,6 @@ fn assert_follows(replica: &Server, primary: &Server) {
     assert_eq!((primary.info("role"), replica.info("role")), ("master".into(), "slave".into()));
     replica.wait_for_link();
     assert_eq!(replica.info("master_replid"), primary.info("master_replid"));
-}
-
-/// A client that adds numbers to a set, and keeps to a server for as long as that takes them.
-struct Counter(Load);
-
-impl Counter {
-    /// After an error it tries the next of these servers.
-    fn among(servers: &[&Server]) -> Self {
-        Self::start(Reconnecting::among(servers.iter().map(|server| server.port).collect()))
-    }
-
-    /// After an error it asks this sentinel.
-    fn by_sentinel(port: u16) -> Self {
-        Self::start(Reconnecting::by_sentinel(port))
-    }
-
-    fn start(client: Reconnecting) -> Self {
-        let counter = Self(Load::of_members(Pace::PauseMs(1), "counted", client));
-        counter.wait_for_more();
-        counter
-    }
-
-    #[track_caller]
-    fn wait_for_more(&self) {
-        self.0.wait_for_more(20);
-    }
-
-    /// Stops once writes flow, and finds each acknowledged one on the primary.
-    #[track_caller]
-    fn assert_none_lost(self, primary: &Server) {
-        self.wait_for_more();
-        let record = self.0.stop();
-        assert_eq!(record.lost("", texts(&primary.call(&["SMEMBERS", "counted"]))).len(), 0);
-    }
 }
 
 #[test]

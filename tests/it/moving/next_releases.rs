@@ -1,7 +1,8 @@
 //! `rekindle migrate --check` from Redis 8.12 and Valkey 9.2. Neither can be installed, so a mock in front of a real peer plays them.
 
-use super::{Tool, address};
+use super::Tool;
 use crate::support::client::{Client, texts};
+use crate::support::lookups::address;
 use crate::support::{Server, newest, ours};
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

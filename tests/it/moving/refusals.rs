@@ -1,6 +1,8 @@
 //! What `rekindle migrate` refuses, and that it has changed nothing then.
 
-use super::{Tool, address, assert_follows, old_product};
+use super::{Tool, assert_follows, old_product};
+use crate::support::load::Counter;
+use crate::support::lookups::address;
 use crate::support::session::{document, replay};
 use crate::support::shell::Shell;
 use crate::support::{Product, Server, free_node_port, have, newest, ours, redis};
@@ -128,7 +130,7 @@ fn a_replica_whose_data_differs_does_not_take_over_also_if_the_key_is_written_al
         to.follow(&from);
         send(&to, "SADD counted stray");
         send(&to, "CONFIG SET replica-read-only yes");
-        let counter = is_written.then(|| super::Counter::among(&[&from]));
+        let counter = is_written.then(|| Counter::among(&[&from]));
         let printed = Tool::start(&from, &to, &["--yes"]).ends(1, "the data differs");
         assert!(printed.contains("db0 \"counted\""), "{printed}");
         assert_follows(&to, &from);

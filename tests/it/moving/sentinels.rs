@@ -1,7 +1,9 @@
 //! A move under sentinels, with a second replica that they could promote as well.
 
-use super::{Counter, Tool, address, assert_follows, migrate, old_product, with_file};
+use super::{Tool, assert_follows, migrate, old_product, with_file};
 use crate::support::data::assert_same;
+use crate::support::load::{Counter, Reconnecting};
+use crate::support::lookups::address;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::session::document;
 use crate::support::{PATIENCE, Product, Server, newest, ours, wait_until};
@@ -26,7 +28,7 @@ impl Watched {
     }
 
     fn counter(&self) -> Counter {
-        Counter::by_sentinel(self.sentinels[1].port)
+        Counter::start(Reconnecting::by_sentinel(self.sentinels[1].port), 1, PATIENCE)
     }
 
     fn priority(&self) -> String {

@@ -3,7 +3,7 @@
 //! On a busy machine a replica may relay any read because it lags. So a test that needs a local read tries until it has got one.
 
 use super::{Node, assert_cut, group};
-use crate::support::client::{encoded, text, texts};
+use crate::support::client::{encoded, text, texts, words};
 use crate::support::{Client, PATIENCE, Server, peer_products, wait_until};
 use resp::Value;
 
@@ -11,10 +11,6 @@ const LOCAL: [&str; 4] = ["--primary-port-reads", "local", "--replicate-acl", "y
 
 fn local_group(replicas: usize, options: &[&str]) -> Vec<Node> {
     group(replicas, &[&LOCAL, options].concat())
-}
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
 }
 
 fn relayed(replica: &Server, reason: &str) -> i64 {

@@ -2,7 +2,7 @@
 
 use super::failovers::voters_with;
 use super::receipts::RECEIPTS;
-use crate::support::client::{bulk, encoded, text, texts};
+use crate::support::client::{bulk, encoded, text, texts, words};
 use crate::support::groups::voters::Voters;
 use crate::support::waiting::connection;
 use crate::support::{Client, Server};
@@ -17,10 +17,6 @@ const FEW: &str = "user few password few-secret";
 const APP: &str = "user app password app-secret";
 /// The SHA-1 of `return 1`.
 const SHA: &str = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
-
-fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
 
 fn request(line: &str) -> Vec<u8> {
     encoded(&words(line).into_iter().map(str::as_bytes).collect::<Vec<_>>())

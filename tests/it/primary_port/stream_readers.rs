@@ -5,14 +5,10 @@ use super::messages::{crash_behind, session_after, start};
 use super::proxy::Proxy;
 use super::receipts::RECEIPTS;
 use super::{assert_cut, group};
-use crate::support::client::text;
+use crate::support::client::{text, words};
 use crate::support::groups::voters::Voters;
 use crate::support::{Client, PATIENCE, Server, signals, wait_until};
 use resp::Value;
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 /// Sends a request that blocks, and waits until it does.
 pub(super) fn block(mut session: Client, primary: &Server, line: &str) -> Client {

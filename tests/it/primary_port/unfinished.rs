@@ -1,14 +1,10 @@
 //! A connection moves in the middle of its work.
 
 use super::{assert_cut, group, runs_on};
-use crate::support::client::{bulk, text, texts};
+use crate::support::client::{bulk, text, texts, words};
 use crate::support::{Client, PATIENCE, wait_until};
 use resp::Value;
 use std::collections::BTreeSet;
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 fn run(session: &mut Client, lines: &str, key: &str) -> Vec<Value> {
     lines.replace('#', key).split(", ").map(|line| session.call(&words(line))).collect()

@@ -1,9 +1,10 @@
 //! Copies of a running member's append-only files, as `cp`, `tar` and `rsync --append` make them.
 
-use super::padding::{aof_dir, start_padded};
+use super::padding::start_padded;
 use super::recoveries::DURABLE;
 use crate::support::client::texts;
 use crate::support::groups::voters::Voters;
+use crate::support::lookups::aof_dir;
 use crate::support::{Product, Server, free_port, peer_products, program};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};

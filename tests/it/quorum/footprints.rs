@@ -1,6 +1,7 @@
 //! A request that changes nothing waits only for its own keys (rules 15 and 30), and a message for no sync (rule 64).
 
 use super::replies::{begin, is_silent, payload};
+use crate::support::client::words;
 use crate::support::groups::voters::Voters;
 use crate::support::{Client, Server, free_port};
 use resp::Value;
@@ -10,10 +11,6 @@ const LIBRARY: &str = "#!lua name=one\nredis.register_function('one', function()
 /// A heartbeat is synced, and counts as a change of all keys on a replica.
 const OPTIONS: [&str; 8] =
     ["--repl-ping-replica-period", "3600", "--repl-timeout", "7200", "--replicate-acl", "yes", "--appendonly", "yes"];
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
 
 /// The voters stop running the stream, and still answer probes.
 fn stop_commits(group: &Voters) {

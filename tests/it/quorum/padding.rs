@@ -4,18 +4,14 @@ use super::recoveries::DURABLE;
 use crate::support::data::{assert_same, fill};
 use crate::support::faulty_disk::FaultyDisk;
 use crate::support::groups::voters::{Voters, voter_file};
+use crate::support::lookups::aof_dir;
 use crate::support::starts::start_earlier_release;
 use crate::support::{Product, Server, peer_products, program};
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
 pub(super) fn start_padded(options: &[&str]) -> Voters {
     Voters::start(&[&DURABLE[..], &["--aof-padding", "yes"], options].concat())
-}
-
-pub(super) fn aof_dir(server: &Server) -> PathBuf {
-    server.folder.path().join("appendonlydir")
 }
 
 /// The names of the files that end in padding.

@@ -2,33 +2,13 @@
 
 use crate::support::client::{bulk, text, texts};
 use crate::support::data::{assert_same, fill, random_writes};
+use crate::support::signals::Daemon;
 use crate::support::{
     Client, Folder, PATIENCE, Product, Server, free_port, have, holds_within, missing, newest_products, ours,
     peer_products, program, redis, wait_until,
 };
 use resp::Value;
 use std::process::{Command, Stdio};
-
-/// A daemon, known by its pid file only; it is killed at the end.
-struct Daemon {
-    pid: String,
-}
-
-impl Daemon {
-    fn runs(&self) -> bool {
-        // A daemon whose parent has not been told yet is a zombie: it has ended as well.
-        std::fs::read_to_string(format!("/proc/{}/stat", self.pid))
-            .is_ok_and(|s| !s.rsplit(')').next().unwrap_or("").trim_start().starts_with('Z'))
-    }
-}
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        if self.runs() {
-            let _ = Command::new("sh").args(["-c", &format!("kill -9 {}", self.pid)]).status();
-        }
-    }
-}
 
 #[test]
 fn daemons_start_from_the_stock_configuration() {
@@ -49,7 +29,7 @@ fn daemons_start_from_the_stock_configuration() {
         assert!(command.status().unwrap().success(), "the daemon detaches");
         wait_until(PATIENCE, || std::fs::read_to_string(&pidfile).is_ok_and(|t| t.ends_with('\n')));
         let pid = std::fs::read_to_string(&pidfile).unwrap().trim().to_owned();
-        daemons.push((Daemon { pid }, pidfile, dir));
+        daemons.push((Daemon(pid), pidfile, dir));
     }
     for ((daemon, pidfile, dir), port) in daemons.iter().zip(&ports) {
         wait_until(PATIENCE, || Client::tcp(*port).is_ok_and(|mut c| c.answers()));
@@ -57,13 +37,13 @@ fn daemons_start_from_the_stock_configuration() {
         assert_eq!(texts(&client.call(&["CONFIG", "GET", "maxmemory"])), ["maxmemory", "200000000"]);
         assert_eq!(texts(&client.call(&["CONFIG", "GET", "dir"])), ["dir", dir]);
         let info = client.text(&["INFO", "server"]);
-        assert!(info.contains(&format!("process_id:{}\r\n", daemon.pid)), "{info}");
+        assert!(info.contains(&format!("process_id:{}\r\n", daemon.0)), "{info}");
         assert!(daemon.runs());
         client.send(&["SHUTDOWN"]);
         wait_until(PATIENCE, || !daemon.runs());
         assert!(!std::path::Path::new(pidfile).exists(), "SHUTDOWN removes the pid file");
         let log = std::fs::read_to_string(format!("{dir}/redis.log")).unwrap();
-        assert!(log.contains(&format!("{}:M ", daemon.pid)), "{log}");
+        assert!(log.contains(&format!("{}:M ", daemon.0)), "{log}");
     }
 }
 

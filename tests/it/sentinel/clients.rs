@@ -6,10 +6,10 @@
 
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::waiting::StopAtEnd;
-use crate::support::{Folder, PATIENCE, Product, have, holds_within, missing, wait_until};
+use crate::support::{Folder, Killed, PATIENCE, Product, have, holds_within, missing, wait_until};
 use redis::sentinel::{SentinelClient, SentinelServerType};
 use redis::{AsyncCommands, Commands, RedisResult};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -58,24 +58,8 @@ while :; do
 done
 "#;
 
-/// A process of a client; it is killed at the end.
-struct Process(Child);
-
-impl Process {
-    fn start(command: &mut Command, words: &[String], output: Stdio) -> Self {
-        Self(command.args(words).stdin(Stdio::null()).stdout(output).spawn().unwrap())
-    }
-
-    fn runs(&mut self) -> bool {
-        self.0.try_wait().unwrap().is_none()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start(command: &mut Command, words: &[String], output: Stdio) -> Killed {
+    Killed(command.args(words).stdin(Stdio::null()).stdout(output).spawn().unwrap())
 }
 
 fn new_client(sentinels: &[String]) -> SentinelClient {
@@ -159,14 +143,10 @@ fn clients_keep_writing_across_failovers() {
     let folder = Folder::new();
     let heard = std::fs::File::create(folder.file("heard")).unwrap();
     let mut processes = [
-        Process::start(Command::new("python3").args(["-c", PYTHON]), &words("redis-py"), Stdio::inherit()),
-        Process::start(Command::new("python3").args(["-c", PYTHON_ASYNC]), &words("redis-py-async"), Stdio::inherit()),
-        Process::start(Command::new("sh").args(["-c", SHELL, "sh"]), &words("redis-cli"), Stdio::inherit()),
-        Process::start(
-            Command::new("redis-cli").args(["-p", &ports[2], "SUBSCRIBE", "+switch-master"]),
-            &[],
-            heard.into(),
-        ),
+        start(Command::new("python3").args(["-c", PYTHON]), &words("redis-py"), Stdio::inherit()),
+        start(Command::new("python3").args(["-c", PYTHON_ASYNC]), &words("redis-py-async"), Stdio::inherit()),
+        start(Command::new("sh").args(["-c", SHELL, "sh"]), &words("redis-cli"), Stdio::inherit()),
+        start(Command::new("redis-cli").args(["-p", &ports[2], "SUBSCRIBE", "+switch-master"]), &[], heard.into()),
     ];
     let keys = ["redis-py", "redis-py-async", "redis-cli", "redis-rs", "redis-rs-async"];
     let stop = AtomicBool::new(false);
@@ -200,7 +180,7 @@ fn clients_keep_writing_across_failovers() {
         }
     });
     println!("{rounds} fail-overs in {:.1} s", began.elapsed().as_secs_f64());
-    assert!(processes.iter_mut().all(Process::runs), "a client has ended");
+    assert!(processes.iter_mut().all(|process| process.0.try_wait().unwrap().is_none()), "a client has ended");
     // One subscription heard of all of them.
     let switches = || {
         let heard = std::fs::read_to_string(folder.file("heard")).unwrap();

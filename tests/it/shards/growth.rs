@@ -1,6 +1,6 @@
 //! `convert`, `add-shard` and `remove-shard`.
 
-use super::load::{self, Load, OUTAGE_MAX};
+use super::load::{self, OUTAGE_MAX, Programs};
 use crate::support::groups::shards::Shards;
 use crate::support::groups::shop::Running;
 use crate::support::{PATIENCE, free_port, program, wait_until};
@@ -151,11 +151,11 @@ fn grow_and_shrink(has_kills: bool) {
     shop.run_until("group", 0, &["shop is healthy"]);
 
     let mut journey = Journey { balancer: load::balancer(&shop), shop, has_kills };
-    let mut plain = Load::start(&journey.shop, "plain");
+    let mut plain = Programs::start(&journey.shop, "plain");
     journey.prepare_conversion();
     journey.run("group convert --yes", &[("Restarting", 1), ("Restarting", 1)], &[]);
     plain.check("convert", pause_max);
-    let mut load = Load::start(&journey.shop, "cluster");
+    let mut load = Programs::start(&journey.shop, "cluster");
     let mut written = plain.finish();
 
     let stages = [("This command waits", 1), ("The list of machines", 1), ("The voters of shard 2", 2), ("Moved", 2)];

@@ -71,7 +71,7 @@ pub fn all_keys(shop: &Shards, shards: &[u16]) -> HashSet<String> {
 type Series = Vec<(u64, u64)>;
 
 /// Writers, and a BullMQ producer and worker with three queues.
-pub struct Load {
+pub struct Programs {
     writers: Vec<Running>,
     worker: Running,
     /// How many series the programs report.
@@ -80,7 +80,7 @@ pub struct Load {
     checked_ms: u64,
 }
 
-impl Load {
+impl Programs {
     /// `mode` is `cluster`, or `plain` for clients that know no cluster.
     pub fn start(shop: &Shards, mode: &str) -> Self {
         for (name, code) in examples() {
@@ -199,7 +199,7 @@ impl Load {
     }
 }
 
-impl Drop for Load {
+impl Drop for Programs {
     fn drop(&mut self) {
         if !std::thread::panicking() {
             return;

@@ -1,6 +1,6 @@
 //! The commands that work by machine.
 
-use super::load::{self, Load, OUTAGE_MAX};
+use super::load::{self, OUTAGE_MAX, Programs};
 use crate::support::groups::shards::Shards;
 use crate::support::{PATIENCE, free_port, wait_until};
 use std::collections::BTreeSet;
@@ -63,7 +63,7 @@ fn three_libraries_lose_no_write_through_each_command_and_each_loss() {
     let _archiver = shop.archiver();
     let _balancer = load::balancer(&shop);
     shop.run_until("group", 0, &["shop is healthy"]);
-    let mut load = Load::start(&shop, "cluster");
+    let mut load = Programs::start(&shop, "cluster");
 
     for (line, text) in [
         ("group failover db2", "Handing over"),

@@ -1,5 +1,6 @@
 //! `cli --cluster` and `cli -c` against real nodes. `redis-cli` judges the clusters that they leave.
 
+use crate::support::lookups::address;
 use crate::support::{Product, Server, free_port, have, program, wait_until};
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -13,10 +14,6 @@ fn node(product: Product, options: &[&str]) -> Server {
     let common = ["--cluster-enabled", "yes", "--cluster-port", &bus_port, "--cluster-allow-replica-migration", "no"];
     let login = ["--requirepass", PASSWORD, "--masterauth", PASSWORD];
     Server::start(product, &[&common[..], &login, options].concat())
-}
-
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port)
 }
 
 fn id(server: &Server) -> String {

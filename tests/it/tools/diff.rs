@@ -1,15 +1,12 @@
 //! `rekindle diff` between our servers and peers.
 
 use crate::support::data::fill;
+use crate::support::lookups::address;
 use crate::support::memory::peak_bytes;
 use crate::support::waiting::Ending;
 use crate::support::{PATIENCE, Product, Server, have, newest, newest_products, ours, program, wait_until};
 use resp::Value;
 use std::process::{Command, Stdio};
-
-fn address(server: &Server) -> String {
-    format!("127.0.0.1:{}", server.port)
-}
 
 /// The exit status, the sorted lines of the output, and the standard error.
 fn diff_with(args: &[&str]) -> (i32, Vec<String>, String) {

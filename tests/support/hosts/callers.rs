@@ -60,12 +60,12 @@ struct Shared {
 
 /// The running clients.
 #[derive(Debug)]
-pub struct Load {
+pub struct Callers {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<Vec<Call>>>,
 }
 
-impl Load {
+impl Callers {
     /// `one_address` is the `primary-port` that the clients use on any server, in place of looking for the primary.
     pub fn start(world: &World, one_address: Option<u16>) -> Self {
         let uses_sentinels = !world.sentinels.is_empty() && one_address.is_none();
@@ -126,7 +126,7 @@ impl Load {
     }
 }
 
-impl Drop for Load {
+impl Drop for Callers {
     fn drop(&mut self) {
         self.shared.stop.store(true, Relaxed);
         self.threads.drain(..).for_each(|thread| drop(thread.join()));

@@ -3,7 +3,7 @@
 use crate::support::admission::admit;
 use crate::support::container::Container;
 use crate::support::faulty_disk::FaultyDisk;
-use crate::support::hosts::callers::{Load, Reach};
+use crate::support::hosts::callers::{Callers, Reach};
 use crate::support::hosts::net::{Net, ip};
 use crate::support::waiting::{SILENCE_LIMIT, is_late};
 use crate::support::{Client, Folder, Killed, client, have, missing, program};
@@ -355,7 +355,7 @@ impl Site {
 
     /// Waits until the applications have had more answers than could be on their way.
     #[track_caller]
-    pub fn wait_for_service(&self, load: &Load) {
+    pub fn wait_for_service(&self, load: &Callers) {
         let hosts: Vec<usize> = MACHINE_HOSTS.collect();
         let (writes, reads) = load.answered(&hosts);
         wait_for("answers", || Some(load.answered(&hosts)).filter(|now| now.0 > writes + 200 && now.1 > reads + 50));
