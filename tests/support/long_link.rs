@@ -17,7 +17,7 @@ const BYTES_PER_S: u64 = 5_000_000;
 pub struct State {
     /// Nothing crosses, and nobody is told.
     pub is_cut: AtomicBool,
-    /// One piece in four gets a wrong digit.
+    /// One piece in four gets a byte that is no text. A wrong digit could turn a message into another valid one, which only TLS detects.
     pub is_garbling: AtomicBool,
     /// The bandwidth out of each site, which all connections share.
     pub out_of: [Arc<Bandwidth>; 2],
@@ -69,7 +69,7 @@ fn crossing(state: &Arc<State>, sender: usize, seed: u64) -> Shape {
 
         let len = piece.bytes.len() as u64;
         if len > 0 && state.is_garbling.load(Relaxed) && random.below(4) == 0 {
-            piece.bytes[random.below(len) as usize] = b'0' + random.below(10) as u8;
+            piece.bytes[random.below(len) as usize] = 0x80 + random.below(0x80) as u8;
         }
     })
 }

@@ -1,6 +1,7 @@
 //! A proxy before two sites.
 
 use super::{FAR, MAIN, Sites};
+use crate::support::client::text;
 use crate::support::groups::shop::Running;
 use crate::support::{Client, PATIENCE, free_range, wait_until};
 use std::fs;
@@ -21,11 +22,16 @@ impl Proxy {
         Self { process, port, password: sites.shop.read("app.password") }
     }
 
-    /// The reply to a write of a new client, or the error of its login.
+    /// The reply to a write of a new client. In an outage the proxy closes a login without a word, so a `PING` asks for the cause.
     fn write(&self, value: &str) -> String {
         let mut client = Client::tcp(self.port).unwrap();
-        let login = client.text(&["AUTH", "app", &self.password]);
-        if login == "OK" { client.text(&["SET", "k", value]) } else { login }
+        match client.try_call(&["AUTH", "app", &self.password]) {
+            Ok(login) => {
+                assert_eq!(text(&login), "OK");
+                client.text(&["SET", "k", value])
+            }
+            Err(_) => Client::tcp(self.port).unwrap().text(&["PING"]),
+        }
     }
 }
 
