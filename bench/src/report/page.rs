@@ -245,22 +245,22 @@ mod tests {
     use super::*;
     use crate::report::parts::PARTS;
 
-    /// The headlines, and the figure of the memory chart.
-    const COMPARISONS: usize = HEADLINES.len() + 1;
+    /// The headlines, and one figure for each panel of a chart.
+    fn comparisons() -> usize {
+        HEADLINES.len() + SECTIONS.iter().map(|section| section.chart.len()).sum::<usize>()
+    }
 
-    /// Results in which Rekindle wins each of the [`COMPARISONS`].
+    /// Results in which Rekindle wins each of the [`comparisons`].
     fn results() -> Results {
         let setup = Setup::example();
         let saved = |part: &str| {
             let headlines = HEADLINES.iter().filter(|headline| headline[1] == part);
             let mut figures: Vec<Figure> =
                 headlines.map(|[_, _, case, unit]| Figure::cost(case, unit, [vec![1.5], vec![4.5]])).collect();
-            // The charts of these parts have a panel that no headline fills.
-            if part == "memory" {
-                figures.push(Figure::cost("strings", "bytes", [vec![1.5], vec![4.5]]));
-            }
-            if part == "handover" {
-                figures.push(Figure::cost("by hand", "acknowledged writes lost", [vec![1.5], Vec::new()]));
+            for [_, unit, end] in
+                SECTIONS.iter().filter(|section| section.part == part).flat_map(|section| section.chart)
+            {
+                figures.push(Figure::cost(&format!("a case {end}"), unit, [vec![1.5], vec![4.5]]));
             }
             let arguments = [part, "--only", "SET of 300 kB"].map(String::from).into();
             Saved { arguments, setup: setup.clone(), seconds: 60, figures }
@@ -282,11 +282,11 @@ mod tests {
     #[test]
     fn the_page_has_headlines_hardware_and_commands() {
         let page = page(&results());
-        let head = "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| A crash of the primary in the";
+        let head = "| Less is better | Rekindle 1.0 | Valkey 9.1 |\n|---|---|---|\n| Pause when the primary's";
         assert!(page.contains(head));
         assert!(page.contains("a virtual machine with 2 cores (Some CPU)"));
         assert!(page.contains("bench load --only 'SET of 300 kB' $PRODUCTS"));
-        assert!(page.contains(&format!("in 0 of the {COMPARISONS} comparisons")) && !page.contains('▼'));
+        assert!(page.contains(&format!("in 0 of the {} comparisons", comparisons())) && !page.contains('▼'));
     }
 
     #[test]
@@ -295,7 +295,7 @@ mod tests {
         let figure = Figure::cost("XADD", "CPU µs", [vec![2.5, 3.0, 3.5], vec![1.0, 1.5, 2.0]]);
         results.get_mut("messaging").unwrap().figures.push(figure);
         let page = page(&results);
-        assert!(page.contains(&format!("in 1 of the {} comparisons", COMPARISONS + 1)));
+        assert!(page.contains(&format!("in 1 of the {} comparisons", comparisons() + 1)));
         assert!(page.contains("(#streams-and-pubsub) | XADD: CPU µs | Valkey 9.1 | **▼ 2.0× worse** |"));
         assert!(page.contains("| XADD | 3.00 (2.50–3.50) | 1.50 (1.00–2.00) | **▼ 2.0× worse** |"));
     }
@@ -312,7 +312,7 @@ mod tests {
         let page = render(&results(), Some(&saved)).unwrap().pop().unwrap().1;
         assert!(page.contains("| s | Rekindle 1.0 | Rekindle abc123 | Against the earlier release |"));
         assert!(page.contains("| SAVE | 3 | 1 | **▼ 3.0× worse** |"));
-        assert!(page.contains(&format!("in 0 of the {COMPARISONS} comparisons")));
+        assert!(page.contains(&format!("in 0 of the {} comparisons", comparisons())));
     }
 
     #[test]

@@ -5,38 +5,11 @@
 /// A row of the first table: its label, and the part, case and unit of its figure. What only Rekindle does comes first. Each case gives
 /// the peers their best way to do the same, and the label names that way.
 pub const HEADLINES: &[[&str; 4]] = &[
-    [
-        "A crash of the primary in the recommended set-up (peers: sentinels): acknowledged writes lost",
-        "crash",
-        "kill -9",
-        "acknowledged writes lost",
-    ],
-    ["In that crash: writes that ran twice, of 16 clients that resend", "crash", "kill -9", "doubled writes"],
-    ["In that crash: errors and broken connections", "crash", "kill -9", "errors"],
-    ["In that crash: longest pause of a client, ms", "crash", "kill -9", "longest pause, ms"],
-    [
-        "A write in the recommended set-up, on two disks, 48 clients, ms (peers: `WAITAOF`)",
-        "production",
-        "SET on two disks (peers: WAITAOF 1 1 0), 48 clients",
-        "p50 ms",
-    ],
-    [
-        "Its cost: CPU of three servers and the proxy per write, µs (peers: HAProxy, and waiting for one disk)",
-        "production",
-        "SET, 48 clients, pipeline 1",
-        "the same with the proxy's",
-    ],
-    ["Longest stall of other clients during `KEYS` over 2 million keys, ms", "big-reads", "KEYS", "longest PING, ms"],
-    ["The same during `BGSAVE` under full write load, ms", "snapshot", "BGSAVE", "longest PING, ms"],
-    ["Extra memory during that `BGSAVE`, %", "snapshot", "BGSAVE", "extra memory, %"],
-    [
-        "Time without writes in a planned, lossless Sentinel failover, ms (`COORDINATED`)",
-        "handover",
-        "by hand, COORDINATED",
-        "writes stop, ms",
-    ],
-    ["Time without writes after `kill -9`, with sentinels, ms", "failover", "kill -9", "writes stop, ms"],
-    ["CPU per `SET` in pipelines of 16, µs", "throughput", "SET, pipeline 16", "CPU µs"],
+    ["Pause when the primary's process is killed, ms", "crash", "kill -9", "longest pause, ms"],
+    ["A `SET` under light load, ms", "everyday", "600 SET", "p50 ms"],
+    ["A `PUBLISH` under light load, ms", "everyday", "600 PUBLISH", "p50 ms"],
+    ["Stall of other clients during `KEYS` over 2 million keys, ms", "big-reads", "KEYS", "longest PING, ms"],
+    ["Extra memory during a save under full write load, %", "snapshot", "BGSAVE", "extra memory, %"],
 ];
 
 /// A section, which shows all figures of one part.

@@ -12,10 +12,10 @@ fn enter(shell: &Shell, lines: &str) {
     assert!(has_succeeded, "$ {lines}\n{printed}");
 }
 
-/// The forms of `rekindle up` in the README. A code span with only options extends the form before it in its paragraph.
+/// The further demos of "Getting started". A code span with only options extends the form before it in its paragraph.
 fn forms_of_up() -> BTreeSet<String> {
     let mut forms = BTreeSet::new();
-    for paragraph in document("README.md").split("\n\n") {
+    for paragraph in document("docs/getting-started.md").split_once("## More demos").unwrap().1.split("\n\n") {
         let mut last_form = None;
         for code in paragraph.split('`').skip(1).step_by(2).flat_map(str::lines) {
             let code = code.split('#').next().unwrap().trim();
@@ -48,12 +48,12 @@ fn proof_of(form: &str) -> (&'static str, &'static str) {
         // The rest of this demonstration is too long for each change. `up.rs` has it.
         "rekindle up --sites" => ("cat up.log", "...Founded shop...A disaster would cost..."),
         "rekindle up --cluster" => ("rekindle cli -c set greeting hello", "...OK"),
-        _ => panic!("the README has the new form `{form}`: say here what shows that it works"),
+        _ => panic!("the page has the new form `{form}`: say here what shows that it works"),
     }
 }
 
 #[test]
-fn each_form_of_up_in_the_readme_works_as_typed() {
+fn each_demo_of_up_works_as_typed() {
     let forms = forms_of_up();
     assert!(forms.contains("rekindle up") && forms.contains("rekindle up --sites"), "{forms:?}");
 
@@ -69,6 +69,18 @@ fn each_form_of_up_in_the_readme_works_as_typed() {
             });
         }
     });
+}
+
+/// The next test runs that page.
+#[test]
+fn the_readme_has_the_demo_of_getting_started() {
+    let readme = document("README.md").replace("cargo run --", "rekindle").replace("target/debug/rekindle", "rekindle");
+    let page = document("docs/getting-started.md");
+    let block = |text: &str, tag: &str| text.split_once(tag).unwrap().1.split_once("\n```").unwrap().0.to_owned();
+
+    assert_eq!(block(&readme, "\n```sh\n").split(" #").next().unwrap().trim(), block(&page, "\n```sh\n"));
+    assert_eq!(block(&readme, "\n```console\n"), block(&page, "\n```console\n"));
+    assert!(readme.split_whitespace().count() <= 700, "move the details into the manual");
 }
 
 /// The first terminal of the page is one of `script`. What is written to descriptor 3 is typed in it, and `screen` has what it shows.
@@ -106,6 +118,8 @@ fn getting_started_works_as_typed_and_its_application_loses_no_write() {
     press("k");
     expect(&shell, "rekindle cli -p 6379 ping", "...Connection refused...");
     expect(&shell, "for port in 6380 6381; do rekindle cli -p $port info replication; done", "...role:master...");
+    expect(&shell, "cat screen", "...elected in epoch ...");
+    expect(&shell, "rekindle cli -p 6378 get greeting", "\"hello\"");
     enter(&shell, "before=$(grep -c acknowledged, app.log)");
     expect(&shell, "grep acknowledged, app.log | tail -n +$((before + 3))", "... acknowledged, 0 lost, 0 doubled");
 

@@ -1,4 +1,4 @@
-//! Installing with Cargo from a git URL, as the README says, and the links to the installed program.
+//! Installing with Cargo from a git URL, as the manual says, and the links to the installed program.
 
 use crate::support::waiting::Ending;
 use crate::support::{Client, Folder, Killed, PATIENCE, free_port, free_range, missing, program, wait_until};
@@ -7,14 +7,14 @@ use std::process::{Command, Stdio};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
-/// The README's install command for this checkout's last commit, to be run outside the checkout.
+/// The manual's install command for this checkout's last commit, to be run outside the checkout.
 fn install_command(folder: &Folder, with_package: bool) -> Option<Command> {
     if !Path::new(ROOT).join(".git").exists() {
         missing("a git checkout to install from");
         return None;
     }
-    let readme = std::fs::read_to_string(Path::new(ROOT).join("README.md")).unwrap();
-    let line = readme.lines().find(|line| line.starts_with("cargo install ")).expect("the README has an install line");
+    let page = std::fs::read_to_string(Path::new(ROOT).join("docs/install.md")).unwrap();
+    let line = page.lines().find(|line| line.starts_with("cargo install ")).expect("the page has an install line");
     let line = line.split('#').next().unwrap().replace("URL", &format!("file://{ROOT}"));
     let mut words: Vec<&str> = line.split_whitespace().skip(1).collect();
     if !with_package {
