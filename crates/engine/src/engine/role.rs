@@ -66,7 +66,7 @@ impl Engine {
                 let is_planned = self.core.status.hands_over && status.pauses.contains(&Holder::Failover);
                 self.cluster.begin_succession(self.core.clock.steady_ms, is_planned);
             }
-            relayed::move_sessions(&mut self.core, &mut self.workers, &status.replication_id);
+            relayed::move_sessions(&mut self.core, &self.workers, &status.replication_id);
             self.relayed.forget_messages();
             if self.core.config.close_clients_on_demotion {
                 self.core.clients.dismiss_clients();

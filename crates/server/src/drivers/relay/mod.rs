@@ -524,7 +524,7 @@ impl Relay {
             engine.clients_mut().close_after_reply(key);
         } else if engine.store().is_replica {
             // The relay's view dates from the end of the last round, and this server has become a replica since.
-            relayed::move_sessions(&mut engine.core, &mut engine.workers, cx.membership.history().id.as_str());
+            relayed::move_sessions(&mut engine.core, &engine.workers, cx.membership.history().id.as_str());
         }
     }
 
