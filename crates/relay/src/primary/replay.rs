@@ -20,6 +20,8 @@ const COMPARISONS_MAX: usize = 4_000_000;
 const OVERHEAD_BYTES: usize = 64;
 /// The digits of the time in a heartbeat.
 const TIME_DIGITS: usize = 13;
+/// How the record of a commit quorum begins, which is the argument of a `PING` too.
+const RECORD_PREFIX: &[u8] = b"quorum ";
 
 /// Which messages are recent enough for a replay. Anybody can claim any offset, so this bounds what a user can read.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +30,7 @@ pub struct Horizon {
     pub first: u64,
     /// The messages after a heartbeat are recent unless that is older than this, in Unix milliseconds.
     pub oldest_unix_ms: i64,
-    /// Messages before the first heartbeat are recent from this offset on, since this server has seen them arrive.
+    /// Messages that no heartbeat dates are recent from this offset on, since this server has seen them arrive.
     pub live_from: u64,
     /// The predecessor's history ends here, and all later messages are this server's own.
     pub own_from: u64,
@@ -84,7 +86,7 @@ pub struct Messages {
     complete_from: u64,
     /// `None` once the backlog has had a hole, or too many messages.
     parsed_to: Option<u64>,
-    /// Whether the last heartbeat was recent, if there was one.
+    /// Whether the last heartbeat was recent. `None` if there was none, or a record has followed an old one.
     is_recent: Option<bool>,
     /// The offset after the last message that was parsed.
     last_end: u64,
@@ -250,11 +252,14 @@ impl Messages {
             left -= 2;
         } else if word == b"PING" {
             let (len, end) = cursor.word()?;
-            if len == TIME_DIGITS as u64
-                && let Ok(digits) = str::from_utf8(&cursor.array::<TIME_DIGITS>()?)
-                && let Ok(unix_ms) = digits.parse()
-            {
-                self.note_heartbeat(offset, unix_ms);
+            if len >= TIME_DIGITS as u64 {
+                let start = cursor.array::<TIME_DIGITS>()?;
+                let time = str::from_utf8(&start).ok().and_then(|digits| digits.parse().ok());
+                if let Some(unix_ms) = time.filter(|_| len == TIME_DIGITS as u64) {
+                    self.note_heartbeat(offset, unix_ms);
+                } else if start.starts_with(RECORD_PREFIX) {
+                    self.note_record();
+                }
             }
             cursor.seek(end);
             left -= 1;
@@ -273,6 +278,11 @@ impl Messages {
         if !is_recent {
             self.forget_all();
         }
+    }
+
+    /// A primary that lasts only seconds may write no heartbeat. So an old one says nothing of what follows an election.
+    fn note_record(&mut self) {
+        self.is_recent.take_if(|is_recent| !*is_recent);
     }
 
     fn note_message(&mut self, message: Message, channel: &[u8], is_sharded: bool) {

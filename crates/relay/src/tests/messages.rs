@@ -128,6 +128,23 @@ fn a_message_without_an_earlier_heartbeat_is_replayed_only_if_the_server_has_see
 }
 
 #[test]
+fn a_minute_of_elections_without_a_heartbeat_keeps_no_subscriber_from_the_messages_that_the_server_has_seen_arrive() {
+    let news = [to(Channel, "news")];
+    let record = [&b"PING"[..], b"quorum 0123456789abcdef 2 3"];
+    for (age_s, reaches_loaded) in [(70, false), (50, true)] {
+        let mut stream = Stream::default();
+        stream.beat(age_s);
+        resp::encode_command(&mut stream.0, record.into_iter());
+        let loaded = stream.push("PUBLISH news loaded");
+        let live = stream.push("PUBLISH news live");
+
+        let mut messages = stream.promote(live);
+        assert_eq!(stream.replay(&mut messages, live, &news).unwrap(), ["message news live"]);
+        assert_eq!(stream.replay(&mut messages, loaded, &news).is_ok(), reaches_loaded);
+    }
+}
+
+#[test]
 fn after_a_long_outage_a_subscriber_that_has_missed_no_old_message_gets_the_new_ones() {
     let mut stream = Stream::default();
     stream.beat(3600);
