@@ -13,7 +13,7 @@ FROM scratch
 COPY --from=build /rootfs /
 LABEL org.opencontainers.image.title="Rekindle" \
       org.opencontainers.image.description="A Redis-compatible in-memory data server built around replication" \
-      org.opencontainers.image.version="0.11.0" \
+      org.opencontainers.image.version="0.12.0" \
       org.opencontainers.image.licenses="Apache-2.0 AND Apache-2.0 WITH LLVM-exception AND MIT AND BSD-2-Clause AND BSD-3-Clause AND BSL-1.0 AND Unicode-3.0 AND Zlib AND X11 AND GPL-2.0-only AND GPL-3.0-or-later AND LGPL-2.1-or-later AND MPL-2.0"
 # In protected mode nobody outside the container would get an answer. `docker stop` kills after 10 s, so waiting for a slow replica
 # must leave time to save.
