@@ -229,15 +229,16 @@ fn a_primary_that_has_missed_a_beat_holds_a_session_only_until_it_counts_as_sile
         relay.handle(0, 0, Event::FromClient(b"INCR a\r\n"));
         relay.sessions_mut().take_requests(0, &mut Vec::new());
 
-        let mut now_ms = known_ms;
-        relay.note_tie(now_ms, &(String::from("next"), 1), "second-run");
-        while !relay.sessions().is_closing(0) {
-            now_ms = now_ms.max(relay.wake_ms().expect("the wait has a deadline"));
-            relay.tick(now_ms);
-        }
+        relay.note_tie(known_ms, &(String::from("next"), 1), "second-run");
+        let closed_ms = (known_ms..4000).step_by(10).find(|&now_ms| {
+            if relay.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
+                relay.tick(now_ms);
+            }
+            relay.sessions().is_closing(0)
+        });
 
         let expected_ms = if known_ms < 400 { known_ms + 1000 } else { known_ms.max(700) };
-        assert_eq!(now_ms, expected_ms, "{known_ms}");
+        assert_eq!(closed_ms, Some(expected_ms), "{known_ms}");
     }
 }
 
