@@ -68,6 +68,8 @@ pub enum Mutant {
     TakeAnyRole,
     /// A restarted replica takes over although it may have lost data.
     RestartedTakesRole,
+    /// A failover trusts the old link of a replica that has connected again.
+    TrustsReplacedLink,
     /// A target that says that it has taken over is not believed.
     DenySuccessor,
     /// A failover does not end when the target has taken over.

@@ -91,6 +91,16 @@ fn a_replica_that_is_promoted_after_a_broken_stream_restarts_with_the_data_that_
     assert!(violation.what.starts_with("appendfsync always"), "{violation:?}");
 }
 
+/// A lost packet delays the replica's acknowledgement until it has restarted from an older file, and has connected again.
+#[test]
+fn a_handover_ignores_what_its_target_has_acknowledged_before_a_restart() {
+    let plan = Plan::from_seed(20_002_222);
+    run(&plan, false).unwrap();
+
+    let violation = mutants::with(Mutant::TrustsReplacedLink, || run(&plan, false).err()).expect("the fault is found");
+    assert!(violation.what.starts_with("a fail-over"), "{violation:?}");
+}
+
 /// The worlds can fail: whichever rule is broken, some seed shows it.
 #[test]
 #[ignore = "runs in .ci/nightly"]

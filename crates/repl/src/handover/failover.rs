@@ -9,7 +9,8 @@
 //! ```
 //! While writes wait, the stream grows only by requests for acknowledgements, so a replica that has acknowledged the
 //! stream's end has everything. The target becomes a primary when it gets this server's `PSYNC`. The two histories join
-//! at that offset, so no server needs a full sync.
+//! at that offset, so no server needs a full sync. Only a replica's latest link counts: an acknowledgement on an older
+//! one may be from before a restart that lost data.
 //!
 //! If the operator names no target, `replica-priority` decides, as it does for sentinels: the lowest value first, and 0
 //! never. A replica that has caught up waits only briefly for a preferred replica that lags. If the chosen replica
@@ -536,7 +537,8 @@ fn candidates<'a>(
     replicas: &'a Replicas,
 ) -> impl Iterator<Item = (ReplicaId, &'a Progress, &'a Contact)> {
     let known = replicas.iter().filter_map(|(id, progress)| Some((id, progress, replicas.contact(id)?)));
-    known.filter(|(_, _, contact)| contact.priority() != 0 && (contact.is_member || !cx.mode.is_elective()))
+    let may_lead = |contact: &Contact| contact.priority() != 0 && (contact.is_member || !cx.mode.is_elective());
+    known.filter(move |(_, _, contact)| !contact.is_replaced && may_lead(contact))
 }
 
 /// Whether a replica has acknowledged the whole stream, so that a failover to it loses nothing.

@@ -85,6 +85,8 @@ pub struct Contact {
     /// The client is the candidate that has this server's promise. It may fetch the data even though this server has no
     /// primary.
     pub may_fetch: bool,
+    /// A later link has this replica's address. The replica may have restarted with less data than it acknowledges here.
+    pub is_replaced: bool,
 }
 
 /// The priority of a replica that announces none: the default of `replica-priority`.

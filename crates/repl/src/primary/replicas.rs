@@ -108,11 +108,16 @@ impl Replicas {
         self.iter().filter(|(_, r)| r.is_online() && !r.is_standby() && !r.has_all(end)).count()
     }
 
-    /// The replica that is known by this address.
+    /// The latest link of the replica that is known by this address.
     pub(crate) fn find(&self, ip: &str, port: u16) -> Option<ReplicaId> {
-        self.iter().map(|(id, _)| id).find(|id| {
-            let contact = self.contacts.get(id);
-            contact.is_some_and(|contact| contact.ip() == ip && contact.port == port)
+        self.links_at(ip, port).last()
+    }
+
+    /// The links with this address that follow the stream and have not been replaced, the oldest first.
+    fn links_at(&self, ip: &str, port: u16) -> impl Iterator<Item = ReplicaId> {
+        self.iter().map(|(id, _)| id).filter(move |id| {
+            let Some(contact) = self.contacts.get(id) else { return false };
+            contact.ip() == ip && contact.port == port && !contact.data_only && !contact.is_replaced
         })
     }
 
@@ -148,6 +153,20 @@ impl Replicas {
 
     pub(crate) fn insert(&mut self, client: ReplicaId, reader: Progress) {
         self.table.insert(client, reader);
+        if !breaks(Mutant::TrustsReplacedLink) {
+            self.replace_older_links(client);
+        }
+    }
+
+    /// The older links with this client's address stay marked even if its own link ends first.
+    fn replace_older_links(&mut self, client: ReplicaId) {
+        let Some(contact) = self.contacts.get(&client) else { return };
+        let mut older: Vec<ReplicaId> = self.links_at(contact.ip(), contact.port).collect();
+        older.pop();
+
+        for id in older {
+            self.contacts.get_mut(&id).expect("the link was found by its contact").is_replaced = true;
+        }
     }
 
     pub(crate) fn forget(&mut self, client: ReplicaId) {

@@ -2,9 +2,11 @@
 
 use crate::api::settings::Settings;
 use crate::api::{Action, ClusterOrder, Event, ReplicaId};
+use crate::handover::failover::FailoverRequest;
 use crate::handover::stop::{StopAdvice, StopPlan};
 use crate::node::Node;
 use crate::node::tests::{HISTORY, actions, answer_psync, attach, primary, synced};
+use alloc::string::String;
 
 const PLAN: StopPlan = StopPlan { deadline_ms: 10_000, hand_over: true, wait: true, abandons_change: false };
 
@@ -55,4 +57,32 @@ fn a_watched_replica_does_not_age_while_its_primary_answers_that_it_cannot_serve
         assert_eq!(refuse_at(second), [second.min(1), second]);
     }
     assert_eq!(refuse_at(40), [10, 40], "a primary that was silent may have taken writes");
+}
+
+#[test]
+fn a_late_acknowledgement_from_before_a_restart_makes_no_successor() {
+    let [old_link, new_link] = [1, 2].map(|number| ReplicaId { number, slot: 0 });
+    for target in [None, Some((String::from("10.0.0.1"), 7000))] {
+        for is_new_link_lost in [false, true] {
+            let mut node = primary(1);
+            attach(&mut node, old_link, 0);
+            node.record(b"a write");
+            node.request_failover(0, FailoverRequest { target: target.clone(), ..FailoverRequest::default() }).unwrap();
+
+            let history = node.history().id;
+            node.contact_mut(new_link, "10.0.0.1").port = 7000;
+            node.psync(1, new_link, "10.0.0.1", history.as_str().as_bytes(), 1).unwrap();
+            if is_new_link_lost {
+                node.forget_client(new_link);
+            }
+
+            node.acknowledge(2, old_link, node.offset() as i64);
+            node.advance_failover(2);
+            assert!(!node.is_replica(), "{target:?}, {is_new_link_lost}");
+
+            node.acknowledge(3, new_link, node.offset() as i64);
+            node.advance_failover(3);
+            assert_eq!(node.is_replica(), !is_new_link_lost, "{target:?}");
+        }
+    }
 }
