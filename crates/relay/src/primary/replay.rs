@@ -39,7 +39,7 @@ pub struct Horizon {
 /// What a subscriber asks for.
 #[derive(Clone, Copy, Debug)]
 pub struct Missed<'a> {
-    /// See [`Heard::offset`](super::Heard::offset).
+    /// See [`Heard::offset`](crate::wire::subscriptions::Heard::offset).
     pub heard: u64,
     /// Its subscriptions.
     pub subscriptions: &'a [Subscription],

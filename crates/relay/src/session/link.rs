@@ -37,7 +37,7 @@ pub struct Link {
     pub(super) reader: FrameReader,
     pub(super) progress: Progress,
     pub(super) grant: Option<Grant>,
-    /// See [`Introduction::is_exact`].
+    /// See [`Introduction::is_exact`](crate::wire::introduction::Introduction::is_exact).
     pub(super) is_exact: bool,
     /// Rule 30: the state that counts once its frame of replies is whole.
     pub(super) next_state: Option<Vec<u8>>,

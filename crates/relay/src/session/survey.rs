@@ -16,7 +16,7 @@ pub struct Survey {
     pub has_message: bool,
     /// One of them may change data without waiting for anything.
     pub has_write: bool,
-    /// Where the last read ends that a [`LinkDoubt`] has room for.
+    /// Where the last read ends that a [`LinkDoubt`](crate::wire::doubt::LinkDoubt) has room for.
     pub reads_end: usize,
     /// Where the first request begins that sets the session up, if one does.
     pub set_up_at: Option<usize>,

@@ -1,4 +1,4 @@
-//! The request by which a proxy asks a machine for its [`Whereabouts`](super::Whereabouts), and tells its primary the news.
+//! The request by which a proxy asks a machine for its whereabouts, and tells its primary the news.
 //!
 //! ```text
 //!   CLIENT RELAY where 1 [fence TAG …] [unreachable HOST:PORT …] [closed REASON:COUNT …] [left-in-doubt COUNT]
@@ -91,5 +91,5 @@ fn name_and_number<N: core::str::FromStr>(value: &[u8]) -> Option<(&str, N)> {
 pub const SESSION: &str = "session";
 /// The word that asks for a trunk.
 pub const TRUNK: &str = "trunk";
-/// The word that asks for a server's [`Whereabouts`].
+/// The word that asks for a server's [`Whereabouts`](super::whereabouts::Whereabouts).
 pub const WHERE: &str = "where";

@@ -27,7 +27,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// What a subscription with this name counts against [`CARRIED_BYTES_MAX`]. The addition covers its frame or its arguments.
+    /// What a subscription with this name counts against `CARRIED_BYTES_MAX`, with its frame or its arguments.
     pub fn size_of(name: &[u8]) -> usize {
         name.len() + 32
     }
