@@ -107,5 +107,8 @@ fn a_loading_node_asks_a_shared_user_to_wait() {
 fn a_node_with_an_empty_disk_asks_an_unknown_user_to_wait() {
     let node = start(Product::Ours, &[&OPTIONS[..], &SHARING].concat());
     assert!(run(&node, "AUTH app secret").starts_with("LOADING"));
+    assert_eq!(node.number("acl_access_denied_auth"), 0, "the password may be right");
+
     assert!(run(&node, "AUTH rescue wrong").starts_with("WRONGPASS"));
+    assert_eq!(node.number("acl_access_denied_auth"), 1);
 }

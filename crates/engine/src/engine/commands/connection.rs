@@ -111,10 +111,13 @@ fn select(e: &mut Engine, a: &Args) -> Result {
 }
 
 fn log_in_now(e: &mut Engine, a: &Args, user: &[u8], password: &[u8]) -> Result {
-    if e.core.log_in(a, user, password)? {
+    // No password is tried for a user that is still to be loaded, so `ACL LOG` gets no failed login.
+    let early_refusal = e.sharing.refusal_of_early_login(&e.core, user);
+    let is_still_to_come = early_refusal.is_some() && e.core.acl.users.find(user).is_none();
+    if !is_still_to_come && e.core.log_in(a, user, password)? {
         return Ok(());
     }
-    Err(e.sharing.refusal_of_early_login(&e.core, user).unwrap_or(error::WRONG_PASS))
+    Err(early_refusal.unwrap_or(error::WRONG_PASS))
 }
 
 /// Logs the running client in. What it is told where that fails may come late, so that nobody can try many passwords.
