@@ -164,6 +164,16 @@ fn only_a_new_group_without_shards_commits_its_messages() {
 }
 
 #[test]
+fn the_new_shard_of_a_converted_group_has_the_settings_of_the_first() {
+    let mut shop = Shards::founded(3, "--no-tls");
+    shop.run("group convert --yes").expect(0, &[]);
+    shop.run("group add-shard db1 db2 db3").expect(0, &[]);
+
+    let report = shop.run("group").printed;
+    assert!(report.contains("shop is healthy") && !report.contains("settings-differ"), "{report}");
+}
+
+#[test]
 fn a_group_with_shards_has_no_such_folder() {
     let mut shop = Shards::founded(3, "--no-tls");
     let folder = shop.folder.path().join("shop/app");

@@ -193,7 +193,8 @@ impl Kit {
         if let Some(limit_ms) = group.script_time_limit_ms {
             text += &format!("script-time-limit {limit_ms}\n");
         }
-        if group.commits_messages && file.shard.is_none() {
+        // Shards ignore the option. A converted group keeps it, so that its servers agree, and for `convert --undo`.
+        if group.commits_messages {
             text += "quorum-commit-messages yes\n";
         }
         if let Some(percent) = group.memory_percent {
