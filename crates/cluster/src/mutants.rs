@@ -83,6 +83,10 @@ pub enum Mutant {
     ServesAfterLateVictory,
     /// A node deletes the keys of moved slots before its replicas know the new owner.
     DeletesBeforeReplicasKnow,
+    /// A node deletes the keys of moved slots while its `nodes.conf` still claims them.
+    DeletesBeforeSave,
+    /// A node answers a PING before it has saved the sender's claim.
+    AnswersBeforeSave,
     /// A target in a commit quorum asks for the slots before the keys are committed.
     AsksBeforeCommit,
     /// A source in a commit quorum tells of its grant before that is committed.

@@ -84,7 +84,7 @@ impl Announcer {
         let would_restart_with_slots = cx.saving.saved_state(cx.view.me()).is_some_and(|saved| saved.holds_slots);
         if cx.has_foreign_data
             && would_restart_with_slots
-            && !cx.saving.is_failing()
+            && (!cx.saving.is_failing() || cx.saving.lacks_yield())
             && !breaks(Mutant::FollowsBeforeSave)
         {
             return;

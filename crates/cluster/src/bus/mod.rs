@@ -3,6 +3,7 @@
 pub mod announcer;
 pub mod failure;
 pub mod gossip;
+pub mod held_pongs;
 pub mod joining;
 pub mod lookup;
 pub mod rivals;

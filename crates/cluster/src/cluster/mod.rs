@@ -9,6 +9,7 @@ use crate::api::{Contents, GroupRole, PrimaryLink, Reply, SaveError, SaveId, Set
 use crate::bus::announcer::Announcer;
 use crate::bus::failure::{self, Detector};
 use crate::bus::gossip;
+use crate::bus::held_pongs::HeldPongs;
 use crate::bus::joining;
 use crate::bus::lookup;
 use crate::cluster::invariants::LastCheck;
@@ -83,6 +84,7 @@ pub struct Cluster {
     state: State,
     announcer: Announcer,
     held_replies: Vec<HeldReply>,
+    held_pongs: HeldPongs,
     /// What the driver has last said.
     group_role: Option<GroupRole>,
     /// Whether a link has shown this node's address since the start. The address in the file may be an old one.
@@ -156,6 +158,7 @@ impl Cluster {
             state: State::default(),
             announcer: Announcer::default(),
             held_replies: Vec::new(),
+            held_pongs: HeldPongs::default(),
             group_role: None,
             has_seen_own_ip: false,
             is_new,
@@ -497,6 +500,7 @@ impl Cluster {
             self.migration.migrate_if_spare(cx);
             let has_pause_ended = self.pause.advance(cx);
             group::propose_changes(cx);
+            self.held_pongs.send_saved(cx);
             self.announcer.tell_peers(cx);
             self.announcer.tell_driver(cx, !is_passive);
             Moves::tell_driver(cx);
@@ -774,7 +778,7 @@ impl Cluster {
             Body::Ping(rumors) | Body::Meet(rumors) => {
                 self.read_rumors(id, header, rumors);
                 self.election.repeat_request(&mut self.cx, id, header);
-                pings::pong(&mut self.cx, id);
+                self.held_pongs.answer(&mut self.cx, id, sender);
             }
             Body::Pong(rumors) => {
                 self.read_rumors(id, header, rumors);

@@ -245,6 +245,7 @@ impl Import {
             && cx.view.get(self.source).is_some_and(|source| source.shard == sender.shard);
         if self.has_claimed() && is_disputed && is_rival {
             cx.view.assign(&intersection(job.slots(), &header.slots), Some(header.sender));
+            cx.saving.note_yield(cx.view.revision());
         }
     }
 

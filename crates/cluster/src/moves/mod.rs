@@ -9,7 +9,7 @@
 //!                             ◄─────────────────────── REQUEST-FAILOVER
 //!   FAILOVER-GRANTED ────────────────────────────────►  saves the claim, and shows it to its replicas
 //!   yields, tells its replicas ◄──── on the bus ─────── the claim
-//!   deletes the keys ─────────────── on the bus ─────►  takes writes
+//!   saves that, deletes the keys ─── on the bus ─────►  takes writes
 //! ```
 //! From the pause until one claim has won for good, both shards have all keys and neither takes a write. So it does not matter which claim
 //! wins. `nodes.conf` lists the moving slots, so that this also holds for a node that restarts.
@@ -41,6 +41,7 @@ use crate::formats::sets::{difference, intersection, union};
 use crate::formats::syncslots::is;
 use crate::formats::wire::{Header, NodeId};
 use crate::mutants::{Mutant, breaks};
+use crate::ownership::claims;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -143,6 +144,8 @@ pub(crate) struct Moves {
     last_id: u64,
     /// Slots that were moving when this node stopped or was promoted, and that it has. Their writers wait until the fence stands.
     unfenced: Option<(Box<SlotSet>, Fence)>,
+    /// Those of them that another node has taken. Their keys stay until `nodes.conf` says so.
+    yielded: Box<SlotSet>,
     settle_replies: Vec<SettleReply>,
     /// The epoch of the commit quorum whose intents have their jobs.
     serving_epoch: Option<u64>,
@@ -464,6 +467,7 @@ impl Moves {
         let is_unfenced = self.unfenced.as_ref().is_some_and(|(slots, _)| own.job.ranges.overlap(slots));
         Permissions {
             has_slots_alone: !is_unfenced
+                && !own.job.ranges.overlap(&self.yielded)
                 && !self.running[..at]
                     .iter()
                     .any(|other| !other.is_withdrawn() && own.job.ranges.overlap(other.job.slots())),
@@ -482,14 +486,22 @@ impl Moves {
             self.inherit(cx);
         }
         self.settle_replies.retain(|reply| !reply.send_if_committed(cx));
-        if !self.running.is_empty() || self.unfenced.is_some() || !cx.view.moving().is_empty() {
+
+        let has_work = !self.running.is_empty() || self.unfenced.is_some() || !self.yielded.is_empty();
+        if has_work || !cx.view.moving().is_empty() {
             let may_be_replaced = may_be_replaced || epoch::poll_challenge(cx);
             if let Some(lost) = &mut cx.slots_to_drop {
                 for running in self.running.iter_mut().filter(|running| running.holds_writers()) {
                     *running.lost = union(&running.lost, &intersection(lost, running.job.slots()));
                     *lost = difference(lost, running.job.slots());
                 }
+                if let Some((unfenced, _)) = &self.unfenced {
+                    *self.yielded = union(&self.yielded, &intersection(lost, unfenced));
+                    *lost = difference(lost, unfenced);
+                }
             }
+            self.drop_yielded(cx);
+
             // The end of one job may unblock another.
             self.poll_fence(cx, may_be_replaced);
             while self.advance_jobs(cx, may_be_replaced) {
@@ -517,6 +529,14 @@ impl Moves {
         tracking::write_list(
             self.running.iter().filter(|running| running.has_imported_keys()).map(|running| &running.job),
         )
+    }
+
+    fn drop_yielded(&mut self, cx: &mut Context) {
+        if !self.yielded.is_empty() && release::is_saved(cx) {
+            let yielded = core::mem::take(&mut *self.yielded);
+            cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &yielded));
+            claims::drop_departed(cx);
+        }
     }
 
     fn poll_fence(&mut self, cx: &mut Context, may_be_replaced: bool) {

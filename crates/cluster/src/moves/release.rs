@@ -18,7 +18,7 @@ pub struct Release {
 }
 
 impl Release {
-    /// Returns whether the replicas know.
+    /// Returns whether the replicas know, and this node's own `nodes.conf` too.
     pub fn poll(&mut self, cx: &mut Context, slots: &SlotSet) -> bool {
         if breaks(Mutant::DeletesBeforeReplicasKnow) {
             return true;
@@ -33,6 +33,11 @@ impl Release {
                 }
             }
         }
-        self.round.poll_reached(cx, |_| false)
+        self.round.poll_reached(cx, |_| false) && is_saved(cx)
     }
+}
+
+/// Whether a restart would know of the lost slots. Otherwise its fence could win them back without their keys.
+pub fn is_saved(cx: &Context) -> bool {
+    !cx.saving.lacks_yield() || breaks(Mutant::DeletesBeforeSave)
 }

@@ -152,6 +152,9 @@ fn unbind_disowned(cx: &mut Context, id: NodeId) {
 
 fn raise_epoch(cx: &mut Context, id: NodeId, epoch: u64) -> bool {
     let has_grown = cx.view.raise_epoch(id, epoch);
+    if has_grown {
+        cx.view.contact(id).claim_revision = cx.view.revision();
+    }
     if has_grown && let Some(link) = cx.view.node(id).contact.outbound.and_then(|link| cx.links.get_mut(link)) {
         link.pings_before_epoch = link.pings;
     }
@@ -208,6 +211,12 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
     let head = cx.view.head_of(cx.view.myself());
     let (head, lost) = (head.id, intersection(head.slots(), &won));
     cx.view.assign(&won, Some(claimant));
+    cx.view.contact(claimant).claim_revision = cx.view.revision();
+    let has_yielded = head == cx.view.me() && !is_my_shard && !intersection(&lost, cx.view.moving()).is_empty();
+    if has_yielded && !cx.group.is_member() {
+        cx.saving.note_yield(cx.view.revision());
+    }
+
     let kept = redirect_open_slots(cx, claimant, &won, is_my_shard);
     if lost.is_empty() {
         return;

@@ -114,6 +114,8 @@ pub(crate) struct Contact {
     pub heard_at: Option<u64>,
     /// The epoch of its new primary when it last said that it is a replica, while this node took it for a primary.
     pub yielded_to_epoch: Option<u64>,
+    /// The revision of the view in which the node last got slots or a greater config epoch.
+    pub claim_revision: u64,
     /// Whether the node gets MEET in place of PING, which it does from `CLUSTER MEET` until it connects back.
     pub needs_meet: bool,
     /// The flags with which the node tells what it understands. `EXTENSIONS` means more than the host name, the only one in Redis 7.0.

@@ -43,11 +43,21 @@ pub struct Saving {
     finished: u64,
     retry_at: u64,
     is_failing: bool,
+    /// The revision in which this node last lost moving slots to another shard.
+    yield_revision: u64,
 }
 
 impl Saving {
     pub fn new(saved_state: Option<SavedState>) -> Self {
-        Self { revision: 0, saved_state, under_way: None, finished: 0, retry_at: 0, is_failing: false }
+        Self {
+            revision: 0,
+            saved_state,
+            under_way: None,
+            finished: 0,
+            retry_at: 0,
+            is_failing: false,
+            yield_revision: 0,
+        }
     }
 
     /// The standing on the disk, if the disk has this id.
@@ -61,6 +71,16 @@ impl Saving {
 
     pub fn is_failing(&self) -> bool {
         self.is_failing
+    }
+
+    /// In this revision, another shard has taken moving slots from this node.
+    pub fn note_yield(&mut self, revision: u64) {
+        self.yield_revision = revision;
+    }
+
+    /// Whether this node would claim such slots again after a crash, and so still needs their keys.
+    pub fn lacks_yield(&self) -> bool {
+        !self.has(self.yield_revision)
     }
 
     /// When a save of this revision may begin; `None` if none is needed or one is under way.

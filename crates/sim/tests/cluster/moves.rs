@@ -185,6 +185,36 @@ pub fn a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner() -> 
     rest(world)
 }
 
+/// The source yields while it cannot save, and restarts. Only the source has heard the claim, so its fence wins, unless
+/// a failed save has reached the disk after all.
+fn forget_the_yield(seed: u64, restarts_before_claim: bool) -> Verdict {
+    const THIRD: usize = 2;
+    let world = &mut grant(form(&Plan { seed, has_keys: true, ..Plan::quiet(3, 0, TIMEOUT) }, false)?)?;
+    world.break_disk(SOURCE, TIMEOUT / 2);
+    world.cut(&[THIRD], &[SOURCE, TARGET], TIMEOUT / 2);
+    prevent_claim(world, false);
+    if restarts_before_claim {
+        world.crash(SOURCE, false);
+        world.start(SOURCE);
+    }
+    within(world, TIMEOUT / 4, "the source yields", |world| !has_slot(world, SOURCE))?;
+    world.run_for(TIMEOUT / 8)?;
+
+    world.cut(&[TARGET], &[SOURCE, THIRD], 6 * TIMEOUT);
+    world.crash(SOURCE, false);
+    world.start(SOURCE);
+    world.run_for(6 * TIMEOUT)?;
+    await_rest(world, 5 * TIMEOUT)
+}
+
+pub fn a_move_counts_on_no_yield_that_the_source_has_not_saved() -> Verdict {
+    (1..=8).try_for_each(|seed| forget_the_yield(seed, false))
+}
+
+pub fn a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss() -> Verdict {
+    (1..=8).try_for_each(|seed| forget_the_yield(seed, true))
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.
@@ -302,5 +332,7 @@ mod hold {
         a_target_tells_its_replica_of_the_claim_first,
         a_target_takes_no_write_while_its_claim_can_lose,
         a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
+        a_move_counts_on_no_yield_that_the_source_has_not_saved,
+        a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss,
     ];
 }

@@ -85,6 +85,13 @@ const BY_SCENARIO: &[Directed] = &[
         moves::a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
         "has lost write",
     ),
+    (Mutant::AnswersBeforeSave, moves::a_move_counts_on_no_yield_that_the_source_has_not_saved, "has lost write"),
+    (Mutant::DeletesBeforeSave, moves::a_move_counts_on_no_yield_that_the_source_has_not_saved, "has lost write"),
+    (
+        Mutant::DeletesBeforeSave,
+        moves::a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss,
+        "has lost write",
+    ),
     (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, NO_AGREEMENT),
     (
         Mutant::TellsBeforeCommit,

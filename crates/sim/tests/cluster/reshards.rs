@@ -30,5 +30,6 @@ fn a_crash_of_a_former_source_holds() -> Verdict {
 }
 
 pub fn a_former_source_that_crashes_as_a_new_replica_revives_no_key() -> Verdict {
-    ReshardPlan::from_seed(8_441_432).run(false).map(drop)
+    // About one in 300 sets of delays has the crash before the save.
+    ReshardPlan::from_seed(8_441_432).with_delays_of(322).run(false).map(drop)
 }

@@ -97,6 +97,13 @@ impl ReshardPlan {
         }
         plan
     }
+
+    /// The same runs, with the random delays of another seed.
+    #[must_use]
+    pub fn with_delays_of(mut self, seed: u64) -> Self {
+        self.cluster.seed = seed;
+        self
+    }
 }
 
 impl Explored for ReshardPlan {
