@@ -68,6 +68,8 @@ async def arq_jobs(workload: str) -> None:
 
     counts = await asyncio.gather(*(produce(producer) for producer in range(ARQ_PRODUCERS)))
     await check_all_arrive(workload, done, sum(counts))
+    if waiting := await pool.zcard(queue):
+        print(f"arq's worker is behind: {waiting} of its missing jobs are still in the queue", file=sys.stderr)
     if working.done():
         say("error", workload, 1, f"the worker has ended: {working.exception()!r}")
     working.cancel()
