@@ -16,6 +16,11 @@ fn sentinels_pass_over_a_replica_whose_data_a_broken_full_sync_has_taken() {
     assert!(run(&Plan::with_strangers(7157), false).is_ok());
 }
 
+#[test]
+fn a_sentinel_whose_failover_is_undone_forgets_the_former_history_of_the_primary() {
+    assert!(run(&Plan::with_strangers(31_000_236), false).is_ok());
+}
+
 /// Whether some seed fails with this violation.
 fn is_found(violation: &str) -> bool {
     (1..=200).any(|seed| run(&Plan::with_strangers(seed), false).is_err_and(|found| found.what.contains(violation)))

@@ -89,6 +89,8 @@ pub struct Checker {
     told: BTreeMap<(usize, usize), Told>,
     /// The history that each server had last told each sentinel of before it restarted.
     told_before_restart: BTreeMap<(usize, usize), String>,
+    /// The primary that each sentinel's own failover has replaced, until the sentinel switches.
+    replaced: BTreeMap<usize, usize>,
     durable: BTreeMap<usize, Durable>,
     /// The sentinels whose last save has failed.
     failing: BTreeSet<usize>,
@@ -237,6 +239,7 @@ impl Checker {
         }
         self.told.retain(|(s, _), _| *s != sentinel);
         self.told_before_restart.retain(|(s, _), _| *s != sentinel);
+        self.replaced.remove(&sentinel);
     }
 
     /// A sentinel has lost its file, and with it its votes and its peers. No epoch can be judged from now on.
@@ -244,9 +247,17 @@ impl Checker {
         self.forgotten_epoch = u64::MAX;
     }
 
-    /// A sentinel has switched to another primary: it keeps only what that one has said as a primary.
+    /// A sentinel has promoted a replica in place of this primary.
+    pub fn replaced(&mut self, sentinel: usize, primary: usize) {
+        self.replaced.insert(sentinel, primary);
+    }
+
+    /// A sentinel has switched to another primary: it keeps only what that one has said as a primary. If its own
+    /// failover has just replaced that server, those words may be from the server's former term, and go too.
     pub fn switched(&mut self, sentinel: usize, primary: Option<usize>) {
-        self.told.retain(|(s, server), told| *s != sentinel || (Some(*server) == primary && told.role == "master"));
+        let replaced = self.replaced.remove(&sentinel);
+        let kept = if primary == replaced { None } else { primary };
+        self.told.retain(|(s, server), told| *s != sentinel || (Some(*server) == kept && told.role == "master"));
     }
 
     /// A sentinel chose a replica.

@@ -673,6 +673,11 @@ impl World {
                 (self.down[node], self.watches_since[node]) = (false, self.now);
                 self.checker.switched(node, text.split(' ').nth(3).and_then(crate::replication::server_at));
             }
+            "+promoted-slave" => {
+                if let Some(primary) = text.rsplit(' ').nth(1).and_then(server_at) {
+                    self.checker.replaced(node, primary);
+                }
+            }
             "+elected-leader" => {
                 let epoch = self.candidate_in[node];
                 self.checker.elected(self.now, &me, epoch);
