@@ -23,6 +23,8 @@ pub struct Checker {
     synced: BTreeMap<usize, Synced>,
     /// The machine that got each voter's vote in each epoch.
     votes: BTreeMap<(NodeId, u64), usize>,
+    /// For each vote of each epoch, the machine that got it and the voter's own slots.
+    voter_slots: BTreeMap<u64, Vec<(usize, SlotSet)>>,
     /// The candidates of each epoch, each with the fewest votes that it could have needed.
     candidates: BTreeMap<(usize, u64), usize>,
     /// The slots that the winners of each epoch have claimed with it.
@@ -81,13 +83,12 @@ impl Checker {
                 return Err(format!("shows an unsaved claim: {slots:?} in epoch {epoch}"));
             }
             if self.candidates.contains_key(&(from, epoch)) {
-                let winners = self.won.entry(epoch).or_default();
-                if let Some((other, _)) =
-                    winners.iter().find(|(id, won)| **id != from && !common(won, slots).is_empty())
-                {
-                    return Err(format!("is the second owner of a slot in epoch {epoch}, after machine {other}"));
+                for (&other, won) in self.won.get(&epoch).into_iter().flatten() {
+                    if other != from && !common(won, slots).is_empty() && !self.had_two_majorities(epoch, from, other) {
+                        return Err(format!("is the second owner of a slot in epoch {epoch}, after machine {other}"));
+                    }
                 }
-                winners.entry(from).or_insert_with(|| slots.clone());
+                self.won.entry(epoch).or_default().entry(from).or_insert_with(|| slots.clone());
             }
         }
         if *body == Body::Vote {
@@ -97,11 +98,20 @@ impl Checker {
             if self.votes.insert((header.sender, epoch), to).is_some_and(|first| first != to) {
                 return Err(format!("sends a second vote in epoch {epoch}"));
             }
+            self.voter_slots.entry(epoch).or_default().push((to, synced.slots.clone()));
         }
         if *body == Body::VoteRequest {
             self.candidates.entry((from, epoch)).or_insert(usize::MAX);
         }
         Ok(())
+    }
+
+    /// Whether a replaced primary has voted for one of two winners, and its successor for the other. The bus of Redis
+    /// allows that while a cut keeps the replaced primary unaware, and the manual states this limit.
+    fn had_two_majorities(&self, epoch: u64, winner: usize, rival: usize) -> bool {
+        let voters_of =
+            |machine| self.voter_slots.get(&epoch).into_iter().flatten().filter(move |(to, _)| *to == machine);
+        voters_of(winner).any(|(_, ours)| voters_of(rival).any(|(_, theirs)| !common(ours, theirs).is_empty()))
     }
 
     /// A replica has handled an event. The number of voters that it knows can change during its election.
