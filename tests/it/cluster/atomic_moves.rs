@@ -340,7 +340,8 @@ fn nodes_swap_slots_at_once_in_all_databases_behind_a_password() {
     begin(&nodes, 0, 1, SLOT);
     wait_for_state(&nodes[0], "success");
     clients[0].ok(&["CONFIG", "SET", "masterauth", ""]);
-    ["CONFIG SET requirepass ", "SELECT 1"].into_iter().for_each(|line| clients[1].ok(&words(line)));
+    clients[1].ok(&["CONFIG", "SET", "requirepass", ""]);
+    clients[1].ok(&["SELECT", "1"]);
     assert_eq!(clients[1].text(&["GET", "b"]), "one");
 
     let slots = ["0 10", "5461 5470", "10923 10930"];
