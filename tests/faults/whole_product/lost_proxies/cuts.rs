@@ -151,6 +151,9 @@ fn subscribers_and_new_connections_work_soon_after_a_long_cut() {
         let healed = Instant::now();
 
         assert_eq!(texts(&subscriber.reply()), ["message", "news", "in the cut"]);
+
+        // The proxy's questions have connections of their own, which can resume after the trunk.
+        wait_for("a ready proxy", || proxy.get("/readyz"));
         assert_eq!(proxy.session().text(&["PING"]), "PONG");
         expect_within(Duration::from_secs(3), healed.elapsed(), "resuming after the cut");
     }
