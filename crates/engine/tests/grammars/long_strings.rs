@@ -9,7 +9,7 @@ const RULES: &str = "
     $probe = GET @ | PEXPIRETIME @
     $request = SETRANGE $key $byte abcdefgh | GETRANGE $key $byte $byte | APPEND $key tail | STRLEN $key | $other
     $request = SETBIT $key $bit 0..1 | GETBIT $key $bit | BITFIELD $key INCRBY i64 $bit -99..99 GET u63 $bit
-    $other = DEL $key | SET $key 12 GET | MGET a b | INCR $key | INCRBYFLOAT $key 1 | PFADD $key x | COPY a b | RENAMENX b c
+    $other = DEL $key | SET $key 12 GET | MGET a b | INCR $key | INCRBYFLOAT $key 1 | PFCOUNT $key | COPY a b | RENAMENX b c
     $other = GETEX $key PXAT 9999999999999 | SORT_RO l BY nosort GET %2A | RPUSH l a | DEL l | TYPE $key | LLEN $key
     $other = BITCOUNT $key $bit $bit BIT | BITPOS $key 0..1 $byte | BITOP $operation 3*$key | BITOP NOT 2*$key
     $operation = AND | OR | XOR
@@ -20,6 +20,18 @@ const RULES: &str = "
 #[test]
 fn long_strings_match_redis() {
     compare("long", &[RULES], Oracle::Redis7, Oracle::Redis7);
+}
+
+/// The grammar has no `PFADD`, because a HyperLogLog that is padded this far differs from Redis's, as COMPAT.md says.
+#[test]
+fn pfadd_refuses_a_long_string() {
+    Server::new().check(&[
+        ("SETRANGE plain 300000 x", "300001"),
+        ("PFADD plain x", "-WRONGTYPE Key is not a valid HyperLogLog string value."),
+        ("PFADD padded x", "1"),
+        ("SETRANGE padded 300000 x", "300001"),
+        ("PFADD padded x", "-INVALIDOBJ Corrupted HLL object detected"),
+    ]);
 }
 
 #[test]
