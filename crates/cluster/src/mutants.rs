@@ -87,6 +87,8 @@ pub enum Mutant {
     DeletesBeforeSave,
     /// A node answers a PING before it has saved the sender's claim.
     AnswersBeforeSave,
+    /// A majority counts the answer of a node that cannot save the claim.
+    CountsUnsavedAnswers,
     /// A target in a commit quorum asks for the slots before the keys are committed.
     AsksBeforeCommit,
     /// A source in a commit quorum tells of its grant before that is committed.

@@ -1,7 +1,8 @@
 //! Answers to PINGs that wait until `nodes.conf` has the sender's claim.
 //!
 //! A move of slots counts the answers to its PINGs as nodes that know its claim. A node that forgot the claim in a crash
-//! could let the other end of the move win the slots back. Commit quorums do not rely on such answers.
+//! could let the other end of the move win the slots back. So an answer that cannot wait says that it confirms
+//! nothing. Commit quorums do not rely on such answers, and hold none back.
 
 use crate::api::LinkId;
 use crate::context::Context;
@@ -18,8 +19,10 @@ impl HeldPongs {
     /// Answers a PING now, or holds the answer.
     pub fn answer(&mut self, cx: &mut Context, link: LinkId, sender: NodeId) {
         let revision = cx.view.get(sender).map_or(0, |node| node.contact.claim_revision);
-        if cx.saving.has(revision) || cx.group.is_member() || breaks(Mutant::AnswersBeforeSave) {
+        if cx.saving.has(revision) || breaks(Mutant::AnswersBeforeSave) {
             pings::pong(cx, link);
+        } else if cx.group.is_member() {
+            pings::pong_unsaved(cx, link);
         } else {
             self.0.push((link, revision));
         }
@@ -29,11 +32,14 @@ impl HeldPongs {
     pub fn send_saved(&mut self, cx: &mut Context) {
         let answers_unsaved = cx.saving.is_failing() && !cx.saving.lacks_yield();
         self.0.retain(|&(link, revision)| {
-            let is_due = answers_unsaved || cx.saving.has(revision);
-            if is_due {
+            if cx.saving.has(revision) {
                 pings::pong(cx, link);
+            } else if answers_unsaved {
+                pings::pong_unsaved(cx, link);
+            } else {
+                return cx.links.get(link).is_some();
             }
-            !is_due && cx.links.get(link).is_some()
+            false
         });
     }
 }

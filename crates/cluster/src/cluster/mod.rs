@@ -783,6 +783,7 @@ impl Cluster {
             Body::Pong(rumors) => {
                 self.read_rumors(id, header, rumors);
                 if !link.is_inbound() {
+                    self.cx.view.contact(sender).may_forget = header.origin.is_some_and(|origin| origin.may_forget);
                     failure::take_pong(&mut self.cx, sender);
                 }
             }

@@ -358,6 +358,7 @@ fn any_packet(rng: &mut Rng, sender: NodeId, epoch: u64) -> (Header, Body<'stati
             run: wire::RunId(rng.below(2)),
             group: None,
             refuses_copy: rng.below(9) == 0,
+            may_forget: rng.below(9) == 0,
         }),
         ..header('a')
     };

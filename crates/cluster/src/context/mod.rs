@@ -238,7 +238,7 @@ impl Context {
     }
 
     pub fn origin(&self) -> Origin {
-        Origin { run: self.run, group: self.settings.group_name.digest(), refuses_copy: false }
+        Origin { run: self.run, group: self.settings.group_name.digest(), refuses_copy: false, may_forget: false }
     }
 
     pub fn header(&self) -> Header {
@@ -306,19 +306,24 @@ impl Context {
         }
     }
 
-    /// Only this node's replicas are shown a withheld claim, and only the one that is taking over is shown a pause.
     pub fn send(&mut self, links: &[LinkId], body: &Body<'_>) {
+        self.send_from(self.origin(), links, body);
+    }
+
+    /// Only this node's replicas are shown a withheld claim, and only the one that is taking over is shown a pause.
+    pub fn send_from(&mut self, origin: Origin, links: &[LinkId], body: &Body<'_>) {
+        let header = Header { origin: Some(origin), ..self.header() };
         if self.withheld.is_empty() && self.paused.is_none() {
-            return self.send_with(links, Some(&self.header()), body);
+            return self.send_with(links, Some(&header), body);
         }
         let node_of = |id| self.view.get(self.links.get(id)?.node?);
         let (replicas, others): (Vec<LinkId>, Vec<_>) =
             links.iter().partition(|id| node_of(**id).is_some_and(|node| node.primary() == Some(self.view.me())));
-        self.send_with(&others, Some(&self.header()), body);
+        self.send_with(&others, Some(&header), body);
         for link in replicas {
             let is_paused =
                 self.paused.is_some_and(|(id, _)| self.links.get(link).and_then(|link| link.node) == Some(id));
-            self.send_with(&[link], Some(&Header { slots: self.saved_claim().1, is_paused, ..self.header() }), body);
+            self.send_with(&[link], Some(&Header { slots: self.saved_claim().1, is_paused, ..header.clone() }), body);
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::api::LinkId;
 use crate::context::Context;
 use crate::formats::file::Endpoint;
-use crate::formats::wire::{Body, Extension, Flags, Gossip, NodeId, Rumors};
+use crate::formats::wire::{Body, Extension, Flags, Gossip, NodeId, Origin, Rumors};
 use crate::view::node::{Node, order_ports};
 use crate::view::roster::Topics;
 use alloc::vec::Vec;
@@ -28,9 +28,18 @@ pub fn ping_all(cx: &mut Context, is_wanted: impl Fn(&Node) -> bool) {
 }
 
 pub fn pong(cx: &mut Context, link: LinkId) {
+    pong_from(cx, cx.origin(), link);
+}
+
+/// Answers a PING whose news this node has not saved.
+pub fn pong_unsaved(cx: &mut Context, link: LinkId) {
+    pong_from(cx, Origin { may_forget: true, ..cx.origin() }, link);
+}
+
+fn pong_from(cx: &mut Context, origin: Origin, link: LinkId) {
     let Some(receiver) = cx.links.get(link).map(|link| link.node) else { return };
     let rumors = rumors(cx, receiver);
-    cx.send(&[link], &Body::Pong(rumors));
+    cx.send_from(origin, &[link], &Body::Pong(rumors));
 }
 
 /// Sends an unasked PONG, which carries this node's state and suspicions, to the peers that `is_wanted` chooses.

@@ -3,6 +3,7 @@
 use crate::context::Context;
 use crate::context::pings;
 use crate::formats::wire::NodeId;
+use crate::mutants::{Mutant, breaks};
 use crate::view::node::Node;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -26,7 +27,7 @@ impl Round {
         self.poll_answers(cx, is_needed, false)
     }
 
-    /// The same, and a majority of the primaries has answered too.
+    /// The same, and a majority of the primaries has answered too. Outside a commit quorum, each of those must have saved the claim.
     pub fn poll_majority(&mut self, cx: &mut Context, is_needed: impl Fn(&Node) -> bool) -> bool {
         self.poll_answers(cx, is_needed, true)
     }
@@ -53,7 +54,9 @@ impl Round {
             self.asked.insert(id, Some(now));
         }
         let has_answered = |node: &Node| node.id == me || self.asked.get(&node.id) == Some(&None);
+        let counts_unsaved = cx.group.is_member() || breaks(Mutant::CountsUnsavedAnswers);
+        let has_confirmed = |node: &&Node| has_answered(node) && (counts_unsaved || !node.contact.may_forget);
         cx.view.peers().all(|node| !is_needed(cx, node) || has_answered(node))
-            && (!needs_majority || cx.view.voters().filter(|node| has_answered(node)).count() >= cx.view.majority())
+            && (!needs_majority || cx.view.voters().filter(has_confirmed).count() >= cx.view.majority())
     }
 }

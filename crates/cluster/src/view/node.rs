@@ -116,6 +116,8 @@ pub(crate) struct Contact {
     pub yielded_to_epoch: Option<u64>,
     /// The revision of the view in which the node last got slots or a greater config epoch.
     pub claim_revision: u64,
+    /// The node's last answer said that it has not saved this node's claim.
+    pub may_forget: bool,
     /// Whether the node gets MEET in place of PING, which it does from `CLUSTER MEET` until it connects back.
     pub needs_meet: bool,
     /// The flags with which the node tells what it understands. `EXTENSIONS` means more than the host name, the only one in Redis 7.0.

@@ -215,6 +215,26 @@ pub fn a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss() -> Verd
     (1..=8).try_for_each(|seed| forget_the_yield(seed, true))
 }
 
+/// Only a third primary hears the claim. It cannot save, and restarts while the target is cut off.
+fn forget_the_claim(seed: u64) -> Verdict {
+    const THIRD: usize = 2;
+    let world = &mut grant(form(&Plan { seed, has_keys: true, ..Plan::quiet(3, 0, TIMEOUT) }, false)?)?;
+    world.break_disk(THIRD, 2 * TIMEOUT);
+    world.cut(&[SOURCE], &[TARGET, THIRD], 2 * TIMEOUT);
+    prevent_claim(world, false);
+    world.run_for(2 * TIMEOUT - 10)?;
+
+    world.cut(&[TARGET], &[SOURCE, THIRD], 6 * TIMEOUT);
+    world.crash(THIRD, false);
+    world.start(THIRD);
+    world.run_for(6 * TIMEOUT)?;
+    await_rest(world, 5 * TIMEOUT)
+}
+
+pub fn a_move_counts_on_no_third_primary_that_cannot_save_the_claim() -> Verdict {
+    (1..=16).try_for_each(forget_the_claim)
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.
@@ -334,5 +354,6 @@ mod hold {
         a_source_deletes_the_keys_only_when_its_replica_knows_the_new_owner,
         a_move_counts_on_no_yield_that_the_source_has_not_saved,
         a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss,
+        a_move_counts_on_no_third_primary_that_cannot_save_the_claim,
     ];
 }

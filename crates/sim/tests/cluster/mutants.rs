@@ -92,6 +92,11 @@ const BY_SCENARIO: &[Directed] = &[
         moves::a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss,
         "has lost write",
     ),
+    (
+        Mutant::CountsUnsavedAnswers,
+        moves::a_move_counts_on_no_third_primary_that_cannot_save_the_claim,
+        "has lost write",
+    ),
     (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, NO_AGREEMENT),
     (
         Mutant::TellsBeforeCommit,

@@ -17,6 +17,7 @@ const MARKS_AT: usize = 8;
 const RUN_AT: Range<usize> = 9..17;
 const DIGEST_AT: Range<usize> = 17..25;
 const REFUSES_COPY: u8 = 1;
+const MAY_FORGET: u8 = 2;
 
 /// A random number that a process draws at its start. It tells two processes with one node id apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,8 @@ pub struct Origin {
     pub group: Option<NonZeroU64>,
     /// The sender refuses the receiver, because another process with the receiver's id has answered at that node's known address.
     pub refuses_copy: bool,
+    /// This PONG only shows that the sender runs. A crash could make the sender forget what the PING told it.
+    pub may_forget: bool,
 }
 
 impl Origin {
@@ -40,13 +43,14 @@ impl Origin {
             run: RunId(number(RUN_AT)),
             group: NonZeroU64::new(number(DIGEST_AT)),
             refuses_copy: field[MARKS_AT] & REFUSES_COPY != 0,
+            may_forget: field[MARKS_AT] & MAY_FORGET != 0,
         })
     }
 
     pub(super) fn write(self) -> [u8; RESERVED_LEN] {
         let mut field = [0; RESERVED_LEN];
         field[TAG_AT].copy_from_slice(TAG);
-        field[MARKS_AT] = if self.refuses_copy { REFUSES_COPY } else { 0 };
+        field[MARKS_AT] = (u8::from(self.refuses_copy) * REFUSES_COPY) | (u8::from(self.may_forget) * MAY_FORGET);
         field[RUN_AT].copy_from_slice(&self.run.0.to_be_bytes());
         field[DIGEST_AT].copy_from_slice(&self.group.map_or(0, NonZeroU64::get).to_be_bytes());
         field

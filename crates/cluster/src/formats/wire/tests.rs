@@ -136,9 +136,11 @@ prop_compose! {
         (current_epoch, config_epoch, offset) in (0..=MAX_EPOCH, 0..=MAX_EPOCH, any::<u64>()),
         (sender, primary, slots, host) in (ids(), maybe(ids()), slots(), maybe(hosts())),
         [is_down, is_paused, forces_vote] in any::<[bool; 3]>(),
-        origin in any::<Option<(u64, Option<core::num::NonZeroU64>, bool)>>(),
+        origin in any::<Option<(u64, Option<core::num::NonZeroU64>, [bool; 2])>>(),
     ) -> Header {
-        let origin = origin.map(|(run, group, refuses_copy)| Origin { run: RunId(run), group, refuses_copy });
+        let origin = origin.map(|(run, group, [refuses_copy, may_forget])| {
+            Origin { run: RunId(run), group, refuses_copy, may_forget }
+        });
         Header {
             port, other_port, bus_port, current_epoch, config_epoch, offset, sender, slots, primary, host, is_down, is_paused,
             forces_vote, flags: Flags(flags), knows_extensions: true, origin,
