@@ -1,8 +1,8 @@
 //! Servers that find their group through seeds, and machines that the operator removes.
 
-use super::stage::{ALWAYS, Stage, Verdict};
+use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
-use sim::quorum::{Loss, Order, Plan, World};
+use sim::quorum::{FaultKind, Loss, Order, Plan, World};
 
 fn votes(world: &World, s: usize) -> bool {
     world.report(s).is_some_and(|report| report.is_voter)
@@ -137,6 +137,52 @@ fn a_machine_that_does_not_know_its_removed_address_gets_no_promise() -> Verdict
     stage.finish()?;
     assert!(stage.report(3).is_some_and(|report| report.counts.elections > 0 && report.counts.elections_won == 0));
     stage.elect(1)?;
+    stage.end()
+}
+
+/// No voter can call the machine, so the record still lists its former ID. It does not know its own address.
+#[test]
+fn a_voter_that_is_removed_after_the_loss_of_its_disk_knows_itself_by_its_new_id() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;
+    stage.strike(2, FaultKind::Uncallable { is_silent: false }, FOR_EVER);
+    stage.restart(2, Loss::Disk);
+    stage.wait(|world| world.report(2).is_some_and(|report| report.can_stand))?;
+    assert_eq!((votes(&stage, 2), stage.report(0).unwrap().voters.len()), (false, 3));
+
+    stage.wait(|world| {
+        world.order(0, Order::Remove(2));
+        world.report(2).is_some_and(|report| !report.removed.is_empty())
+    })?;
+    assert!(stage.report(2).is_some_and(|report| !report.can_stand));
+
+    stage.restart(0, Loss::Process);
+    stage.order(2, Order::Promote);
+    stage.run_for(3000);
+    stage.finish()?;
+    stage.heal_network();
+    stage.end()
+}
+
+/// The same behind another replica, so that the primary has never seen the new ID.
+#[test]
+fn a_former_voter_with_a_new_disk_behind_a_replica_gets_no_promise() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(5, 5, ALWAYS))?;
+    stage.strike(4, FaultKind::Uncallable { is_silent: false }, FOR_EVER);
+    stage.restart(4, Loss::Disk);
+    stage.wait(|world| world.report(4).is_some_and(|report| report.can_stand))?;
+    stage.order(4, Order::Follow(1));
+    stage.run_for(3000);
+
+    stage.order(0, Order::Remove(4));
+    stage.wait(|world| world.report(4).is_some_and(|report| !report.removed.is_empty()))?;
+    stage.kill(0, Loss::Process);
+    stage.order(4, Order::Promote);
+    stage.run_for(3000);
+
+    stage.finish()?;
+    assert!(stage.report(4).is_some_and(|report| report.counts.elections > 0 && report.counts.elections_won == 0));
+    stage.elect(1)?;
+    stage.heal_network();
     stage.end()
 }
 

@@ -33,11 +33,6 @@ impl Removed {
         self.0.iter().any(|entry| entry.address == *address)
     }
 
-    /// Whether the machine at this address was removed by a primary that did not know its ID.
-    pub fn has_only_address(&self, address: &HostPort) -> bool {
-        self.0.iter().any(|entry| entry.id == UNKNOWN_ID && entry.address == *address)
-    }
-
     pub fn has_id(&self, id: Id) -> bool {
         id != UNKNOWN_ID && self.0.iter().any(|entry| entry.id == id)
     }

@@ -40,7 +40,6 @@ pub enum RemovalError {
     Full,
 }
 
-/// The whole error reply.
 /// The primary, if it may append a record now.
 fn ready_leader<'a>(
     address: &HostPort,
@@ -82,19 +81,29 @@ pub fn remove(
     if voter.is_some_and(|voter| voter.id == local.id()) || own.address == address {
         return Err(RemovalError::Primary);
     }
+
+    let connected_ids = replicas.ids_at(&address, &cx.node);
     let (id, rest) = match voter {
         Some(voter) => (voter.id, replicas.record_without(now.fresh(), voter, leader, local, cx)?),
         None if record.removed.has_address(&address) => return Ok(()),
         None => {
             let listed = || record.sites.as_ref()?.id_at(&address);
-            (replicas.id_at(&address, &cx.node).or_else(listed).unwrap_or(UNKNOWN_ID), record.clone())
+            (connected_ids.first().copied().or_else(listed).unwrap_or(UNKNOWN_ID), record.clone())
         }
     };
     if rest.lists(id) {
         // A voter has just moved to this address. The next record will say so.
         return Err(RemovalError::Busy);
     }
-    let removed = record.removed.with(Voter { id, address: address.clone() }).ok_or(RemovalError::Full)?;
+
+    let mut removed = record.removed.with(Voter { id, address: address.clone() }).ok_or(RemovalError::Full)?;
+    // A voter that has lost its disk is connected with a new ID. It may know itself only by that ID.
+    for connected in connected_ids {
+        if !removed.has_id(connected) && !rest.lists(connected) {
+            removed = removed.with(Voter { id: connected, address: address.clone() }).ok_or(RemovalError::Full)?;
+        }
+    }
+
     let record = Record { removed, ownership: None, ..rest };
     cx.notice(format!("Commit quorum: {}:{} is removed by the operator: {}", address.0, address.1, record.abridged()));
     leader.append(now.fresh(), record, local, cx);

@@ -155,9 +155,9 @@ impl Voters {
         self.replicas(node).map(|(.., voter)| voter).filter(is_leaving).map(|voter| voter.address).collect()
     }
 
-    /// The ID of the replica at this address.
-    pub fn id_at(&self, address: &HostPort, node: &Node) -> Option<Id> {
-        self.replicas(node).find(|(.., voter)| voter.address == *address).map(|(state, ..)| state.id)
+    /// The IDs of the replicas at this address. The link of a machine's former process may still be open.
+    pub fn ids_at(&self, address: &HostPort, node: &Node) -> Vec<Id> {
+        self.replicas(node).filter(|(.., voter)| voter.address == *address).map(|(state, ..)| state.id).collect()
     }
 
     /// Rule 38: whether a client with this ID is a machine that the operator has removed.

@@ -107,7 +107,8 @@ impl Directory {
 
     /// Rule 38: whether the record removes a member by its address alone. That member may not know its own address.
     pub fn is_removed_unawares(&self, id: Id, record: &Record) -> bool {
-        !record.lists(id) && self.hints.get(&id).is_some_and(|told| record.removed.has_only_address(&told.what))
+        let is_named = record.lists(id) || record.removed.has_id(id);
+        !is_named && self.hints.get(&id).is_some_and(|told| record.removed.has_address(&told.what))
     }
 
     /// Whether the other voters could elect one of themselves and commit, if this server were lost now.
