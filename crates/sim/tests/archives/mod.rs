@@ -171,6 +171,12 @@ fn worlds_that_have_found_faults_after_conversions_and_removals_hold() {
     }
 }
 
+/// The shard once gave its slots away, and has them again. It stores nothing after a conversion, and a new shard begins.
+#[test]
+fn a_shard_with_slots_is_not_expected_to_prove_that_it_was_removed() {
+    sim::kinds::must_hold("archives", 43_000_010..=43_000_010);
+}
+
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn worlds_with_a_locked_store_find_their_planted_faults() {

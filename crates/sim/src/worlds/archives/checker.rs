@@ -234,7 +234,10 @@ impl<'a> Checker<'a> {
         // Nor can any shard or group until the archive has a moment from after the new shard's start.
         let is_other_shard = self.source.last_primary(successor.id).life != last.life;
         let is_unproven = is_other_shard && self.last_ms().is_none_or(|ms| ms <= successor.first_ms + SLACK_MS);
-        !has_failed_over && last.drained_ms.map_or(!is_unproven, is_seen_without_slots)
+        if has_failed_over || (is_unproven && self.source.has_slots(last)) {
+            return false;
+        }
+        last.drained_ms.map_or(!is_unproven, is_seen_without_slots)
     }
 
     /// The spans without those of altered cuts, which show nothing to a restore.

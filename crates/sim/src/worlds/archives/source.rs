@@ -231,6 +231,10 @@ impl Source {
         self.primaries.iter().chain(&self.removed).find(|primary| primary.life == life).unwrap()
     }
 
+    pub fn has_slots(&self, shard: &Primary) -> bool {
+        self.owners.iter().any(|owner| self.primaries[*owner].life == shard.life)
+    }
+
     /// The shards that have not been removed, with their numbers.
     pub fn shards(&self) -> impl Iterator<Item = (usize, &Primary)> {
         self.primaries.iter().enumerate().filter(|(_, primary)| primary.standing != Standing::Removed)
