@@ -39,10 +39,18 @@ pub(super) struct Appender {
 
 impl Appender {
     /// Continues the files that a load has read.
-    pub fn resume(&mut self, increment: OpenIncrement, stream_index: StreamIndex, sizes: (u64, u64), base_offset: u64) {
+    pub fn resume(
+        &mut self,
+        increment: OpenIncrement,
+        stream_index: StreamIndex,
+        closed_bytes: u64,
+        base_bytes: u64,
+        base_offset: u64,
+    ) {
         self.increment = Some(increment);
         self.stream_index = stream_index;
-        (self.closed_bytes, self.base_bytes) = sizes;
+        self.closed_bytes = closed_bytes;
+        self.base_bytes = base_bytes;
         self.base_offset = base_offset;
     }
 
@@ -62,7 +70,9 @@ impl Appender {
     /// A new file begins by selecting the database that the stream had selected at the base.
     pub fn begin_with(&mut self, increment: Option<OpenIncrement>, stream_db: Option<usize>) {
         self.increment = increment;
-        if let Some(increment) = self.increment.as_mut().filter(|_| !breaks(Mutant::AofForgetsDatabase)) {
+        if let Some(increment) = &mut self.increment
+            && !breaks(Mutant::AofForgetsDatabase)
+        {
             increment.select_first(stream_db);
         }
     }

@@ -85,7 +85,7 @@ impl Aof {
 
         self.state = State::On;
         self.is_lent = false;
-        self.appender.resume(increment, stream_index, (closed_bytes, base_bytes), base_offset);
+        self.appender.resume(increment, stream_index, closed_bytes, base_bytes, base_offset);
         self.rewrites.automatic.note_load(context.now_ms, base_bytes);
         self.upkeep.request_cleanup();
         self.upkeep.leftovers = Leftovers::new(!opened.doubt.is_none(), opened.has_old_cuts);
@@ -567,7 +567,7 @@ impl Aof {
         if let Some(work) = self.next_rewrite_job(node, context) {
             return Some(work);
         }
-        self.upkeep.next_job((self.state, &mut self.appender, &self.rewrites), &self.settings, context.now_ms)
+        self.upkeep.next_job(self.state, &mut self.appender, &self.rewrites, &self.settings, context.now_ms)
     }
 
     /// Whether a sync is due. If so, the caller starts it.
@@ -638,8 +638,9 @@ impl Aof {
     }
 
     fn release_replies(&mut self, context: &Context) {
-        let terms = (self.promise(context), self.rewrites.is_preparing());
-        self.syncer.release_replies(&mut self.progress, terms, context.now_ms, &mut self.actions);
+        let promise = self.promise(context);
+        let is_switching = self.rewrites.is_preparing();
+        self.syncer.release_replies(&mut self.progress, promise, is_switching, context.now_ms, &mut self.actions);
     }
 
     fn register(&self, node: &mut Node, context: &Context) {

@@ -67,7 +67,8 @@ impl Syncer {
     pub fn release_replies(
         &mut self,
         progress: &mut Progress,
-        (promise, is_switching): (Promise, bool),
+        promise: Promise,
+        is_switching: bool,
         now_ms: i64,
         actions: &mut Actions,
     ) {

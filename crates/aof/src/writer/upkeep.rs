@@ -82,7 +82,9 @@ impl Upkeep {
     /// The job that is due, which the caller starts.
     pub fn next_job(
         &mut self,
-        (state, files, rewrites): (State, &mut Appender, &Rewrites),
+        state: State,
+        files: &mut Appender,
+        rewrites: &Rewrites,
         settings: &Settings,
         now_ms: i64,
     ) -> Option<Work> {

@@ -183,7 +183,8 @@ impl Workers {
         if core.stats.dirty == self.changes_at_snapshot {
             return false;
         }
-        let (handler, mut out) = (core.read_handler(command), Out::new(core.out.protocol));
+        let handler = core.read_handler(command);
+        let mut out = Out::new(core.out.protocol);
         let is_big = core.clients.would_hand_over(|clients| {
             // A request with an error is not big, and gets that error when it runs.
             _ = core
@@ -217,7 +218,8 @@ impl Workers {
     pub(super) fn admit_big_read(&mut self, core: &mut Core, request: &Request) {
         let admission_ns = self.admission_ns;
         let &Request { command, args, .. } = request;
-        let (keyspace, db) = (&core.store.keyspace, core.store.db);
+        let keyspace = &core.store.keyspace;
+        let db = core.store.db;
         let data = if command.spec.keys.is_empty() {
             keyspace.freeze(db)
         } else {
@@ -294,14 +296,16 @@ impl Workers {
 
 fn task(core: &Core, command: &'static Command, request: Kept, protocol: Protocol, cancel: Cancel) -> Task {
     let handler = core.read_handler(command);
-    let (now_ms, limits, config) = (core.store.now_ms, core.store.limits, core.config.clone());
+    let now_ms = core.store.now_ms;
+    let limits = core.store.limits;
+    let config = core.config.clone();
     Task { command, handler, request, protocol, now_ms, limits, config, cancel }
 }
 
 /// The length above which one reply closes the running client, and the limit that does so.
 fn reply_max(core: &Core) -> Option<(usize, Limit)> {
     let output = Some(core.clients.reply_cap(&core.config)).filter(|bytes| *bytes < usize::MAX);
-    let memory = core.clients.memory.limit.filter(|_| !core.clients.caller_has(ClientFlags::NO_EVICT));
+    let memory = if core.clients.caller_has(ClientFlags::NO_EVICT) { None } else { core.clients.memory.limit };
     let limits = [output.zip(Some(Limit::Output)), memory.zip(Some(Limit::ClientMemory))];
     limits.into_iter().flatten().min_by_key(|(bytes, _)| *bytes)
 }
@@ -344,7 +348,8 @@ fn write_big_reply(core: &mut Core, outcome: Result<Out, Unanswered>, sent_ahead
 
 /// Counts the read of the running client as one command.
 fn count_big_read(core: &mut Core, waiting: &Waiting, took_ns: u64, failed: bool, reply_bytes: usize) {
-    let (command, args) = (waiting.command, waiting.request.args());
+    let command = waiting.command;
+    let args = waiting.request.args();
     core.stats.command_ran(command.index, took_ns, failed);
     // Latency events are pauses of the server, and only the admission has paused it.
     let at_s = core.store.now_ms / 1000;

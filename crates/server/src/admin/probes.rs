@@ -26,7 +26,8 @@ pub struct Probes {
 impl Probes {
     /// Reads the state, on the event loop.
     pub fn of(services: &Services, engine: &Engine) -> Self {
-        let (member, now_ms) = (&services.membership, engine.core.steady_ms());
+        let member = &services.membership;
+        let now_ms = engine.core.steady_ms();
         let status = services.membership.status(now_ms);
         // A voter that is not yet in the committed list serves like any other. Only restarts of other voters have to wait for it.
         // A bad disk stops no read, and a primary that keeps its role despite an ailment has no fit successor.

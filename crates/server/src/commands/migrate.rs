@@ -75,7 +75,8 @@ pub fn migrate(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         is_encrypted: connector.is_some(),
         takes_turns: !copy && e.core.migrates_in_turns(values[0].key()),
     };
-    let (is_asking, changes) = (e.core.is_cluster(), Arc::default());
+    let is_asking = e.core.is_cluster();
+    let changes = Arc::default();
     let exchange = Exchange { destination, connector, timeout, db, is_asking, replace, values, changes };
     services.migration.migrate(e, a, exchange, copy)
 }

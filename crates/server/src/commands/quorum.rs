@@ -117,7 +117,9 @@ pub fn switch(services: &mut Services, e: &mut Engine, site: &[u8]) -> Result {
 
 /// REPLCONF quorum state.
 pub fn introduce(services: &mut Services, e: &mut Engine, state: &[u8]) -> Result {
-    let (client, seen_ip, own_ip) = (current(e), seen_ip(e), ip_of(&e.core.client().laddr));
+    let client = current(e);
+    let seen_ip = seen_ip(e);
+    let own_ip = ip_of(&e.core.client().laddr);
     let from = Introduction { state, seen_ip: &seen_ip, own_ip: &own_ip, has_right: check_and_mark_voter(e) };
     let answer = services.membership.change(e, |member, now| member.introduce(now, client, from));
     e.core.out().simple(&answer.map_err(|error| Error::new(error.to_string()))?);

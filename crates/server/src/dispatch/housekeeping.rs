@@ -219,7 +219,9 @@ fn expire_keys(engine: &mut Engine, is_starting: bool) -> bool {
 
 /// Samples the rates and the peak of memory.
 pub fn sample(engine: &mut Engine) {
-    let (steady_ms, now_s, used) = (engine.core.steady_ms(), engine.store().now_ms / 1000, engine.store().meter.used());
+    let steady_ms = engine.core.steady_ms();
+    let now_s = engine.store().now_ms / 1000;
+    let used = engine.store().meter.used();
     let stats = engine.stats_mut();
     let rounds = &stats.rounds;
     let counters = [
@@ -261,7 +263,8 @@ pub fn each_second(cx: &mut Context, defragmenter: &mut Defragmenter) {
 }
 
 fn close_idle_clients(cx: &mut Context) {
-    let (now_ms, limit_ms) = (cx.engine.core.steady_ms(), cx.engine.config().timeout.get() * 1000);
+    let now_ms = cx.engine.core.steady_ms();
+    let limit_ms = cx.engine.config().timeout.get() * 1000;
     if limit_ms == 0 {
         return;
     }

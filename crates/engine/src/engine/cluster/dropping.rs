@@ -70,11 +70,14 @@ pub(crate) fn delete_from_slots(core: &mut Core, slots: &SlotSet) {
 }
 
 fn delete_in(core: &mut Core, slots: RangeInclusive<Slot>, limit: usize, is_lost: impl Fn(&[u8]) -> bool) -> usize {
-    let (outer_db, mut deleted) = (core.store.db, 0);
+    let outer_db = core.store.db;
+    let mut deleted = 0;
     for db in 0..core.store.keyspace.databases() {
         core.store.db = db;
         let mut cursor = Some(0);
-        while let Some(from) = cursor.filter(|_| deleted < limit) {
+        while let Some(from) = cursor
+            && deleted < limit
+        {
             let mut keys: Vec<Box<[u8]>> = Vec::new();
             let next = core.store.current().scan_slots(slots.clone(), from, KEYS_PER_COMMAND, |entry| {
                 if is_lost(entry.key()) {

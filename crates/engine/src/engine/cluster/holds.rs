@@ -91,7 +91,8 @@ impl Holds {
 
 impl Cluster {
     fn hold(&mut self, core: &mut Core, keys: BTreeSet<Box<[u8]>>, bytes: usize, stage: Stage) -> Option<HoldId> {
-        let (holds, slot) = (&mut self.holds, slot_of(keys.first()?));
+        let holds = &mut self.holds;
+        let slot = slot_of(keys.first()?);
         if holds.all.len() == HOLDS_MAX {
             return None;
         }
@@ -147,7 +148,9 @@ impl Cluster {
 
     /// A hold's thread has freed its buffers.
     pub fn forget_buffers_of(&mut self, id: HoldId) {
-        self.holds.all.iter_mut().filter(|hold| hold.id == id).for_each(|hold| hold.bytes = 0);
+        for hold in self.holds.all.iter_mut().filter(|hold| hold.id == id) {
+            hold.bytes = 0;
+        }
     }
 
     /// About the memory of the threads' buffers, which is no reason to evict keys.
@@ -205,7 +208,9 @@ impl Cluster {
     /// Signals the keys of the clients that were passed over. Call only while writes may run.
     pub fn wake_passed_over(&mut self, core: &mut Core) {
         if std::mem::take(&mut self.holds.has_passed_over) {
-            (0..core.store.keyspace.databases()).for_each(|db| core.store.signal_all(db));
+            for db in 0..core.store.keyspace.databases() {
+                core.store.signal_all(db);
+            }
         }
     }
 

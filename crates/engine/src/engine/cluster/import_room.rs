@@ -179,7 +179,8 @@ impl Cluster {
 
     /// The error if the imports would displace more than this share of the evictable data, with this size for the running one.
     fn shortage(&mut self, core: &mut Core, size: Size, percent: usize) -> Option<Error> {
-        let (limit, id) = (core.config.maxmemory.get() as usize, core.clients.client().id);
+        let limit = core.config.maxmemory.get() as usize;
+        let id = core.clients.client().id;
         if limit == 0 {
             return None;
         }
@@ -213,7 +214,8 @@ impl Cluster {
         }
         let imported: usize = self.moves.room.sizes.values().map(|size| size.taken).sum();
         let bytes = core.memory_to_come().saturating_sub(core.memory.overhead_bytes() + imported);
-        let (keyspace, rng) = (&core.store.keyspace, &mut core.rng);
+        let keyspace = &core.store.keyspace;
+        let rng = &mut core.rng;
         let evictable_bytes = match core.config.maxmemory_policy {
             NoEviction => 0,
             AllKeysLru | AllKeysLfu | AllKeysLrm | AllKeysRandom => bytes,

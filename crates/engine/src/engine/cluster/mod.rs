@@ -71,8 +71,8 @@ impl Cluster {
 
     /// Whether the running `RESTORE-ASKING` of this key is out of date. Only a source in a commit quorum sends `ASKING` before it.
     pub(crate) fn has_missed_turn(&mut self, core: &Core, key: &[u8]) -> bool {
-        let turn = core.clients.client().turn.filter(|_| core.status.leads_quorum);
-        turn.is_some_and(|turn| !self.turns.admit(slot_of(key), turn))
+        let turn = core.clients.client().turn;
+        core.status.leads_quorum && turn.is_some_and(|turn| !self.turns.admit(slot_of(key), turn))
     }
 
     /// The turn for a client that has sent `ASKING`.

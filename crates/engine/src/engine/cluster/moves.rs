@@ -98,7 +98,8 @@ impl Cluster {
     #[cold]
     pub(crate) fn waits_for_move(&self, core: &Core, request: &Request, wanted: RequestFlags) -> bool {
         let client = core.clients.client().flags;
-        let (moves, writes) = (&self.moves, wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE));
+        let moves = &self.moves;
+        let writes = wanted.any.any(Flags::WRITE | Flags::MAY_REPLICATE);
         if client.any(ClientFlags::PRIMARY) || (!writes && !moves.has_sealed) {
             return false;
         }
@@ -213,7 +214,8 @@ pub fn take_slot_writes(core: &mut Core, keeps: bool, mut take: impl FnMut(Slot,
         return;
     }
 
-    let (limits, mut spans) = (resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true }, Vec::new());
+    let limits = resp::Limits { bulk_bytes_max: i64::MAX, authenticated: true };
+    let mut spans = Vec::new();
     for (db, bytes) in core.store.propagation.take_tapped(keeps) {
         let mut rest = &bytes[..];
         while let Ok(Status::Complete { len }) = RequestParser::default().parse(rest, limits, &mut spans) {

@@ -66,7 +66,7 @@ impl Core {
         frame
     }
 
-    /// Goes on after [`Core::step_aside`].
+    /// Resumes the request that was interrupted by [`Core::step_aside`].
     pub(crate) fn step_back(&mut self, mut frame: Frame) {
         if let Some(client) = self.clients.get_mut(frame.client) {
             frame.out = std::mem::take(&mut client.out);

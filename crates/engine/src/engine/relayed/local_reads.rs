@@ -124,7 +124,8 @@ pub fn read_locally(
             look_at(&args[key.at])?;
         }
     }
-    let (protocol, start) = (if state.is_resp3 { Protocol::V3 } else { Protocol::V2 }, replies.len());
+    let protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
+    let start = replies.len();
     let mut out = Out::with_max(protocol, start + local_reply_bytes_max(core));
     out.buf = std::mem::take(replies);
     (core.store.db, core.store.no_touch) = (state.db, no_touch);

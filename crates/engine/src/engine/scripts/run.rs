@@ -444,7 +444,9 @@ impl Engine {
                 Err(Error::new(text).counted_already(running.uncounted().next().is_none()))
             }
             None => {
-                running.uncounted().for_each(|code| self.core.stats.count_error(code));
+                for code in running.uncounted() {
+                    self.core.stats.count_error(code);
+                }
                 Ok(())
             }
         };
@@ -601,7 +603,8 @@ impl Engine {
 
     /// The client of a script that was put aside gets its reply, and goes on.
     fn end_late(&mut self, key: ClientKey, outer: Frame, unwanted_from: Option<usize>) {
-        let (mut reply, db) = (std::mem::take(&mut self.core.out), self.core.store.db);
+        let mut reply = std::mem::take(&mut self.core.out);
+        let db = self.core.store.db;
         reply.truncate(unwanted_from.unwrap_or(usize::MAX));
         reply.buf.append(&mut self.core.clients.deferred.buf);
         self.core.take_up(outer);

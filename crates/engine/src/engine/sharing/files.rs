@@ -208,7 +208,8 @@ impl Sharing {
             self.files.has_default_line = *written.default_user() != plain;
             self.files.users = written;
         } else if !self.files.has_default_line {
-            let (files, key) = (&mut self.files, password_note_key(&core.config));
+            let files = &mut self.files;
+            let key = password_note_key(&core.config);
             if !is_role && files.is_requirepass_outdated {
                 files.password_note = Some(Entry { key, version: 0, value: encode(in_force.default_user()) });
                 // The note lies with the data, so a start without data would still use `requirepass`.
@@ -234,13 +235,13 @@ impl Sharing {
         if !std::mem::take(&mut self.files.may_differ) {
             return;
         }
-        let (sharing, in_force) = (&self, &core.acl.users);
+        let in_force = &core.acl.users;
         let (mut granting, mut lacking) = (BTreeSet::new(), 0);
-        if sharing.switches.users {
-            let mut written = sharing.files.users.iter().filter(|(name, _)| sharing.is_group_user(name)).peekable();
+        if self.switches.users {
+            let mut written = self.files.users.iter().filter(|(name, _)| self.is_group_user(name)).peekable();
             let has_list = !core.config.aclfile.get().is_empty()
-                || sharing.files.has_default_line
-                || sharing.files.users.iter().len() > 1;
+                || self.files.has_default_line
+                || self.files.users.iter().len() > 1;
             let lists_users = has_list && written.peek().is_some() && !core.config.group.is_set();
             for (name, user) in written {
                 let is_covered = |live: &User| live == user || live.covers(user);
@@ -249,12 +250,12 @@ impl Sharing {
                 }
             }
             for (name, live) in in_force.iter().filter(|_| lists_users) {
-                let user = sharing.files.users.find(name).map(|id| sharing.files.users.get(id));
+                let user = self.files.users.find(name).map(|id| self.files.users.get(id));
                 let is_written = user.is_some_and(|user| user == live || user.covers(live));
-                lacking += usize::from(!is_written && !granting.contains(name) && sharing.is_group_user(name));
+                lacking += usize::from(!is_written && !granting.contains(name) && self.is_group_user(name));
             }
         }
-        if let Some(name) = granting.difference(&sharing.files.granting).next() {
+        if let Some(name) = granting.difference(&self.files.granting).next() {
             core.defer(Action::Warn(format!(
                 "This server's files disagree with the group's shared users, which win. The files give {} a password or a right that the group does not (users in all: {}), and a start without data would grant it. To keep the group's, run {}. To use the files' version, set it on the primary",
                 if **name == *DEFAULT_NAME {

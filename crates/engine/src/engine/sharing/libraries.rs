@@ -113,7 +113,8 @@ impl Sharing {
 fn reload_libraries(core: &mut Core, entries: &[Entry]) -> Vec<(Key, Error)> {
     // Another primary has accepted the code, so it gets the limits of a replica.
     let terms = Terms::new(&core.config, true, core.clock.monotonic_ns);
-    let (db, mut failures) = (core.store.propagation.selected().unwrap_or(0), Vec::new());
+    let db = core.store.propagation.selected().unwrap_or(0);
+    let mut failures = Vec::new();
     for entry in entries {
         if core.scripts.delete_library(terms, &entry.key.name) {
             core.store.fx.rewrite(db, &[b"FUNCTION", b"DELETE", &entry.key.name]);

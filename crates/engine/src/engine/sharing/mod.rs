@@ -419,7 +419,8 @@ impl Sharing {
     fn follow(&mut self, core: &mut Core, record: Record) {
         let (mut is_whole, changed_ms) = (record.is_whole, time_of_user_change(&record));
         let mut keys = self.table.apply(record);
-        let (is_cluster, was_ahead) = (core.is_cluster(), self.saved.is_ahead());
+        let is_cluster = core.is_cluster();
+        let was_ahead = self.saved.is_ahead();
         keys.extend(self.saved.compare(&self.table, is_cluster));
         is_whole |= was_ahead && !self.saved.is_ahead();
         self.apply_entries(core, &keys, is_whole);

@@ -64,7 +64,8 @@ pub(in crate::engine) fn check_use(core: &Core, purpose: Use, kind: &Kind, recor
         Use::Merge => "merge",
     };
     for words in needed {
-        let (command, kind) = (words[0], kind.word());
+        let command = words[0];
+        let kind = kind.word();
         if !core.may_run(words) {
             let text = format!("NOPERM Only a user who may run {command} {} can {verb} a shared {kind}", words[1]);
             return Err(Error::new(text));

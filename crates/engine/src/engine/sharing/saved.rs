@@ -236,7 +236,8 @@ impl Sharing {
 
     /// The copy that has to replace one that would mislead the next start, if any. The server asks at each tick.
     pub fn users_to_save_again(&mut self) -> Option<Record> {
-        let (saved, now) = (&self.saved, Stamp::of(&self.table));
+        let saved = &self.saved;
+        let now = Stamp::of(&self.table);
         let misleads = |old: Stamp| {
             let hides_change =
                 now.shares_users && (old.is_behind || old.version > now.version) && old.digest != now.digest;

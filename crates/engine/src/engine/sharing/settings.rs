@@ -193,7 +193,8 @@ impl Sharing {
                 changes.push((key, None));
             }
         }
-        let (count, record) = (changes.len(), self.record_of(core, changes)?);
+        let count = changes.len();
+        let record = self.record_of(core, changes)?;
         self.publish_change(core, record);
         Ok(count)
     }
@@ -224,9 +225,11 @@ impl Sharing {
         option: &'static OptionSpec,
         value: &[u8],
     ) -> std::result::Result<(), String> {
-        let (own, before) = (OwnValue::of(&core.config, option), option.as_set(&core.config));
+        let own = OwnValue::of(&core.config, option);
+        let before = option.as_set(&core.config);
         set(&mut core.config, option, value)?;
-        let (name, after) = (option.name, option.as_set(&core.config));
+        let name = option.name;
+        let after = option.as_set(&core.config);
         if after != before && !self.own_values.contains_key(name) {
             core.defer(Action::Notice(format!(
                 "{name} is {after:?}, as the group shares it. That wins over this server's own {before:?}; SHARED RESET {name} on the primary gives it back"

@@ -212,7 +212,8 @@ impl Driver {
                 "ERR This node has no commit quorum yet: add its replicas before it gets slots, and let them finish their sync",
             ));
         }
-        let (is_primary, client) = (engine.store().from_primary, &engine.clients()[engine.core.current()]);
+        let is_primary = engine.store().from_primary;
+        let client = &engine.clients()[engine.core.current()];
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());
         let client = Some(id).filter(|_| !is_primary && !engine.core.is_nested());
         let (caller, words) = (Caller { client, is_primary, is_tls, is_ipv6 }, args.iter_from(1).collect::<Vec<_>>());

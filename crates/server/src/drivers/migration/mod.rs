@@ -66,7 +66,8 @@ struct Job {
 impl Job {
     /// Notes what has happened to the node's role and to the slot.
     fn review(&mut self, engine: &Engine) {
-        let (is_replica, has_slot) = (engine.store().is_replica, engine.core.has_slot(self.slot));
+        let is_replica = engine.store().is_replica;
+        let has_slot = engine.core.has_slot(self.slot);
         let had_lost_slot = self.changes.has_lost_slot.fetch_or(!has_slot, Ordering::Relaxed);
         self.changes.is_replaced.fetch_or(is_replica && has_slot && !had_lost_slot, Ordering::Relaxed);
         self.is_overtaken |= is_replica || (had_lost_slot && has_slot);

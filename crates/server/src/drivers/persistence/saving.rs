@@ -253,7 +253,8 @@ impl Saving {
         if self.is_scheduled {
             return self.begin(engine, membership);
         }
-        let (now_ms, dirty) = (engine.core.steady_ms(), engine.stats().dirty);
+        let now_ms = engine.core.steady_ms();
+        let dirty = engine.stats().dirty;
         let may_retry = !self.last_failed || now_ms - self.last_try_ms > RETRY_MS;
         let since_s = (now_ms - self.last_save_ms) / 1000;
         let due =

@@ -269,7 +269,8 @@ impl Relay {
         while let Some(id) = cx.engine.sessions_mut().relayed.next_killed() {
             self.close(cx, id);
         }
-        let (now_ms, member) = (cx.engine.core.steady_ms(), &*cx.membership);
+        let now_ms = cx.engine.core.steady_ms();
+        let member = &*cx.membership;
         let serves = cx.membership.serving_history().is_some();
         let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
@@ -463,7 +464,8 @@ impl Relay {
 
     fn take_over(&mut self, cx: &mut Context, key: ClientKey, conn: ConnId, leaving: Leaving) {
         let Leaving { token, drops_scripts, origin, mut replay, framer } = leaving;
-        let (now_ms, client) = (cx.engine.core.steady_ms(), &mut cx.engine.clients_mut()[key]);
+        let now_ms = cx.engine.core.steady_ms();
+        let client = &mut cx.engine.clients_mut()[key];
         if let Some(mut framer) = framer {
             let Some(socket) = cx.connections.get_mut(conn) else { return };
             framer.note_executed(client.traffic.received_bytes - socket.input_len() as u64);

@@ -34,7 +34,8 @@ impl Product {
 
     /// Asks the primary on a separate connection, if the check is due.
     pub fn ask(&mut self, cx: &Context, threads: &LoopHandle<WorkerEvent>, renewal: &Renewal) {
-        let (config, table) = (cx.engine.config(), cx.engine.sharing.table());
+        let config = cx.engine.config();
+        let table = cx.engine.sharing.table();
         let refuses_changes =
             config.replicate_acl && table.shares(&Kind::User) || config.replicate_config && table.shares(&Kind::Option);
         let (Some(address), Some((host, _))) = (renewal.address, cx.membership.primary()) else { return };

@@ -28,7 +28,8 @@ fn awaits_role(Source { services, e, .. }: Source, state: State) -> bool {
 }
 
 pub(super) fn replication(source @ Source { services, e, .. }: Source, out: &mut Snapshot) {
-    let (now_ms, group) = (e.core.steady_ms(), quorum::report(source));
+    let now_ms = e.core.steady_ms();
+    let group = quorum::report(source);
     let report = services.membership.replication_report(now_ms);
     let is_replica = services.membership.is_replica();
     rows!(out,

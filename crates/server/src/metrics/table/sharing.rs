@@ -5,7 +5,8 @@ use super::{Snapshot, Source, rows};
 use shared::Kind;
 
 pub(super) fn sharing(Source { e, .. }: Source, out: &mut Snapshot) {
-    let (config, table) = (e.config(), e.sharing.table());
+    let config = e.config();
+    let table = e.sharing.table();
     // Keep only the digest's upper 32 bits, because a Prometheus sample is a double and cannot hold all 64.
     let as_sample = |digest: u64| digest >> 32;
     rows!(out,

@@ -94,7 +94,8 @@ impl Streams {
 
     /// Makes the running client the stream of a new import job.
     pub fn adopt(&mut self, engine: &mut Engine, job: JobId) {
-        let (key, id) = (engine.core.current(), engine.core.client().id);
+        let key = engine.core.current();
+        let id = engine.core.client().id;
         self.imports.insert(job, Import { key, id, heard: (0, 0) });
         engine.cluster.import_from(&mut engine.core, key, SlotSet::default());
     }

@@ -146,7 +146,8 @@ impl Sharing {
     }
 
     fn run(&mut self, engine: &mut Engine, core: &Cluster, encryption: &Encryption, changes: Vec<ClusterChange>) {
-        let (now_ms, mut events) = (engine.core.steady_ms(), Vec::new());
+        let now_ms = engine.core.steady_ms();
+        let mut events = Vec::new();
         let view = engine.sharing.spreads_entries(&engine.core).then(|| core.slots_version());
         if std::mem::replace(&mut self.view, view) != view {
             events.push(if view.is_some() { primaries(core) } else { Event::Stopped });
