@@ -55,9 +55,12 @@ impl World {
         }
     }
 
-    /// Whether a full sync has replaced what a server had loaded at its start with data that lacks some of it.
+    /// Whether a full sync has replaced what a server had loaded at its start with data that lacks some of it. That
+    /// counts as long as any other loss at a start.
     fn has_copied_less(&self, server: usize) -> bool {
-        !self.group.tree.includes(self.group.servers[server].data, self.servers[server].loaded)
+        let process = &self.servers[server];
+        let is_recent = self.now < process.started_at + super::serve::LOSS_MS;
+        is_recent && !self.group.tree.includes(self.group.servers[server].data, process.loaded)
     }
 
     /// Whether another server is further in the very history of the file that this one has started from. That happens without a loss

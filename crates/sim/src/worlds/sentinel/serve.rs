@@ -12,7 +12,7 @@ use sentinel::{Hello, Reply};
 use std::fmt::Write;
 
 /// What a server has lost counts for so long after its start; then what it has is its data.
-const LOSS_MS: u64 = 10_000;
+pub(super) const LOSS_MS: u64 = 10_000;
 /// How soon a starting server asks a silent sentinel again.
 const ASK_AGAIN_MS: u64 = 100;
 
