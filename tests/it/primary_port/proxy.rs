@@ -260,6 +260,22 @@ fn in_an_outage_a_login_is_closed_early_whatever_the_timeout() {
 }
 
 #[test]
+fn messages_behind_a_login_outlast_an_outage_that_closes_other_logins() {
+    let ports = [(); 3].map(|()| free_port());
+    let proxy = Proxy::start(&ports, &["--primary-port-timeout", "50"]);
+    let mut publisher = Client::tcp(proxy.port).unwrap();
+    publisher.raw(b"AUTH app app-secret\r\nPUBLISH news 1\r\n").unwrap();
+
+    let mut login = Client::tcp(proxy.port).unwrap();
+    login.send(&["AUTH", "app", "app-secret"]);
+    assert_cut(&mut login);
+
+    let _group = group_at(ports, &[], &[]);
+    assert_eq!(text(&publisher.reply()), "OK");
+    assert_eq!(publisher.reply(), Value::Int(0));
+}
+
+#[test]
 fn a_proxy_does_not_start_with_too_few_files_for_any_client() {
     let proxy = Proxy::start(&[free_port()], &[]);
     let mut command = Command::new("sh");

@@ -165,11 +165,6 @@ impl Finder {
         self.primary.as_ref().map(|primary| primary.served_ms)
     }
 
-    /// For how long no primary has answered.
-    pub fn searching_ms(&self, now_ms: i64) -> i64 {
-        self.search_began_ms.map_or(0, |began_ms| now_ms - began_ms)
-    }
-
     /// Whether the primary has been heard of lately, if only from the other machines. It may be running a slow command.
     pub fn is_vouched(&self, now_ms: i64) -> bool {
         self.primary.as_ref().is_some_and(|primary| now_ms - primary.vouched_ms < LAPSE_MS)

@@ -582,6 +582,8 @@ impl Relay {
                 self.sessions.wake_by(deadline_ms);
             } else if matches!(session.phase(), Phase::Framed(_)) {
                 self.move_or_cut(now_ms, id, "its former primary has not said which of its requests have run");
+            } else if session.waits_for_messages(now_ms, &self.settings) {
+                self.wait(now_ms, id);
             } else {
                 self.give_up(now_ms, id, Outage::NoPrimary);
             }
@@ -706,9 +708,12 @@ impl Relay {
     /// Lets the session try to open a link. A new client is refused instead if its login has waited too long while no
     /// machine hears a primary.
     fn try_link_or_give_up(&mut self, now_ms: i64, id: SessionId) {
-        match self.sessions.get_mut(id).login_deadline_ms(&self.settings, self.finder.searching_ms(now_ms)) {
+        let session = self.sessions.get_mut(id);
+        match session.login_deadline_ms(&self.settings) {
             Some(deadline_ms) if now_ms < deadline_ms => self.sessions.wake_by(deadline_ms),
-            Some(_) if !self.finder.is_vouched(now_ms) => return self.give_up(now_ms, id, Outage::NoPrimary),
+            Some(_) if !self.finder.is_vouched(now_ms) && !session.waits_for_messages(now_ms, &self.settings) => {
+                return self.give_up(now_ms, id, Outage::NoPrimary);
+            }
             Some(_) | None => {}
         }
         self.try_link(now_ms, id);

@@ -34,7 +34,7 @@ use crate::session::hearing::Hearing;
 use crate::session::link::{Accepted, Link};
 use crate::session::listening::TooMany;
 use crate::session::reads::ReadState;
-use crate::session::refusals::{begins_with_login, begins_with_opening};
+use crate::session::refusals::{begins_with_login, begins_with_opening, has_messages_behind_login};
 use crate::session::report_wait::ReportWait;
 use crate::session::requests::{KEPT_BYTES_MAX, Requests};
 use crate::session::resume::{OpenDoubt, Resume};
@@ -58,8 +58,8 @@ use base::HostPort;
 /// The default timeout of redis-py is 5 s. RQ stops listening for commands at that timeout, but retries after an
 /// earlier end.
 const LOGIN_WAIT_MS: i64 = 4000;
-/// A proxy's search for a primary may begin up to so much later than the wait of its sessions.
-const EARLY_MS: i64 = 1000;
+/// A login with messages behind it waits for at least so long.
+const MESSAGES_WAIT_MS: i64 = 60_000;
 
 /// How a link has ended without a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -403,24 +403,28 @@ impl Session {
     }
 
     /// When a proxy's new client stops waiting in an outage, if it has begun with an opening request.
-    pub fn login_deadline_ms(&mut self, settings: &Settings, outage_ms: i64) -> Option<i64> {
-        let is_waiting = matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. });
-        let is_new = settings.is_proxy && self.client.origin == Origin::New && is_waiting;
-        if !is_new {
+    pub fn login_deadline_ms(&mut self, settings: &Settings) -> Option<i64> {
+        if !self.is_new_at_proxy(settings) {
             return None;
         }
 
         let requests = self.client.requests.front();
-        let is_login = begins_with_login(requests);
-
-        // Rule 46: ioredis 5 forgets the messages that it sends behind a login that fails. So by the time at which the open
-        // connections are closed, a new one ends at once, as with a stopped Redis.
-        if is_login && outage_ms >= LOGIN_WAIT_MS.max(settings.timeout_ms - EARLY_MS) {
-            return Some(self.client.asked_ms);
-        }
-
-        let share_ms = if is_login { 0 } else { settings.timeout_ms / 5 * 2 };
+        let share_ms = if begins_with_login(requests) { 0 } else { settings.timeout_ms / 5 * 2 };
         begins_with_opening(requests).then_some(self.client.asked_ms + LOGIN_WAIT_MS.max(share_ms))
+    }
+
+    /// Rule 46: whether a proxy's new client waits beyond its deadline. ioredis 5 sends messages behind an unanswered
+    /// login, and forgets them if the connection closes. Closing sooner is no cure, since it exits after 20 attempts.
+    pub fn waits_for_messages(&mut self, now_ms: i64, settings: &Settings) -> bool {
+        self.is_new_at_proxy(settings)
+            && now_ms < self.client.asked_ms + MESSAGES_WAIT_MS
+            && has_messages_behind_login(self.client.requests.front())
+    }
+
+    /// Whether this is a proxy's client that waits for its first link.
+    fn is_new_at_proxy(&self, settings: &Settings) -> bool {
+        let is_waiting = matches!(self.phase, Phase::Waiting(_) | Phase::Opening { .. });
+        settings.is_proxy && self.client.origin == Origin::New && is_waiting
     }
 
     /// Begins a handshake. See [`Introduction::epoch`] for `epoch`.

@@ -80,6 +80,22 @@ pub fn begins_with_login(requests: &[u8]) -> bool {
     begins_with(requests, &LOGINS)
 }
 
+/// Whether these requests log in, perhaps set the connection up, and then publish or subscribe.
+pub fn has_messages_behind_login(mut requests: &[u8]) -> bool {
+    if !begins_with_login(requests) {
+        return false;
+    }
+
+    let mut parser = Parser::default();
+    while let Front::Request(args, len) = parser.front(requests) {
+        if !is_among(&args[0], &OPENING) {
+            return is_among(&args[0], &MESSAGING);
+        }
+        requests = &requests[len..];
+    }
+    false
+}
+
 fn begins_with_wait(requests: &[u8]) -> bool {
     let mut parser = Parser::default();
     let Front::Request(args, _) = parser.front(requests) else { return false };
