@@ -89,6 +89,10 @@ pub enum Mutant {
     AnswersBeforeSave,
     /// A majority counts the answer of a node that cannot save the claim.
     CountsUnsavedAnswers,
+    /// A primary votes for replicas of two shards that claim the same slot.
+    VotesForRivalClaims,
+    /// A winner takes the moving slots that its primary has claimed after the request for votes.
+    WinsUnaskedSlots,
     /// A target in a commit quorum asks for the slots before the keys are committed.
     AsksBeforeCommit,
     /// A source in a commit quorum tells of its grant before that is committed.

@@ -12,11 +12,14 @@
 use crate::api::{LinkId, PrimaryLink};
 use crate::context::Context;
 use crate::context::pings;
+use crate::formats::sets::{difference, intersection};
 use crate::formats::wire::{Body, Header, NodeId};
 use crate::mutants::{Mutant, breaks};
 use crate::view::node::{Health, Node};
+use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;
+use base::slots::SlotSet;
 
 /// How long a candidate waits for the offsets of the other replicas.
 const OFFSETS_WAIT_MS: u64 = 500;
@@ -80,6 +83,8 @@ pub struct Election {
     attempts: u32,
     /// When the last attempt began.
     asked_at: Option<u64>,
+    /// The slots for which that attempt has asked.
+    asked_slots: Option<Box<SlotSet>>,
     manual: Option<Manual>,
     /// The greatest epoch in which another candidate has asked.
     contested_epoch: u64,
@@ -277,9 +282,10 @@ impl Election {
                 let votes = BTreeSet::new();
                 Phase::Asking(Candidacy { epoch, asked_at: cx.now(), claim_epoch, votes, jitter })
             }),
+            Phase::Asking(_) if self.has_unasked_import(cx, primary) => Some(self.begin(cx, primary, 0)),
             Phase::Asking(candidacy) => self.count(cx, primary, candidacy),
             &Phase::Won { epoch, revision } => {
-                if cx.view.node(primary).epoch > epoch {
+                if cx.view.node(primary).epoch > epoch || self.has_unasked_import(cx, primary) {
                     self.start_over(cx);
                     return true;
                 }
@@ -302,9 +308,20 @@ impl Election {
         self.attempts = self.attempts.saturating_add(u32::from(matches!(next, Phase::Asking(_))));
         if let Phase::Asking(candidacy) = &next {
             self.asked_at = Some(candidacy.asked_at);
+            self.asked_slots = Some(Box::new(cx.view.node(primary).slots().clone()));
         }
         self.phase = next;
         true
+    }
+
+    /// Whether the primary has claimed moving slots since the request. The voters may have given those to a replica of
+    /// their source.
+    fn has_unasked_import(&self, cx: &Context, primary: NodeId) -> bool {
+        if breaks(Mutant::WinsUnaskedSlots) {
+            return false;
+        }
+        let imported = intersection(cx.view.node(primary).slots(), cx.view.moving());
+        self.asked_slots.as_ref().is_some_and(|asked| !difference(&imported, asked).is_empty())
     }
 
     /// Whether the election has taken so long that the others may have gone on without this node.

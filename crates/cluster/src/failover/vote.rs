@@ -2,12 +2,14 @@
 
 use crate::api::LinkId;
 use crate::context::Context;
-use crate::formats::sets::difference;
+use crate::formats::sets::{difference, overlap};
 use crate::formats::wire::{Body, Header, NodeId};
 use crate::mutants::{Mutant, breaks};
 use crate::ownership::claims;
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;
+use base::slots::SlotSet;
 use core::fmt;
 
 #[derive(Clone, Copy, Debug)]
@@ -17,6 +19,7 @@ enum Denial {
     NoPrimary,
     PrimaryIsUp,
     VotedForSibling,
+    VotedForRival(NodeId),
     NewerOwner(NodeId),
 }
 
@@ -28,6 +31,7 @@ impl fmt::Display for Denial {
             Self::NoPrimary => f.write_str("it is not known as a replica of the primary that it names"),
             Self::PrimaryIsUp => f.write_str("its primary is up"),
             Self::VotedForSibling => f.write_str("another replica of its primary has just got the vote"),
+            Self::VotedForRival(id) => write!(f, "node {id} has just got the vote for some of its slots"),
             Self::NewerOwner(id) => write!(f, "node {id} has some of its slots with a greater epoch"),
         }
     }
@@ -52,9 +56,34 @@ impl PendingVote {
     }
 }
 
+/// The claim of a candidate that has got this node's vote, and may have won with it.
+#[derive(Debug)]
+struct BackedClaim {
+    candidate: NodeId,
+    primary: NodeId,
+    slots: Box<SlotSet>,
+    until: u64,
+}
+
+impl BackedClaim {
+    /// Once this node has heard of a winner, that one's epoch decides.
+    fn is_undecided(&self, cx: &Context) -> bool {
+        let is_candidate = cx.view.get(self.candidate).is_some_and(|node| node.primary() == Some(self.primary));
+        let has_primary = cx.view.get(self.primary).is_some_and(|node| node.is_primary());
+        cx.now() < self.until && is_candidate && has_primary
+    }
+
+    /// Whether a replica of another shard asks for some of the same slots, as both ends of a move may.
+    fn rivals(&self, request: &Header) -> bool {
+        let is_same_shard = request.primary == Some(self.primary) || request.primary == Some(self.candidate);
+        !is_same_shard && overlap(&self.slots, &request.slots)
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Voter {
     unsaved: Vec<PendingVote>,
+    backed: Vec<BackedClaim>,
 }
 
 impl Voter {
@@ -64,7 +93,8 @@ impl Voter {
             return;
         }
         let (candidate, epoch) = (request.sender, request.current_epoch);
-        match check_request(cx, request, has_resigned) {
+        self.backed.retain(|claim| claim.is_undecided(cx));
+        match check_request(cx, request, &self.backed, has_resigned) {
             Ok(primary) => {
                 // A candidate that has missed its primary's last slots would leave them without a server.
                 if !difference(&cx.view.node(primary).owned.claimed(), &request.slots).is_empty() {
@@ -75,6 +105,7 @@ impl Voter {
                 if recent_candidate(cx, primary) != Some(candidate) {
                     cx.view.contact(primary).last_vote = Some((candidate, cx.now()));
                 }
+                self.back(cx, primary, request);
                 cx.saving.hurry();
                 self.unsaved.push(PendingVote { candidate, link, epoch, revision: cx.view.revision() });
             }
@@ -85,6 +116,18 @@ impl Voter {
                 }
             }
         }
+    }
+
+    /// Notes the claim that gets a vote. A repeated vote does not prolong its time either.
+    fn back(&mut self, cx: &Context, primary: NodeId, request: &Header) {
+        let earlier = self.backed.extract_if(.., |claim| claim.candidate == request.sender).last();
+        let until = earlier.map_or(cx.now() + 2 * cx.node_timeout(), |claim| claim.until);
+        self.backed.push(BackedClaim {
+            candidate: request.sender,
+            primary,
+            slots: Box::new(request.slots.clone()),
+            until,
+        });
     }
 
     /// A save of this revision has failed.
@@ -105,7 +148,7 @@ impl Voter {
 }
 
 /// Returns the primary that the candidate may replace.
-fn check_request(cx: &Context, request: &Header, has_resigned: bool) -> Result<NodeId, Denial> {
+fn check_request(cx: &Context, request: &Header, backed: &[BackedClaim], has_resigned: bool) -> Result<NodeId, Denial> {
     let current = cx.view.current_epoch();
     if request.current_epoch < current {
         return Err(Denial::OldEpoch(current));
@@ -115,6 +158,12 @@ fn check_request(cx: &Context, request: &Header, has_resigned: bool) -> Result<N
     }
     if let Some(owner) = newer_owner(cx, request) {
         return Err(Denial::NewerOwner(owner));
+    }
+    // The first winner serves at once, and would lose its writes to the second one's greater epoch.
+    if let Some(claim) = backed.iter().find(|claim| claim.rivals(request))
+        && !breaks(Mutant::VotesForRivalClaims)
+    {
+        return Err(Denial::VotedForRival(claim.candidate));
     }
     let primary = cx.view.node(request.sender).primary().filter(|&id| request.primary == Some(id));
     let primary = cx.view.node(primary.ok_or(Denial::NoPrimary)?);

@@ -235,6 +235,49 @@ pub fn a_move_counts_on_no_third_primary_that_cannot_save_the_claim() -> Verdict
     (1..=16).try_for_each(forget_the_claim)
 }
 
+/// Only the target's replica has heard the claim. It stands for election just after the source's replica.
+fn elect_both_ends(seed: u64) -> Verdict {
+    let plan = Plan { seed, has_keys: true, allows_migration: false, latency: 20, ..Plan::quiet(3, 3, TIMEOUT) };
+    let mut world = form(&plan, false)?;
+    world.run_for(200)?;
+
+    let world = &mut grant(world)?;
+    prevent_claim(world, false);
+    let until = world.now + TIMEOUT;
+    while !has_claim(world) && world.now < until {
+        world.run_for(1)?;
+    }
+    require(world, has_claim(world), "the target's replica hears the claim")?;
+
+    world.cut(&[TARGET], &all_but(&[TARGET]), TIMEOUT / 2);
+    ok(world, SOURCE_REPLICA, "FAILOVER FORCE")?;
+    world.run_for(20)?;
+    ok(world, TARGET_REPLICA, "FAILOVER FORCE")?;
+    rest(world)
+}
+
+pub fn replicas_of_both_ends_are_not_elected_with_the_same_slot() -> Verdict {
+    (1..=40).try_for_each(elect_both_ends)
+}
+
+/// The same, but the target's replica hears the claim only after it has asked for votes.
+fn claim_during_both_elections(seed: u64) -> Verdict {
+    let plan = Plan { seed, has_keys: true, allows_migration: false, latency: 20, ..Plan::quiet(3, 3, TIMEOUT) };
+    let mut world = form(&plan, false)?;
+    world.run_for(200)?;
+
+    let world = &mut grant(world)?;
+    ok(world, SOURCE_REPLICA, "FAILOVER FORCE")?;
+    world.run_for(20)?;
+    prevent_claim(world, false);
+    ok(world, TARGET_REPLICA, "FAILOVER FORCE")?;
+    rest(world)
+}
+
+pub fn a_winner_takes_no_moving_slot_that_it_has_not_asked_for() -> Verdict {
+    (1..=40).try_for_each(claim_during_both_elections)
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.
@@ -355,5 +398,7 @@ mod hold {
         a_move_counts_on_no_yield_that_the_source_has_not_saved,
         a_restarted_source_keeps_the_keys_until_it_has_saved_their_loss,
         a_move_counts_on_no_third_primary_that_cannot_save_the_claim,
+        replicas_of_both_ends_are_not_elected_with_the_same_slot,
+        a_winner_takes_no_moving_slot_that_it_has_not_asked_for,
     ];
 }

@@ -97,6 +97,8 @@ const BY_SCENARIO: &[Directed] = &[
         moves::a_move_counts_on_no_third_primary_that_cannot_save_the_claim,
         "has lost write",
     ),
+    (Mutant::VotesForRivalClaims, moves::replicas_of_both_ends_are_not_elected_with_the_same_slot, "has lost write"),
+    (Mutant::WinsUnaskedSlots, moves::a_winner_takes_no_moving_slot_that_it_has_not_asked_for, "has lost write"),
     (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, NO_AGREEMENT),
     (
         Mutant::TellsBeforeCommit,
