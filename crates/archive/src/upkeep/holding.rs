@@ -15,6 +15,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::restore::{Snapshot, read_cuts, read_steps};
 use crate::upkeep::needs::RetentionNeeds;
 use base::slots::SlotSet;
+use repl::ReplicationId;
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::ops::ControlFlow;
@@ -33,13 +34,22 @@ pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, needs: &RetentionNee
     let has_old_successor = |tip: &Tip| {
         let mut later = catalog.bases().filter(|base| (tip.last_ms..=horizon_ms).contains(&base.at_ms));
         // A later base may come from a copy of the server. Only an archiver's note tells when the chain's true successor began.
-        let has_young_one = needs.left.iter().any(|(id, at_ms)| *id == tip.position.id && *at_ms > horizon_ms)
+        let has_young_one = needs.left.iter().any(|(id, at_ms)| *at_ms > horizon_ms && may_end_with(catalog, *id, tip))
             && !breaks(Mutant::CopyIsSuccessor);
         !has_young_one && later.any(|base| !catalog.leads(base.position, tip.position))
     };
     let held =
         old_tips(catalog, Scope::Server, horizon_ms).into_iter().filter(|tip| !has_keys || !has_old_successor(tip));
     held.map(|tip| tip.position).collect()
+}
+
+/// Whether an archiver that has noted this history may have stored `tip` last. It notes a history only after the first
+/// object, and so can miss one that ends at once.
+fn may_end_with(catalog: &Catalog, noted: ReplicationId, tip: &Tip) -> bool {
+    let names = catalog.entries().iter().map(|entry| entry.name);
+    let of_history = names.filter(|name| name.end().is_some_and(|(end, _)| end.id == noted));
+    let ended_ms = of_history.map(|name| name.period().last_ms).max();
+    noted == tip.position.id || ended_ms.is_some_and(|ended_ms| ended_ms <= tip.last_ms)
 }
 
 /// The earliest moment of a cluster that must stay restorable. The other shards' streams continue from that moment, so all later moments
@@ -124,4 +134,27 @@ fn is_blank(store: &dyn Store, catalog: &Catalog, tip: Position, needs: &Retenti
         Ok(_) | Err(_) => ControlFlow::Break(()),
     })?;
     Ok(flow.is_continue())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::name::Base;
+    use crate::format::store::Entry;
+
+    /// The source fails over and loses its data at once, while a copy of it writes to the same store.
+    #[test]
+    fn a_chain_that_no_note_names_stays_until_its_true_successor_has_expired() {
+        let [noted, unnoted, copy, successor] =
+            [1, 2, 3, 4].map(|byte| Position { id: ReplicationId::from_random([byte; 20]), offset: 0 });
+        let bases = [(noted, 1000), (unnoted, 7000), (copy, 8000), (successor, 27_000)];
+        let catalog = Catalog::new(bases.into_iter().map(|(position, at_ms)| Entry {
+            name: Name::Base(Base { at_ms, scope: Scope::Server, position, is_timely: true }),
+            bytes: 1,
+        }));
+        let needs = RetentionNeeds { left: vec![(noted.id, 27_000)], ..RetentionNeeds::default() };
+
+        assert!(held_tips(&catalog, 9000, &needs).contains(&unnoted));
+        assert!(!held_tips(&catalog, 28_000, &needs).contains(&unnoted));
+    }
 }
