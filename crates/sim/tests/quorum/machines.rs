@@ -186,6 +186,27 @@ fn a_former_voter_with_a_new_disk_behind_a_replica_gets_no_promise() -> Verdict 
     stage.end()
 }
 
+/// The dropped voter could later be the only one that has the next epoch's data.
+#[test]
+fn a_primary_that_is_cut_off_with_a_spare_drops_no_voter() -> Verdict {
+    let plan = Plan { replication_timeout_ms: 2000, ..Plan::quiet(3, 4, ALWAYS) };
+    let mut stage = Stage::new(plan)?;
+    let voters = stage.listed_servers();
+    let (winner, spare) = if voters.contains(&1) { (1, 3) } else { (3, 1) };
+    assert!(voters.contains(&2) && !voters.contains(&spare), "{voters:?}");
+
+    stage.split(&[0, spare], &[winner, 2]);
+    stage.elect(winner)?;
+    stage.run_for(4000);
+    assert_eq!(stage.report(0).unwrap().voters.len(), 3);
+
+    stage.kill(winner, Loss::Disk);
+    stage.heal_network();
+    stage.run_for(500);
+    stage.elect(spare)?;
+    stage.end()
+}
+
 /// The machine is down while it is removed, so its own record still lists it as a voter.
 #[test]
 fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {

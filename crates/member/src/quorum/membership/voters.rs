@@ -677,12 +677,12 @@ impl Review<'_> {
             {
                 false
             }
-            Removal::OutsideCluster => {
-                self.is_outside_cluster(voter)
-                    && self.without(voter).is_some_and(|rest| rest.has_majority(|id| self.has_just_answered(id)))
-            }
+            Removal::OutsideCluster => self.is_outside_cluster(voter) && self.commits_without(voter),
             Removal::Replaced => (self.is_too_long() || has_spare) && self.is_replaced(voter),
-            Removal::Silent => makes_room && self.silent_ms(voter) > self.cx.settings.replication.timeout_ms,
+            Removal::Silent => {
+                let is_silent = self.silent_ms(voter) > self.cx.settings.replication.timeout_ms;
+                makes_room && is_silent && self.commits_without(voter)
+            }
             Removal::Stalled => {
                 let stalled_ms = self.leader.acknowledged(voter.id).map_or(0, |last| last.stalled_ms);
                 makes_room && self.leader.is_stalled(voter.id) && stalled_ms > self.cx.settings.replication.timeout_ms
@@ -695,6 +695,12 @@ impl Review<'_> {
             Removal::SurplusAndDown => self.is_too_long() && !self.is_up(voter.id),
             Removal::Surplus => self.is_too_long() && self.knows_who_runs(),
         }
+    }
+
+    /// Whether a majority of the other voters has just answered. A primary that is cut off must drop nobody: a
+    /// candidate with that shorter list would never ask the dropped voter.
+    fn commits_without(&self, voter: &Voter) -> bool {
+        self.without(voter).is_some_and(|rest| rest.has_majority(|id| self.has_just_answered(id)))
     }
 
     /// Rule 61: whether the voter belongs to no node of this shard.
