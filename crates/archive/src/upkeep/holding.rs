@@ -40,7 +40,22 @@ pub(crate) fn held_tips(catalog: &Catalog, horizon_ms: i64, needs: &RetentionNee
     };
     let held =
         old_tips(catalog, Scope::Server, horizon_ms).into_iter().filter(|tip| !has_keys || !has_old_successor(tip));
-    held.map(|tip| tip.position).collect()
+    let mut held: Vec<Position> = held.map(|tip| tip.position).collect();
+
+    // A copy may continue the very history that an archiver has left. That history is then no tip.
+    for (id, at_ms) in &needs.left {
+        if (*at_ms > horizon_ms || !has_keys) && !breaks(Mutant::CopyIsSuccessor) {
+            held.extend(end_of_group(catalog, *id));
+        }
+    }
+    held
+}
+
+/// The last position of a history that is not a shard's.
+fn end_of_group(catalog: &Catalog, id: ReplicationId) -> Option<Position> {
+    let ends = catalog.entries().iter().filter_map(|entry| entry.name.end());
+    let (end, scope) = ends.filter(|(end, _)| end.id == id).max_by_key(|(end, _)| end.offset)?;
+    (scope == Scope::Server).then_some(end)
 }
 
 /// Whether an archiver that has noted this history may have stored `tip` last. It notes a history only after the first
@@ -139,7 +154,7 @@ fn is_blank(store: &dyn Store, catalog: &Catalog, tip: Position, needs: &Retenti
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::name::Base;
+    use crate::format::name::{Base, Segment};
     use crate::format::store::Entry;
 
     /// The source fails over and loses its data at once, while a copy of it writes to the same store.
@@ -156,5 +171,23 @@ mod tests {
 
         assert!(held_tips(&catalog, 9000, &needs).contains(&unnoted));
         assert!(!held_tips(&catalog, 28_000, &needs).contains(&unnoted));
+    }
+
+    /// The copy is a promoted replica, so its history continues that of the source.
+    #[test]
+    fn a_history_that_only_a_copy_continues_stays_until_its_true_successor_has_expired() {
+        let [source, copy, successor] =
+            [1, 2, 3].map(|byte| Position { id: ReplicationId::from_random([byte; 20]), offset: 0 });
+        let scope = Scope::Server;
+        let base = |position, at_ms| Name::Base(Base { at_ms, scope, position, is_timely: true });
+        let period = Period { first_ms: 1000, last_ms: 2000, is_timely: true };
+        let fork = Segment { period, scope, id: copy.id, start: 0, end: 9, parent: Some(source.id) };
+
+        let names = [base(source, 1000), Name::Segment(fork), base(successor, 27_000)];
+        let catalog = Catalog::new(names.into_iter().map(|name| Entry { name, bytes: 1 }));
+        let needs = RetentionNeeds { left: vec![(source.id, 27_000)], ..RetentionNeeds::default() };
+
+        assert!(held_tips(&catalog, 9000, &needs).contains(&source));
+        assert!(!held_tips(&catalog, 28_000, &needs).contains(&source));
     }
 }
