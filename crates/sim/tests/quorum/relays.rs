@@ -36,8 +36,18 @@ fn relays_serve_lapse_and_bring_idle_clients_back() {
     assert!(all.relayed_calls >= 5000 && all.proxied_calls >= 1000, "{all:?}");
     assert!(all.resolutions >= 200 && all.restored_writes >= 50 && all.reads_again >= 1, "{all:?}");
     assert!(all.relayed_elements >= 1000 && all.silent_proxies >= 10 && all.fenced_links >= 10, "{all:?}");
-    assert!(all.resumed_stream_readers >= 10 && all.kept_watches >= 5 && all.failed_watches >= 5, "{all:?}");
     assert!(all.heard_messages >= 500 && all.resumed_subscribers >= 20 && all.replays >= 5, "{all:?}");
+}
+
+/// Few sessions watch a key just when their primary is lost, so this takes more worlds.
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn relays_resume_stream_readers_and_keep_watches() {
+    let mut all = Counts::default();
+    for seed in 1..=200 {
+        all += run(&plan_with_waits_and_watches(seed), false).expect("it holds").1;
+    }
+    assert!(all.resumed_stream_readers >= 10 && all.kept_watches >= 5 && all.failed_watches >= 5, "{all:?}");
 }
 
 /// Some seed must give the finding when it is `spoiled`, and hold otherwise. The search begins with the seed that found it last.
@@ -174,9 +184,9 @@ fn plan_with_waits_and_watches(seed: u64) -> Plan {
 fn each_broken_rule_of_stream_readers_watches_and_logins_is_found() {
     let faults = [
         (Mutant::RepeatsStreamEnd, sim::quorum::STREAM_END_IS_TAKEN_TWICE, 9),
-        (Mutant::WatchesSkipOwnWrites, sim::quorum::WATCH_MISSES_CHANGE, 25),
+        (Mutant::WatchesSkipOwnWrites, sim::quorum::WATCH_MISSES_CHANGE, 44),
         (Mutant::WatchesTrustShortBacklog, sim::quorum::WATCH_MISSES_CHANGE, 4),
-        (Mutant::TouchesGoStale, sim::quorum::WATCH_MISSES_CHANGE, 25),
+        (Mutant::TouchesGoStale, sim::quorum::WATCH_MISSES_CHANGE, 53),
         (Mutant::AnswersLogin, sim::quorum::LOGIN_GETS_ERROR, 13),
     ];
     for (fault, finding, first) in faults {
