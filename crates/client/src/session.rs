@@ -33,6 +33,9 @@ impl fmt::Debug for Login {
     }
 }
 
+/// Stands for the error of a server that cannot check a login yet. The password may well be right.
+const USERS_NOT_LOADED: &[u8] = b"LOADING The server has not loaded its users yet";
+
 /// A command that a server has answered with an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -209,11 +212,14 @@ impl Session {
             Some((_, refusal)) => return Err(refusal.clone().into()),
         };
         let mut was_refused = false;
+        let mut is_too_early = false;
         for login in logins.iter().filter(|login| !is_open || login.user.is_some()) {
             let words: Vec<&str> =
                 [Some("AUTH"), login.user.as_deref(), Some(&login.password)].into_iter().flatten().collect();
             // Drop the error's text: if `AUTH` is an unknown command, the error quotes the password.
-            was_refused = matches!(session.call(&words)?, Value::Error(_));
+            let reply = session.call(&words)?;
+            was_refused = matches!(reply, Value::Error(_));
+            is_too_early |= matches!(&reply, Value::Error(error) if error.starts_with(b"LOADING "));
             if !was_refused {
                 break;
             }
@@ -221,6 +227,7 @@ impl Session {
         session.admission = match (is_open, was_refused) {
             (true, true) => Admission::OpenAfterRefusal,
             (true, false) => Admission::Open,
+            (false, true) if is_too_early => return Err(Refusal::new("auth", USERS_NOT_LOADED).into()),
             (false, true) => return Err(Failure::LoginRefused),
             (false, false) if logins.is_empty() => return Err(Failure::NeedsLogin),
             (false, false) => Admission::ByPassword,

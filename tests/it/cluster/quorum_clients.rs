@@ -2,7 +2,7 @@
 
 use super::blocked::{WAITS, block};
 use super::quorum::one_shard;
-use crate::support::groups::nodes::{Nodes, flat, ok, run, start, wait_for};
+use crate::support::groups::nodes::{Nodes, expect, flat, ok, run, start, wait_for};
 use crate::support::groups::voting_shards::OPTIONS;
 use crate::support::{BUS_OFFSET, Client, PATIENCE, Product, newest, wait_until};
 
@@ -96,6 +96,9 @@ fn a_loading_node_asks_a_shared_user_to_wait() {
     ] {
         assert!(run(&node, line).starts_with(code), "{line}");
     }
+
+    let doctor = format!("doctor 127.0.0.1:{} --user app --pass secret", node.port);
+    assert!(!expect(&doctor, false, "has not loaded its users yet").contains("refuses the user"));
 
     node.kill();
     node.restart_with(&options);
