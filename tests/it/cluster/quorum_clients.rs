@@ -85,7 +85,7 @@ fn a_loading_node_asks_a_shared_user_to_wait() {
 
     let options = node.options.clone();
     let options: Vec<&str> = options.iter().map(String::as_str).collect();
-    node.spawn_with(&[&options[..], &["--key-load-delay", "600000000"]].concat());
+    node.spawn_with(&[&options[..], &["--key-load-delay", "600000000", "--requirepass", "other"]].concat());
     wait_until(PATIENCE, || Client::tcp(node.port).is_ok());
     for (line, code) in [
         ("AUTH app secret", "LOADING"),
