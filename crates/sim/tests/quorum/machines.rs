@@ -207,6 +207,27 @@ fn a_primary_that_is_cut_off_with_a_spare_drops_no_voter() -> Verdict {
     stage.end()
 }
 
+/// The record removes only the machine's address, which it does not know.
+#[test]
+fn force_makes_a_removed_machine_the_primary_although_its_entry_stays() -> Verdict {
+    let mut stage = Stage::new(Plan::quiet(3, 4, ALWAYS))?;
+    stage.order(3, Order::Follow(1));
+    stage.run_for(3000);
+    stage.order(0, Order::Remove(3));
+    stage.wait(|world| world.report(3).is_some_and(|report| !report.removed.is_empty()))?;
+
+    for voter in 0..3 {
+        stage.kill(voter, Loss::Disk);
+    }
+    stage.run_for(2000);
+    stage.order(3, Order::ForceAlone);
+    stage.await_leader(3)?;
+    stage.write(3, 1)?;
+
+    assert_eq!(stage.report(3).unwrap().removed.len(), 1);
+    stage.finish().map(drop)
+}
+
 /// The machine is down while it is removed, so its own record still lists it as a voter.
 #[test]
 fn a_machine_that_has_missed_its_removal_wins_no_election() -> Verdict {

@@ -486,10 +486,13 @@ impl Checker {
             (id.to_owned(), self.homes[&u64::from_str_radix(id, 16).expect("an id is hexadecimal")])
         };
         let voters: Vec<_> = words[4..].iter().take_while(|word| !word.starts_with("deed=")).map(voter).collect();
-        self.judge_removed(server, text, &voters, store);
-        self.judge_added(server, &voters, store);
         let before = store.record.filter(|before| self.groups[self.records[*before].group].name == name);
         let is_step = epoch > before.map_or(0, |before| self.records[before].epoch) + FORCE_STEP;
+        let continues_force = before.is_some_and(|before| self.groups[self.records[before].group].first_epoch == epoch);
+        let is_forcing = is_step || (continues_force && epoch > FORCE_STEP);
+        self.judge_removed(server, is_forcing, text, &voters, store);
+        self.judge_added(server, &voters, store);
+
         let is_forced = is_step && voters.len() <= 1 || voters.is_empty() && size > 0 && is_winner;
         let before = before.filter(|_| !is_forced);
         // A list can return to an earlier one, and replicas know a record by its text alone.
@@ -529,13 +532,24 @@ impl Checker {
     }
 
     /// No record comes from a server that it lists as removed, or adds such a server to the voters. `store` has the record before.
-    fn judge_removed(&mut self, author: usize, text: &str, voters: &[(String, usize)], store: &Store) {
+    /// `FORCE` may make any server the primary of its epoch, and one that does not know its address cannot drop its entry.
+    fn judge_removed(
+        &mut self,
+        author: usize,
+        is_forcing: bool,
+        text: &str,
+        voters: &[(String, usize)],
+        store: &Store,
+    ) {
         let Some((_, list)) = text.split_once("=removed:") else { return };
         self.counts.removals += 1;
         let before = store.record.map_or(&[][..], |before| &self.records[before].voters).to_vec();
         for entry in list.split(',') {
             let host = entry.split_once('@').and_then(|(_, address)| address.rsplit_once(':')).expect("an address").0;
             let removed = super::wire::locate(host).0;
+            if author == removed && is_forcing {
+                continue;
+            }
             if author == removed && voters.iter().all(|(_, server)| *server != author) {
                 self.fail(format!("server {author} leads although it is removed"));
             }
