@@ -93,6 +93,8 @@ pub enum Mutant {
     VotesForRivalClaims,
     /// A winner takes the moving slots that its primary has claimed after the request for votes.
     WinsUnaskedSlots,
+    /// The winner of an election lets the keys of a moved slot go while its file still has that slot.
+    WinnerForgetsYield,
     /// A target in a commit quorum asks for the slots before the keys are committed.
     AsksBeforeCommit,
     /// A source in a commit quorum tells of its grant before that is committed.

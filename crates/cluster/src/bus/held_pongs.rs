@@ -18,7 +18,12 @@ pub struct HeldPongs(Vec<(LinkId, u64)>);
 impl HeldPongs {
     /// Answers a PING now, or holds the answer.
     pub fn answer(&mut self, cx: &mut Context, link: LinkId, sender: NodeId) {
-        let revision = cx.view.get(sender).map_or(0, |node| node.contact.claim_revision);
+        let mut revision = cx.view.get(sender).map_or(0, |node| node.contact.claim_revision);
+        if cx.view.myself().primary() == Some(sender) {
+            // After this answer, the primary deletes the keys of the slots that it has lost.
+            revision = revision.max(cx.saving.yield_revision());
+        }
+
         if cx.saving.has(revision) || breaks(Mutant::AnswersBeforeSave) {
             pings::pong(cx, link);
         } else if cx.group.is_member() {

@@ -290,7 +290,8 @@ impl Election {
                     return true;
                 }
 
-                if cx.saving.has(revision) {
+                // The promotion deletes the keys of the slots that the shard has lost meanwhile.
+                if cx.saving.has(revision) && !cx.saving.lacks_yield() {
                     cx.notice(format!(
                         "Failover completed: this node replaces {} with configEpoch {epoch}.",
                         cx.name(primary)

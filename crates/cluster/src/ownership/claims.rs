@@ -212,8 +212,7 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
     let (head, lost) = (head.id, intersection(head.slots(), &won));
     cx.view.assign(&won, Some(claimant));
     cx.view.contact(claimant).claim_revision = cx.view.revision();
-    let has_yielded = head == cx.view.me() && !is_my_shard && !intersection(&lost, cx.view.moving()).is_empty();
-    if has_yielded && !cx.group.is_member() {
+    if !is_my_shard && !cx.group.is_member() && could_win_back(cx, &lost) {
         cx.saving.note_yield(cx.view.revision());
     }
 
@@ -241,6 +240,16 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
         // A successor that has missed an import leaves those slots to this replica's primary, and so splits the shard.
         cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &lost));
     }
+}
+
+/// Whether this node could win these slots of its shard back, if it crashed before it has saved their loss.
+fn could_win_back(cx: &Context, lost: &SlotSet) -> bool {
+    if cx.view.myself().is_primary() {
+        return !intersection(lost, cx.view.moving()).is_empty();
+    }
+
+    // The file of an election's winner has all slots of its primary, with an epoch that beats the claim.
+    !lost.is_empty() && cx.saving.may_hold_slots() && !breaks(Mutant::WinnerForgetsYield)
 }
 
 /// Points the open slots that `claimant` has won at that node, or closes them. Returns those whose keys are kept.

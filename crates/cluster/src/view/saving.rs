@@ -43,12 +43,15 @@ pub struct Saving {
     finished: u64,
     retry_at: u64,
     is_failing: bool,
-    /// The revision in which this node last lost moving slots to another shard.
+    /// The revision in which another shard last took slots that this node could win back after a crash.
     yield_revision: u64,
+    /// The file names this node as a primary with slots, or may do so after a save that has not succeeded.
+    may_hold_slots: bool,
 }
 
 impl Saving {
     pub fn new(saved_state: Option<SavedState>) -> Self {
+        let may_hold_slots = saved_state.as_ref().is_some_and(|saved_state| saved_state.holds_slots);
         Self {
             revision: 0,
             saved_state,
@@ -57,6 +60,7 @@ impl Saving {
             retry_at: 0,
             is_failing: false,
             yield_revision: 0,
+            may_hold_slots,
         }
     }
 
@@ -73,7 +77,16 @@ impl Saving {
         self.is_failing
     }
 
-    /// In this revision, another shard has taken moving slots from this node.
+    /// Whether a restart could make this node a primary with slots, even if it is a replica now.
+    pub fn may_hold_slots(&self) -> bool {
+        self.may_hold_slots
+    }
+
+    pub fn yield_revision(&self) -> u64 {
+        self.yield_revision
+    }
+
+    /// In this revision, another shard has taken slots that this node could win back after a crash.
     pub fn note_yield(&mut self, revision: u64) {
         self.yield_revision = revision;
     }
@@ -94,6 +107,7 @@ impl Saving {
     }
 
     pub fn begin(&mut self, revision: u64, saved_state: SavedState) -> SaveId {
+        self.may_hold_slots |= saved_state.holds_slots;
         self.under_way = Some((revision, saved_state));
         SaveId(self.finished)
     }
@@ -105,6 +119,7 @@ impl Saving {
         self.is_failing = !has_succeeded;
         if has_succeeded {
             self.revision = revision;
+            self.may_hold_slots = saved_state.holds_slots;
             self.saved_state = Some(saved_state);
         } else {
             self.retry_at = now + RETRY_MS;

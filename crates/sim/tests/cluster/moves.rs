@@ -278,6 +278,30 @@ pub fn a_winner_takes_no_moving_slot_that_it_has_not_asked_for() -> Verdict {
     (1..=40).try_for_each(claim_during_both_elections)
 }
 
+/// The source's replica hears the claim while it saves its victory, and crashes so much later.
+fn crash_after_victory(seed: u64, crash_ms: u64) -> Verdict {
+    let quiet = Plan::quiet(3, 3, TIMEOUT);
+    let mut world = form(&Plan { seed, has_keys: true, allows_migration: false, save_time: 120, ..quiet }, false)?;
+    world.run_for(200)?;
+
+    let world = &mut grant(world)?;
+    ok(world, SOURCE_REPLICA, "FAILOVER FORCE")?;
+    let until = world.now + TIMEOUT;
+    while !world.machines[SOURCE_REPLICA].has_logged("Starting a failover election") && world.now < until {
+        world.run_for(1)?;
+    }
+    prevent_claim(world, false);
+    world.run_for(crash_ms)?;
+
+    world.crash(SOURCE_REPLICA, false);
+    world.start(SOURCE_REPLICA);
+    rest(world)
+}
+
+pub fn a_winner_keeps_the_keys_until_it_has_saved_their_loss() -> Verdict {
+    (1..=120).try_for_each(|seed| crash_after_victory(seed, 100 + 2 * seed))
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.
@@ -400,5 +424,6 @@ mod hold {
         a_move_counts_on_no_third_primary_that_cannot_save_the_claim,
         replicas_of_both_ends_are_not_elected_with_the_same_slot,
         a_winner_takes_no_moving_slot_that_it_has_not_asked_for,
+        a_winner_keeps_the_keys_until_it_has_saved_their_loss,
     ];
 }
