@@ -194,6 +194,7 @@ pub fn read_file(
         db: 0,
         id: None,
         segment: None,
+        first_command: None,
         anchor: (start, Checksum::default()),
         transaction: 0..0,
         intact_before_transaction: 0,
@@ -252,6 +253,8 @@ struct Reader<'a> {
     id: Option<ReplicationId>,
     /// Where the commands after the last mark start, if that mark was valid, and how much of the file is whole before them.
     segment: Option<(u64, u64)>,
+    /// The place of the first command after the last valid mark. A `SELECT` does not count.
+    first_command: Option<u64>,
     /// The end of the last valid mark, or else the start of the commands, and the checksum of the file up to there.
     anchor: (u64, Checksum),
     /// The place in the file of the last transaction.
@@ -285,6 +288,7 @@ impl Reader<'_> {
             match record {
                 Record::Command => {
                     self.batch.push((at..at + len, first_span..self.spans.len()));
+                    self.first_command.get_or_insert(place);
                     self.forget_position();
                 }
                 Record::Select(db) => {
@@ -395,6 +399,13 @@ impl Reader<'_> {
             self.discard_marks(LastMark::Invalid);
             return Ok(());
         };
+
+        // A start that finds commands after the last mark begins a new history. Its offsets can meet the old ones by chance.
+        let has_unmarked_commands = self.first_command.take().is_some_and(|first| first < start);
+        if has_unmarked_commands && self.id.is_some_and(|earlier| earlier != id) {
+            self.stream_index.clear();
+        }
+
         self.id = Some(id);
         self.replay.mark();
         self.stream_index.recent.announce(start..place.start, mark.offset - mark.len..mark.offset);
@@ -579,6 +590,23 @@ mod tests {
             let mut damaged = bytes.clone();
             damaged[at] ^= 1 << bit;
             assert!(stretch.read(&open(&damaged)).ok().is_none_or(|read| read == stream), "byte {at}, bit {bit}");
+        }
+    }
+
+    #[test]
+    fn the_stream_continues_under_a_new_id_only_if_no_unmarked_command_lies_between() {
+        let write = file(&["SET a 1"]);
+        let end = 100 + write.len() as u64;
+
+        for (between, letter, start) in [("SELECT 1", b'b', 100), ("SET b 2", b'a', 100), ("SET b 2", b'b', end)] {
+            let mut bytes = file(&["SET a 1", "@", between]);
+            Mark { offset: end, len: 0, id: ReplicationId::parse(&[letter; 40]) }
+                .encode(Checksum::default(), &mut bytes);
+
+            let mut stream_index = StreamIndex::default();
+            let opened = crate::format::fuzz::file_of(&bytes);
+            read_file(&opened, "file".as_ref(), &mut Commands::default(), &mut stream_index).unwrap();
+            assert_eq!(stream_index.offsets(), Some(start..end), "{between}, {}", letter as char);
         }
     }
 

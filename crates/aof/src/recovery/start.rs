@@ -194,6 +194,8 @@ pub fn recover(
                 Trail::Unknown => {
                     position = None;
                     joint = None;
+                    // The next file has another history, whatever its offsets are.
+                    stream_index.clear();
                 }
                 Trail::Known(at, db) => {
                     position = Some((at, db));
