@@ -70,15 +70,18 @@ impl Watched<'_> {
 
     /// Whether the primary is stranded, and fit to lead again in place of the `best` replica.
     ///
-    /// Without a link since its start it has only what it had saved. That is enough if the same is true of the replica,
-    /// and for a member of a commit quorum, which fetches what it lacks.
+    /// A member of a commit quorum says itself whether it is fit, and fetches what it lacks. Any other server without a
+    /// link since its start has only what it had saved. That is enough if the same is true of the replica.
     pub fn can_be_reinstated(self, best: Option<InstanceId>) -> bool {
         let primary = self.primary();
-        let has_data = primary.link_down_ms != NEVER_LINKED
-            || primary.reports.quorum.can_stand
-            || best.is_some_and(|best| self.has_only_saved_data(best) && !breaks(Mutant::RestartedPrimaryIsUnfit));
+        let is_fit = if primary.reports.quorum.is_member() {
+            primary.reports.quorum.can_stand
+        } else {
+            primary.link_down_ms != NEVER_LINKED
+                || best.is_some_and(|best| self.has_only_saved_data(best) && !breaks(Mutant::RestartedPrimaryIsUnfit))
+        };
 
-        self.is_stranded() && has_data && !primary.reports.is_loading
+        self.is_stranded() && is_fit && !primary.reports.is_loading
     }
 
     /// Whether a replica has had no link since its start, and does not show a later history than the primary's.

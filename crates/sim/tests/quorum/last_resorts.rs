@@ -3,7 +3,7 @@
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::StopMode;
 use member::quorum::{Reads, State};
-use sim::quorum::{Command, FaultKind, Loss, Order, Plan, World};
+use sim::quorum::{Command, FaultKind, Loss, Order, Plan, Sentinels, World};
 
 /// Three voters, and spares that join after them.
 fn with_spares(spares: usize) -> Verdict<Stage> {
@@ -114,6 +114,31 @@ fn an_abandoned_voter_remembers_the_fence_through_a_restart() -> Verdict {
     stage.run_for(500);
     stage.order(0, Order::Promote);
     assert!(!stage.run_until(5000, 10, |world| (0..2).any(|s| world.is(s, State::Leading))));
+    stage.end()
+}
+
+/// The abandoned primary has the greater offset, but only the forced server may stand.
+#[test]
+fn sentinels_propose_a_forced_server_that_was_told_to_follow_the_abandoned_primary() -> Verdict {
+    let mut stage = Stage::new(Plan { sentinels: Sentinels::Ours, ..Plan::quiet(3, 3, ALWAYS) })?;
+    stage.run_for(3000);
+    stage.split(&[0, 1], &[2]);
+    // After this election, the replication IDs do not show which history is the later one.
+    stage.elect(1)?;
+    stage.run_for(5000);
+    for _ in 0..50 {
+        stage.write(1, 1)?;
+    }
+    stage.run_for(3000);
+
+    stage.order(2, Order::ForceAlone);
+    stage.await_leader(2)?;
+    stage.order(2, Order::Follow(1));
+    stage.heal_network();
+    stage.wait(|world| world.report(1).is_some_and(|report| !report.can_stand))?;
+    stage.order(1, Order::Follow(2));
+
+    stage.await_leader(2)?;
     stage.end()
 }
 
