@@ -1,7 +1,7 @@
 //! The two phases of a run: anything may fail, then the faults end and the group must serve again if it can.
 
 use super::check::{Counts, Record};
-use super::driver::{Order, Process};
+use super::driver::{Input, Order, Process};
 use super::faults::Loss;
 use super::plan::{Plan, Sentinels};
 use super::sentinels::FAILOVER_TIMEOUT_MS;
@@ -153,8 +153,11 @@ impl World {
         }
         let (healed_at, first_call) = (self.now(), self.check.history.calls.len() as u32);
         let congested_ms = self.wire.congested_ms();
-        // A stop that is under way may still take a majority's memory.
-        let is_settled = |p: &Process| !p.member().is_starting() && p.member().stop_deadline_ms().is_none();
+        // A stop may still take a majority's memory, if it is under way or waits for a slow command.
+        let is_settled = |p: &Process| {
+            let awaits_stop = p.inbox.iter().any(|input| matches!(input, Input::Order(Order::Stop(_))));
+            !p.member().is_starting() && p.member().stop_deadline_ms().is_none() && !awaits_stop
+        };
         self.run_until(AFTERMATH_MS, LOOK_MS, |world| {
             world
                 .servers
