@@ -27,6 +27,8 @@ pub struct Checker {
     voter_slots: BTreeMap<u64, Vec<(usize, SlotSet)>>,
     /// The candidates of each epoch, each with the fewest votes that it could have needed.
     candidates: BTreeMap<(usize, u64), usize>,
+    /// The candidates that did not know an owner for each slot.
+    partial_views: BTreeSet<(usize, u64)>,
     /// The slots that the winners of each epoch have claimed with it.
     won: BTreeMap<u64, BTreeMap<usize, SlotSet>>,
     /// The epochs that a node took by `TAKEOVER` need no votes.
@@ -84,7 +86,8 @@ impl Checker {
             }
             if self.candidates.contains_key(&(from, epoch)) {
                 for (&other, won) in self.won.get(&epoch).into_iter().flatten() {
-                    if other != from && !common(won, slots).is_empty() && !self.had_two_majorities(epoch, from, other) {
+                    let is_rival = other != from && !common(won, slots).is_empty();
+                    if is_rival && !self.is_known_limit(epoch, from, other) {
                         return Err(format!("is the second owner of a slot in epoch {epoch}, after machine {other}"));
                     }
                 }
@@ -106,8 +109,21 @@ impl Checker {
         Ok(())
     }
 
-    /// Whether a replaced primary has voted for one of two winners, and its successor for the other. The bus of Redis
-    /// allows that while a cut keeps the replaced primary unaware, and the manual states this limit.
+    /// Whether the bus of Redis allows these two winners in one epoch. The manual states both limits.
+    fn is_known_limit(&self, epoch: u64, winner: usize, rival: usize) -> bool {
+        self.had_two_majorities(epoch, winner, rival)
+            || self.counted_too_few_voters(epoch, winner, rival)
+            || self.counted_too_few_voters(epoch, rival, winner)
+    }
+
+    /// Whether a winner needed fewer votes than its rival, because it had not yet met the owners of all slots.
+    fn counted_too_few_voters(&self, epoch: u64, winner: usize, rival: usize) -> bool {
+        self.partial_views.contains(&(winner, epoch))
+            && self.candidates[&(winner, epoch)] < self.candidates[&(rival, epoch)]
+    }
+
+    /// Whether a replaced primary has voted for one of two winners, and its successor for the other. A cut can keep the
+    /// replaced primary unaware.
     fn had_two_majorities(&self, epoch: u64, winner: usize, rival: usize) -> bool {
         let voters_of =
             |machine| self.voter_slots.get(&epoch).into_iter().flatten().filter(move |(to, _)| *to == machine);
@@ -116,8 +132,11 @@ impl Checker {
 
     /// A replica has handled an event. The number of voters that it knows can change during its election.
     pub fn see_replica(&mut self, machine: usize, core: &Cluster) {
-        if let Some((_, needed)) = self.candidates.range_mut((machine, 0)..(machine + 1, 0)).next_back() {
+        if let Some((candidacy, needed)) = self.candidates.range_mut((machine, 0)..(machine + 1, 0)).next_back() {
             *needed = majority(core).min(*needed);
+            if core.summary().slots_assigned < SLOTS {
+                self.partial_views.insert(*candidacy);
+            }
         }
     }
 
