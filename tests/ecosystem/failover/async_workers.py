@@ -21,6 +21,8 @@ URL = os.environ["REDIS_URL"]
 DRAIN_SECONDS = 20
 # With several producers, a failover nearly always finds one between its `WATCH` and its `EXEC`.
 ARQ_PRODUCERS = 8
+# The worker starts one job at a time, in four round trips. On a busy machine that is slower than the producers.
+ARQ_BACKLOG_MAX = 32
 
 
 async def repeat(workload: str, pause_seconds: float, step: Callable[[int], Awaitable[object]]) -> int:
@@ -48,6 +50,7 @@ async def arq_jobs(workload: str) -> None:
     settings = RedisSettings.from_dsn(URL)
     heartbeat = Heartbeat(workload)
     done: list[str] = []
+    enqueued = 0
 
     async def note(_: object, name: str) -> None:
         done.append(name)
@@ -60,6 +63,11 @@ async def arq_jobs(workload: str) -> None:
 
     async def produce(producer: int) -> int:
         async def enqueue(number: int) -> None:
+            nonlocal enqueued
+            while enqueued - len(done) >= ARQ_BACKLOG_MAX and not stopping.is_set():
+                await asyncio.sleep(0.05)
+            enqueued += 1
+
             # arq takes a nil `EXEC` to mean that the job exists.
             if await pool.enqueue_job("note", f"{producer}-{number}") is None:
                 say("wrong", workload, 1, "a new job is said to exist")
@@ -68,8 +76,14 @@ async def arq_jobs(workload: str) -> None:
 
     counts = await asyncio.gather(*(produce(producer) for producer in range(ARQ_PRODUCERS)))
     await check_all_arrive(workload, done, sum(counts))
-    if waiting := await pool.zcard(queue):
-        print(f"arq's worker is behind: {waiting} of its missing jobs are still in the queue", file=sys.stderr)
+
+    # A request without a reply would keep its job in the queue.
+    deadline = time.monotonic() + DRAIN_SECONDS
+    while (waiting := await pool.zcard(queue)) and time.monotonic() < deadline:
+        await asyncio.sleep(0.05)
+    if waiting:
+        say("error", workload, waiting, "jobs are still in the queue")
+
     if working.done():
         say("error", workload, 1, f"the worker has ended: {working.exception()!r}")
     working.cancel()
