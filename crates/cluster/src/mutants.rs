@@ -95,6 +95,8 @@ pub enum Mutant {
     WinsUnaskedSlots,
     /// The winner of an election lets the keys of a moved slot go while its file still has that slot.
     WinnerForgetsYield,
+    /// A replica stands for election although it has deleted the keys of a slot that its new primary has.
+    StandsWithoutSlots,
     /// A target in a commit quorum asks for the slots before the keys are committed.
     AsksBeforeCommit,
     /// A source in a commit quorum tells of its grant before that is committed.

@@ -138,6 +138,7 @@ impl Cluster {
             late_victory: None,
             unbound: None,
             departed: None,
+            given_away: Default::default(),
             move_actions: Vec::new(),
             held: SlotSet::default(),
             withheld: SlotSet::default(),
@@ -610,6 +611,13 @@ impl Cluster {
             data.contents.is_empty_replica && cx.settings.replica_no_failover && data.link != PrimaryLink::Up;
         self.announcer.set_offset(cx, cx.view.me(), if is_of_no_use { 0 } else { data.offset });
         let link = core::mem::replace(&mut cx.primary_link, data.link);
+        if link != PrimaryLink::Up
+            && data.link == PrimaryLink::Up
+            && let Some(primary) = cx.view.my_primary()
+        {
+            cx.given_away.remove(primary.slots());
+        }
+
         has_new_role || link != data.link || topology != cx.view.topology() || self.election.waits_for_offset()
     }
 

@@ -16,6 +16,7 @@ use crate::context::group::Group;
 use crate::formats::sets::{difference, intersection};
 use crate::formats::wire::{self, Body, Flags, Header, NodeId, Origin, RunId};
 use crate::mutants::{Mutant, breaks};
+use crate::ownership::given_away::GivenAway;
 use crate::view::View;
 use crate::view::blacklist::Blacklist;
 use crate::view::links::{Direction, Link, Links};
@@ -113,6 +114,7 @@ pub struct Context {
     pub unbound: Option<Unbound>,
     /// Slots that this replica has seen its shard lose. The primary may have stopped before it had deleted their keys.
     pub departed: Option<SlotSet>,
+    pub given_away: GivenAway,
     /// What the jobs of atomic slot migration have yet to tell the driver.
     pub move_actions: Vec<MoveAction>,
     /// Slots whose writers wait, because two claims to them may be abroad.

@@ -491,6 +491,14 @@ fn is_data_too_old(cx: &Context) -> bool {
         && match cx.primary_link {
             PrimaryLink::NeverUp => true,
             PrimaryLink::Up => false,
-            PrimaryLink::DownSince(moment) => cx.now().saturating_sub(moment) > limit,
+            PrimaryLink::DownSince(moment) => cx.now().saturating_sub(moment) > limit || lacks_slots(cx),
         }
+}
+
+/// Whether the primary has slots whose keys this replica has deleted.
+fn lacks_slots(cx: &Context) -> bool {
+    if breaks(Mutant::StandsWithoutSlots) {
+        return false;
+    }
+    cx.view.my_primary().is_some_and(|primary| cx.given_away.overlaps(primary.slots()))
 }

@@ -1,6 +1,6 @@
 //! Roles and the owners of slots: a claim with a greater config epoch wins, and a shard that loses its last slot follows the winner.
 
-use crate::api::{Facts, LinkId};
+use crate::api::{Facts, LinkId, PrimaryLink};
 use crate::context::Context;
 use crate::context::group;
 use crate::context::pings;
@@ -216,6 +216,14 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
         cx.saving.note_yield(cx.view.revision());
     }
 
+    if claimant == head && cx.primary_link == PrimaryLink::Up {
+        cx.given_away.remove(&won);
+    } else if !is_my_shard {
+        cx.given_away.add(&lost);
+    } else if head == cx.view.me() {
+        cx.given_away.remove(&lost);
+    }
+
     let kept = redirect_open_slots(cx, claimant, &won, is_my_shard);
     if lost.is_empty() {
         return;
@@ -406,7 +414,7 @@ pub fn follow(cx: &mut Context, primary: NodeId, is_my_shard: bool) {
     if !is_my_shard {
         cx.view.close_all_slots();
         cx.has_foreign_data = true;
-        cx.primary_link = crate::api::PrimaryLink::NeverUp;
+        cx.primary_link = PrimaryLink::NeverUp;
         cx.view.set_offset(cx.view.me(), 0);
     }
     cx.view.make_replica(cx.view.me(), Some(primary));

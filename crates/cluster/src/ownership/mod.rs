@@ -2,6 +2,7 @@
 
 pub mod claims;
 pub mod collision;
+pub mod given_away;
 pub mod kept;
 pub mod open_slots;
 pub mod unyielded;

@@ -302,6 +302,30 @@ pub fn a_winner_keeps_the_keys_until_it_has_saved_their_loss() -> Verdict {
     (1..=120).try_for_each(|seed| crash_after_victory(seed, 100 + 2 * seed))
 }
 
+/// Only a witness hears of the winner before that is cut off. The source deletes the keys, and then hears the witness.
+pub fn a_node_without_the_moved_keys_replaces_no_winner() -> Verdict {
+    const WITNESS: usize = 5;
+    let world = &mut granted()?;
+    ok(world, SOURCE_REPLICA, "FAILOVER FORCE")?;
+    let until = world.now + TIMEOUT;
+    while !world.machines[SOURCE_REPLICA].has_logged("election won") && world.now < until {
+        world.run_for(1)?;
+    }
+
+    let others = all_but(&[SOURCE_REPLICA, WITNESS]);
+    world.cut(&[SOURCE_REPLICA], &others, 9 * TIMEOUT);
+    world.cut(&[WITNESS], &others, 3 * TIMEOUT);
+    world.run_for(TIMEOUT / 8)?;
+    world.cut(&[SOURCE_REPLICA], &[WITNESS], 9 * TIMEOUT);
+
+    prevent_claim(world, false);
+    within(world, TIMEOUT / 2, "the source yields", |world| !has_slot(world, SOURCE))?;
+    // Otherwise the target's fence would defeat the winner.
+    world.break_disk(TARGET, 4 * TIMEOUT);
+    world.run_for(8 * TIMEOUT)?;
+    rest(world)
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.
@@ -425,5 +449,6 @@ mod hold {
         replicas_of_both_ends_are_not_elected_with_the_same_slot,
         a_winner_takes_no_moving_slot_that_it_has_not_asked_for,
         a_winner_keeps_the_keys_until_it_has_saved_their_loss,
+        a_node_without_the_moved_keys_replaces_no_winner,
     ];
 }

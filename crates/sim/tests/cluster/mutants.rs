@@ -100,6 +100,7 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::VotesForRivalClaims, moves::replicas_of_both_ends_are_not_elected_with_the_same_slot, "has lost write"),
     (Mutant::WinsUnaskedSlots, moves::a_winner_takes_no_moving_slot_that_it_has_not_asked_for, "has lost write"),
     (Mutant::WinnerForgetsYield, moves::a_winner_keeps_the_keys_until_it_has_saved_their_loss, "has lost write"),
+    (Mutant::StandsWithoutSlots, moves::a_node_without_the_moved_keys_replaces_no_winner, "has lost write"),
     (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, NO_AGREEMENT),
     (
         Mutant::TellsBeforeCommit,
