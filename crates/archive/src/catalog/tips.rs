@@ -80,6 +80,11 @@ impl Catalog {
     /// The first time of the last object of a shard on the way to a position. `None` if there is no such object, or if
     /// a base or a timely segment after it shows that the shard had become a whole server by that position.
     pub(crate) fn last_seen_as_shard_ms(&self, position: Position) -> Option<i64> {
+        self.last_shard_start_ms(position, true)
+    }
+
+    /// The same. Without `counts_own_start`, a shard's object that begins at the position is left out.
+    fn last_shard_start_ms(&self, position: Position, counts_own_start: bool) -> Option<i64> {
         let start = |name: Name| match name {
             Name::Base(base) => Some((base.position, base.at_ms, base.scope)),
             Name::Segment(segment) if segment.scope == Scope::Shard || segment.period.is_timely => {
@@ -88,6 +93,9 @@ impl Catalog {
             Name::Segment(_) | Name::Cuts(_) => None,
         };
         let mut starts: Vec<_> = self.entries().iter().filter_map(|entry| start(entry.name)).collect();
+        if !counts_own_start {
+            starts.retain(|(start, _, scope)| *scope == Scope::Server || start.offset < position.offset);
+        }
         starts.sort_by_key(|(start, first_ms, _)| (start.offset, *first_ms));
 
         let (_, first_ms, scope) = starts.into_iter().rfind(|(start, ..)| self.leads(*start, position))?;
@@ -108,6 +116,12 @@ impl Catalog {
     /// conversion, until the archiver has caught up: the last moves of slots may lie further on in the stream.
     pub fn may_lack_other_shards(&self, position: Position, at_ms: i64) -> bool {
         self.last_seen_as_shard_ms(position).is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
+    }
+
+    /// The same for a group whose stream continues as a shard's at this position.
+    pub(crate) fn may_lack_other_shards_before(&self, position: Position, at_ms: i64) -> bool {
+        let since_ms = self.last_shard_start_ms(position, false);
+        since_ms.is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
     }
 
     /// The replication IDs whose first object is from this time or later.

@@ -459,7 +459,10 @@ impl<'a> View<'a> {
         }
 
         // The first write after a conversion may precede all cuts, or all but those from before an undone conversion.
-        match (self.plan_cluster_before(write, at_ms), self.plan_end(write)) {
+        // But after an undone conversion, a late archiver also stores the cluster's stream as a group's.
+        let is_partial = |group: &Plan| self.catalog.may_lack_other_shards_before(write, group.at_ms);
+        let group = self.plan_end(write).filter(|group| !group.as_ref().is_ok_and(is_partial));
+        match (self.plan_cluster_before(write, at_ms), group) {
             (Err(Refusal::NotOffered(_)), Some(group)) => group,
             (Ok(cluster), Some(Ok(group))) if cluster.parts.iter().all(|part| part.at_ms <= group.at_ms) => Ok(group),
             (outcome, _) => outcome,

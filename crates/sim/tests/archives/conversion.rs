@@ -156,6 +156,12 @@ fn a_late_write_after_an_undone_conversion_goes_back_to_the_last_cut_if_there_we
     assert_eq!(plan_before_late_write(false).ends(), [position(30)]);
 }
 
+/// One archiver stores a write as a shard's. The other is late, and stores the stream up to that write as a group's.
+#[test]
+fn a_late_end_of_a_group_is_not_taken_for_the_data_before_a_conversion() {
+    sim::kinds::must_hold("archives", 61_000_122..=61_000_122);
+}
+
 #[test]
 fn the_latest_data_may_lack_other_shards_until_the_archiver_has_caught_up_with_the_group() {
     let cases = [(true, false, true), (true, true, false), (false, false, false)];
