@@ -204,7 +204,10 @@ impl<'a> Checker<'a> {
             second.filter(|_| has_sites).into_iter().collect()
         };
         let successor = self.store.calmly(|| successor(self.store, &self.catalog, plan, &forks_of));
-        if let Some((end, successor)) = successor.filter(|(end, successor)| self.is_false_alarm(*end, *successor)) {
+        if let Some((end, successor)) = successor
+            && self.is_false_alarm(end, successor)
+            && !self.may_hide_owner(plan, successor)
+        {
             return Err(Broken::NotAbandoned(end, successor));
         } else if is_of_cluster(plan) {
             return self.check_lost_shards(plan, seen);
@@ -240,14 +243,23 @@ impl<'a> Checker<'a> {
         last.drained_ms.map_or(!is_unproven, is_seen_without_slots)
     }
 
+    /// A group had all slots, and most of them never get an owner here. So the search for their last owners reads each
+    /// earlier cut, and cannot tell if one of those is altered.
+    fn may_hide_owner(&self, plan: &Plan, successor: Successor) -> bool {
+        !is_of_cluster(plan) && self.altered_cuts().iter().any(|name| name.period().first_ms < successor.first_ms)
+    }
+
     /// The spans without those of altered cuts, which show nothing to a restore.
     fn readable_spans(&self) -> Vec<Span> {
+        self.catalog.without(&self.altered_cuts()).spans()
+    }
+
+    fn altered_cuts(&self) -> Vec<Name> {
         let is_altered = |name: &Name| {
             let Name::Cuts(period) = name else { return false };
             self.store.calmly(|| read_cuts(self.store, *period, &mut |_| ())).is_err()
         };
-        let altered: Vec<Name> = self.catalog.entries().iter().map(|entry| entry.name).filter(is_altered).collect();
-        self.catalog.without(&altered).spans()
+        self.catalog.entries().iter().map(|entry| entry.name).filter(is_altered).collect()
     }
 
     /// A shard that has moved its slots away is not lost, whether it is still there or has been removed.
