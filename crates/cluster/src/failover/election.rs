@@ -388,9 +388,12 @@ impl Election {
 
         let limit = time_limit(cx);
         // A voter stays with one replica of a primary for a time, so two that keep asking can split the votes for ever. The worse one
-        // pauses until its voters are free and the better one has asked again.
-        if self.rival_asked_at > Some(candidacy.asked_at) && !self.is_manual() && rank(cx, primary) > 0 {
-            return Some(self.begin(cx, primary, 2 * limit));
+        // pauses until its voters are free and the better one has asked again. With equal pauses, two worse ones could take turns.
+        if self.rival_asked_at > Some(candidacy.asked_at) && !self.is_manual() {
+            let rank = rank(cx, primary);
+            if rank > 0 {
+                return Some(self.begin(cx, primary, (rank + 1) * limit));
+            }
         }
         if cx.poll_timer(candidacy.asked_at + limit) {
             cx.notice(format!(
