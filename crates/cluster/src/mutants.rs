@@ -97,6 +97,8 @@ pub enum Mutant {
     WinnerForgetsYield,
     /// A replica stands for election although it has deleted the keys of a slot that its new primary has.
     StandsWithoutSlots,
+    /// A replica gives a lost slot back to its primary on the strength of an old claim.
+    BelievesOldClaimOfPrimary,
     /// A target in a commit quorum asks for the slots before the keys are committed.
     AsksBeforeCommit,
     /// A source in a commit quorum tells of its grant before that is committed.

@@ -42,7 +42,9 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
         let is_new_release =
             is_latest && !intersection(&node.owned.claimed(), &given_up(cx, sender, &header.slots)).is_empty();
         cx.view.confirm(sender, &header.slots, is_latest);
-        claim(cx, sender, epoch + u64::from(is_successor), &header.slots, is_my_shard);
+        let slots =
+            if answers_later_ping(cx, link) { &header.slots } else { &credible(cx, sender, epoch, &header.slots) };
+        claim(cx, sender, epoch + u64::from(is_successor), slots, is_my_shard);
         correct(cx, link, header);
         if is_new_release {
             // The answer tells whether the source has handed the slots over.
@@ -119,17 +121,45 @@ pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
         return;
     }
     let is_my_shard = node.shard == cx.view.myself().shard;
+    let credible = &credible(cx, id, epoch, slots);
     cx.view.make_primary(id);
     if raise_epoch(cx, id, epoch) {
         cx.view.confirm(id, slots, true);
         redirect_migrations(cx, id);
-        claim(cx, id, epoch, slots, is_my_shard);
+        claim(cx, id, epoch, credible, is_my_shard);
         unbind_disowned(cx, id);
     } else {
         // Redis and Valkey may name slots that the node gave up before it took this epoch. Only a handover needs their word at once.
         let stable = difference(cx.view.myself().slots(), cx.view.moving());
-        claim(cx, id, epoch, &difference(slots, &stable), is_my_shard);
+        claim(cx, id, epoch, &difference(credible, &stable), is_my_shard);
     }
+}
+
+/// The part of a claim that counts even if the claim is old.
+///
+/// A slot that has left this replica's shard may seem free, because its next owner has passed it on. An old claim of the
+/// primary would then give it back, and this replica could be elected with that slot and without its keys. So the primary
+/// gets another shard's slot only with a greater epoch, or by its answer to a new PING.
+fn credible(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet) -> SlotSet {
+    let is_my_primary = cx.view.myself().primary() == Some(claimant);
+    if !is_my_primary || cx.group.is_member() || breaks(Mutant::BelievesOldClaimOfPrimary) {
+        return slots.clone();
+    }
+
+    let new = difference(slots, cx.view.node(claimant).slots());
+    let mut doubted = cx.given_away.among(&new);
+    for owner in cx.view.voters().filter(|owner| owner.owned.overlaps(&new)) {
+        doubted = difference(&doubted, owner.slots());
+        if owner.epoch >= epoch {
+            let disowned = difference(owner.slots(), &owner.owned.claimed());
+            doubted = union(&doubted, &intersection(&disowned, &new));
+        }
+    }
+
+    if !doubted.is_empty() {
+        pings::ping(cx, claimant);
+    }
+    difference(slots, &doubted)
 }
 
 /// A node has taken a new epoch, which must not count for the slots that it has given up. Neither `nodes.conf` nor a replica's header can
@@ -147,6 +177,7 @@ fn unbind_disowned(cx: &mut Context, id: NodeId) {
     if cx.view.myself().primary() == Some(id) {
         cx.departed = Some(union(&cx.departed.take().unwrap_or_default(), &disowned));
     }
+    cx.given_away.add(&disowned);
     cx.view.assign(&disowned, None);
 }
 
@@ -154,19 +185,24 @@ fn raise_epoch(cx: &mut Context, id: NodeId, epoch: u64) -> bool {
     let has_grown = cx.view.raise_epoch(id, epoch);
     if has_grown {
         cx.view.contact(id).claim_revision = cx.view.revision();
-    }
-    if has_grown && let Some(link) = cx.view.node(id).contact.outbound.and_then(|link| cx.links.get_mut(link)) {
-        link.pings_before_epoch = link.pings;
+        outdate_pings(cx, id);
     }
     has_grown
 }
 
-/// Whether the last packet on this link answers a PING that left when this node knew the sender's present epoch.
+/// A node's claim has changed, and the answers to the PINGs that have left so far may be from before that.
+fn outdate_pings(cx: &mut Context, id: NodeId) {
+    if let Some(link) = cx.view.node(id).contact.outbound.and_then(|link| cx.links.get_mut(link)) {
+        link.outdated_pings = link.pings;
+    }
+}
+
+/// Whether the last packet on this link answers a PING that left after the last known change of the sender's claim.
 fn answers_later_ping(cx: &Context, link: LinkId) -> bool {
     if breaks(Mutant::BelievesLatePacket) {
         return true;
     }
-    cx.links.get(link).is_some_and(|link| !link.is_inbound() && link.pongs > link.pings_before_epoch)
+    cx.links.get(link).is_some_and(|link| !link.is_inbound() && link.pongs > link.outdated_pings)
 }
 
 /// The epoch and the slots of a primary, as this node may tell them to others.
@@ -218,8 +254,9 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
 
     if claimant == head && cx.primary_link == PrimaryLink::Up {
         cx.given_away.remove(&won);
-    } else if !is_my_shard {
+    } else if !is_my_shard && !lost.is_empty() {
         cx.given_away.add(&lost);
+        outdate_pings(cx, head);
     } else if head == cx.view.me() {
         cx.given_away.remove(&lost);
     }

@@ -36,8 +36,9 @@ pub struct Link {
     /// How many PINGs have left on an outbound link, and how many of them have been answered.
     pub pings: u64,
     pub pongs: u64,
-    /// How many PINGs had left when this node learned the peer's present config epoch.
-    pub pings_before_epoch: u64,
+    /// How many PINGs had left when this node last learned that the peer has a new config epoch, or has lost slots of
+    /// this node's shard.
+    pub outdated_pings: u64,
 }
 
 impl Link {
@@ -70,7 +71,7 @@ impl Links {
             stranger: None,
             pings: 0,
             pongs: 0,
-            pings_before_epoch: 0,
+            outdated_pings: 0,
         };
         self.links.insert(id, link);
         self.strangers.extend(node.is_none().then_some(id));

@@ -326,6 +326,49 @@ pub fn a_node_without_the_moved_keys_replaces_no_winner() -> Verdict {
     rest(world)
 }
 
+/// The slot moves twice. The source's replica misses the second move, and stands before a voter that has missed both.
+fn stand_before_stale_voter(restarts: bool, target_takes_epoch: bool) -> Verdict {
+    const LAST_OWNER: usize = 2;
+    const VOTER: usize = 3;
+    const CANDIDATE: usize = 4;
+    let world = &mut form(&Plan { has_keys: true, allows_migration: false, ..Plan::quiet(4, 1, TIMEOUT) }, true)?;
+    world.run_for(200)?;
+
+    world.cut(&[VOTER], &[SOURCE, TARGET, LAST_OWNER], 6 * TIMEOUT);
+    begin(world)?;
+    within(world, 2 * TIMEOUT, "the target takes writes", |world| world.machines[TARGET].takes_writes_to(0))?;
+    world.run_for(TIMEOUT / 4)?;
+
+    if restarts {
+        world.crash(CANDIDATE, false);
+        world.start(CANDIDATE);
+        world.run_for(TIMEOUT / 2)?;
+    }
+
+    world.cut(&[CANDIDATE], &[LAST_OWNER], 4 * TIMEOUT);
+    ok(world, TARGET, &format!("MIGRATESLOTS SLOTSRANGE 0 0 NODE {}", world.id(LAST_OWNER)))?;
+    within(world, 2 * TIMEOUT, "the slot moves on", |world| world.machines[LAST_OWNER].takes_writes_to(0))?;
+    world.run_for(TIMEOUT / 2)?;
+    if target_takes_epoch {
+        ok(world, TARGET, "BUMPEPOCH")?;
+        world.run_for(TIMEOUT / 2)?;
+    }
+
+    ok(world, CANDIDATE, "FAILOVER FORCE")?;
+    within(world, TIMEOUT, "the replica wins", |world| world.machines[CANDIDATE].has_logged("election won"))?;
+    world.run_for(10 * TIMEOUT)?;
+    await_rest(world, 5 * TIMEOUT)?;
+    require(world, has_slot(world, LAST_OWNER), "the last owner keeps the slot")
+}
+
+pub fn an_old_claim_gives_no_moved_slot_back_to_a_candidate() -> Verdict {
+    for restarts in [false, true] {
+        stand_before_stale_voter(restarts, false)?;
+        stand_before_stale_voter(restarts, true)?;
+    }
+    Ok(())
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.
@@ -450,5 +493,6 @@ mod hold {
         a_winner_takes_no_moving_slot_that_it_has_not_asked_for,
         a_winner_keeps_the_keys_until_it_has_saved_their_loss,
         a_node_without_the_moved_keys_replaces_no_winner,
+        an_old_claim_gives_no_moved_slot_back_to_a_candidate,
     ];
 }
