@@ -2,7 +2,6 @@
 
 pub mod claims;
 pub mod collision;
-pub mod given_away;
 pub mod kept;
 pub mod open_slots;
 pub mod unyielded;

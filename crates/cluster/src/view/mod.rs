@@ -4,6 +4,7 @@
 //! epoch. It counts its changes, from which the core learns that it has to save, or that the routes are out of date.
 
 pub mod blacklist;
+pub mod given_away;
 pub mod links;
 pub mod lookup;
 pub mod node;
