@@ -2,7 +2,7 @@
 # docker buildx build --platform linux/amd64,linux/arm64 -t rekindle .
 # podman build --format docker -t rekindle .
 # image/build makes the same image without pulling anything. See docs/install.md.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends busybox-static ca-certificates
 WORKDIR /src
 COPY . .

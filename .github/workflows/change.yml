@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
       options: --privileged --init
     steps:

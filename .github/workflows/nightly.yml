@@ -15,7 +15,7 @@ jobs:
         # GitHub ends a job after 360 minutes. The parts that may take hours have a job each, and the numbers share the rest.
         share: [seeds, fuzz, grammars, packages, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15]
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests make network namespaces, mount file systems, use io_uring and start Docker daemons.
       options: --privileged --init
       # The job loads a module of the runner's kernel.
@@ -71,7 +71,7 @@ jobs:
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v7
         with:

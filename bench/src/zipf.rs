@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn the_long_tail_gets_its_share() {
         // The n-th harmonic number is close to ln n + γ.
-        let harmonic = |n: f64| n.ln() + 0.577_215_665;
+        let harmonic = |n: f64| n.ln() + std::f64::consts::EULER_GAMMA;
         let (zipf, mut rng) = (Zipf::new(100_000, 1.0), Rng::new(2));
         let tail = (0..100_000).filter(|_| zipf.draw(&mut rng) >= 1000).count() as f64 / 1e5;
         assert!((tail - (1.0 - harmonic(1e3) / harmonic(1e5))).abs() < 0.01, "{tail}");

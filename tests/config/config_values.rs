@@ -13,7 +13,9 @@ use std::io::Write;
 
 pub fn all_options(server: &Server) -> BTreeMap<String, String> {
     texts(&server.call(&["CONFIG", "GET", "*"]))
-        .chunks_exact(2)
+        .as_chunks::<2>()
+        .0
+        .iter()
         .map(|pair| (pair[0].clone(), pair[1].clone()))
         .collect()
 }

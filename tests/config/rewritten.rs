@@ -49,7 +49,7 @@ fn is_left_alone(name: &str) -> bool {
 fn change_all(client: &mut Client) -> Vec<String> {
     let pairs = texts(&client.call(&["CONFIG", "GET", "*"]));
     let mut changed = Vec::new();
-    for pair in pairs.chunks_exact(2) {
+    for pair in pairs.as_chunks::<2>().0 {
         let (name, old) = (&pair[0], &pair[1]);
         if is_left_alone(name) {
             continue;

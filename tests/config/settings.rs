@@ -278,7 +278,7 @@ fn values_at_the_edges_are_taken_or_refused_as_redis_does() {
     let ours = ours(&[]);
     let options = |server: &Server| -> BTreeMap<String, String> {
         let words = texts(&server.call(&["CONFIG", "GET", "*"]));
-        words.chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
+        words.as_chunks::<2>().0.iter().map(|pair| (pair[0].clone(), pair[1].clone())).collect()
     };
     let (mine, other) = (options(&ours), options(&theirs));
     let mut differences = String::new();

@@ -40,11 +40,11 @@ fn move_outside(engine: &Engine) -> Killed {
 
 /// Writes to the primary that the sentinels name, and returns its port.
 fn write(sentinels: &mut Sentinel, key: &str) -> RedisResult<usize> {
-    let login = RedisConnectionInfo { password: Some("root".into()), ..Default::default() };
-    let login = SentinelNodeConnectionInfo { tls_mode: None, redis_connection_info: Some(login) };
+    let login = RedisConnectionInfo::default().set_password("root");
+    let login = SentinelNodeConnectionInfo::default().set_redis_connection_info(login);
     let primary = sentinels.master_for("mymaster", Some(&login))?;
     let () = primary.get_connection_with_timeout(LIMIT)?.set(key, "written")?;
-    Ok(primary.get_connection_info().addr.to_string().rsplit(':').next().unwrap().parse().unwrap())
+    Ok(primary.get_connection_info().addr().to_string().rsplit(':').next().unwrap().parse().unwrap())
 }
 
 #[test]

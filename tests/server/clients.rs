@@ -56,7 +56,7 @@ fn redis_rs_blocking() -> RedisResult<()> {
         let written: BTreeSet<String> = (0..1000).map(|i| format!("key:{i}")).collect();
         let _: () = c.mset(&written.iter().map(|key| (key, 1)).collect::<Vec<_>>())?;
         assert_eq!(c.keys::<_, BTreeSet<String>>("key:*")?, written);
-        assert_eq!(c.scan_match::<_, String>("key:*")?.collect::<BTreeSet<_>>(), written);
+        assert_eq!(c.scan_match::<_, String>("key:*")?.collect::<Result<BTreeSet<_>, _>>()?, written);
     }
     Ok(())
 }
@@ -91,7 +91,7 @@ async fn redis_rs_asynchronous() -> RedisResult<()> {
     let mut scanned = BTreeSet::new();
     let mut keys = c.scan_match::<_, String>("counter:*").await?;
     while let Some(key) = keys.next_item().await {
-        scanned.insert(key);
+        scanned.insert(key?);
     }
     assert_eq!(scanned.len(), 10);
     Ok(())

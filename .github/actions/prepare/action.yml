@@ -9,7 +9,7 @@ runs:
   steps:
     - uses: actions/setup-node@v7
       with:
-        node-version: 22
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
@@ -30,12 +30,8 @@ runs:
           /usr/local/cargo/registry/index
           ~/.cache/newest-peers
           ~/.cache/rekindle
-          target/debug/.fingerprint
           target/debug/build
-          target/debug/deps
-          target/lint/debug/.fingerprint
           target/lint/debug/build
-          target/lint/debug/deps
           target/lint-page
           target/tmp/ecosystem-*
         # No older cache is taken in its place: Cargo deletes no old builds, so the cache would only grow.

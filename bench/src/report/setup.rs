@@ -74,7 +74,7 @@ impl Setup {
 
 fn hash(program: &Path) -> Result<String> {
     let bytes = fs::read(locate(program)).with_context(|| program.display().to_string())?;
-    Ok(format!("{:x}", Sha256::digest(bytes)))
+    Ok(Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// The file that starting a program runs: a bare name is looked up in `PATH`.

@@ -34,8 +34,8 @@ pub fn parse_hash(hex: &[u8]) -> Result<Hash, RuleError> {
     if hex.len() != 2 * hash.len() {
         return Err(RuleError::BadHash);
     }
-    for (byte, pair) in hash.iter_mut().zip(hex.chunks_exact(2)) {
-        *byte = digit(pair[0])? << 4 | digit(pair[1])?;
+    for (byte, &[high, low]) in hash.iter_mut().zip(hex.as_chunks().0) {
+        *byte = digit(high)? << 4 | digit(low)?;
     }
     Ok(hash)
 }

@@ -13,7 +13,7 @@ pub struct Renames {
 impl Renames {
     /// Adds the new names to `config`.
     pub fn apply(&self, config: &mut Config) {
-        for pair in self.rename_command.chunks_exact(2) {
+        for pair in self.rename_command.as_chunks::<2>().0 {
             config.renamed.push((pair[0].clone(), pair[1].clone()));
         }
     }

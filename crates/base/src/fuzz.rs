@@ -52,7 +52,7 @@ pub fn fuzz_packed(data: &[u8]) {
 pub fn spelled(data: &[u8], words: &[&str]) -> Vec<u8> {
     let Some((0xff, choices)) = data.split_first() else { return data.to_vec() };
     let mut text = Vec::new();
-    for choice in choices.chunks_exact(2) {
+    for choice in choices.as_chunks::<2>().0 {
         let choice = u16::from_le_bytes([choice[0], choice[1]]);
         text.extend_from_slice(words[usize::from(choice & 0x7fff) % words.len()].as_bytes());
         text.push(if choice >> 15 == 0 { b' ' } else { b'\n' });
@@ -152,7 +152,7 @@ fn change_listpack(mut listpack: Listpack, program: &[u8]) {
     let mut model: Vec<Vec<u8>> = listpack.iter().map(Elem::to_vec).collect();
     assert_listpack(&listpack, &model);
     packed_fields(&listpack, &model, program);
-    for step in program.chunks_exact(3) {
+    for step in program.as_chunks::<3>().0 {
         let new = text(step[2]);
         let (elem, at) = (Elem::from(&new[..]), usize::from(step[1]) % model.len().max(1));
         match step[0] % 9 {
@@ -206,14 +206,14 @@ fn packed_fields(listpack: &Listpack, model: &[Vec<u8>], program: &[u8]) {
     let pairs: Vec<_> = core::iter::from_fn(|| Some((elems.next()?, elems.next()?))).collect();
     let Some(mut bytes) = pack(pairs.iter().copied()) else { return };
     assert_eq!(Fields::new(&bytes).len(), model.len() / 2);
-    let names: BTreeSet<&[u8]> = model.chunks_exact(2).map(|pair| &pair[0][..]).collect();
+    let names: BTreeSet<&[u8]> = model.as_chunks::<2>().0.iter().map(|pair| &pair[0][..]).collect();
     if names.len() != pairs.len() {
         return;
     }
-    for pair in model.chunks_exact(2) {
+    for pair in model.as_chunks::<2>().0 {
         assert!(Fields::new(&bytes).get(&pair[0]).is_some_and(|value| value.is(&pair[1])));
     }
-    for step in program.chunks_exact(3) {
+    for step in program.as_chunks::<3>().0 {
         let (field, value) = (text(step[1]), text(step[2]));
         let known = model.get(2 * usize::from(step[1])).filter(|_| step[0] & 2 != 0);
         let field = known.unwrap_or(&field);
@@ -241,7 +241,7 @@ fn change_intset(mut intset: Intset, program: &[u8]) {
         assert!(Intset::validate(intset.as_bytes()).is_ok_and(|again| again == *intset));
     };
     same(&intset, &model);
-    for step in program.chunks_exact(3) {
+    for step in program.as_chunks::<3>().0 {
         let known = model.iter().nth(usize::from(step[1])).copied();
         let value = known.filter(|_| step[0] & 2 != 0).or_else(|| Elem::Bytes(&text(step[2])).as_int()).unwrap_or(-1);
         assert_eq!(intset.contains(value), model.contains(&value));

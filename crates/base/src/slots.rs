@@ -228,6 +228,6 @@ mod tests {
         assert_eq!(set.as_bytes()[0], 0b1111_1101);
         assert!(set.remove(0) && !set.remove(0) && !set.insert(2));
         assert!(SlotSet::default().is_empty() && !set.is_empty());
-        assert_eq!(SlotSet::from_bytes(&[255; 2048]).ranges().collect::<Vec<_>>(), [0..=16383]);
+        assert!(SlotSet::from_bytes(&[255; 2048]).ranges().eq(core::iter::once(0..=16383)));
     }
 }

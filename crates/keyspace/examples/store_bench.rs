@@ -88,7 +88,7 @@ fn main() {
     });
     let mut hashes = [0; BATCH];
     timed("GET, random, prefetched batches of 64", ops, || {
-        for batch in order.chunks_exact(BATCH) {
+        for batch in order.as_chunks::<BATCH>().0 {
             hashes.iter_mut().zip(batch).for_each(|(slot, key)| *slot = hash(key));
             keyspace.db(0).prefetch(&hashes, &());
             for (key, hash) in batch.iter().zip(hashes) {
@@ -98,7 +98,7 @@ fn main() {
         }
     });
     timed("SET, random, prefetched batches of 64", ops, || {
-        for batch in order.chunks_exact(BATCH) {
+        for batch in order.as_chunks::<BATCH>().0 {
             hashes.iter_mut().zip(batch).for_each(|(slot, key)| *slot = hash(key));
             keyspace.db(0).prefetch(&hashes, &());
             for (key, hash) in batch.iter().zip(hashes) {

@@ -38,7 +38,8 @@ pub(crate) fn max_with_packed(values: &mut [u8], packed: &[u8]) {
     let done = if avx2::is_available() { unsafe { avx2::max_with_packed(values, packed) } } else { 0 };
     #[cfg(not(target_arch = "x86_64"))]
     let done = 0;
-    for (four, &[a, b, c]) in values[done..].chunks_exact_mut(4).zip(packed[done / 4 * 3..].as_chunks().0) {
+    for (four, &[a, b, c]) in values[done..].as_chunks_mut::<4>().0.iter_mut().zip(packed[done / 4 * 3..].as_chunks().0)
+    {
         for (value, other) in four.iter_mut().zip([a, a >> 6 | b << 2, b >> 4 | c << 4, c >> 2]) {
             *value = (*value).max(other & 63);
         }

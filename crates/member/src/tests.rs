@@ -99,7 +99,7 @@ fn only_a_former_replica_is_followed_unless_the_sentinels_were_named_by_hand() {
     for (primary, was_replica) in [(host(2), true), (("replica.example".into(), 6379), true), (host(9), false)] {
         let answers = [Answer::Other(primary.clone()), Answer::Other(primary.clone())];
         let remembering = started(Start { recalled: recalled(""), ..Start::default() }, Some(500), &answers);
-        assert_eq!(remembering.primary(), Some(&primary).filter(|_| was_replica));
+        assert_eq!(remembering.primary(), was_replica.then_some(&primary));
         let hint = Some(("m".into(), vec![host(100); 3]));
         assert_eq!(started(Start { hint, ..Start::default() }, Some(500), &answers).primary(), Some(&primary));
     }

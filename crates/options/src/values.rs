@@ -476,7 +476,7 @@ impl OptionValue for SavePoints {
             return Err("Invalid save parameters".into());
         }
         let mut points = Vec::new();
-        for pair in all.chunks_exact(2) {
+        for pair in all.as_chunks::<2>().0 {
             match (list_number(pair[0]), list_number(pair[1])) {
                 (Some(seconds @ 1..), Some(changes @ 0..)) => points.push((seconds, changes as u64)),
                 _ => return Err("Invalid save parameters".into()),
@@ -535,7 +535,7 @@ impl OptionValue for OutputLimits {
             return Err("Wrong number of arguments in buffer limit configuration.".into());
         }
         let mut limits = self.0;
-        for group in all.chunks_exact(4) {
+        for group in all.as_chunks::<4>().0 {
             let class = match group[0].to_ascii_lowercase().as_slice() {
                 b"normal" => 0,
                 b"slave" | b"replica" => 1,

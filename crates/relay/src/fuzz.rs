@@ -25,7 +25,7 @@ pub fn fuzz_relay(data: &[u8]) {
         assert!(bytes.len() > crate::STATE_BYTES_MAX || State::decode(&bytes) == Some(state));
     }
     // A tie contains spaces.
-    for separator in [b' ', b'|'] {
+    for separator in *b" |" {
         if let Some(introduction) = Introduction::parse(&data.split(|byte| *byte == separator).collect::<Vec<_>>()) {
             let mut request = Vec::new();
             introduction.encode(|_| true, &mut request);

@@ -69,7 +69,7 @@ impl Value {
     pub fn pairs(&self) -> Vec<(&Value, &Value)> {
         match self {
             Value::Map(pairs) => pairs.iter().map(|(name, value)| (name, value)).collect(),
-            Value::Array(items) => items.chunks_exact(2).map(|pair| (&pair[0], &pair[1])).collect(),
+            Value::Array(items) => items.as_chunks::<2>().0.iter().map(|pair| (&pair[0], &pair[1])).collect(),
             Value::Null | Value::Int(_) | Value::Double(_) | Value::Bool(_) | Value::Set(_) | Value::Push(_) => {
                 Vec::new()
             }

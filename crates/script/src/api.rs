@@ -8,6 +8,7 @@ use crate::{convert, library};
 use resp::{Protocol, Span};
 use sha1::{Digest, Sha1};
 use std::ffi::c_int;
+use std::mem::ManuallyDrop;
 
 /// Redis's numbers for where effects go.
 const REPL_AOF: i32 = 1;
@@ -263,12 +264,14 @@ callbacks! {
         }
         /// Bytes that are hashed without a look at the clock.
         const PART: usize = 1 << 20;
-        let mut hash = Sha1::new();
+        // An error may jump over the hasher, so it must have no destructor to run. It owns no memory.
+        let mut hash = ManuallyDrop::new(Sha1::new());
         for part in lua.bytes(1).unwrap_or_default().chunks(PART) {
             charge(lua, part.len());
             hash.update(part);
         }
-        lua.push_bytes(&hex(&hash.finalize()));
+        let sha = ManuallyDrop::into_inner(hash).finalize();
+        lua.push_bytes(&hex(&sha));
         1
     }
 
@@ -428,9 +431,6 @@ callbacks! {
 
 /// Bytes of one argument of `redis.log` that are logged.
 const LOGGED_MAX: usize = 64 << 10;
-
-/// An error may jump over one.
-const _: () = assert!(!std::mem::needs_drop::<Sha1>());
 
 /// The hexadecimal digits of a SHA-1.
 fn hex(sha: &[u8]) -> [u8; 40] {

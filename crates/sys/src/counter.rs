@@ -12,10 +12,7 @@ mod x86 {
     const INVARIANT: u32 = 1 << 8;
 
     pub fn is_steady() -> bool {
-        #[allow(unused_unsafe, reason = "Rust 1.88 needs the block, and newer versions do not")]
-        // SAFETY: every x86-64 processor has this instruction.
-        let cpuid = |leaf| unsafe { __cpuid(leaf) };
-        cpuid(0x8000_0000).eax >= POWER_LEAF && cpuid(POWER_LEAF).edx & INVARIANT != 0
+        __cpuid(0x8000_0000).eax >= POWER_LEAF && __cpuid(POWER_LEAF).edx & INVARIANT != 0
     }
 
     #[inline(always)]

@@ -32,7 +32,7 @@ def produce():
         try:
             note.apply_async((number,), ignore_result=True)
             say(f"pushed {number} {began_ms}")
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             # A web server would fail this one request too. After a broken connection, kombu also raises AttributeError.
             print(f"{number}: {error!r}", file=sys.stderr)
         time.sleep(0.1)

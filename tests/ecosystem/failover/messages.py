@@ -12,7 +12,16 @@ from concurrent.futures import ThreadPoolExecutor
 
 import redis
 from celery_jobs import note
-from crew import PREFIX, Heartbeat, check_counter, check_numbers, expect, repeat, say, stopping
+from crew import (
+    PREFIX,
+    Heartbeat,
+    check_counter,
+    check_numbers,
+    expect,
+    repeat,
+    say,
+    stopping,
+)
 
 # How long the last jobs may take.
 DRAIN_SECONDS = 20
@@ -51,7 +60,7 @@ def read_worker(workload, worker, done):
 
 def celery(workload, pool):
     # The worker must not outlive this program, however that ends.
-    words = "setpriv --pdeathsig KILL python3 -B -m celery -A celery_jobs worker -c 2".split()
+    words = ["setpriv", "--pdeathsig", "KILL", "python3", "-B", "-m", "celery", "-A", "celery_jobs", "worker", "-c", "2"]
     worker = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     done = []
     pool.submit(read_worker, workload, worker, done)

@@ -9,7 +9,17 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import redis
-from crew import PREFIX, Heartbeat, check_counter, check_numbers, connect, expect, repeat, say, stopping
+from crew import (
+    PREFIX,
+    Heartbeat,
+    check_counter,
+    check_numbers,
+    connect,
+    expect,
+    repeat,
+    say,
+    stopping,
+)
 
 
 def commands(workload):

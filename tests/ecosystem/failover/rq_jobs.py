@@ -26,7 +26,7 @@ def produce(queue):
         try:
             queue.enqueue("rq_jobs.note", number)
             say(f"pushed {number} {began_ms}")
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             # A web server would fail this one request too.
             print(f"{number}: {error!r}", file=sys.stderr)
         # A worker forks for each job.

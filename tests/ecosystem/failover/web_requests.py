@@ -68,7 +68,7 @@ def repeat(thread, work):
         outcome = "done"
         try:
             work(f"{thread}:{number}")
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001
             os.write(2, f"{time.strftime('%X')} {work.__name__}: {error!r} {error}\n".encode())
             if not isinstance(error, redis.ConnectionError):
                 outcome = "wrong"

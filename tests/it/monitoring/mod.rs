@@ -32,8 +32,11 @@ impl Page {
             } else if !series.starts_with('#') {
                 let (name, labels) = series.split_once('{').unwrap_or((series, ""));
                 let parts: Vec<_> = labels.split('"').collect();
-                let labels =
-                    parts.chunks_exact(2).map(|pair| (pair[0].trim_matches([',', '=']).into(), pair[1].into()));
+                let labels = parts
+                    .as_chunks::<2>()
+                    .0
+                    .iter()
+                    .map(|pair| (pair[0].trim_matches([',', '=']).into(), pair[1].into()));
                 assert!(page.samples.insert((name.into(), labels.collect()), value.parse().unwrap()).is_none());
             }
         }

@@ -268,7 +268,7 @@ impl World {
 
     fn knows_all(&self, host: usize) -> bool {
         let pairs = |value: &resp::Value| -> BTreeMap<String, String> {
-            client::texts(value).chunks_exact(2).map(|p| (p[0].clone(), p[1].clone())).collect()
+            client::texts(value).as_chunks::<2>().0.iter().map(|p| (p[0].clone(), p[1].clone())).collect()
         };
         let Some(master) = self.call(host, SENTINEL, &["SENTINEL", "master", NAME]) else { return false };
         let Some(resp::Value::Array(replicas)) = self.call(host, SENTINEL, &["SENTINEL", "replicas", NAME]) else {

@@ -172,7 +172,7 @@ fn plan_goal(
     let is_shard = |id: &ReplicationId| catalog.last_scope(*id) == Some(Scope::Shard);
     let has_rivals = notes.rivals().next().is_some();
     let cluster = match goal {
-        Goal::Before(write) => Some(write.id).filter(|_| has_rivals),
+        Goal::Before(write) => has_rivals.then_some(write.id),
         Goal::Latest | Goal::Time(_) | Goal::Cut(_) => chain,
     };
     let cluster = cluster.filter(is_shard);

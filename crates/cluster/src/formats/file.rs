@@ -447,7 +447,8 @@ impl NodesFile {
 /// The line `vars`, as a file without nodes. It completes the endpoints of `nodes`. Unknown variables are skipped, as the peers do.
 fn parse_vars(line: &str, nodes: &mut [NodeLine]) -> Result<NodesFile, Fault> {
     let words: Vec<_> = line.split_ascii_whitespace().skip(1).collect();
-    let find = |field| words.chunks_exact(2).find(|pair| pair[0] == field).map(|pair| Word { field, text: pair[1] });
+    let find =
+        |field| words.as_chunks::<2>().0.iter().find(|pair| pair[0] == field).map(|pair| Word { field, text: pair[1] });
     let epoch = |field| find(field).ok_or((field, "it is missing".into()))?.epoch();
     let ban = |word: Word<'_>| {
         let (id, time) = word.text.split_once(':').ok_or_else(|| word.is_not("ID:UNIX-SECONDS"))?;

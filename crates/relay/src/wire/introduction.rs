@@ -105,7 +105,12 @@ impl Introduction {
     /// Parses the arguments of `REPLCONF` or `CLIENT`. Unknown pairs are skipped.
     pub fn parse(words: &[&[u8]]) -> Option<Self> {
         let values = |name: &'static str| {
-            words.chunks_exact(2).filter(move |pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
+            words
+                .as_chunks::<2>()
+                .0
+                .iter()
+                .filter(move |pair| pair[0].eq_ignore_ascii_case(name.as_bytes()))
+                .map(|pair| pair[1])
         };
         let value = |name| values(name).next();
         let address = core::str::from_utf8(value("relay")?).ok()?;

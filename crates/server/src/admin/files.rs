@@ -43,6 +43,7 @@ mod tests {
     #[test]
     fn the_chart_library_is_the_release_that_the_list_of_dependencies_names() {
         let hash = Sha256::digest(include_str!("page/uplot/uPlot.iife.min.js"));
-        assert!(include_str!("../../../../DEPENDENCIES.md").contains(&format!("{hash:x}")));
+        let digits: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert!(include_str!("../../../../DEPENDENCIES.md").contains(&digits));
     }
 }

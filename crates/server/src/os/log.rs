@@ -130,7 +130,7 @@ pub fn write(level: Level, text: &str) {
     }
     let text = &*text;
     let mark = [".", "-", "*", "#"][level as usize];
-    let now = jiff::Zoned::now();
+    let now = jiff::ZonedDateTime::now();
     OFFSET_S.store(now.offset().seconds(), Ordering::Relaxed);
     raw(&format!("{} {mark} {text}\n", Prefix(now.datetime())));
     if let Some(syslog) = SYSLOG.get() {
@@ -177,7 +177,10 @@ pub fn raw(text: &str) {
     let text = if dropped == 0 {
         text.to_owned()
     } else {
-        format!("{} # The log has hung, and {dropped} lines are lost\n{text}", Prefix(jiff::Zoned::now().datetime()))
+        format!(
+            "{} # The log has hung, and {dropped} lines are lost\n{text}",
+            Prefix(jiff::ZonedDateTime::now().datetime())
+        )
     };
     if !THREAD.run(move || write_now(&text)) {
         DROPPED.fetch_add(dropped + 1, Ordering::Relaxed);

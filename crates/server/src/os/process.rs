@@ -57,7 +57,7 @@ impl Syslog {
     }
 
     fn line(&self, severity: u8, text: &str) -> String {
-        let now = jiff::Zoned::now().strftime("%b %e %H:%M:%S").to_string();
+        let now = jiff::ZonedDateTime::now().strftime("%b %e %H:%M:%S").to_string();
         let Self { ident, facility, .. } = self;
         format!("<{}>{now} {ident}[{}]: {text}", facility * 8 + severity, std::process::id())
     }

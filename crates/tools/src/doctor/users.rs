@@ -59,7 +59,7 @@ impl Credentials {
     pub fn new(user: &str, password: &[u8]) -> Self {
         let names_user = !user.is_empty() && !password.is_empty();
         let user = if names_user { user } else { "default" };
-        let rule = format!("#{:x}", Sha256::digest(password));
+        let rule = format!("#{}", crate::set_up::hex(&Sha256::digest(password)));
         let password = if password.is_empty() { Password::Missing } else { Password::Known(digest(&[&rule])) };
         Self { user: user.to_owned(), names_user, password }
     }

@@ -119,7 +119,7 @@ fn watch(
         match next {
             Ok(News::Picture(picture)) => {
                 let (topology, set_up) = *picture;
-                state.update(&jiff::Zoned::now().strftime("%H:%M:%S").to_string(), topology, &set_up);
+                state.update(&jiff::ZonedDateTime::now().strftime("%H:%M:%S").to_string(), topology, &set_up);
             }
             Ok(News::Input(event)) => {
                 let Event::Key(key) = event? else { continue };

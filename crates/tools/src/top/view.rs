@@ -14,7 +14,7 @@ use client::tool::size;
 use client::topology::{LinkState, Node, Role};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::{Color, Style, Stylize};
+use ratatui::style::{Color, Style};
 
 /// Deeper replicas are not indented further.
 const DEPTH_MAX: usize = 6;

@@ -70,7 +70,7 @@ impl Feed {
             self.lines.remove(0);
             self.taken = self.taken.saturating_sub(1);
         }
-        let clock = jiff::Zoned::now().strftime("%H:%M:%S%.3f").to_string();
+        let clock = jiff::ZonedDateTime::now().strftime("%H:%M:%S%.3f").to_string();
         self.lines.push(Line { clock, source, text });
     }
 

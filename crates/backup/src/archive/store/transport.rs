@@ -52,12 +52,12 @@ pub struct Transport {
 fn proxy() -> Result<Option<(Intercept, Matcher)>, String> {
     let Some(url) = variable(&["HTTPS_PROXY", "https_proxy"]) else { return Ok(None) };
     let any_host = http::Uri::from_static("https://host");
-    let proxy = Matcher::builder().https(url.clone()).build().intercept(&any_host);
+    let proxy = Matcher::builder().https(url.clone()).build_lossy().intercept(&any_host);
     // The text is not shown, because it may have a password.
     let proxy = proxy.filter(|proxy| proxy.uri().scheme_str() == Some("http"));
     let proxy = proxy.ok_or("HTTPS_PROXY must be http://HOST:PORT, with USER:PASSWORD@ before the host if needed")?;
     let exceptions = variable(&["NO_PROXY", "no_proxy"]).unwrap_or_default();
-    Ok(Some((proxy, Matcher::builder().https(url).no(exceptions).build())))
+    Ok(Some((proxy, Matcher::builder().https(url).no(exceptions).build_lossy())))
 }
 
 impl Transport {

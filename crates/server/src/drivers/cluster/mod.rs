@@ -215,7 +215,7 @@ impl Driver {
         let is_primary = engine.store().from_primary;
         let client = &engine.clients()[engine.core.current()];
         let (id, is_tls, is_ipv6) = (ClientId(client.id), client.flags.any(ClientFlags::TLS), client.is_ipv6());
-        let client = Some(id).filter(|_| !is_primary && !engine.core.is_nested());
+        let client = (!is_primary && !engine.core.is_nested()).then_some(id);
         let (caller, words) = (Caller { client, is_primary, is_tls, is_ipv6 }, args.iter_from(1).collect::<Vec<_>>());
         let form = replies::Form::of(core(membership), &words, caller, engine.core.out().protocol);
         if let Some(bytes) = form.and_then(|form| self.cache.get(form)) {

@@ -69,7 +69,7 @@ fn ip(at: usize) -> IpAddr {
 /// The file of the first node. Each even node is a primary, and the next is its replica.
 fn first_file(ids: &[NodeId]) -> NodesFile {
     let (shards, mut text) = (ids.len() / 2, String::new());
-    for (shard, pair) in ids.chunks_exact(2).enumerate() {
+    for (shard, pair) in ids.as_chunks::<2>().0.iter().enumerate() {
         let (first, last) = (shard * SLOTS / shards, (shard + 1) * SLOTS / shards - 1);
         let start = |at: usize| format!("{} {}:6379@16379,,shard-id={}", pair[at], ip(2 * shard + at), pair[0]);
         let myself = if shard == 0 { "myself," } else { "" };

@@ -132,10 +132,10 @@ impl Plan {
         let servers = 1 + between(1, 4) as usize;
         let mut plan = Self::quiet(sentinels, servers);
         plan.seed = seed;
-        for i in 2..servers {
+        for (i, source) in plan.follows.iter_mut().enumerate().skip(2) {
             // One in eight follows another replica.
             if between(0, 7) == 0 {
-                plan.follows[i] = Some(between(1, i as u64 - 1) as usize);
+                *source = Some(between(1, i as u64 - 1) as usize);
             }
         }
         for priority in &mut plan.priorities {
