@@ -66,7 +66,7 @@ pub use replica::connecting::SourceVerdict;
 pub use replica::full_sync::Reception;
 pub use replica::handshake::{Handshake, HandshakeError, HandshakeStep};
 pub use replica::link::{Link, LinkState, OldData};
-pub use replica::replacement::{AtRisk, Offer};
+pub use replica::replacement::{AtRisk, Offer, Vouch};
 pub use stream::durability::AofReader;
 pub use stream::history::{History, OFFSET_MAX, PsyncDecision, PsyncRefusal, ReplicationId};
 pub use stream::lineage::Lineage;

@@ -270,6 +270,8 @@ pub enum Mutant {
     QuorumForcesPastLoading,
     /// A group that `FORCE` has founded again is believed to have all acknowledged writes.
     QuorumVouchesAfterForce,
+    /// A member keeps no copy although its source has taken other data since the handshake.
+    QuorumVouchesForLaterData,
     /// A primary hands over to a voter that it cannot reach.
     QuorumHandsOverToLostVoter,
     /// After a full sync a voter acknowledges from memory until its append-only file has a base.

@@ -37,6 +37,7 @@ use crate::replica::connecting::{HandshakeOutcome, SourceVerdict};
 use crate::replica::full_sync::Reception;
 use crate::replica::handshake::HandshakeError;
 use crate::replica::link::Link;
+use crate::replica::replacement::Vouch;
 use crate::stream::history::{OFFSET_MAX, ReplicationId};
 use alloc::format;
 use alloc::string::String;
@@ -444,9 +445,9 @@ impl Node {
 
     /// Declares that the primary of the current attempt has every write that the commit quorum has acknowledged. No
     /// client was told that any later write succeeded. Restoring old files on a voter can break that guarantee, so the
-    /// primary's offer must also reach the offset that is known to be `committed`.
-    pub fn vouch_for_source(&mut self, committed: Option<u64>) {
-        self.as_replica.vouch_for_source(committed);
+    /// primary's offer must also reach the offset that is known to be committed.
+    pub fn vouch_for_source(&mut self, vouch: Vouch) {
+        self.as_replica.vouch_for_source(vouch);
     }
 
     /// Makes the current attempt's full sync keep a copy of data at risk, even with `repl-keep-replaced no`.

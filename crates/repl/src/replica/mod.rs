@@ -16,7 +16,7 @@ use crate::mutants::{Mutant, breaks};
 use crate::primary::replicas::Replicas;
 use crate::replica::delays::RETRY_MS;
 use crate::replica::link::{Link, LinkState};
-use crate::replica::replacement::Guard;
+use crate::replica::replacement::{Guard, Vouch};
 use crate::stream::history::ReplicationId;
 use alloc::format;
 use alloc::string::String;
@@ -77,8 +77,8 @@ impl ReplicaSide {
         self.guard.give_consent();
     }
 
-    pub fn vouch_for_source(&mut self, committed: Option<u64>) {
-        self.guard.vouch(self.attempt, committed);
+    pub fn vouch_for_source(&mut self, vouch: Vouch) {
+        self.guard.vouch(self.attempt, vouch);
     }
 
     pub fn demand_copy(&mut self) {

@@ -27,6 +27,11 @@ impl Offer {
             || self.history.earlier().any(|(earlier, end)| earlier == id && is_before_fork(end))
     }
 
+    /// Whether the offered data and the stream after it continue the first `offset` bytes of the history `id`.
+    fn continues(&self, id: ReplicationId, offset: u64) -> bool {
+        id == self.history.id || self.reaches(id, offset)
+    }
+
     /// Whether the offered data provably has every write of the data at this position.
     fn contains(&self, history: &History, offset: u64) -> bool {
         // A restarted primary takes a new replication ID. Until its first write, the old ID also names its data.
@@ -62,6 +67,29 @@ pub enum AtRisk {
     DataFile,
 }
 
+/// A commit quorum's word that the primary has every write that the quorum has acknowledged.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Vouch {
+    /// This server's data up to this offset is known to be committed.
+    pub committed: Option<u64>,
+    /// The replication ID and offset of the primary's data that the word is about, if the primary has named them.
+    pub source_data: Option<(ReplicationId, u64)>,
+}
+
+impl Vouch {
+    /// Whether the offer has all writes that are known to be committed. `None` if the offer's replication IDs do not
+    /// reach back far enough to tell.
+    fn has_committed(&self, own: &Lineage, offer: &Offer) -> Option<bool> {
+        let Some(committed) = self.committed.filter(|_| own.position().is_some()) else { return Some(true) };
+        let History { id, second_id, second_offset, .. } = *own.history();
+        let mut ids = [id].into_iter().chain((i128::from(committed) < i128::from(second_offset)).then_some(second_id));
+        if ids.clone().any(|id| offer.reaches(id, committed)) {
+            return Some(true);
+        }
+        (offer.offset < committed || ids.any(|id| id == offer.history.second_id)).then_some(false)
+    }
+}
+
 /// The consents and guarantees that decide, together with both servers' positions, whether a full sync may replace the
 /// data.
 #[derive(Clone, Copy, Debug, Default)]
@@ -69,9 +97,7 @@ pub(crate) struct Guard {
     /// An operator has named this primary, and the link has not come up since.
     has_consent: bool,
     /// The attempt whose primary should have every write that this server's commit quorum has acknowledged.
-    vouched_attempt: Option<u64>,
-    /// This server's data up to this offset is known to be committed.
-    committed: Option<u64>,
+    vouched: Option<(u64, Vouch)>,
     /// The attempt whose full sync keeps a copy even on a server without persistence.
     copying_attempt: Option<u64>,
     /// The offer for which the data was last dropped.
@@ -83,9 +109,8 @@ impl Guard {
         self.has_consent = true;
     }
 
-    pub fn vouch(&mut self, attempt: u64, committed: Option<u64>) {
-        self.committed = committed;
-        self.vouched_attempt = Some(attempt);
+    pub fn vouch(&mut self, attempt: u64, vouch: Vouch) {
+        self.vouched = Some((attempt, vouch));
     }
 
     pub fn demand_copy(&mut self, attempt: u64) {
@@ -108,8 +133,9 @@ impl Guard {
     pub fn data_to_keep(&self, cx: &mut Context, attempt: u64, offer: &Offer, is_empty: bool) -> Option<AtRisk> {
         let at_risk = self.at_risk(attempt, cx.stream.lineage(), is_empty, offer)?;
 
-        let is_vouched = self.vouched_attempt == Some(attempt);
-        if is_vouched && self.has_committed(cx.stream.lineage(), offer) == Some(false) {
+        if let Some(vouch) = self.vouch_for(attempt, offer)
+            && vouch.has_committed(cx.stream.lineage(), offer) == Some(false)
+        {
             cx.warn(
                 "ERROR: the commit quorum has lost acknowledged writes. This server knew them to be committed, and its new primary lacks \
                  them. Most likely a voter was started from an old copy of its folder"
@@ -124,16 +150,12 @@ impl Guard {
         Some(at_risk)
     }
 
-    /// Whether the offer has all writes that are known to be committed. `None` if the offer's replication IDs do not
-    /// reach back far enough to tell.
-    fn has_committed(&self, own: &Lineage, offer: &Offer) -> Option<bool> {
-        let Some(committed) = self.committed.filter(|_| own.position().is_some()) else { return Some(true) };
-        let History { id, second_id, second_offset, .. } = *own.history();
-        let mut ids = [id].into_iter().chain((i128::from(committed) < i128::from(second_offset)).then_some(second_id));
-        if ids.clone().any(|id| offer.reaches(id, committed)) {
-            return Some(true);
-        }
-        (offer.offset < committed || ids.any(|id| id == offer.history.second_id)).then_some(false)
+    /// The quorum's word, if it is about the offered data. A primary that is itself a replica can take other data between
+    /// the handshake and its offer, such as that of a group which `FORCE` has founded.
+    fn vouch_for(&self, attempt: u64, offer: &Offer) -> Option<Vouch> {
+        let (vouched_attempt, vouch) = self.vouched?;
+        let is_same_data = vouch.source_data.is_none_or(|(id, offset)| offer.continues(id, offset));
+        (vouched_attempt == attempt && (is_same_data || breaks(Mutant::QuorumVouchesForLaterData))).then_some(vouch)
     }
 
     /// The data that this attempt's full sync could erase for good, if any.
@@ -141,7 +163,8 @@ impl Guard {
         if breaks(Mutant::SyncKeepsNothing) {
             return None;
         }
-        if self.has_consent || self.vouched_attempt == Some(attempt) && self.has_committed(own, offer) == Some(true) {
+        let vouch = self.vouch_for(attempt, offer);
+        if self.has_consent || vouch.is_some_and(|vouch| vouch.has_committed(own, offer) == Some(true)) {
             return None;
         }
         if own.is_missing() {
@@ -219,8 +242,10 @@ mod tests {
     fn data_is_at_risk_unless_the_primary_has_it_or_an_operator_gives_it_up() {
         let plain = Guard::default();
         let ordered = Guard { has_consent: true, ..plain };
-        let vouched = |attempt| Guard { vouched_attempt: Some(attempt), ..plain };
-        let committed = |offset| Guard { committed: Some(offset), ..vouched(7) };
+        let vouched = |attempt| Guard { vouched: Some((attempt, Vouch::default())), ..plain };
+        let with = |vouch| Guard { vouched: Some((7, vouch)), ..plain };
+        let committed = |offset| with(Vouch { committed: Some(offset), source_data: None });
+        let met = |name, offset| with(Vouch { committed: None, source_data: Some((id(name), offset)) });
         let dropped = Guard { dropped_for: Some(offer(1, 700)), ..plain };
         let known = replica(|_| ());
         let missing = replica(Lineage::drop_data);
@@ -244,6 +269,10 @@ mod tests {
             ("committed before a restart", committed(500), &former_primary(b"w"), false, fork(500), None),
             ("committed, two failovers ago", committed(400), &known, false, offer(3, 900), memory),
             ("another attempt was vouched for", vouched(6), &known, false, fork(499), memory),
+            ("the source keeps its data", met(2, 950), &known, false, fork(499), None),
+            ("the source has won since", met(2, 800), &known, false, second_fork(499), None),
+            ("the source has lost a part since", met(2, 801), &known, false, second_fork(499), memory),
+            ("the source has taken other data since", met(1, 500), &known, false, fork(499), memory),
             ("unfinished sync is repeated", dropped, &missing, true, offer(1, 700), None),
             ("unfinished sync had more", dropped, &missing, true, fork(600), Some(AtRisk::DataFile)),
         ] {

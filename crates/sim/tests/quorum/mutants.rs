@@ -140,6 +140,11 @@ const BY_SCENARIO: &[Directed] = &[
         "without a copy",
     ),
     (
+        Mutant::QuorumVouchesForLaterData,
+        operations::a_member_keeps_a_copy_if_its_source_takes_other_data_after_the_handshake,
+        "without a copy",
+    ),
+    (
         Mutant::SyncKeepsNothing,
         operations::a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data,
         "without a copy",

@@ -2,7 +2,7 @@
 
 use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::{Reads, State};
-use sim::quorum::{Command, Fault, FaultKind, Loss, Order, Persistence, Plan, Target, World, run};
+use sim::quorum::{Command, Fault, FaultKind, Loss, Order, Persistence, Plan, Target, Way, World, run};
 
 #[test]
 fn a_group_whose_majority_lost_its_memory_stops_until_force() -> Verdict {
@@ -256,6 +256,37 @@ fn restart_empty_and_cut_off(stage: &mut Stage) -> Verdict {
     stage.elect(1)?;
     stage.wait(|world| world.value(0, 1) == value)?;
     assert_eq!(stage.finish()?.foundings, 1);
+    Ok(())
+}
+
+/// Server 0 has not heard of `FORCE` when it answers the handshake of server 1, and has the forced data when the `PSYNC` arrives.
+#[test]
+pub fn a_member_keeps_a_copy_if_its_source_takes_other_data_after_the_handshake() -> Verdict {
+    // One of these moments lies between the answer and the `PSYNC`.
+    for handshake_ms in 10..25 {
+        let mut stage = Stage::new(Plan { replication_timeout_ms: 20_000, ..Plan::quiet(5, 5, ALWAYS) })?;
+        stage.split(&[2], &[0, 1, 3, 4]);
+        stage.strike(2, FaultKind::Reset, 0);
+        stage.write(0, 1)?;
+        stage.kill(3, Loss::Process);
+        stage.kill(4, Loss::Process);
+        stage.restart(0, Loss::Process);
+        stage.run_for(2000);
+        stage.order(2, Order::ForceAnyway);
+        stage.run_for(5000);
+
+        stage.heal_network();
+        stage.split(&[1], &[2]);
+        stage.strike(2, FaultKind::Isolate(0, Way::Both), 50);
+        stage.restart(1, Loss::Process);
+        stage.run_for(handshake_ms);
+        stage.delay_calls(1, 900);
+        stage.run_for(4000);
+
+        stage.heal_network();
+        stage.wait(|world| world.value(1, 1) == 0 && world.value(1, 0) != 0)?;
+        stage.end()?;
+    }
     Ok(())
 }
 

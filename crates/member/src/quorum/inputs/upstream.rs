@@ -241,7 +241,9 @@ fn judge_as_member(
     if source.is_some_and(|source| affiliation.is_covered_by(&source)) {
         // An offer names only two replication IDs, and need not prove again what the ancestry has proved.
         let is_proved = shared.map(|shared| shared.offset) >= committed;
-        cx.node.vouch_for_source(if is_proved { None } else { committed });
+        let committed = if is_proved { None } else { committed };
+        let source_data = source_data(source, history.as_ref());
+        cx.node.vouch_for_source(repl::Vouch { committed, source_data });
     }
     // Rule 48: a site that returns after a disaster may have the only copy of acknowledged writes.
     if cx.settings.quorum.may_keep_copy && affiliation.record().is_some_and(|record| record.sites.is_some()) {
@@ -258,6 +260,13 @@ fn judge_as_member(
 
     let obstacle = Obstacle::find(&source, &history, shared.offset, committed.unwrap_or(0), &role_state.local);
     rollback.consider(now, shared, obstacle, cx)
+}
+
+/// The replication ID and offset of the source's data. A primary of an earlier release has named no ID for its epoch.
+fn source_data(source: Option<PeerState>, history: Option<&SourceHistory>) -> Option<(repl::ReplicationId, u64)> {
+    let position = source?.position?;
+    let ancestry = &history?.ancestry;
+    (ancestry.epoch() == position.epoch).then(|| (ancestry.id(), position.offset))
 }
 
 /// A server outside any group joins its primary's group, if the primary has that group's data.
