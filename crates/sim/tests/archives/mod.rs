@@ -206,3 +206,9 @@ fn every_planted_fault_in_the_choice_of_the_server_is_found() {
         assert!(is_found(&mutant, 1, |run| client::mutants::with(mutant, run)), "{mutant:?}");
     }
 }
+
+/// Retention deletes the cuts that show a shard's removal, and only an altered merge still names their time.
+#[test]
+fn an_altered_merge_of_cuts_does_not_close_a_gap() {
+    sim::kinds::must_hold("archives", 72_000_058..=72_000_058);
+}

@@ -281,7 +281,7 @@ impl<'a> Checker<'a> {
             // Retention makes such a gap for a moment, since it deletes the youngest cuts first.
             let drained_ms = last.drained_ms.map_or(shard.cut_ms, |drained_ms| drained_ms.max(shard.cut_ms));
             let is_offered = |span: &Span| span.first_ms <= shard.cut_ms && drained_ms + SLACK_MS < span.last_ms;
-            let is_unseen = last.drained_ms.is_some() && !self.catalog.spans().iter().any(is_offered);
+            let is_unseen = last.drained_ms.is_some() && !self.readable_spans().iter().any(is_offered);
             seen.note("unseen removal", is_unseen && !is_unlinked);
             let is_taker_unlinked = last.drained_ms.is_some() && self.has_taker_begun_anew(plan, &shard);
             if !is_unlinked && !is_unseen && !is_taker_unlinked {
