@@ -63,6 +63,8 @@ pub enum Mutant {
     AwaitsSilentPrimary,
     /// Rule 28: a proxy follows an earlier epoch when its primary stays silent.
     ForgetsEpochs,
+    /// Rule 28: a proxy remembers only the epochs that its questions have found.
+    ForgetsEpochOfRedirect,
     /// Rule 30: a frame reports the present state, although earlier replies still wait.
     StateOvertakesReplies,
     /// Rule 32: a primary looks for the changes of watched keys only in the backlog that it has inherited.

@@ -376,17 +376,19 @@ fn a_proxy_follows_a_group_that_was_founded_anew_but_not_old_disks() {
 }
 
 #[test]
-fn a_primary_takes_no_session_that_names_a_later_epoch() {
+fn a_primary_refuses_a_session_that_names_a_later_epoch_and_corrects_an_earlier_one() {
     let group = group(&[]);
     let primary = &group.0[0];
     let id = texts(&primary.call(&["CLIENT", "RELAY", "where", "1"]))[0].clone();
     let epoch = primary.number("quorum_epoch");
 
-    for (named, answer) in [(epoch + 1, "TRYAGAIN it is a replaced primary"), (epoch, "RELAYING ")] {
+    let refusal = "TRYAGAIN it is a replaced primary";
+    for (named, answer) in [(epoch + 1, refusal), (epoch, "RELAYING "), (epoch - 1, "RELAYING ")] {
         let pairs =
             ["state", "*0\r\n", "written", "0", "group", &id, "group-name", "shop", "epoch", &named.to_string()];
         let reply = primary.client().text(&[&["CLIENT", "RELAY", "session"], &pairs[..]].concat());
         assert!(reply.starts_with(answer), "{reply}");
+        assert_eq!(reply.ends_with(&format!(" epoch {epoch}")), named < epoch, "{reply}");
     }
 }
 

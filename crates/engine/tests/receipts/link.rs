@@ -129,6 +129,7 @@ impl Primary {
                     support: Support::Carried,
                     is_exact,
                     has_messages,
+                    later_epoch: None,
                     grant,
                     resolution: resolution.map(Box::new),
                 };

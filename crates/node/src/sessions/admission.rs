@@ -84,6 +84,8 @@ impl<E: Engine> Admission<'_, E> {
         // A lapse explains a lost link, so look at the tie first.
         let tie = self.admit_tie(&introduction)?;
         let has_messages = self.grants_messages(&introduction);
+        let is_later = |own: &u64| introduction.epoch.is_some_and(|named| *own > named);
+        let later_epoch = self.engine.member().quorum_epoch().filter(is_later);
 
         let Introduction { address, mut token, lost, group, carries, is_exact, wants_receipts, doubt, earlier, .. } =
             introduction;
@@ -165,7 +167,17 @@ impl<E: Engine> Admission<'_, E> {
 
         let run_id = self.run_id.into();
         let resolution = grant.and(resolution);
-        let answer = Answer::Relaying { run_id, history, group, support, is_exact, has_messages, resolution, grant };
+        let answer = Answer::Relaying {
+            run_id,
+            history,
+            group,
+            support,
+            is_exact,
+            has_messages,
+            later_epoch,
+            resolution,
+            grant,
+        };
         Ok(Response { answer, replay })
     }
 

@@ -81,6 +81,12 @@ impl Epochs {
         }
     }
 
+    /// The highest epoch that has served, if this is the present commit quorum.
+    pub(crate) fn highest(&self, group: &str) -> Option<u64> {
+        let (present, highest) = self.0.last()?;
+        (present == group).then_some(*highest)
+    }
+
     /// This primary serves from now on. Returns whether that is news.
     pub(crate) fn note(&mut self, group: &str, epoch: u64) -> bool {
         if self.0.last().is_some_and(|(present, highest)| present == group && *highest >= epoch) {

@@ -152,12 +152,21 @@ impl Finder {
         self.all().find(|watch| watch.address() == address).map(Watch::heard_ms)
     }
 
-    /// The epoch of the primary. A session must not run in a lower one, whatever answers at that primary's address.
+    /// The highest epoch that has served. A session must not run in a lower one, whatever answers at the primary's address.
     pub fn epoch(&self) -> Option<u64> {
         if breaks(Mutant::ForgetsEpochs) {
             return None;
         }
-        self.primary.as_ref().map(|primary| primary.epoch)
+        self.epochs.highest(&self.primary.as_ref()?.group)
+    }
+
+    /// A redirect has led a session to a primary of this epoch. That primary may end before any question reaches it.
+    pub fn note_later_epoch(&mut self, group: &str, epoch: u64, actions: &mut VecDeque<Action>) {
+        let is_later = self.epochs.highest(group).is_some_and(|highest| epoch > highest);
+        if is_later && !breaks(Mutant::ForgetsEpochOfRedirect) {
+            self.epochs.note(group, epoch);
+            actions.push_back(Action::Served(self.epochs.clone()));
+        }
     }
 
     /// When the primary last answered as such.

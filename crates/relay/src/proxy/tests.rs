@@ -294,6 +294,29 @@ fn a_replaced_primary_is_never_followed_at_any_address_and_the_error_says_how_to
 }
 
 #[test]
+fn an_epoch_that_only_a_session_has_met_is_never_left_for_an_earlier_one() {
+    for restarts in [false, true] {
+        let mut world = World::calm();
+        let mut actions = VecDeque::new();
+        world.finder.note_later_epoch("theirs", 20, &mut actions);
+        world.finder.note_later_epoch("ours", 9, &mut actions);
+        world.act(actions);
+        assert_eq!(world.finder.epoch(), Some(9));
+
+        world.machines = vec![Machine::Down, says(Part::Primary, 6), Machine::Down];
+        if restarts {
+            world.restart();
+        }
+        world.pass(10_000);
+        assert_eq!(world.found.len(), 1);
+
+        world.machines[2] = says(Part::Primary, 9);
+        world.pass(2000);
+        assert_eq!(world.found[1..], [(address(2), 9)]);
+    }
+}
+
+#[test]
 fn a_starting_proxy_waits_a_second_for_slow_machines_and_believes_the_epoch_of_a_replica() {
     for (late, found) in [(says(Part::Primary, 9), vec![(address(2), 9)]), (says(Part::Lost, 9), vec![])] {
         // The configuration lacks the late machine.

@@ -59,6 +59,9 @@ impl Relay {
         if is_primary {
             self.counters.note_success();
         }
+        if let Outcome::Answered(Answer::Relaying { group: Some(group), later_epoch: Some(epoch), .. }) = &outcome {
+            self.finder.note_later_epoch(group, *epoch, &mut self.actions);
+        }
 
         match outcome {
             // The term has ended since the introduction, so the primary is about to close this link.

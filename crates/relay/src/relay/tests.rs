@@ -272,6 +272,7 @@ fn winner_in_doubt() -> Relay {
         support: Support::Carried,
         is_exact: false,
         has_messages: false,
+        later_epoch: None,
         grant,
         resolution: None,
     }

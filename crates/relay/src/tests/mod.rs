@@ -236,6 +236,7 @@ impl World {
                         support: Support::Carried,
                         is_exact: true,
                         has_messages: false,
+                        later_epoch: None,
                         grant: None,
                         resolution: None,
                     }

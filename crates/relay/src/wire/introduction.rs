@@ -26,6 +26,8 @@ use core::net::SocketAddr;
 const EXACT: &str = " version 3";
 /// The word after those that confirms [`Introduction::wants_messages`].
 const MESSAGES: &str = " messages";
+/// What precedes the epoch in an answer.
+const EPOCH: &str = " epoch ";
 
 /// The request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -190,6 +192,8 @@ pub enum Answer {
         is_exact: bool,
         /// The primary commits each message. If the introduction had `heard`, the missed messages follow.
         has_messages: bool,
+        /// The primary's epoch, if it is later than [`Introduction::epoch`]. Earlier releases omit it.
+        later_epoch: Option<u64>,
         /// The link's tag, if the relay has asked for receipts and the primary knows them.
         grant: Option<Grant>,
         /// The answer to the introduction's doubt. It follows the line as a frame.
@@ -213,7 +217,17 @@ impl Answer {
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying { run_id, history, group, support, is_exact, has_messages, grant, resolution } => {
+            Self::Relaying {
+                run_id,
+                history,
+                group,
+                support,
+                is_exact,
+                has_messages,
+                later_epoch,
+                grant,
+                resolution,
+            } => {
                 let rest = match (support, group.as_deref()) {
                     (Support::Basic, None) => String::new(),
                     (Support::Basic, Some(group)) => format!(" {group}"),
@@ -227,8 +241,9 @@ impl Answer {
                 };
                 let version = if *is_exact { EXACT } else { "" };
                 let messages = if *has_messages { MESSAGES } else { "" };
+                let epoch = later_epoch.map(|epoch| format!("{EPOCH}{epoch}")).unwrap_or_default();
                 let heard = if *support == Support::Heard { " heard" } else { "" };
-                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{version}{messages}{heard}"));
+                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{version}{messages}{epoch}{heard}"));
                 if let Some(resolution) = resolution {
                     resolution.encode(&mut out.buf);
                 }
@@ -267,6 +282,7 @@ impl Answer {
                     },
                     is_exact: rest.contains(EXACT),
                     has_messages: rest.split_once(EXACT).is_some_and(|(_, later)| later.starts_with(MESSAGES)),
+                    later_epoch: rest.split_once(EPOCH).and_then(|(_, later)| later.split(' ').next()?.parse().ok()),
                     grant: match words.next() {
                         Some("once") => Some(Grant {
                             tag: Tag::parse(words.next()?.as_bytes())?,

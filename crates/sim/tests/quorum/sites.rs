@@ -35,6 +35,17 @@ fn the_worlds_find_a_site_that_stays_outside() {
     assert!(plans.filter_map(finding).any(|violation| violation.what.contains("stays outside")));
 }
 
+/// A redirect leads sessions to the forced primary, which ends before the proxy has asked it. Then the replaced site answers again.
+#[test]
+fn a_proxy_remembers_the_epoch_that_a_redirect_has_led_it_to() {
+    use relay::mutants::{Mutant, with};
+
+    let plan = Plan::for_sites(73_000_251);
+    let found = with(Mutant::ForgetsEpochOfRedirect, || run(&plan, false)).expect_err("the proxy returns");
+    assert!(found.what.contains(PROXY_RETURNS), "{found:?}");
+    run(&plan, false).expect("it holds otherwise");
+}
+
 #[test]
 fn the_worlds_find_a_proxy_that_returns_to_a_replaced_site() {
     use relay::mutants::{Mutant, with};
