@@ -178,8 +178,8 @@ pub struct Process {
     now_ns: u64,
     next_tick_ms: i64,
     freeze: Option<Freeze>,
-    /// It has led this epoch into a freeze between two rounds, during which a later one was won.
-    outdated_epoch: Option<u64>,
+    /// It has led this group and epoch into a freeze between two rounds, during which a later one was won.
+    outdated_reign: Option<(usize, u64)>,
     /// Its append-only file was failing when the present round began.
     had_failing_files: bool,
     busy: busy::Busy,
@@ -381,7 +381,7 @@ impl Process {
             now_ns: machine.steady_ns(wire.now),
             next_tick_ms: now_ms + wire.rng.below(TICK_MS as u64) as i64,
             freeze: None,
-            outdated_epoch: None,
+            outdated_reign: None,
             had_failing_files: false,
             busy: busy::Busy::default(),
             crashes_at_store: None,

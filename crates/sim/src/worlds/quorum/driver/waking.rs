@@ -16,13 +16,13 @@ impl Driver<'_> {
 
         // A running script continues, and the voters that `FORCE` has abandoned may still confirm their primary.
         if is_replaced && frozen_ms >= GAP_MS && self.p.script.is_none() && self.check.counts.forces == 0 {
-            self.p.outdated_epoch = Some(epoch);
+            self.p.outdated_reign = Some((group, epoch));
         }
     }
 
     /// The process is about to put a change into its stream.
     pub(super) fn judge_change_after_freeze(&mut self) {
-        if self.p.outdated_epoch.is_some() && self.p.outdated_epoch == self.status().led_epoch {
+        if self.p.outdated_reign.is_some() && self.p.outdated_reign == self.group().zip(self.status().led_epoch) {
             self.check.fail(format!("server {} {WRITES_AFTER_FREEZE}", self.s));
         }
     }
