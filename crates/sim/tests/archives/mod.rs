@@ -212,3 +212,9 @@ fn every_planted_fault_in_the_choice_of_the_server_is_found() {
 fn an_altered_merge_of_cuts_does_not_close_a_gap() {
     sim::kinds::must_hold("archives", 72_000_058..=72_000_058);
 }
+
+/// The cuts at a new shard's start are altered, so nothing shows that it has replaced no removed shard.
+#[test]
+fn a_warning_is_right_if_the_cuts_that_would_refute_it_are_altered() {
+    sim::kinds::must_hold("archives", 73_000_187..=73_000_187);
+}

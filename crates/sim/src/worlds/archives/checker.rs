@@ -244,9 +244,12 @@ impl<'a> Checker<'a> {
     }
 
     /// A group had all slots, and most of them never get an owner here. So the search for their last owners reads each
-    /// earlier cut, and cannot tell if one of those is altered.
+    /// earlier cut, and cannot tell if one of those is altered. For a shard, that holds of the cuts at the successor's start.
     fn may_hide_owner(&self, plan: &Plan, successor: Successor) -> bool {
-        !is_of_cluster(plan) && self.altered_cuts().iter().any(|name| name.period().first_ms < successor.first_ms)
+        let has_inputs = |name: &Name| self.catalog.entries().iter().any(|entry| name.replaces(&entry.name));
+        let is_needed =
+            |name: &Name| !is_of_cluster(plan) || (successor.first_ms <= name.period().last_ms && !has_inputs(name));
+        self.altered_cuts().iter().any(|name| name.period().first_ms < successor.first_ms && is_needed(name))
     }
 
     /// The spans without those of altered cuts, which show nothing to a restore.
