@@ -8,10 +8,11 @@ use std::sync::Mutex;
 
 /// jemalloc's options. A long string consists of chunks of 64 KiB, and by default a thread keeps only freed blocks of up
 /// to 32 KiB for itself. Each chunk would then take the arena's lock, and be merged with its neighbours and split again.
+/// The accounts of memory assume size classes (`keyspace::size_class`), and by default jemalloc has none for big blocks.
 // SAFETY: jemalloc declares this symbol as a weak pointer to a text that ends in a zero, and only reads it.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static JEMALLOC_OPTIONS: &[u8; 17] = b"tcache_max:65536\0";
+static JEMALLOC_OPTIONS: &[u8; 50] = b"tcache_max:65536,disable_large_size_classes:false\0";
 
 /// Called with the size of an allocation that has failed. The lock keeps a failure inside it from calling it again.
 static ON_FAILURE: Mutex<Option<fn(usize)>> = Mutex::new(None);

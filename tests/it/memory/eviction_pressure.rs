@@ -43,6 +43,24 @@ fn pipe(server: &Server, requests: &[Vec<u8>]) {
     });
 }
 
+/// The uncounted bytes are calculated by size classes, and `used_memory` is the allocator's. Too little counts if the two disagree.
+#[test]
+fn stalled_requests_that_exceed_the_limit_evict_keys() {
+    let server = ours(&["--maxmemory", "11mb", "--maxmemory-policy", "allkeys-lru"]);
+    for key in 0..55 {
+        server.int(&["SETRANGE", &key.to_string(), "100000", "x"]);
+    }
+    assert_eq!(server.number("evicted_keys"), 0);
+
+    let unfinished = ["*250\r\n", &format!("$1000\r\n{}\r\n", "x".repeat(1000)).repeat(249)].concat();
+    let clients: Vec<Client> = (0..100).map(|_| server.client()).collect();
+    for client in &clients {
+        client.writer().write_all(unfinished.as_bytes()).unwrap();
+    }
+
+    wait_until(PATIENCE, || server.int(&["DBSIZE"]) < 55);
+}
+
 #[test]
 fn the_deletions_of_evicted_keys_evict_no_further_keys() {
     for appendonly in ["yes", "no"] {
