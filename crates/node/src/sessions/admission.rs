@@ -1,5 +1,7 @@
 //! An introduction comes in, and an answer goes out.
 
+#![expect(clippy::result_large_err, reason = "a refusal is an `Answer` too, so boxing it would not shrink the result")]
+
 use super::doubts::{self, Receipts};
 use super::liveness::{Liveness, Purpose, usable_tie};
 use super::replays::Replays;
