@@ -80,7 +80,11 @@ impl Vouch {
     /// Whether the offer has all writes that are known to be committed. `None` if the offer's replication IDs do not
     /// reach back far enough to tell.
     fn has_committed(&self, own: &Lineage, offer: &Offer) -> Option<bool> {
-        let Some(committed) = self.committed.filter(|_| own.position().is_some()) else { return Some(true) };
+        let Some(committed) = self.committed else { return Some(true) };
+        if own.position().is_none() {
+            return Some(true);
+        }
+
         let History { id, second_id, second_offset, .. } = *own.history();
         let mut ids = [id].into_iter().chain((i128::from(committed) < i128::from(second_offset)).then_some(second_id));
         if ids.clone().any(|id| offer.reaches(id, committed)) {
