@@ -8,7 +8,7 @@ use std::sync::Mutex;
 
 /// jemalloc's options. A long string consists of chunks of 64 KiB, and by default a thread keeps only freed blocks of up
 /// to 32 KiB for itself. Each chunk would then take the arena's lock, and be merged with its neighbours and split again.
-/// The accounts of memory assume size classes (`keyspace::size_class`), and by default jemalloc has none for big blocks.
+/// Memory accounting assumes size classes (`keyspace::size_class`). By default jemalloc has none for big blocks.
 // SAFETY: jemalloc declares this symbol as a weak pointer to a text that ends in a zero, and only reads it.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]

@@ -43,7 +43,8 @@ fn pipe(server: &Server, requests: &[Vec<u8>]) {
     });
 }
 
-/// The uncounted bytes are calculated by size classes, and `used_memory` is the allocator's. Too little counts if the two disagree.
+/// The uncounted bytes are calculated by size classes, and `used_memory` is the allocator's. Too little counts if the
+/// two disagree.
 #[test]
 fn stalled_requests_that_exceed_the_limit_evict_keys() {
     let server = ours(&["--maxmemory", "11mb", "--maxmemory-policy", "allkeys-lru"]);

@@ -152,7 +152,8 @@ impl Finder {
         self.all().find(|watch| watch.address() == address).map(Watch::heard_ms)
     }
 
-    /// The highest epoch that has served. A session must not run in a lower one, whatever answers at the primary's address.
+    /// The highest epoch that has served. A session must not run in a lower one, whatever answers at the primary's
+    /// address.
     pub fn epoch(&self) -> Option<u64> {
         if breaks(Mutant::ForgetsEpochs) {
             return None;

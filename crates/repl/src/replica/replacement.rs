@@ -154,8 +154,8 @@ impl Guard {
         Some(at_risk)
     }
 
-    /// The quorum's word, if it is about the offered data. A primary that is itself a replica can take other data between
-    /// the handshake and its offer, such as that of a group which `FORCE` has founded.
+    /// The quorum's word, if it is about the offered data. A primary that is itself a replica can take other data
+    /// between the handshake and its offer, such as that of a group which `FORCE` has founded.
     fn vouch_for(&self, attempt: u64, offer: &Offer) -> Option<Vouch> {
         let (vouched_attempt, vouch) = self.vouched?;
         let is_same_data = vouch.source_data.is_none_or(|(id, offset)| offer.continues(id, offset));

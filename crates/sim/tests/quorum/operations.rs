@@ -259,7 +259,8 @@ fn restart_empty_and_cut_off(stage: &mut Stage) -> Verdict {
     Ok(())
 }
 
-/// Server 0 has not heard of `FORCE` when it answers the handshake of server 1, and has the forced data when the `PSYNC` arrives.
+/// Server 0 has not heard of `FORCE` when it answers the handshake of server 1, and has the forced data when the
+/// `PSYNC` arrives.
 #[test]
 pub fn a_member_keeps_a_copy_if_its_source_takes_other_data_after_the_handshake() -> Verdict {
     // One of these moments lies between the answer and the `PSYNC`.

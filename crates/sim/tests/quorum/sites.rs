@@ -35,7 +35,8 @@ fn the_worlds_find_a_site_that_stays_outside() {
     assert!(plans.filter_map(finding).any(|violation| violation.what.contains("stays outside")));
 }
 
-/// A redirect leads sessions to the forced primary, which ends before the proxy has asked it. Then the replaced site answers again.
+/// A redirect leads sessions to the forced primary, which ends before the proxy has asked it. Then the replaced site
+/// answers again.
 #[test]
 fn a_proxy_remembers_the_epoch_that_a_redirect_has_led_it_to() {
     use relay::mutants::{Mutant, with};

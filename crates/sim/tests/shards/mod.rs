@@ -33,7 +33,8 @@ fn the_worlds_fail_over_move_keys_and_redirect_their_clients() {
     assert!(all.foundings >= 25 && all.elections >= 10 && all.recoveries >= 15 && all.handoffs >= 5, "{all:?}");
 }
 
-/// A replica wins an election while the operator removes it. The operator must not give its slot to the target of an open move.
+/// A replica wins an election while the operator removes it. The operator must not give its slot to the target of an
+/// open move.
 #[test]
 fn the_slots_of_a_node_that_was_to_be_removed_have_an_owner() {
     kinds::must_hold("shards", 73_001_697..=73_001_697);

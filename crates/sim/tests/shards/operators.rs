@@ -131,7 +131,8 @@ fn the_operators_add_remove_undo_and_are_refused() {
     assert!(all.refused_reshardings >= 10 && all.operator_mishaps >= 20, "{all:?}");
 }
 
-/// A primary is replaced in a freeze, removed and added again. Its new group begins with the epoch that the old one had.
+/// A primary is replaced in a freeze, removed and added again. Its new group begins with the epoch that the old one
+/// had.
 #[test]
 fn a_primary_that_was_replaced_in_a_freeze_may_lead_a_new_group() {
     kinds::must_hold("operators", 73_000_152..=73_000_152);

@@ -244,7 +244,7 @@ impl<'a> Checker<'a> {
     }
 
     /// A group had all slots, and most of them never get an owner here. So the search for their last owners reads each
-    /// earlier cut, and cannot tell if one of those is altered. For a shard, that holds of the cuts at the successor's start.
+    /// earlier cut, and cannot tell if one of those is altered. A shard needs the cuts at the successor's start.
     fn may_hide_owner(&self, plan: &Plan, successor: Successor) -> bool {
         let has_inputs = |name: &Name| self.catalog.entries().iter().any(|entry| name.replaces(&entry.name));
         let is_needed =

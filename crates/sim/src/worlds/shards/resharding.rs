@@ -43,7 +43,8 @@ pub fn fix(world: &World) -> Option<Steps> {
         }
         // A target that restarts may claim the slot by its file, though its group has not committed that. Then nobody owns it.
         let has_restarts = world.stage.servers.iter().any(|server| server.machine.runs > 1);
-        // A node that was to be removed may have won, and is no `owner`. `redis-cli` would find it in the target's view.
+        // A node that was to be removed may have won, and is no `owner`. `redis-cli` would find it in the target's
+        // view.
         let has_owner = world.running(to)?.nodes().any(|node| node.slots().contains(slot));
         (has_restarts && !has_owner).then(|| vec![(to, format!("SETSLOT {slot} NODE {}", id_of(world, to)))])
     })
