@@ -18,6 +18,8 @@ pub enum Mutant {
     VotesNeedDisk,
     /// A stranded primary that has restarted yields to any replica, even to one with older data.
     RestartedPrimaryIsUnfit,
+    /// A stranded primary that refuses its role is still preferred to the replicas.
+    InsistsOnPrimary,
 }
 
 base::mutant_switch!(Mutant);

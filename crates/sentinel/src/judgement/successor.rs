@@ -9,7 +9,7 @@
 //! Nobody takes writes, and A may be the only server with what B has acknowledged. Redis waits 20 seconds longer than
 //! for a dead primary, and then promotes a replica. Here A counts as down after `down-after-milliseconds`. Unless a
 //! replica has more data, the elected leader then *reinstates* A as the primary. The configuration does not change, so
-//! any newer one still wins.
+//! any newer one still wins. If A refuses, as after a failed full sync has dropped its data, a replica is promoted.
 
 use crate::formats::info::{NEVER_LINKED, Role};
 use crate::judgement::{RECENT_PINGS, Watched};
@@ -71,7 +71,8 @@ impl Watched<'_> {
     /// Whether the primary is stranded, and fit to lead again in place of the `best` replica.
     ///
     /// A member of a commit quorum says itself whether it is fit, and fetches what it lacks. Any other server without a
-    /// link since its start has only what it had saved. That is enough if the same is true of the replica.
+    /// link since its start has only what it had saved. That is enough if the same is true of the replica. A server
+    /// that has refused the role is asked again only if no replica is fit.
     pub fn can_be_reinstated(self, best: Option<InstanceId>) -> bool {
         let primary = self.primary();
         let is_fit = if primary.reports.quorum.is_member() {
@@ -81,7 +82,9 @@ impl Watched<'_> {
                 || best.is_some_and(|best| self.has_only_saved_data(best) && !breaks(Mutant::RestartedPrimaryIsUnfit))
         };
 
-        self.is_stranded() && is_fit && !primary.reports.is_loading
+        let gives_way = primary.has_refused_role && best.is_some() && !breaks(Mutant::InsistsOnPrimary);
+
+        self.is_stranded() && is_fit && !gives_way && !primary.reports.is_loading
     }
 
     /// Whether a replica has had no link since its start, and does not show a later history than the primary's.

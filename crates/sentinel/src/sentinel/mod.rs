@@ -22,7 +22,7 @@ use crate::view::instance::{InstanceId, Kind};
 use crate::view::options::Options;
 use crate::watch::reports::Intake;
 use crate::watch::strangers::Strangers;
-use crate::watch::{hellos, peers, polls};
+use crate::watch::{hellos, peers, polls, reports};
 use alloc::format;
 use alloc::string::String;
 use core::net::IpAddr;
@@ -164,8 +164,8 @@ impl Sentinel {
         let Self { cx, links, failovers, repairs, tilt, .. } = self;
         match asked {
             // These concern only the link.
-            Asked::Nothing | Asked::Auth | Asked::NewLogin | Asked::Group | Asked::RoleChange(_) | Asked::Subscribe => {
-            }
+            Asked::Nothing | Asked::Auth | Asked::NewLogin | Asked::Group | Asked::Subscribe => {}
+            Asked::RoleChange(_) => reports::handle_role_change(cx, from, &reply),
             Asked::Ping => polls::handle_pong(cx, links, from, &reply),
             Asked::Info(id) => Intake { cx, links, failovers, repairs, id }.take(reply, !tilt.is_on()),
             Asked::Publish(id) => hellos::handle_published(cx, id, &reply),

@@ -53,6 +53,8 @@ pub(crate) struct Primary {
     pub link_up: bool,
     /// For how long that link has been down.
     pub link_down_ms: u64,
+    /// It has refused a change of its role, and has since neither led, nor had a link, nor restarted.
+    pub has_refused_role: bool,
     /// The epoch of the failover that made this address the primary.
     pub config_epoch: u64,
     pub replicas: Vec<InstanceId>,
@@ -83,6 +85,7 @@ impl Primary {
             follows: None,
             link_up: false,
             link_down_ms: 0,
+            has_refused_role: false,
             config_epoch: 0,
             replicas: Vec::new(),
             replaced_by: None,
@@ -107,6 +110,7 @@ impl Primary {
         self.vote.leader = None;
         self.replaced_by = None;
         self.follows = None;
+        self.has_refused_role = false;
         self.membership = Membership::Unknown;
     }
 }

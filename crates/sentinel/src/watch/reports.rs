@@ -14,6 +14,18 @@ use crate::view::instance::{InstanceId, Kind};
 use alloc::format;
 use alloc::string::String;
 
+/// Takes a reply to the transaction that changes a server's role. Its `SLAVEOF` has the first result.
+///
+/// A server that is busy or loading refuses the whole transaction, which says nothing about its fitness.
+pub(crate) fn handle_role_change(cx: &mut Context, id: InstanceId, reply: &Reply) {
+    if let Reply::Array(results) = reply
+        && let Some(Reply::Error(_)) = results.first()
+        && let Kind::Primary(primary) = &mut cx.view[id].kind
+    {
+        primary.has_refused_role = true;
+    }
+}
+
 /// The parts that one server's reply to INFO concerns.
 pub(crate) struct Intake<'a> {
     pub cx: &'a mut Context,
@@ -84,6 +96,7 @@ impl Intake<'_> {
         match &mut instance.kind {
             Kind::Primary(primary) => {
                 primary.reports.restarted_at = Some(now);
+                primary.has_refused_role = false;
                 primary.data_loss.restarted(earlier_replid, gone_at, now);
                 if primary.options.reboot_down_after_ms != 0 {
                     primary.rebooted_at = Some(now);
@@ -170,6 +183,9 @@ impl Intake<'_> {
         primary.follows = if is_replica { report.primary_host.clone().zip(report.primary_port) } else { None };
         primary.link_down_ms = report.link_down_ms;
         primary.link_up = report.link_up == Some(true);
+        if !is_replica || primary.link_up {
+            primary.has_refused_role = false;
+        }
 
         // A handover shows only in the reports of both servers.
         if let Some(replica) = Watched::of(self.cx, self.links, self.id).followed_replica()

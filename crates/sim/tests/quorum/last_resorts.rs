@@ -120,7 +120,27 @@ fn an_abandoned_voter_remembers_the_fence_through_a_restart() -> Verdict {
 /// The abandoned primary has the greater offset, but only the forced server may stand.
 #[test]
 fn sentinels_propose_a_forced_server_that_was_told_to_follow_the_abandoned_primary() -> Verdict {
-    let mut stage = Stage::new(Plan { sentinels: Sentinels::Ours, ..Plan::quiet(3, 3, ALWAYS) })?;
+    let mut stage = strand_a_forced_server(Sentinels::Ours)?;
+    stage.await_leader(2)?;
+    stage.end()
+}
+
+/// Sentinels that see no `quorum_can_stand` learn it from the refusal.
+#[test]
+fn sentinels_give_up_an_abandoned_primary_that_refuses_its_role() -> Verdict {
+    use sentinel::mutants::{Mutant, with};
+
+    let mut stage = strand_a_forced_server(Sentinels::Unaware)?;
+    let leads = with(Mutant::InsistsOnPrimary, || stage.run_until(20_000, 10, |world| world.is(2, State::Leading)));
+    assert!(!leads);
+
+    stage.await_leader(2)?;
+    stage.end()
+}
+
+/// Leaves the forced server 2 and the abandoned primary 1 following each other.
+fn strand_a_forced_server(sentinels: Sentinels) -> Verdict<Stage> {
+    let mut stage = Stage::new(Plan { sentinels, ..Plan::quiet(3, 3, ALWAYS) })?;
     stage.run_for(3000);
     stage.split(&[0, 1], &[2]);
     // After this election, the replication IDs do not show which history is the later one.
@@ -137,9 +157,7 @@ fn sentinels_propose_a_forced_server_that_was_told_to_follow_the_abandoned_prima
     stage.heal_network();
     stage.wait(|world| world.report(1).is_some_and(|report| !report.can_stand))?;
     stage.order(1, Order::Follow(2));
-
-    stage.await_leader(2)?;
-    stage.end()
+    Ok(stage)
 }
 
 #[test]

@@ -116,6 +116,51 @@ fn replicated_writes_survive_a_successor_that_dies_right_after_failover() {
     assert!(bad.is_empty(), "{bad:#?}");
 }
 
+/// While the sentinels are away, the primary hands over, falls behind, and drops its data for a full sync. Its successor
+/// dies during that sync. Returns whether the third server, which has the only data left, gets the role.
+fn promotes_a_replica_of_the_emptied_primary() -> bool {
+    let mut world = written(3);
+    for server in [1, 0] {
+        world.group.servers[server].settings.data_policy = repl::DataPolicy::FlushBeforeLoad;
+        world.group.servers[server].settings.backlog_bytes = 300;
+        world.crash_server(server, true);
+        world.start_server(server, Disk::Whole);
+        world.run_for(3000);
+    }
+    assert_eq!(agreed(&mut world, 10_000), 0);
+
+    for node in 0..3 {
+        world.crash_sentinel(node, true);
+    }
+    world.hand_over(0, 1, 5000);
+    assert!(world.run_until_so(1000, |w| w.is_linked(0) && w.is_linked(2)));
+
+    // The mask has the three sentinels first.
+    let successor = 1 << 4;
+    world.partition(successor, false, false);
+    world.run_for(world.plan.replication_timeout_ms + 2000);
+    for _ in 0..2000 {
+        world.write(1).flatten().expect("it is the primary");
+    }
+    world.run_for(1000);
+    world.heal_network();
+    assert!(world.run_until_so(10_000, |w| w.writes_of(0).next().is_none()), "the full sync drops the data");
+    world.crash_server(1, true);
+
+    for node in 0..3 {
+        world.start_sentinel(node);
+    }
+    world.run_until_so(60_000, |w| w.believed_primary() == 2 && w.group.accepts_writes(2))
+}
+
+#[test]
+fn a_stranded_primary_that_refuses_its_role_gives_way_to_a_replica() {
+    use sentinel::mutants::{Mutant, with};
+
+    assert!(promotes_a_replica_of_the_emptied_primary());
+    assert!(!with(Mutant::InsistsOnPrimary, promotes_a_replica_of_the_emptied_primary));
+}
+
 #[test]
 fn sentinels_that_restart_with_the_primary_still_save_the_data() {
     for restarted in [2, 3] {
