@@ -43,7 +43,7 @@ pub const PARTS: &[Part] = &[
     part("messaging", 2, &["messaging", "--quick", "--only", "XADD,XREAD,PUBLISH"]),
     part("replicas", 2, &["replicas", "--quick", "--full-speed-only"]),
     part("scrapes", 1, &["scrapes"]),
-    part("latency", 2, &["latency", "--quick"]),
+    part("latency", 9, &["latency", "--quick"]),
     part("load", 1, &["durability", "--quick", "--only", "load"]),
 ];
 
