@@ -260,7 +260,8 @@ pub const RECOVERY: Section = section(
     super::parts::RECOVERY.name,
     "Recovery of a group",
     "Rekindle runs as `rekindle init` sets it up, with the default timers. Unless the command says otherwise, the group has\n\
-     4 million keys with 200 random bytes each, and gets 300 small writes a second. Its three servers share the cores and one disk.\n\
+     4 million keys with 200 random bytes each, and gets 300 small writes a second. Its three servers share the cores and one disk,\n\
+     so a replica that stores a full sync also delays the writers.\n\n\
      The killed primary has a write that no other server has. A recovery lasts from the fault until the server is a voter again and has\n\
      stored its data. After each one, all servers had every acknowledged write.\n\n\
      Sizes are those of the server with the most, in relation to the data as a file. [bench/README.md](README.md#recovery) has the method.",
