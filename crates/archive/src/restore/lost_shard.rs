@@ -72,10 +72,19 @@ fn find_lost_shards(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Result
         let Some(slots) = &part.slots else { continue };
         let Some(begun_ms) = begun_ms(catalog, part.route.end()) else { continue };
 
-        for FormerOwner { position, slots, until_ms } in former_owners(store, catalog, slots.clone(), begun_ms)? {
+        for FormerOwner { position, mut slots, until_ms } in former_owners(store, catalog, slots.clone(), begun_ms)? {
             let heirs = heir_ids(catalog, position);
             let continues = |end: Position| heirs.contains(&end.id);
             if continues(part.route.end()) {
+                continue;
+            }
+
+            // While a slot moves key by key, the plan has it from both chains.
+            let kept = plan.parts.iter().filter(|other| continues(other.route.end()));
+            for slot in kept.filter_map(|other| other.slots.as_ref()).flat_map(SlotSet::iter) {
+                slots.remove(slot);
+            }
+            if slots.is_empty() {
                 continue;
             }
 
@@ -95,7 +104,7 @@ fn find_lost_shards(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Result
 }
 
 /// Whether the cuts after a time show that a chain which ended at `ended_ms` has moved these slots away. The search
-/// ends once another chain has one of them.
+/// ends once another chain alone has one of them.
 ///
 /// The chain's shard may be alive, because the source of a move stores nothing if its slots had no keys. Or the next
 /// owner ran beside it, and the first cut after their move came late.
@@ -112,12 +121,15 @@ fn has_handed_over(
     let mut taken = SlotSet::EMPTY;
     for period in periods_of_cuts(catalog).into_iter().filter(|period| period.last_ms > after_ms) {
         read_cuts(store, period, &mut |cut| {
+            let is_moving =
+                |slot| cut.shares.iter().any(|share| is_of_chain(share.position) && share.slots.contains(slot));
+
             for share in cut.shares.iter().filter(|share| share.seen_ms > after_ms) {
                 if is_of_chain(share.position) {
                     is_seen = true;
                 } else if overlap(&share.slots, slots) {
                     let mut is_first = false;
-                    for slot in share.slots.iter().filter(|slot| slots.contains(*slot)) {
+                    for slot in share.slots.iter().filter(|slot| slots.contains(*slot) && !is_moving(*slot)) {
                         is_first |= taken.insert(slot);
                     }
                     successors.extend(is_first.then_some(share.position));

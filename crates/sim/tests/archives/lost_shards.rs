@@ -228,3 +228,54 @@ fn a_new_shard_does_not_replace_one_that_was_removed_before_an_undone_conversion
     assert_eq!(plan.parts.len(), 2);
     assert_eq!(successor(&store, &catalog, &plan, &|_| Vec::new()), None);
 }
+
+/// The idle old shard has begun to move a slot without keys. It is sampled just before the new shard's base, and
+/// then not until the step `heard`. The move ends four steps later.
+fn record_open_move_from_idle_shard(heard: i64) -> Memory {
+    let mut archiver = Directed::new(Scope::Shard);
+    let all: SlotSet = (0..SLOTS as Slot).collect();
+
+    for step in 1..=END {
+        let now = time(step);
+        let is_moved = step >= heard + 4;
+        let mut sample = |shard: u8, position: Position, slots: Slots| {
+            let id = ShardId(shard.into());
+            if step == if shard == NEW { REBUILD } else { 1 } {
+                archiver.add_shard(now, id, position);
+            } else if shard != OLD {
+                archiver.core.handle_bytes(now, id, WRITE).unwrap();
+            }
+            let slots = Slots { assigned: all.clone(), ..slots };
+            archiver.core.handle_sample(now, id, Sample { asked_ms: now.ms, answered_ms: now.ms, position, slots });
+        };
+
+        let mut old = Slots { owned: (Slot::from(is_moved)..100).collect(), ..Slots::default() };
+        let mut new = Slots { owned: (0..Slot::from(is_moved)).collect(), ..Slots::default() };
+        if step >= REBUILD - 1 && !is_moved {
+            old.migrating.insert(0, Some(ShardId(NEW.into())));
+            new.importing.insert(0);
+        }
+
+        if !(REBUILD + 1..heard).contains(&step) {
+            sample(OLD, position(OLD, 1), old);
+        }
+        if step >= REBUILD {
+            sample(NEW, position(NEW, step), new);
+        }
+        sample(OTHER, position(OTHER, step), Slots { owned: slots_of(OTHER), ..Slots::default() });
+        archiver.core.handle_tick(now);
+    }
+    archiver.into_store()
+}
+
+#[test]
+fn an_idle_shard_is_not_lost_while_cuts_have_its_slot_from_both_ends_of_a_move() {
+    for heard in [REBUILD + 1, REBUILD + 8, END + 1] {
+        let store = record_open_move_from_idle_shard(heard);
+        let catalog = Catalog::load(&store).unwrap();
+        let latest = View::new(&store, catalog.without(&[])).plan(Goal::Latest, None).unwrap();
+
+        assert_eq!(latest.parts.len(), 3, "{heard}");
+        assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), [], "{heard}");
+    }
+}
