@@ -157,6 +157,9 @@ impl Member {
             }
             Event::Replication(repl::Event::Cluster(order)) if !shard::obeys(&quorum.role_state, &order) => {}
             Event::Replication(mut event) => {
+                if let repl::Event::Cluster(order) = &event {
+                    shard::note_order(&mut quorum.role_state, order);
+                }
                 if let repl::Event::LinkOpened { attempt, identity } = &mut event
                     && *attempt == cx.node.attempt()
                 {

@@ -330,6 +330,8 @@ pub enum Mutant {
     QuorumElectsRemoved,
     /// A spare that has resumed from the former primary stays its replica.
     QuorumStaysBehindOldPrimary,
+    /// A member that the cluster bus has led away from its primary does not return in the same epoch.
+    QuorumStaysWhereBusSays,
     /// A primary chooses its voters by priority alone.
     QuorumIgnoresZones,
     /// A poll does not wait for a distant voter with a better priority.

@@ -133,7 +133,7 @@ const WITH_CLIENTS: &[Directed] = &[
     (Mutant::TrustsViewOverOwnership, whole::a_winner_goes_on_with_the_move_of_its_predecessor, "has lost write"),
     (Mutant::YieldsOwnedSlots, whole::a_winner_keeps_its_slots_against_a_greater_epoch, NO_AGREEMENT),
     (Mutant::TakesLateKeys, whole::keys_that_come_late_overwrite_nothing, "has lost write"),
-    (Mutant::FollowsAbandonedPrimary, whole::a_forced_shard_serves_and_the_old_side_joins_it, "does not serve"),
+    (Mutant::FollowsAbandonedPrimary, whole::the_bus_sends_no_spare_to_an_abandoned_primary, "does not serve"),
     (Mutant::KeepsForgottenPrimary, outsiders::a_forgotten_node_that_wins_is_deposed, NO_AGREEMENT),
     (Mutant::RejoinsAfterReset, outsiders::a_reset_lasts_through_a_restart, "was reset"),
     (Mutant::NeedsOtherShards, whole::a_shard_serves_while_the_other_is_down, "does not serve"),

@@ -367,6 +367,11 @@ const BY_SCENARIO: &[Directed] = &[
         crate::shards::outsiders::a_removed_node_stays_out_through_a_rolling_restart,
         "is forgotten",
     ),
+    (
+        Mutant::QuorumStaysWhereBusSays,
+        crate::shards::conversions::a_spare_that_the_bus_has_misled_returns_to_the_primary,
+        "the conversion does not get past",
+    ),
     (Mutant::QuorumLeadsUnconverted, crate::shards::conversions::a_laggard_stands_back, "leads a shard"),
     (Mutant::QuorumWinsUnconverted, crate::shards::conversions::a_laggard_stands_back, "leads a shard"),
     (Mutant::QuorumReadsUnconverted, crate::shards::conversions::a_laggard_stands_back, "answers reads"),

@@ -255,6 +255,12 @@ pub fn a_forced_shard_serves_and_the_old_side_joins_it() -> Verdict {
     force_shard(84, Order::ForceAnyway, false)
 }
 
+/// A poll would lead a misled spare back, and so hide that the bus has sent it to the abandoned primary.
+#[test]
+pub fn the_bus_sends_no_spare_to_an_abandoned_primary() -> Verdict {
+    mutants::with(Mutant::QuorumStaysWhereBusSays, a_forced_shard_serves_and_the_old_side_joins_it)
+}
+
 fn force_shard(seed: u64, order: Order, is_spare_late: bool) -> Verdict {
     /// Far fewer than the clients send in the six seconds until the cut ends, and more than fit into the rest of the run.
     const WRITES_MIN: u64 = 20;

@@ -175,6 +175,13 @@ impl Follower {
         self.led_from = None;
     }
 
+    /// The cluster bus chooses the server's source. Its news may be older than the group's, so a poll may lead back.
+    pub fn note_bus_choice(&mut self) {
+        if !breaks(Mutant::QuorumStaysWhereBusSays) {
+            self.last_followed = None;
+        }
+    }
+
     pub fn note_followed_address(&mut self, address: HostPort) {
         self.followed_address = Some(address);
         self.chained_ms = None;

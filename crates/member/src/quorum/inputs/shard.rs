@@ -75,6 +75,15 @@ pub(crate) fn obeys(role_state: &RoleState, order: &ClusterOrder) -> bool {
     }
 }
 
+/// Notes an order of the cluster bus that the server obeys.
+pub(crate) fn note_order(role_state: &mut RoleState, order: &ClusterOrder) {
+    if let ClusterOrder::Follow { keeps_history: true, .. } = order
+        && let Role::Follower(follower, _) = &mut role_state.role
+    {
+        follower.note_bus_choice();
+    }
+}
+
 pub(crate) fn carry_out(role_state: &mut RoleState, now: Now, order: ShardOrder, cx: &mut Context) {
     match order {
         ShardOrder::Record { epoch, number, ownership } => {
