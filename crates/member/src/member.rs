@@ -508,7 +508,7 @@ impl Member {
     /// Whether [`Member::commit`] and [`Member::note_running`] read their `boot_ms`.
     #[inline]
     pub fn needs_boot_clock(&self) -> bool {
-        self.quorum.is_active()
+        self.quorum.needs_boot_clock()
     }
 
     /// The longest wait for a commit quorum among the replies that were released since the last call, nanoseconds.

@@ -232,6 +232,8 @@ pub enum Mutant {
     QuorumTakesRefusalForEndOfLease,
     /// A primary runs writes as soon as it wakes from a freeze.
     QuorumWritesAfterGap,
+    /// A primary misses a gap that begins in the round in which it has founded its group.
+    QuorumMissesFirstGap,
     /// It appends heartbeats then.
     QuorumBeatsAfterGap,
     /// It runs reads then.

@@ -89,6 +89,8 @@ pub(crate) struct Quorum {
     awake_ms: FreshTime,
     /// The lease clock, as read after the last batch.
     boot_ms: BootTime,
+    /// The same clock at the last [`Quorum::note_running`]. A primary's first gap begins before it has the role.
+    ran_ms: Option<BootTime>,
 }
 
 impl Quorum {
@@ -114,6 +116,7 @@ impl Quorum {
             round_ms: FreshTime::default(),
             awake_ms: FreshTime::default(),
             boot_ms: BootTime::default(),
+            ran_ms: None,
         }
     }
 
@@ -126,6 +129,12 @@ impl Quorum {
             || self.role_state.has_news
             || self.role_state.gives_up
             || self.role_state.farewell_until_ms.is_some()
+    }
+
+    /// Whether the server is in a group, or may found one in this round.
+    #[inline]
+    pub fn needs_boot_clock(&self) -> bool {
+        self.is_active() || self.role_state.size > 0
     }
 
     /// How long the driver may wait, milliseconds.
@@ -620,8 +629,9 @@ impl Quorum {
     /// See [`Member::note_running`](crate::Member::note_running).
     #[inline]
     pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
+        let before_ms = self.ran_ms.replace(boot_ms);
         let Role::Leader(leader) = &mut self.role_state.role else { return true };
-        leader.note_running(boot_ms)
+        leader.note_running(before_ms, boot_ms)
     }
 
     /// The offset and the probe that this round's replies wait for, if any. `boot_ms` was read after the batch.

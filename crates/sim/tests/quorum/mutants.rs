@@ -115,6 +115,7 @@ const BY_SCENARIO: &[Directed] = &[
         "not linearizable",
     ),
     (Mutant::QuorumWritesAfterGap, waking::a_deposed_primary_runs_no_write_that_has_waited_for_it, WRITES_AFTER_FREEZE),
+    (Mutant::QuorumMissesFirstGap, waking::a_founder_notices_a_freeze_right_after_its_record, WRITES_AFTER_FREEZE),
     (Mutant::QuorumReadsAfterGap, waking::slow_reads_without_a_pause_starve_no_write, "starve"),
     (Mutant::QuorumBeatsAfterGap, waking::a_deposed_primary_appends_no_heartbeat, "needs a rollback"),
     (Mutant::QuorumClockBeforeBatch, scenarios::a_lease_ends_during_a_freeze_before_the_batch, "not linearizable"),

@@ -620,8 +620,8 @@ impl Leader {
 
     /// Rule 67: the event loop runs. Returns false after a gap.
     #[inline]
-    pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
-        let is_on_time = self.waking.note_running(boot_ms);
+    pub fn note_running(&mut self, before_ms: Option<BootTime>, boot_ms: BootTime) -> bool {
+        let is_on_time = self.waking.note_running(before_ms, boot_ms);
         if !is_on_time {
             self.waking.await_probe(boot_ms, self.probes.next_number());
         }

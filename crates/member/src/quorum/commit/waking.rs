@@ -5,6 +5,7 @@
 
 use crate::clocks::BootTime;
 use crate::quorum::timers::Timer;
+use repl::mutants::{Mutant, breaks};
 
 /// Notices a primary's gaps, by the clock of leases: the steady clock misses a suspended machine.
 #[derive(Debug, Default)]
@@ -15,10 +16,14 @@ pub struct Waking {
 }
 
 impl Waking {
-    /// The event loop runs. Returns false after a gap.
+    /// The event loop runs, and has last run at `before_ms`, perhaps in another role. Returns false after a gap.
     #[inline]
-    pub fn note_running(&mut self, boot_ms: BootTime) -> bool {
-        self.ran_ms.replace(boot_ms).is_none_or(|ran_ms| boot_ms - ran_ms < Timer::Gap.ms())
+    pub fn note_running(&mut self, before_ms: Option<BootTime>, boot_ms: BootTime) -> bool {
+        let is_first = self.ran_ms.replace(boot_ms).is_none();
+        if is_first && breaks(Mutant::QuorumMissesFirstGap) {
+            return true;
+        }
+        before_ms.is_none_or(|before_ms| boot_ms - before_ms < Timer::Gap.ms())
     }
 
     pub fn await_probe(&mut self, boot_ms: BootTime, number: u64) {
