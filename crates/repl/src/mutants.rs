@@ -334,6 +334,8 @@ pub enum Mutant {
     QuorumStaysBehindOldPrimary,
     /// A member that the cluster bus has led away from its primary does not return in the same epoch.
     QuorumStaysWhereBusSays,
+    /// A server that has left its group, and waits for another, does not repeat a failed removal of its voter file.
+    QuorumKeepsFileAfterLeaving,
     /// A primary chooses its voters by priority alone.
     QuorumIgnoresZones,
     /// A poll does not wait for a distant voter with a better priority.

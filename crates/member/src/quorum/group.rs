@@ -815,7 +815,9 @@ impl Quorum {
         let is_awake = now_ms - self.awake_ms >= Timer::Stall.ms() && now_ms - self.round_ms <= Timer::Stall.ms();
         let local = &mut self.role_state.local;
         // Keep a damaged voter file: nothing else stops the next start from serving outside its group.
-        if local.affiliation.is_bound() || self.role_state.intent != Intent::AwaitGroup {
+        // The file of a group that this run has left must go, even if the server now waits for another.
+        let awaits_group = !local.affiliation.is_bound() && self.role_state.intent == Intent::AwaitGroup;
+        if !awaits_group || local.identity.has_failed_store() {
             local.store_changes(now_ms, aof, cx);
         }
 

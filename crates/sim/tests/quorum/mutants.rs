@@ -373,6 +373,11 @@ const BY_SCENARIO: &[Directed] = &[
         crate::shards::conversions::a_spare_that_the_bus_has_misled_returns_to_the_primary,
         "the conversion does not get past",
     ),
+    (
+        Mutant::QuorumKeepsFileAfterLeaving,
+        crate::shards::outsiders::a_reset_on_a_read_only_disk_lasts_once_the_disk_works,
+        "was reset",
+    ),
     (Mutant::QuorumLeadsUnconverted, crate::shards::conversions::a_laggard_stands_back, "leads a shard"),
     (Mutant::QuorumWinsUnconverted, crate::shards::conversions::a_laggard_stands_back, "leads a shard"),
     (Mutant::QuorumReadsUnconverted, crate::shards::conversions::a_laggard_stands_back, "answers reads"),

@@ -1,6 +1,7 @@
 //! Nodes that were removed from a cluster of commit quorums.
 
 use super::scenarios::{Verdict, count, fault};
+use sim::disk;
 use sim::quorum::{FaultKind, Loss, Order, Persistence};
 use sim::shards::{Exit, Fault, Kind, Plan, Target, run};
 
@@ -51,6 +52,17 @@ pub fn a_reset_lasts_through_a_restart() -> Verdict {
         }
     }
     Ok(())
+}
+
+/// The reset cannot remove the voter file. The disk then recovers, and the node restarts.
+#[test]
+pub fn a_reset_on_a_read_only_disk_lasts_once_the_disk_works() -> Verdict {
+    let faults = [
+        Fault { ms: 500, ..fault(0, Target::Any(1), Kind::Strike(FaultKind::Disk(disk::Fault::ReadOnly))) },
+        fault(100, Target::Any(1), Kind::Expel(Exit::Reset)),
+        fault(3000, Target::Any(1), Kind::Strike(FaultKind::Crash(Loss::Process))),
+    ];
+    recovers(Plan::quiet(&[4], 3), &faults)
 }
 
 #[test]

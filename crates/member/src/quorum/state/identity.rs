@@ -59,6 +59,8 @@ struct OnDisk {
     storing: Option<Option<VoterFile>>,
     /// The number of earlier stores that have not ended. Their outcomes say nothing about `storing`.
     superseded: u32,
+    /// The last store has failed.
+    has_failed: bool,
     retry_ms: FreshTime,
 }
 
@@ -93,6 +95,7 @@ impl Identity {
             promised: 0,
             storing: None,
             superseded: 0,
+            has_failed: false,
             retry_ms: FreshTime::EARLIEST,
         };
 
@@ -502,6 +505,11 @@ impl Identity {
         self.disk.known = None;
     }
 
+    /// Whether the last change of the voter file has failed. That may have been its removal.
+    pub fn has_failed_store(&self) -> bool {
+        self.disk.has_failed && !breaks(Mutant::QuorumKeepsFileAfterLeaving)
+    }
+
     pub fn is_storing(&self) -> bool {
         self.disk.storing.is_some()
     }
@@ -549,6 +557,7 @@ impl Identity {
         }
 
         let Some(file) = self.disk.storing.take() else { return false };
+        self.disk.has_failed = !is_stored;
         if !is_stored {
             self.disk.known = None;
             self.disk.retry_ms = now_ms + Timer::StoreRetry.ms();
