@@ -181,3 +181,9 @@ fn the_latest_data_may_lack_other_shards_until_the_archiver_has_caught_up_with_t
         assert_eq!(view.catalog().may_lack_other_shards(position(50), plan.at_ms), may_lack, "{has_caught_up}");
     }
 }
+
+/// A save from the time of the shard would have half of a move, and be stored as the group's base.
+#[test]
+fn no_save_outlasts_the_restart_of_a_conversion() {
+    sim::kinds::must_hold("archives", 77_000_632..=77_000_632);
+}

@@ -83,6 +83,8 @@ pub struct Primary {
     pub id: ReplicationId,
     /// The history before the last failover, and where this one has left it.
     pub second: Option<Position>,
+    /// The end of the stream at the last conversion, which restarts the server.
+    restart_offset: u64,
     pub stream: Vec<u8>,
     pub units: Vec<Unit>,
     pub down_until_ms: i64,
@@ -101,6 +103,7 @@ impl Primary {
             epoch: 0,
             id: new_id(rng),
             second: None,
+            restart_offset: 0,
             stream: Vec::new(),
             units: vec![Unit { end: 0, is_write: false, at_ms: 0, data: Data::new() }],
             down_until_ms: 0,
@@ -117,10 +120,11 @@ impl Primary {
         &self.units.last().unwrap().data
     }
 
-    /// The last unit in a save that began at this time, or at the promotion if that was later.
+    /// The last unit in a save that began at this time, or at the promotion or restart if that was later.
     pub fn saved_unit(&self, began_ms: i64) -> &Unit {
         let promotion = self.second.map_or(0, |second| second.offset);
-        self.units.iter().rfind(|unit| unit.at_ms <= began_ms || unit.end <= promotion).unwrap()
+        let earliest = promotion.max(self.restart_offset);
+        self.units.iter().rfind(|unit| unit.at_ms <= began_ms || unit.end <= earliest).unwrap()
     }
 
     fn takes_writes(&self, now_ms: i64) -> bool {
@@ -249,6 +253,7 @@ impl Source {
         self.is_cluster = !self.is_cluster;
         self.network = None;
         self.primaries[0].down_until_ms = down_until_ms;
+        self.primaries[0].restart_offset = self.primaries[0].position().offset;
     }
 
     /// Adds an empty shard under a number that is free. Returns whether that is a removed shard's number.
