@@ -85,10 +85,22 @@ impl Catalog {
 
     /// The same. Without `counts_own_start`, a shard's object that begins at the position is left out.
     fn last_shard_start_ms(&self, position: Position, counts_own_start: bool) -> Option<i64> {
+        self.last_objects_as_shard(position, counts_own_start).next().map(|name| name.period().first_ms)
+    }
+
+    /// Whether the archiver has kept up with a shard on the way to a position, with no proof since that the shard had become a whole
+    /// server. That archiver has made cuts, so only retention explains their absence. It deletes the other shards with them.
+    pub(crate) fn has_kept_up_with_shard(&self, position: Position, counts_own_start: bool) -> bool {
+        let is_timely_segment = |name: Name| matches!(name, Name::Segment(segment) if segment.period.is_timely);
+        self.last_objects_as_shard(position, counts_own_start).any(is_timely_segment)
+    }
+
+    /// The objects of a shard on the way to a position, from the last one back to a base or timely segment of a whole server.
+    fn last_objects_as_shard(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = Name> {
         let start = |name: Name| match name {
-            Name::Base(base) => Some((base.position, base.at_ms, base.scope)),
+            Name::Base(base) => Some((base.position, name, base.scope)),
             Name::Segment(segment) if segment.scope == Scope::Shard || segment.period.is_timely => {
-                Some((segment.first(), segment.period.first_ms, segment.scope))
+                Some((segment.first(), name, segment.scope))
             }
             Name::Segment(_) | Name::Cuts(_) => None,
         };
@@ -96,10 +108,10 @@ impl Catalog {
         if !counts_own_start {
             starts.retain(|(start, _, scope)| *scope == Scope::Server || start.offset < position.offset);
         }
-        starts.sort_by_key(|(start, first_ms, _)| (start.offset, *first_ms));
+        starts.sort_by_key(|(start, name, _)| (start.offset, name.period().first_ms));
 
-        let (_, first_ms, scope) = starts.into_iter().rfind(|(start, ..)| self.leads(*start, position))?;
-        (scope == Scope::Shard).then_some(first_ms)
+        let on_the_way = starts.into_iter().rev().filter(move |(start, ..)| self.leads(*start, position));
+        on_the_way.take_while(|(.., scope)| *scope == Scope::Shard).map(|(_, name, _)| name)
     }
 
     /// Whether a shard of another chain than that of `position` has an object within these times.

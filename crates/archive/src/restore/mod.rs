@@ -463,7 +463,7 @@ impl<'a> View<'a> {
         let is_partial = |group: &Plan| self.catalog.may_lack_other_shards_before(write, group.at_ms);
         let group = self.plan_end(write).filter(|group| !group.as_ref().is_ok_and(is_partial));
         match (self.plan_cluster_before(write, at_ms), group) {
-            (Err(Refusal::NotOffered(_)), Some(group)) => group,
+            (Err(Refusal::NotOffered(_)), Some(group)) if !self.catalog.has_kept_up_with_shard(write, false) => group,
             (Ok(cluster), Some(Ok(group))) if cluster.parts.iter().all(|part| part.at_ms <= group.at_ms) => Ok(group),
             (outcome, _) => outcome,
         }
@@ -472,7 +472,8 @@ impl<'a> View<'a> {
     /// Plans the data before a write that was archived as a group's.
     ///
     /// After an undone conversion, late segments may have writes from the time of the cluster. If that had other
-    /// shards, this chain may lack their keys, so the plan goes back to the last cut.
+    /// shards, this chain may lack their keys, so the plan goes back to the last cut. Once retention has deleted
+    /// that cut, nothing shows whether there were other shards, and there is no plan.
     fn plan_group_before(&self, write: Position, at_ms: i64) -> Result<Plan, Refusal> {
         let Some(since_ms) = self.catalog.last_seen_as_shard_ms(write) else {
             return self.single(write, at_ms, i64::MAX);
@@ -484,7 +485,9 @@ impl<'a> View<'a> {
             Ok(plan) if !has_other_shard && !plan.ends().into_iter().any(is_other) => {
                 self.single(write, at_ms, i64::MAX)
             }
-            Err(Refusal::NotOffered(_)) if !has_other_shard => self.single(write, at_ms, i64::MAX),
+            Err(Refusal::NotOffered(_)) if !has_other_shard && !self.catalog.has_kept_up_with_shard(write, true) => {
+                self.single(write, at_ms, i64::MAX)
+            }
             outcome => outcome,
         }
     }

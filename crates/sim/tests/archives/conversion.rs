@@ -6,6 +6,7 @@ use archive::mutants::{self, Mutant};
 use archive::name::Base;
 use archive::object::Writer;
 use archive::restore::{Goal, Plan, Refusal, View};
+use archive::store::Entry;
 use archive::upkeep::{RetentionNeeds, Upkeep};
 use archive::{Name, Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
@@ -154,6 +155,16 @@ fn a_late_write_after_an_undone_conversion_goes_back_to_the_last_cut_if_there_we
     assert!(plan.parts.iter().all(|part| part.at_ms == time(20).ms), "{plan:?}");
 
     assert_eq!(plan_before_late_write(false).ends(), [position(30)]);
+}
+
+#[test]
+fn a_late_write_after_an_undone_conversion_is_refused_once_the_cuts_and_the_other_shard_have_expired() {
+    let store = late_archiver(true).stop(time(50));
+    let is_kept = |entry: &Entry| entry.name.end().is_some_and(|(end, _)| end.id == position(0).id);
+    let catalog = Catalog::new(Catalog::load(&store).unwrap().entries().iter().copied().filter(is_kept));
+
+    let plan = View::new(&store, catalog).plan(Goal::Before(position(30)), None);
+    assert!(matches!(plan, Err(Refusal::NotOffered(_))), "{plan:?}");
 }
 
 /// One archiver stores a write as a shard's. The other is late, and stores the stream up to that write as a group's.

@@ -9,6 +9,7 @@ use archive::error::Fault;
 use archive::lost_shard::{LostShard, lost_shards};
 use archive::moments::Span;
 use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_cuts, read_steps};
+use archive::store::Entry;
 use archive::tips::Tip;
 use archive::{Name, Position, ReplicationId, SLACK_MS, Scope, Store};
 use base::rng::Rng;
@@ -343,9 +344,17 @@ impl<'a> Checker<'a> {
         // An archiver that is behind when a conversion is undone stores the shard's last writes as a group's.
         let may_be_shard =
             segment.scope == Scope::Shard || (!segment.period.is_timely && self.source.primaries.len() > 1);
+        let is_earlier = |entry: &&Entry| entry.name.period().first_ms < segment.period.first_ms;
+        let has_cut = self.catalog.entries().iter().filter(is_earlier).any(|entry| matches!(entry.name, Name::Cuts(_)));
+        let was_shard =
+            self.catalog.segments().any(|own| own.scope == Scope::Shard && self.catalog.leads(own.last(), write));
         let restored = match self.restore(Goal::Before(write), seen) {
             // A cluster has no cut before the first write that it stores.
             Err(Broken::Refused(_, Refusal::NotOffered(_))) if may_be_shard => return Ok(()),
+            // Only a cut shows that a shard was the only one.
+            Err(Broken::Refused(_, Refusal::NotOffered(_))) if was_shard && !segment.period.is_timely && !has_cut => {
+                return Ok(());
+            }
             outcome => outcome?,
         };
         for (plan, data) in restored {
