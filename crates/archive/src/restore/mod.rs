@@ -171,7 +171,7 @@ impl<'a> View<'a> {
     pub fn plan(&mut self, goal: Goal, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
         loop {
             let outcome = match goal {
-                Goal::Latest => self.plan_latest(chain),
+                Goal::Latest => self.plan_latest(chain).and_then(|plan| self.as_repeatable(plan)),
                 Goal::Time(at_ms) => self.plan_time(at_ms, chain),
                 Goal::Before(position) => self.plan_before(position),
                 Goal::Cut(at_ms) => self.plan_cut(at_ms),
@@ -252,6 +252,26 @@ impl<'a> View<'a> {
             }
         }
         if chains.len() > 1 { Err(Refusal::Ambiguous(chains)) } else { Ok(candidates.pop().map(|(name, _)| name)) }
+    }
+
+    /// An interrupted restore names a group's latest data by the write after it. If that data may lack other shards, and a new conversion
+    /// follows it, that name stands for the last cut. So the first run takes that cut too.
+    fn as_repeatable(&self, latest: Plan) -> Result<Plan, Refusal> {
+        let Some(group) = latest.parts.iter().find(|part| part.slots.is_none()) else { return Ok(latest) };
+        let end = group.route.end();
+        let is_converted_again = self
+            .catalog
+            .segments()
+            .any(|segment| segment.id == end.id && (segment.start..segment.end).contains(&end.offset));
+        if !is_converted_again || !self.catalog.may_lack_other_shards_before(end, latest.at_ms) {
+            return Ok(latest);
+        }
+
+        let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
+        match cuts.max_by_key(|period| period.last_ms) {
+            Some(period) => self.plan_latest_cut(period),
+            None => Ok(latest),
+        }
     }
 
     fn plan_latest(&self, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {

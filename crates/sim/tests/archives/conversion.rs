@@ -198,3 +198,19 @@ fn the_latest_data_may_lack_other_shards_until_the_archiver_has_caught_up_with_t
 fn no_save_outlasts_the_restart_of_a_conversion() {
     sim::kinds::must_hold("archives", 77_000_632..=77_000_632);
 }
+
+/// The archiver is still late when the group is converted again, and the new cluster has no cut yet.
+#[test]
+fn the_latest_data_between_two_conversions_is_the_same_for_a_repeated_restore() {
+    for has_second_shard in [false, true] {
+        let mut archiver = late_archiver(has_second_shard);
+        assert!(archiver.core.change_scope(time(51), Scope::Shard));
+        archiver.core.handle_bytes(time(52), SHARD, WRITE).unwrap();
+
+        let store = archiver.stop(time(53));
+        let mut view = View::new(&store, Catalog::load(&store).unwrap());
+        let latest = view.plan(Goal::Latest, None).unwrap();
+        assert_eq!(latest.parts.len(), 1 + usize::from(has_second_shard));
+        assert_eq!(view.plan(Goal::Before(position(50)), None).unwrap().ends(), latest.ends());
+    }
+}
