@@ -23,6 +23,8 @@ pub enum Mutant {
     IgnoresCollision,
     /// A packet from before its sender's promotion makes that node a replica again.
     BelievesLatePacket,
+    /// A claim that a later one has overtaken still gets free slots, which then have the later epoch.
+    BelievesOvertakenClaim,
     /// A primary takes an epoch without confirming that it still is one.
     TakesEpochAtOnce,
     /// A primary resolves a collision while one of its replicas has failed.

@@ -38,7 +38,12 @@ fn read_primary(cx: &mut Context, link: LinkId, header: &Header, shard: NodeId) 
     let is_my_shard = [shard, node.shard].contains(&cx.view.myself().shard);
     // A packet can be overtaken on the sender's other link. An older claim says nothing about the slots that it lacks.
     let is_latest = epoch == node.epoch;
-    if !node.owned.is_exactly(&header.slots) {
+    if is_overtaken(cx, sender, epoch) && !answers_later_ping(cx, link) {
+        // A node may have lost its later epoch in a crash. Only the answer to a later PING tells.
+        if !difference(&header.slots, &node.owned.claimed()).is_empty() {
+            pings::ping(cx, sender);
+        }
+    } else if !node.owned.is_exactly(&header.slots) {
         let is_new_release =
             is_latest && !intersection(&node.owned.claimed(), &given_up(cx, sender, &header.slots)).is_empty();
         cx.view.confirm(sender, &header.slots, is_latest);
@@ -98,7 +103,9 @@ fn read_replica(cx: &mut Context, link: LinkId, header: &Header, primary: NodeId
                 redirect_migrations(cx, primary);
             }
             cx.view.confirm(sender, &SlotSet::default(), true);
-            claim(cx, primary, epoch, &handed_over, is_my_shard);
+            if !is_overtaken(cx, primary, epoch) {
+                claim(cx, primary, epoch, &handed_over, is_my_shard);
+            }
         }
     }
     if Some(sender) == cx.view.myself().primary() && primary != sender {
@@ -133,6 +140,14 @@ pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
         let stable = difference(cx.view.myself().slots(), cx.view.moving());
         claim(cx, id, epoch, &difference(credible, &stable), is_my_shard);
     }
+}
+
+/// Whether a claim with this epoch is older than one that this node has heard from the same claimant.
+///
+/// Such a claim gets no slot. The view has one epoch for all slots of a node, so this node would pass the slot on with the later epoch.
+/// If the claimant has moved the slot away since, that would make the new owner delete the only copy of the keys.
+fn is_overtaken(cx: &Context, claimant: NodeId, epoch: u64) -> bool {
+    epoch < cx.view.node(claimant).epoch && !breaks(Mutant::BelievesOvertakenClaim)
 }
 
 /// The part of a claim that counts even if the claim is old.

@@ -369,6 +369,13 @@ pub fn an_old_claim_gives_no_moved_slot_back_to_a_candidate() -> Verdict {
     Ok(())
 }
 
+/// A third node is frozen during a move. It then reads the source's new claim on one link, and its old claim on the other.
+#[test]
+pub fn an_overtaken_claim_takes_no_moved_slot_back() -> Verdict {
+    kinds::Kind::named("moves").unwrap().check(77_003_361)?;
+    Ok(())
+}
+
 /// A replica stands for election. Its primary does not hear the request, and the votes take longer than a move.
 fn stand_unheard(world: &mut World, replica: usize, primary: usize) -> Verdict {
     // The type of a request for votes.

@@ -102,6 +102,7 @@ const BY_SCENARIO: &[Directed] = &[
     (Mutant::WinnerForgetsYield, moves::a_winner_keeps_the_keys_until_it_has_saved_their_loss, "has lost write"),
     (Mutant::StandsWithoutSlots, moves::a_node_without_the_moved_keys_replaces_no_winner, "has lost write"),
     (Mutant::BelievesOldClaimOfPrimary, moves::an_old_claim_gives_no_moved_slot_back_to_a_candidate, "has lost write"),
+    (Mutant::BelievesOvertakenClaim, moves::an_overtaken_claim_takes_no_moved_slot_back, NO_AGREEMENT),
     (Mutant::AsksBeforeCommit, group_moves::a_target_that_cannot_commit_the_keys_gets_no_grant, NO_AGREEMENT),
     (
         Mutant::TellsBeforeCommit,
