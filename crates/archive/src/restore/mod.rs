@@ -468,14 +468,17 @@ impl<'a> View<'a> {
         let mut arrivals = Vec::new();
         for segment in self.catalog.segments().filter(has_write) {
             if arrivals.iter().all(|(at_ms, _)| segment.period.first_ms < *at_ms) {
-                arrivals.push((self.arrival_ms(segment, write)?, segment.scope));
+                arrivals.push((self.arrival_ms(segment, write)?, segment));
             }
         }
-        let Some((at_ms, scope)) = arrivals.into_iter().min_by_key(|(at_ms, _)| *at_ms) else {
+        let Some((at_ms, segment)) = arrivals.into_iter().min_by_key(|(at_ms, _)| *at_ms) else {
             return self.plan_end(write).unwrap_or(Err(Refusal::NoWrite(write)));
         };
-        if scope == Scope::Server {
-            return self.plan_group_before(write, at_ms);
+        match segment.scope {
+            // Another archiver may have seen a conversion at this position before it got the write.
+            Scope::Server if segment.period.is_timely => return self.single(write, at_ms, i64::MAX),
+            Scope::Server => return self.plan_group_before(write, at_ms),
+            Scope::Shard => {}
         }
 
         // The first write after a conversion may precede all cuts, or all but those from before an undone conversion.

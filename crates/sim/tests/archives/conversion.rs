@@ -214,3 +214,9 @@ fn the_latest_data_between_two_conversions_is_the_same_for_a_repeated_restore() 
         assert_eq!(view.plan(Goal::Before(position(50)), None).unwrap().ends(), latest.ends());
     }
 }
+
+/// One archiver has a group's write in a timely segment. The other has stored an empty segment of the shard before it.
+#[test]
+fn a_timely_write_of_a_group_needs_no_cut() {
+    sim::kinds::must_hold("archives", 77_001_451..=77_001_451);
+}
