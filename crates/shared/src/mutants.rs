@@ -11,6 +11,8 @@ pub enum Mutant {
     OldSnapshotWins,
     /// After a start without data, another shard's older entries win over the saved users.
     OldShardWins,
+    /// A shard's record does not say how old the users are that its changes are based on.
+    EditHidesAge,
     /// The entries from before sharing was turned off win when it is turned on again.
     LeftoverEntriesWin,
     /// Of two concurrent changes of a user the later one wins as a whole.

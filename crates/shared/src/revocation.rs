@@ -31,6 +31,8 @@ const DEFAULT_USER: &[u8] = b"default";
 const SEAL: &[u8] = b"notes";
 /// The name of the entry beside the seal by which a sender announces that it proposes each horizon first.
 const PROPOSES: &[u8] = b"proposes";
+/// The name of the entry beside the seal whose version dates the sender's oldest user.
+const SINCE: &[u8] = b"since";
 
 impl Key {
     /// The note that a user has lost a right.
@@ -146,6 +148,15 @@ impl Table {
         record.entries.push(Entry { key: Key::new(Kind::Sharing, SEAL), version: self.horizon(), value });
         record.entries.push(Entry { key: Key::new(Kind::Sharing, PROPOSES), version: 0, value: Some([].into()) });
         record
+    }
+
+    /// The entry that tells another shard how old this table's users may be. Those of the files date from the server's start.
+    ///
+    /// An edit has a new version, but keeps the passwords of an old user. So a record of changes alone does not show that age.
+    pub fn age(&self, started_ms: i64) -> Entry {
+        let versions = self.iter().map(|entry| entry.version).filter(|version| *version > 0);
+        let version = versions.fold(started_ms.max(1) as u64, u64::min);
+        Entry { key: Key::new(Kind::Sharing, SINCE), version, value: Some([].into()) }
     }
 
     /// The record of the next step in forgetting the deleted users and the notes. Every shard must first have confirmed

@@ -166,6 +166,20 @@ fn saved_users_win_against_the_older_entries_of_another_shard_after_a_start_with
     }
 }
 
+/// Shard 0 has missed the revocation. It edits the user right after the restart of shard 1, and sends only that change.
+#[test]
+fn saved_users_win_against_a_new_edit_of_a_user_that_they_have_revoked() {
+    for earlier in [&[][..], &[Change(0, "ACL SETUSER app +set"), Wait(40)]] {
+        let revoke = [OneSidedCuts, CutOff(0), Wait(4), Change(1, "ACL SETUSER app reset on"), Wait(1), Save(1)];
+        let edit = [Wait(1), Restart(1), Change(0, "ACL SETUSER app +del"), Wait(1), Heal, Wait(40)];
+        let scenario = || revocations::play(&[&[Wait(4)], earlier, &revoke, &edit].concat());
+        scenario().unwrap();
+
+        let verdict = mutants::with(Mutant::EditHidesAge, scenario);
+        assert!(verdict.unwrap_err().starts_with("the revoked login of app is back"));
+    }
+}
+
 #[test]
 fn a_saved_revocation_outlasts_further_restarts_of_a_shard_that_is_cut_off() {
     let revoke = [Wait(4), Change(0, "ACL SETUSER app +set"), Wait(40), CutOff(1), Change(1, "ACL DELUSER app")];

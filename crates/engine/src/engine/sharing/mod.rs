@@ -340,6 +340,7 @@ impl Sharing {
 
     /// Lets a primary begin or cease to share, as soon as it takes writes. The server calls this at each tick.
     pub fn update_sharing(&mut self, core: &mut Core) {
+        self.shards.started_ms.get_or_insert(core.store.now_ms);
         self.withdraw_entries(core);
         if core.store.is_replica {
             self.adopted.clear();

@@ -317,7 +317,7 @@ impl Sharing {
             return;
         }
 
-        // The seal counts too: its version is the sender's horizon.
+        // The entries about the sender count too: they have its horizon, and the age of its users.
         let Some(oldest) = theirs.entries.iter().map(|entry| entry.version).filter(|version| *version > 0).min() else {
             return;
         };

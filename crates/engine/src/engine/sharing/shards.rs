@@ -8,6 +8,7 @@ use crate::clients::{ClientFlags, ClientKey};
 use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use resp::Args;
+use shared::mutants::{Mutant, breaks};
 use shared::spread::Answer;
 use shared::{Entry, Key, Kind, Reach, Record};
 
@@ -56,6 +57,8 @@ pub(super) struct Shards {
     has_foreign_versions: bool,
     /// Until this time of the steady clock, the table has each change that another shard has acknowledged.
     current_until_ms: i64,
+    /// The time of the first tick, Unix milliseconds.
+    pub started_ms: Option<i64>,
     /// The keys that the running command has changed.
     pub changed: Vec<Key>,
     /// The changes that the server has not taken yet.
@@ -228,9 +231,16 @@ impl Sharing {
 
     /// A record of this node's entries, as another primary's `SHARED MERGE` needs it.
     pub fn sealed(&self, core: &Core, record: Record) -> Record {
-        let proofs = if record.entries.is_empty() { Vec::new() } else { proofs_of_names(core) };
+        let is_probe = record.entries.is_empty();
         let mut record = self.table.sealed(record);
-        record.entries.extend(proofs);
+        if is_probe {
+            return record;
+        }
+
+        record.entries.extend(proofs_of_names(core));
+        if !breaks(Mutant::EditHidesAge) {
+            record.entries.push(self.table.age(self.shards.started_ms.unwrap_or(core.store.now_ms)));
+        }
         record
     }
 
