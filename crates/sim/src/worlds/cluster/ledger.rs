@@ -41,6 +41,8 @@ pub struct Ledger {
     grants: BTreeMap<u16, (usize, BTreeSet<Key>)>,
     /// The slots that another shard was serving at a machine's last promotion. That victory came too late for any excuse.
     served_elsewhere: BTreeMap<usize, Vec<u16>>,
+    /// For each slot, the failed successor that a move's target has outbid, and the target's epoch. That successor may not know it yet.
+    outbid: BTreeMap<u16, (usize, u64)>,
     /// The last machine that was promoted in each shard.
     promoted: BTreeMap<usize, usize>,
     /// The machines whose last process ended as a replica. One that has saved a victory is promoted by its start.
@@ -122,7 +124,8 @@ impl Ledger {
     /// A machine has acknowledged a write. A primary that has been replaced promises nothing.
     pub fn see_write(&mut self, machine: usize, key: Key) {
         let shard = machine % self.shards;
-        if self.promoted.get(&shard).is_none_or(|primary| *primary == machine) {
+        let is_outbid = self.outbid.get(&key.0).is_some_and(|(successor, _)| *successor == machine);
+        if !is_outbid && self.promoted.get(&shard).is_none_or(|primary| *primary == machine) {
             self.owed.insert(key, machine);
         }
     }
@@ -137,6 +140,7 @@ impl Ledger {
         let keys = self.keys(log);
         for slot in self.slots.iter().filter(|slot| slots.contains(**slot)) {
             self.grants.insert(*slot, (machine, keys.clone()));
+            self.outbid.remove(slot);
         }
     }
 
@@ -147,13 +151,19 @@ impl Ledger {
     }
 
     /// The target of a move has outbid its source's failed `successor`, whose own writes to the slot are lost.
-    pub fn see_outbid(&mut self, slot: u16, successor: usize) {
+    pub fn see_outbid(&mut self, slot: u16, successor: usize, epoch: u64) {
         if self.served_elsewhere.get(&successor).is_some_and(|slots| slots.contains(&slot)) {
             return;
         }
 
+        self.outbid.insert(slot, (successor, epoch));
         let (_, granted) = &self.grants[&slot];
         self.owed.retain(|key, taken_by| key.0 != slot || *taken_by != successor || granted.contains(key));
+    }
+
+    /// A primary shows this epoch. With one above the target's, an outbid successor is an owner again.
+    pub fn see_epoch(&mut self, machine: usize, epoch: u64) {
+        self.outbid.retain(|_, (successor, target_epoch)| *successor != machine || epoch < *target_epoch);
     }
 
     /// A machine is promoted while other shards serve these slots.

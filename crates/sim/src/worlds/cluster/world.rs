@@ -565,19 +565,21 @@ impl World {
             return;
         }
 
+        self.ledger.see_epoch(at, header.config_epoch);
         if self.ledger.successor_of(at).is_some_and(|winner| self.outbids_failed(at, header, winner)) {
             self.ledger.see_promotion(at, &self.machines[at].writes);
         }
         for (slot, winner) in self.ledger.granted_by_replaced(&header.slots) {
             if !self.plan.has_groups && self.outbids_failed(at, header, winner) {
-                self.ledger.see_outbid(slot, winner);
+                self.ledger.see_outbid(slot, winner, header.config_epoch);
             }
         }
     }
 
     fn outbids_failed(&self, at: usize, header: &wire::Header, winner: usize) -> bool {
         let ip = Some(self.machines[winner].ip);
-        let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && node.is_failed());
+        // A fence cannot wait for a majority's verdict, which never comes if only this node is cut off from the other.
+        let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && !node.is_reachable());
         has_failed && header.config_epoch > self.checker.saved_epoch(winner)
     }
 
