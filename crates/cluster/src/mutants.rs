@@ -35,6 +35,8 @@ pub enum Mutant {
     KeepsDisownedSlots,
     /// The target of a move key by key yields the slot to a later epoch of the source.
     ReturnsImportedSlot,
+    /// The target of a move key by key stops defending the slot when only the source's primary has yielded.
+    PrimaryYieldsForReplicas,
     /// The claim of `--cluster fix` is announced at once, and a node deletes the keys of an open slot that it loses.
     DropsHalfMovedSlot,
     /// The keys that a node has kept stay when their slot is closed.

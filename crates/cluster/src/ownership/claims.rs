@@ -114,6 +114,8 @@ fn read_replica(cx: &mut Context, link: LinkId, header: &Header, primary: NodeId
             skip(cx, sender, primary, is_my_shard);
         }
     }
+    unyielded::read_header(cx, header);
+
     let before = cx.view.node(sender).primary();
     cx.view.make_replica(sender, Some(primary));
     if before != Some(primary) && cx.view.node(sender).primary().is_some() {
@@ -254,7 +256,7 @@ fn claim(cx: &mut Context, claimant: NodeId, epoch: u64, slots: &SlotSet, is_my_
     if cx.group.is_member() {
         won = difference(&won, &group::refused(cx, claimant, epoch, slots));
     } else if let Some(kept) = unyielded::kept(cx, claimant) {
-        won = difference(&won, kept);
+        won = difference(&won, &kept);
     }
     if won.is_empty() {
         return;

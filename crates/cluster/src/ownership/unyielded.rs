@@ -2,12 +2,14 @@
 //!
 //! Meanwhile that shard can take a greater epoch: for an import of its own, for a collision, or by an election. Its claim would then take
 //! the slot back, and the target would delete the only copy of the keys. So the target keeps the slot, and takes a greater epoch again.
+//! The primary's word is not enough: its replica may have been elected with the slot at the same moment.
 
 use crate::context::Context;
 use crate::context::epoch;
-use crate::formats::sets::{difference, intersection, union};
+use crate::formats::sets::{difference, union};
 use crate::formats::wire::{Header, NodeId};
 use crate::mutants::{Mutant, breaks};
+use crate::view::unyielded::Source;
 use alloc::format;
 use base::slots::SlotSet;
 
@@ -20,22 +22,32 @@ pub fn add(cx: &mut Context, slot: u16, source: NodeId) {
         return;
     }
     if cx.view.myself().is_primary() && !cx.group.is_member() {
-        let source = cx.unyielded.entry(cx.view.node(source).shard).or_default();
-        source.slots.insert(slot);
-        source.defences = 0;
+        let shard = cx.view.node(source).shard;
+        let unyielded = cx.unyielded.entry(shard).or_default();
+        unyielded.defences = 0;
+        unyielded.add(source, slot);
+
+        if !breaks(Mutant::PrimaryYieldsForReplicas) {
+            for node in cx.view.peers().filter(|node| node.shard == shard) {
+                unyielded.add(node.id, slot);
+            }
+        }
     }
 }
 
 /// The slots that this node keeps against any claim of that node, if its shard is a source.
-pub fn kept(cx: &Context, claimant: NodeId) -> Option<&SlotSet> {
-    cx.unyielded.get(&cx.view.node(claimant).shard).map(|source| &*source.slots)
+pub fn kept(cx: &Context, claimant: NodeId) -> Option<SlotSet> {
+    cx.unyielded.get(&cx.view.node(claimant).shard).map(Source::slots)
 }
 
-/// Takes in the header of a primary. One with a greater epoch proves nothing, since it may have overtaken a claim with that epoch.
+/// Takes in a header. One with a greater epoch proves nothing, since it may have overtaken a claim with that epoch.
 pub fn read_header(cx: &mut Context, header: &Header) {
-    let is_beaten = header.config_epoch <= cx.my_saved_epoch();
-    if is_beaten && let Some(source) = cx.unyielded.get_mut(&cx.view.node(header.sender).shard) {
-        *source.slots = intersection(&source.slots, &header.slots);
+    let shard = cx.view.node(header.sender).shard;
+    let is_beaten = !cx.unyielded.is_empty() && header.config_epoch <= cx.my_saved_epoch();
+    if is_beaten && let Some(source) = cx.unyielded.get_mut(&shard) {
+        // A node that has failed or left may never answer, so the primary speaks for it.
+        let has_gone = |id| cx.view.get(id).is_none_or(|node| node.is_failed() || node.shard != shard);
+        source.narrow(&header.slots, |id| id == header.sender || (header.primary.is_none() && has_gone(id)));
     }
 }
 
@@ -45,10 +57,11 @@ pub fn defend(cx: &mut Context, keeps_epoch: bool) {
     sources.retain(|&shard, source| {
         // A slot that moves on may be going back to its source.
         let leaving = union(&cx.view.migrating().map(|(slot, _)| slot).collect(), cx.view.moving());
-        *source.slots = difference(&intersection(&source.slots, cx.view.myself().slots()), &leaving);
+        source.narrow(&difference(cx.view.myself().slots(), &leaving), |_| true);
         let members = cx.view.peers().filter(|node| node.shard == shard);
         let floor = members.map(|node| if node.is_primary() { node.epoch } else { 0 }).max();
-        let Some(floor) = floor.filter(|_| !source.slots.is_empty() && !cx.group.is_member()) else { return false };
+        let is_open = !source.has_yielded() && !cx.group.is_member();
+        let Some(floor) = floor.filter(|_| is_open) else { return false };
         if floor <= cx.view.myself().epoch {
             return true;
         }

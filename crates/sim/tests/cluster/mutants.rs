@@ -42,6 +42,7 @@ const BY_SCENARIO: &[Directed] = &[
         "the winner stays",
     ),
     (Mutant::ReturnsImportedSlot, scenarios::a_new_epoch_of_the_source_takes_no_imported_slot_back, "keeps the slot"),
+    (Mutant::PrimaryYieldsForReplicas, scenarios::a_late_winner_takes_no_imported_slot_back, "keeps the slot"),
     (Mutant::DropsHalfMovedSlot, reshards::tools_lose_no_key, LOST_KEY),
     (Mutant::KeepsKeysOfClosedSlot, reshards::operators_revive_no_key, REVIVED_KEY),
     (Mutant::FollowsBeforeSave, reshards::a_former_source_that_crashes_as_a_new_replica_revives_no_key, REVIVED_KEY),

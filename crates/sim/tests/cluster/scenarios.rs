@@ -290,6 +290,24 @@ pub fn a_new_epoch_of_the_source_takes_no_imported_slot_back() -> Verdict {
     Ok(())
 }
 
+/// The source yields the slot, but its replica has not heard of that, and then takes over.
+#[test]
+pub fn a_late_winner_takes_no_imported_slot_back() -> Verdict {
+    let world = &mut cluster_with_open_slot()?;
+    ok(world, 1, "BUMPEPOCH")?;
+    agree(world)?;
+
+    world.cut(&[3], &[0, 1, 2, 4, 5], TIMEOUT * 3 / 4);
+    ok(world, 1, &format!("SETSLOT 0 NODE {}", world.id(1)))?;
+    within(world, TIMEOUT / 4, "the source yields", |world| !has_slot(world, 0))?;
+    world.run_for(TIMEOUT * 5 / 8)?;
+    ok(world, 3, "FAILOVER TAKEOVER")?;
+
+    let is_lost = world.run_until(2 * TIMEOUT, |world| !has_slot(world, 1))?;
+    require(world, !is_lost, "the target keeps the slot")?;
+    agree(world)
+}
+
 fn a_slot_that_was_imported_can_move_back_at_once() -> Verdict {
     let world = &mut cluster_with_open_slot()?;
     let (source, target) = (world.id(0), world.id(1));
