@@ -99,6 +99,14 @@ impl Catalog {
     fn last_objects_as_shard(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = Name> {
         let start = |name: Name| match name {
             Name::Base(base) => Some((base.position, name, base.scope)),
+            // Such a segment shows a whole server up to its end. An archiver that was behind may have stored a shard's object before that.
+            Name::Segment(segment)
+                if segment.scope == Scope::Server
+                    && segment.period.is_timely
+                    && self.leads(segment.last(), position) =>
+            {
+                Some((segment.last(), name, segment.scope))
+            }
             Name::Segment(segment) if segment.scope == Scope::Shard || segment.period.is_timely => {
                 Some((segment.first(), name, segment.scope))
             }
