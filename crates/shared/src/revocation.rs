@@ -150,9 +150,11 @@ impl Table {
         record
     }
 
-    /// The entry that tells another shard how old this table's users may be. Those of the files date from the server's start.
+    /// The entry that tells another shard how old this table's users may be. Those of the files date from the server's
+    /// start.
     ///
-    /// An edit has a new version, but keeps the passwords of an old user. So a record of changes alone does not show that age.
+    /// An edit has a new version, but keeps the passwords of an old user. So a record of changes alone does not show
+    /// that age.
     pub fn age(&self, started_ms: i64) -> Entry {
         let versions = self.iter().map(|entry| entry.version).filter(|version| *version > 0);
         let version = versions.fold(started_ms.max(1) as u64, u64::min);

@@ -88,18 +88,21 @@ impl Catalog {
         self.last_objects_as_shard(position, counts_own_start).next().map(|name| name.period().first_ms)
     }
 
-    /// Whether the archiver has kept up with a shard on the way to a position, with no proof since that the shard had become a whole
-    /// server. That archiver has made cuts, so only retention explains their absence. It deletes the other shards with them.
+    /// Whether the archiver has kept up with a shard on the way to a position, with no proof since that the shard had
+    /// become a whole server. That archiver has made cuts, so only retention explains their absence. It deletes the
+    /// other shards with them.
     pub(crate) fn has_kept_up_with_shard(&self, position: Position, counts_own_start: bool) -> bool {
         let is_timely_segment = |name: Name| matches!(name, Name::Segment(segment) if segment.period.is_timely);
         self.last_objects_as_shard(position, counts_own_start).any(is_timely_segment)
     }
 
-    /// The objects of a shard on the way to a position, from the last one back to a base or timely segment of a whole server.
+    /// The objects of a shard on the way to a position, from the last one back to a base or timely segment of a whole
+    /// server.
     fn last_objects_as_shard(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = Name> {
         let start = |name: Name| match name {
             Name::Base(base) => Some((base.position, name, base.scope)),
-            // Such a segment shows a whole server up to its end. An archiver that was behind may have stored a shard's object before that.
+            // Such a segment shows a whole server up to its end. An archiver that was behind may have stored a shard's
+            // object before that.
             Name::Segment(segment)
                 if segment.scope == Scope::Server
                     && segment.period.is_timely

@@ -254,8 +254,8 @@ impl<'a> View<'a> {
         if chains.len() > 1 { Err(Refusal::Ambiguous(chains)) } else { Ok(candidates.pop().map(|(name, _)| name)) }
     }
 
-    /// An interrupted restore names a group's latest data by the write after it. If that data may lack other shards, and a new conversion
-    /// follows it, that name stands for the last cut. So the first run takes that cut too.
+    /// An interrupted restore names a group's latest data by the write after it. If that data may lack other shards,
+    /// and a new conversion follows it, that name stands for the last cut. So the first run takes that cut too.
     fn as_repeatable(&self, latest: Plan) -> Result<Plan, Refusal> {
         let Some(group) = latest.parts.iter().find(|part| part.slots.is_none()) else { return Ok(latest) };
         let end = group.route.end();

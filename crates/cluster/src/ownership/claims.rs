@@ -146,8 +146,9 @@ pub fn read_update(cx: &mut Context, id: NodeId, epoch: u64, slots: &SlotSet) {
 
 /// Whether a claim with this epoch is older than one that this node has heard from the same claimant.
 ///
-/// Such a claim gets no slot. The view has one epoch for all slots of a node, so this node would pass the slot on with the later epoch.
-/// If the claimant has moved the slot away since, that would make the new owner delete the only copy of the keys.
+/// Such a claim gets no slot. The view has one epoch for all slots of a node, so this node would pass the slot on with
+/// the later epoch. If the claimant has moved the slot away since, that would make the new owner delete the only copy
+/// of the keys.
 fn is_overtaken(cx: &Context, claimant: NodeId, epoch: u64) -> bool {
     epoch < cx.view.node(claimant).epoch && !breaks(Mutant::BelievesOvertakenClaim)
 }

@@ -221,7 +221,8 @@ fn a_timely_write_of_a_group_needs_no_cut() {
     sim::kinds::must_hold("archives", 77_001_451..=77_001_451);
 }
 
-/// One archiver is behind at the conversion, and stores an empty segment of the shard within the other's segment of the group.
+/// One archiver is behind at the conversion, and stores an empty segment of the shard within the other's segment of the
+/// group.
 #[test]
 fn the_first_write_after_a_conversion_needs_no_cut_if_one_archiver_has_kept_up() {
     sim::kinds::must_hold("archives", 77_002_976..=77_002_976);

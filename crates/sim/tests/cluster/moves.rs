@@ -369,7 +369,8 @@ pub fn an_old_claim_gives_no_moved_slot_back_to_a_candidate() -> Verdict {
     Ok(())
 }
 
-/// A third node is frozen during a move. It then reads the source's new claim on one link, and its old claim on the other.
+/// A third node is frozen during a move. It then reads the source's new claim on one link, and its old claim on the
+/// other.
 #[test]
 pub fn an_overtaken_claim_takes_no_moved_slot_back() -> Verdict {
     kinds::Kind::named("moves").unwrap().check(77_003_361)?;

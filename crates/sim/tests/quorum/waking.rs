@@ -45,7 +45,8 @@ pub fn a_deposed_primary_appends_no_heartbeat() -> Verdict {
     returns_without_a_rollback(Clocks::All, &[])
 }
 
-/// A primary with clients founds a group, and freezes before its next round. The voters have the record, and replace it.
+/// A primary with clients founds a group, and freezes before its next round. The voters have the record, and replace
+/// it.
 #[test]
 pub fn a_founder_notices_a_freeze_right_after_its_record() -> Verdict {
     sim::quorum::run(&Plan::for_zones(77_002_139), false)?;

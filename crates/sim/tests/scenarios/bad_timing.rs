@@ -116,8 +116,8 @@ fn replicated_writes_survive_a_successor_that_dies_right_after_failover() {
     assert!(bad.is_empty(), "{bad:#?}");
 }
 
-/// While the sentinels are away, the primary hands over, falls behind, and drops its data for a full sync. Its successor
-/// dies during that sync. Returns whether the third server, which has the only data left, gets the role.
+/// While the sentinels are away, the primary hands over, falls behind, and drops its data for a full sync. Its
+/// successor dies during that sync. Returns whether the third server, which has the only data left, gets the role.
 fn promotes_a_replica_of_the_emptied_primary() -> bool {
     let mut world = written(3);
     for server in [1, 0] {

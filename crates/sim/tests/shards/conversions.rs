@@ -69,7 +69,8 @@ fn random_worlds_find_an_unconverted_member_that_serves() {
     }
 }
 
-/// After an undone conversion, the ownership names a former primary. The bus points the spare at it, and it loses its disk.
+/// After an undone conversion, the ownership names a former primary. The bus points the spare at it, and it loses its
+/// disk.
 #[test]
 pub fn a_spare_that_the_bus_has_misled_returns_to_the_primary() -> Verdict {
     run(&Plan::from_seed(77_000_099), false)?;

@@ -41,7 +41,8 @@ pub struct Ledger {
     grants: BTreeMap<u16, (usize, BTreeSet<Key>)>,
     /// The slots that another shard was serving at a machine's last promotion. That victory came too late for any excuse.
     served_elsewhere: BTreeMap<usize, Vec<u16>>,
-    /// For each slot, the failed successor that a move's target has outbid, and the target's epoch. That successor may not know it yet.
+    /// For each slot, the failed successor that a move's target has outbid, and the target's epoch. That successor may
+    /// not know it yet.
     outbid: BTreeMap<u16, (usize, u64)>,
     /// The last machine that was promoted in each shard.
     promoted: BTreeMap<usize, usize>,
