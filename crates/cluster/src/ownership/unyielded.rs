@@ -58,10 +58,13 @@ pub fn defend(cx: &mut Context, keeps_epoch: bool) {
         // A slot that moves on may be going back to its source.
         let leaving = union(&cx.view.migrating().map(|(slot, _)| slot).collect(), cx.view.moving());
         source.narrow(&difference(cx.view.myself().slots(), &leaving), |_| true);
+        if source.has_yielded() || cx.group.is_member() {
+            return false;
+        }
+
         let members = cx.view.peers().filter(|node| node.shard == shard);
         let floor = members.map(|node| if node.is_primary() { node.epoch } else { 0 }).max();
-        let is_open = !source.has_yielded() && !cx.group.is_member();
-        let Some(floor) = floor.filter(|_| is_open) else { return false };
+        let Some(floor) = floor else { return false };
         if floor <= cx.view.myself().epoch {
             return true;
         }
