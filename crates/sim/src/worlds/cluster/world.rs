@@ -566,21 +566,24 @@ impl World {
         }
 
         self.ledger.see_epoch(at, header.config_epoch);
-        if self.ledger.successor_of(at).is_some_and(|winner| self.outbids_failed(at, header, winner)) {
+        let has_failed = cluster::Node::is_failed;
+        if self.ledger.successor_of(at).is_some_and(|winner| self.outbids(at, header, winner, has_failed)) {
             self.ledger.see_promotion(at, &self.machines[at].writes);
         }
+
+        // A target cannot wait for a majority's verdict, which never comes if only its own link to the winner is cut.
+        let is_unreachable = |node: &cluster::Node| !node.is_reachable();
         for (slot, winner) in self.ledger.granted_by_replaced(&header.slots) {
-            if !self.plan.has_groups && self.outbids_failed(at, header, winner) {
+            if !self.plan.has_groups && self.outbids(at, header, winner, is_unreachable) {
                 self.ledger.see_outbid(slot, winner, header.config_epoch);
             }
         }
     }
 
-    fn outbids_failed(&self, at: usize, header: &wire::Header, winner: usize) -> bool {
+    fn outbids(&self, at: usize, header: &wire::Header, winner: usize, is_gone: fn(&cluster::Node) -> bool) -> bool {
         let ip = Some(self.machines[winner].ip);
-        // A fence cannot wait for a majority's verdict, which never comes if only this node is cut off from the other.
-        let has_failed = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && !node.is_reachable());
-        has_failed && header.config_epoch > self.checker.saved_epoch(winner)
+        let sees_it_gone = self.core(at).nodes().any(|node| node.endpoint().ip() == ip && is_gone(node));
+        sees_it_gone && header.config_epoch > self.checker.saved_epoch(winner)
     }
 
     fn finish_save(&mut self, at: usize) {
