@@ -55,3 +55,10 @@ impl Directed {
         self.store
     }
 }
+
+/// The first run dies before it has stored a note, and the server at its address is retired. Only the operator can then
+/// tell the next run where the group is.
+#[test]
+fn a_new_archive_is_given_the_address_of_a_running_server() {
+    sim::kinds::must_hold("archives", 77_003_512..=77_003_512);
+}

@@ -81,8 +81,8 @@ impl Network {
 
     /// The address that the operator gives for a new archive. Only that address tells which group is meant.
     pub fn given_at_first(&self) -> Address {
-        let has_left = |(port, defection)| port == MAIN && defection != Defection::Retired;
-        if self.defector.is_some_and(has_left) { address(self.primary) } else { Self::given() }
+        let has_left = self.defector.is_some_and(|(port, _)| port == MAIN);
+        if has_left { address(self.primary) } else { Self::given() }
     }
 
     pub fn is_primary(&self, address: &Address) -> bool {
