@@ -22,6 +22,8 @@ pub enum Mutant {
     ForgetsLeavingShard,
     /// `remove-shard` has the cluster forget nodes that are newer than its last look.
     ForgetsByOldLook,
+    /// A command refuses to go on with a new shard while one on other machines has the same number.
+    TwinsAreAmbiguous,
 }
 
 impl Mutant {

@@ -6,6 +6,7 @@ use super::picture::{Known, Picture};
 use crate::admin_folder::GroupFile;
 use crate::listed_quorum::ListedQuorum;
 use crate::listing::Address;
+use crate::mutants::{Mutant, breaks};
 use crate::shard_line::ShardLine;
 use crate::topology::{Member, Shard, Topology};
 use base::shard::{ShardIntent, ShardNumber};
@@ -176,7 +177,17 @@ impl Tracker {
                 && quorum.shard.is_none_or(|wanted| wanted == shard)
         };
         let claim = |member: Member<'a>| Some((&member.node.address, member.server.group_id()?));
-        let claims: Vec<(&Address, &str)> = topology.members().filter(is_own).filter_map(claim).collect();
+        let mut claims: Vec<(&Address, &str)> = topology.members().filter(is_own).filter_map(claim).collect();
+
+        // Two commands at once can give one number to two new shards. Until the folder has an ID, its machines tell
+        // which of those it means.
+        let places = quorum.addresses();
+        let is_listed = |(address, _): &(&Address, &str)| places.contains(address);
+        let is_begun_shard = quorum.shard.is_some() && quorum.id.is_none();
+        if is_begun_shard && claims.iter().any(is_listed) && !breaks(Mutant::TwinsAreAmbiguous) {
+            claims.retain(is_listed);
+        }
+
         let recorded = claims.iter().find(|(_, id)| Some(*id) == quorum.id.as_deref());
         if recorded.is_none() && claims.iter().any(|(_, id)| *id != claims[0].1) {
             return Err(SeveralGroups(claims.iter().map(|&(address, id)| (address.clone(), id.to_owned())).collect()));

@@ -64,6 +64,19 @@ fn a_colleague_who_repeats_an_interrupted_addition_finishes_that_shard() {
     assert_eq!((counts.added_shards, counts.refused_reshardings, counts.foundings), (1, 1, 2));
 }
 
+/// Both shards get the number 2. One command is refused and the other dies, and then both operators repeat theirs.
+#[test]
+fn an_interrupted_addition_is_finished_beside_a_refused_one_with_its_number() {
+    let dying = |operator, at, set| struck(errand(operator, at, Wish::Add, set), "migrateslots", 0, Effect::Dies);
+    let errands = [dying(0, 2500, 1), dying(1, 2550, 2), errand(0, 8000, Wish::Add, 1), errand(1, 8000, Wish::Add, 2)];
+    let race = || outcome(1, 2, &errands);
+
+    let counts = race().unwrap();
+    assert_eq!((counts.operator_mishaps, counts.added_shards, counts.refused_reshardings), (1, 1, 2));
+    let counts = client::mutants::with(ToolFault::TwinsAreAmbiguous, race).unwrap();
+    assert_eq!((counts.added_shards, counts.refused_reshardings), (0, 3));
+}
+
 #[test]
 fn a_removal_that_stalls_before_the_cluster_forgets_the_shard_cannot_be_called_off() {
     let removal = struck(errand(0, 2500, Wish::Remove, 1), "forget", 0, Effect::StallsLong);
