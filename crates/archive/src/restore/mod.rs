@@ -36,6 +36,8 @@ pub enum Goal {
     Before(Position),
     /// What was the latest data of a cluster at this time, even if no moment is offered there.
     Cut(i64),
+    /// What was the latest data of a whole server when its archived stream ended at this position.
+    End(Position),
 }
 
 /// One stream to rebuild.
@@ -175,6 +177,7 @@ impl<'a> View<'a> {
                 Goal::Time(at_ms) => self.plan_time(at_ms, chain),
                 Goal::Before(position) => self.plan_before(position),
                 Goal::Cut(at_ms) => self.plan_cut(at_ms),
+                Goal::End(position) => self.plan_former_end(position),
             };
             let Err(Refusal::Fault(fault)) = &outcome else { return outcome };
             let known = self.faults.len();
@@ -254,7 +257,7 @@ impl<'a> View<'a> {
         if chains.len() > 1 { Err(Refusal::Ambiguous(chains)) } else { Ok(candidates.pop().map(|(name, _)| name)) }
     }
 
-    /// An interrupted restore names a group's latest data by the write after it. If that data may lack other shards,
+    /// A restore tells the operator a group's latest data by the write after it. If that data may lack other shards,
     /// and a new conversion follows it, that name stands for the last cut. So the first run takes that cut too.
     fn as_repeatable(&self, latest: Plan) -> Result<Plan, Refusal> {
         let Some(group) = latest.parts.iter().find(|part| part.slots.is_none()) else { return Ok(latest) };
@@ -461,7 +464,8 @@ impl<'a> View<'a> {
         found.ok_or_else(|| Fault::Damaged(Box::new(Name::Cuts(period)), Damage::Malformed(0)))
     }
 
-    fn plan_before(&self, write: Position) -> Result<Plan, Refusal> {
+    /// The segment in which the write at this position arrived first, and the time of that.
+    fn first_arrival(&self, write: Position) -> Result<Option<(i64, &Segment)>, Refusal> {
         let has_write =
             |segment: &&Segment| segment.id == write.id && (segment.start..segment.end).contains(&write.offset);
         // Of two archivers, one may have got the write long after it was made.
@@ -471,7 +475,22 @@ impl<'a> View<'a> {
                 arrivals.push((self.arrival_ms(segment, write)?, segment));
             }
         }
-        let Some((at_ms, segment)) = arrivals.into_iter().min_by_key(|(at_ms, _)| *at_ms) else {
+        Ok(arrivals.into_iter().min_by_key(|(at_ms, _)| *at_ms))
+    }
+
+    /// Unlike [`Self::plan_before`], this never goes back to a cut, whatever the archiver has stored since.
+    fn plan_former_end(&self, end: Position) -> Result<Plan, Refusal> {
+        if let Some(outcome) = self.plan_end(end) {
+            return outcome;
+        }
+
+        // A merge has joined the last segment with later ones.
+        let (at_ms, _) = self.first_arrival(end)?.ok_or(Refusal::NoWrite(end))?;
+        self.single(end, at_ms, i64::MAX)
+    }
+
+    fn plan_before(&self, write: Position) -> Result<Plan, Refusal> {
+        let Some((at_ms, segment)) = self.first_arrival(write)? else {
             return self.plan_end(write).unwrap_or(Err(Refusal::NoWrite(write)));
         };
         match segment.scope {

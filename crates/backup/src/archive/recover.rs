@@ -148,6 +148,8 @@ pub fn plan_again(
 ) -> Result<Plan, ArchiveError> {
     let goal = match pin {
         Pin::Time(at_ms) => Goal::Time(at_ms),
+        // Without `--before`, the earlier plan was that of the latest data.
+        Pin::Before(end) if choice.before.is_none() => Goal::End(end),
         Pin::Before(write) => Goal::Before(write),
         Pin::Cut(at_ms) => Goal::Cut(at_ms),
     };
@@ -174,6 +176,7 @@ fn plan_goal(
     let cluster = match goal {
         Goal::Before(write) => has_rivals.then_some(write.id),
         Goal::Latest | Goal::Time(_) | Goal::Cut(_) => chain,
+        Goal::End(_) => None,
     };
     let cluster = cluster.filter(is_shard);
     if cluster.is_some() && !has_rivals {
@@ -208,6 +211,7 @@ fn plan_goal(
         Goal::Latest => (pin_latest(&mut view, &whole, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
         Goal::Cut(at_ms) => (Pin::Cut(at_ms), None),
+        Goal::End(end) => (Pin::Before(end), None),
         Goal::Before(write) => {
             refuse_earlier_flush(&*store, &mut view, &plan, write)?;
             let has_write =
@@ -380,7 +384,7 @@ fn explain(view: &mut View, refusal: Refusal, goal: Goal, source: &str) -> Archi
     let by_ms = match goal {
         Goal::Latest => i64::MAX,
         Goal::Time(at_ms) | Goal::Cut(at_ms) => at_ms,
-        Goal::Before(write) => {
+        Goal::Before(write) | Goal::End(write) => {
             let earlier =
                 view.catalog().segments().filter(|segment| segment.id != write.id || segment.end <= write.offset);
             let leading =
@@ -477,7 +481,7 @@ impl fmt::Display for Plan {
         let what = match self.goal {
             Goal::Latest => "the latest moment,".to_owned(),
             Goal::Time(_) | Goal::Cut(_) => "the moment".to_owned(),
-            Goal::Before(write) => format!("the data before the write {write} at"),
+            Goal::Before(write) | Goal::End(write) => format!("the data before the write {write} at"),
         };
         write!(f, "The plan restores {what} {}, and reads {}:", time(self.plan.at_ms), size(self.bytes()))?;
         for archive::restore::Part { route, slots, .. } in &self.plan.parts {

@@ -68,7 +68,7 @@ pub(super) fn unfinished_conversion(catalog: &Catalog, plan: &Plan) -> Option<St
 
 /// Says that the plan's time cannot be trusted.
 pub(super) fn wrong_clock(catalog: &Catalog, plan: &Plan, goal: Goal) -> Option<String> {
-    let is_chosen_by_time = !matches!(goal, Goal::Before(_));
+    let is_chosen_by_time = !matches!(goal, Goal::Before(_) | Goal::End(_));
     if let Some((own, other)) = catalog.misdated(plan.at_ms).filter(|_| is_chosen_by_time) {
         return Some(format!(
             "an archiver's clock was wrong, so this data may be from another time: the archive dates the offset {} at {}, and the later offset {} at {}. `rekindle archive log` shows the writes, and --before chooses one",

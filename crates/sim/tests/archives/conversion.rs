@@ -215,6 +215,21 @@ fn the_latest_data_between_two_conversions_is_the_same_for_a_repeated_restore() 
     }
 }
 
+/// The first run has warned that its data may lack other shards. The data before the next write is the last cut.
+#[test]
+fn a_repeated_restore_takes_the_same_late_end_after_the_archiver_has_stored_more() {
+    let store = late_archiver(true).stop(time(50));
+    let first = View::new(&store, Catalog::load(&store).unwrap()).plan(Goal::Latest, None).unwrap();
+    assert_eq!(first.ends(), [position(50)]);
+
+    let mut archiver = late_archiver(true);
+    archiver.core.handle_bytes(time(51), SHARD, WRITE).unwrap();
+    let store = archiver.stop(time(51));
+    let mut view = View::new(&store, Catalog::load(&store).unwrap());
+    assert_eq!(view.plan(Goal::End(position(50)), None).unwrap().ends(), first.ends());
+    assert_eq!(view.plan(Goal::Before(position(50)), None).unwrap().parts.len(), 2);
+}
+
 /// One archiver has a group's write in a timely segment. The other has stored an empty segment of the shard before it.
 #[test]
 fn a_timely_write_of_a_group_needs_no_cut() {

@@ -323,13 +323,22 @@ impl<'a> Checker<'a> {
         if view.plan(Goal::Time(latest.at_ms), None).as_ref().is_ok_and(is_same) {
             return Ok(());
         }
-        let goal = if is_of_cluster(&latest) { Goal::Cut(latest.at_ms) } else { Goal::Before(latest.ends()[0]) };
-        match view.plan(goal, None) {
-            Ok(plan) if is_same(&plan) => Ok(()),
-            _ if !view.faults().is_empty() => Ok(()),
-            Ok(plan) => Err(Broken::WrongData(goal, plan, Data::new())),
-            Err(refusal) => Err(Broken::Refused(goal, refusal)),
+
+        // The second run takes a group's end from its marker, or the operator repeats the printed `--before`.
+        let goals = if is_of_cluster(&latest) {
+            vec![Goal::Cut(latest.at_ms)]
+        } else {
+            vec![Goal::End(latest.ends()[0]), Goal::Before(latest.ends()[0])]
+        };
+        for goal in goals {
+            match view.plan(goal, None) {
+                Ok(plan) if is_same(&plan) => {}
+                _ if !view.faults().is_empty() => {}
+                Ok(plan) => return Err(Broken::WrongData(goal, plan, Data::new())),
+                Err(refusal) => return Err(Broken::Refused(goal, refusal)),
+            }
         }
+        Ok(())
     }
 
     /// Restores to just before a random write in the store.
