@@ -77,15 +77,23 @@ impl Catalog {
         ends.find(|(end, _)| end.id == id).map(|(_, scope)| scope)
     }
 
-    /// The first time of the last object of a shard on the way to a position. `None` if there is no such object, or if
-    /// a base or a timely segment after it shows that the shard had become a whole server by that position.
-    pub(crate) fn last_seen_as_shard_ms(&self, position: Position) -> Option<i64> {
-        self.last_shard_start_ms(position, true)
+    /// Whether an object of a shard is on the way to a position, and no base or timely segment after it shows that the
+    /// shard had become a whole server by that position.
+    pub(crate) fn was_last_seen_as_shard(&self, position: Position) -> bool {
+        self.last_objects_as_shard(position, true).next().is_some()
     }
 
-    /// The same. Without `counts_own_start`, a shard's object that begins at the position is left out.
-    fn last_shard_start_ms(&self, position: Position, counts_own_start: bool) -> Option<i64> {
-        self.last_objects_as_shard(position, counts_own_start).next().map(|name| name.period().first_ms)
+    /// The time from which the stream up to a position may have been a shard's. `None` if an object shows a whole
+    /// server there. Without `counts_own_start`, a shard's object that begins at the position is left out.
+    fn may_be_shard_since_ms(&self, position: Position, counts_own_start: bool) -> Option<i64> {
+        let (name, scope) = self.witnesses(position, counts_own_start).next()?;
+        let (end, _) = name.end()?;
+        match scope {
+            Scope::Shard => Some(name.period().first_ms),
+            Scope::Server if self.leads(position, end) => None,
+            // The archiver may have lost all that it had of a later conversion with its spool.
+            Scope::Server => Some(name.period().last_ms),
+        }
     }
 
     /// Whether the archiver has kept up with a shard on the way to a position, with no proof since that the shard had
@@ -99,6 +107,11 @@ impl Catalog {
     /// The objects of a shard on the way to a position, from the last one back to a base or timely segment of a whole
     /// server.
     fn last_objects_as_shard(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = Name> {
+        self.witnesses(position, counts_own_start).take_while(|(_, scope)| *scope == Scope::Shard).map(|(name, _)| name)
+    }
+
+    /// The objects on the way to a position that show whether the server was a shard, with the last one first.
+    fn witnesses(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = (Name, Scope)> {
         let start = |name: Name| match name {
             Name::Base(base) => Some((base.position, name, base.scope)),
             // Such a segment shows a whole server up to its end. An archiver that was behind may have stored a shard's
@@ -122,11 +135,11 @@ impl Catalog {
         starts.sort_by_key(|(start, name, _)| (start.offset, name.period().first_ms));
 
         let on_the_way = starts.into_iter().rev().filter(move |(start, ..)| self.leads(*start, position));
-        on_the_way.take_while(|(.., scope)| *scope == Scope::Shard).map(|(_, name, _)| name)
+        on_the_way.map(|(_, name, scope)| (name, scope))
     }
 
     /// Whether a shard of another chain than that of `position` has an object within these times.
-    pub(crate) fn has_other_shard(&self, position: Position, first_ms: i64, last_ms: i64) -> bool {
+    fn has_other_shard(&self, position: Position, first_ms: i64, last_ms: i64) -> bool {
         let is_other = |end: Position| end.id != position.id && !self.is_one_chain(end, position);
         self.entries().iter().any(|entry| {
             let period = entry.name.period();
@@ -138,12 +151,13 @@ impl Catalog {
     /// Whether a group's data at this position may lack the keys of other shards. That is so after an undone
     /// conversion, until the archiver has caught up: the last moves of slots may lie further on in the stream.
     pub fn may_lack_other_shards(&self, position: Position, at_ms: i64) -> bool {
-        self.last_seen_as_shard_ms(position).is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
+        let since_ms = self.may_be_shard_since_ms(position, true);
+        since_ms.is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
     }
 
     /// The same for a group whose stream continues as a shard's at this position.
     pub(crate) fn may_lack_other_shards_before(&self, position: Position, at_ms: i64) -> bool {
-        let since_ms = self.last_shard_start_ms(position, false);
+        let since_ms = self.may_be_shard_since_ms(position, false);
         since_ms.is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
     }
 

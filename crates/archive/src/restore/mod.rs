@@ -517,13 +517,16 @@ impl<'a> View<'a> {
     /// shards, this chain may lack their keys, so the plan goes back to the last cut. Once retention has deleted
     /// that cut, nothing shows whether there were other shards, and there is no plan.
     fn plan_group_before(&self, write: Position, at_ms: i64) -> Result<Plan, Refusal> {
-        let Some(since_ms) = self.catalog.last_seen_as_shard_ms(write) else {
+        let was_shard = self.catalog.was_last_seen_as_shard(write);
+        let has_other_shard = self.catalog.may_lack_other_shards(write, at_ms);
+        if !was_shard && !has_other_shard {
             return self.single(write, at_ms, i64::MAX);
-        };
+        }
 
         let is_other = |end: Position| end.id != write.id && !self.catalog.is_one_chain(end, write);
-        let has_other_shard = self.catalog.has_other_shard(write, since_ms, at_ms);
         match self.plan_cluster_before(write, at_ms) {
+            // That cut may be of a stranger's cluster.
+            Ok(plan) if !was_shard && plan.ends().into_iter().all(is_other) => Err(Refusal::NotOffered(at_ms)),
             Ok(plan) if !has_other_shard && !plan.ends().into_iter().any(is_other) => {
                 self.single(write, at_ms, i64::MAX)
             }

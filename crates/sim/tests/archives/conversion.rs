@@ -167,6 +167,34 @@ fn a_late_write_after_an_undone_conversion_is_refused_once_the_cuts_and_the_othe
     assert!(matches!(plan, Err(Refusal::NotOffered(_))), "{plan:?}");
 }
 
+/// The store has another shard's base, but no object of the first one from the time of the cluster.
+#[test]
+fn a_late_write_needs_a_cut_although_the_archive_never_saw_its_server_as_a_shard() {
+    let mut archiver = Directed::new(Scope::Server);
+    archiver.add_shard(time(0), SHARD, position(0));
+    assert!(archiver.core.change_scope(time(1), Scope::Shard));
+    archiver.add_shard(time(2), ShardId(1), Position { id: ReplicationId::parse(&[b'b'; 40]).unwrap(), offset: 0 });
+    archiver.core.remove_shard(time(49), ShardId(1));
+    assert!(archiver.core.change_scope(time(49), Scope::Server));
+    archiver.core.handle_bytes(time(50), SHARD, &WRITE.repeat(50)).unwrap();
+
+    let store = archiver.stop(time(50));
+    let is_kept = |entry: &Entry| entry.name.end() != Some((position(0), Scope::Shard));
+    let mut view =
+        View::new(&store, Catalog::new(Catalog::load(&store).unwrap().entries().iter().copied().filter(is_kept)));
+
+    // This archive has no cut to go back to.
+    let plan = view.plan(Goal::Before(position(30)), None);
+    assert!(matches!(plan, Err(Refusal::NotOffered(_))), "{plan:?}");
+    assert!(view.catalog().may_lack_other_shards(position(50), time(50).ms));
+}
+
+/// The same, in an archive that has a cut.
+#[test]
+fn a_late_write_goes_back_to_a_cut_after_a_crash_has_lost_the_segments_of_its_shard() {
+    sim::kinds::must_hold("archives", 78_000_831..=78_000_831);
+}
+
 /// One archiver stores a write as a shard's. The other is late, and stores the stream up to that write as a group's.
 #[test]
 fn a_late_end_of_a_group_is_not_taken_for_the_data_before_a_conversion() {
