@@ -191,9 +191,14 @@ fn an_earlier_release_reads_the_intents_and_its_tool_cannot_break_them() {
     shop.program = released.into();
     shop.run(&format!("{ADD} --timeout 5")).expect(1, &["accepts no slot"]);
 
-    // The earlier release starts from files with the intent, and serves the slots of their record.
-    shop.run("group restart").expect(0, &[]);
+    // The earlier release starts from files with the intent, and serves the slots of their record. Its `group restart`
+    // is of no use here: all replicas connect from 127.0.0.1, so its primaries may hand over to the wrong one.
+    let servers: Vec<_> = (1..=3).flat_map(|machine| [(machine, 1), (machine, 2)]).collect();
+    for server in &servers {
+        shop.kill(*server);
+    }
+    shop.start(&servers);
     assert_eq!(intent(&shop, 2), "");
     assert!((1..=3).all(|machine| !shop.log((machine, 2)).contains("malformed")));
-    shop.run("cli get a").expect(0, &["kept"]);
+    shop.run_until("cli get a", 0, &["kept"]);
 }
