@@ -15,6 +15,12 @@ fn random_groups_with_a_standby_site_hold() {
     kinds::must_hold("sites", 1..=SEEDS);
 }
 
+/// The group has five voters, the standby site has three servers, and the trial begins during an election.
+#[test]
+fn a_trial_begins_only_once_the_standby_site_has_enough_voters() {
+    kinds::must_hold("sites", 78_000_056..=78_000_056);
+}
+
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn the_worlds_switch_promote_and_resume() {

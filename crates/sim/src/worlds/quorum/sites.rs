@@ -165,7 +165,8 @@ impl World {
         let offset = |world: &Self, s: usize| world.servers[s].process.as_ref().map_or(0, |p| p.member().offset());
         while self.now() < end && self.can_recover() && self.check.violations.is_empty() {
             self.point_at_leader();
-            if let Some(leader) = self.leader() {
+            let leader = self.leader();
+            if let Some(leader) = leader {
                 // No switch ends while the group wants more voters than a site has.
                 let willing =
                     |site| self.running_in(site).iter().filter(|s| self.servers[**s].machine.options.votes).count();
@@ -173,6 +174,11 @@ impl World {
             }
             self.run_for(600);
             let Some(before @ (primary, holder, _)) = state(self) else { continue };
+            // A primary that was elected meanwhile has not got that order.
+            if leader != Some(primary) {
+                continue;
+            }
+
             // The primary feeds a link that a standby has just left, until the news has crossed.
             self.run_for(200);
             let (crossed, from) = (self.wire.crossed.0, offset(self, holder));
