@@ -70,6 +70,12 @@ fn random_worlds_hold() {
     kinds::must_hold("replication", 1..=SEEDS);
 }
 
+/// A primary follows its own replica, and gets its own history from that one. As in Redis, it then has no second ID.
+#[test]
+fn a_full_sync_ends_the_duty_to_continue_the_earlier_history() {
+    kinds::must_hold("replication", 78_009_089..=78_009_089);
+}
+
 #[test]
 fn a_stream_may_break_in_the_first_round_after_a_stall() {
     run(&Plan::from_seed(18403), false).unwrap();

@@ -20,6 +20,8 @@ struct Story {
     points: Vec<(u64, Data)>,
     /// What it goes on from.
     before: Option<usize>,
+    /// The author has loaded a snapshot since, which names no earlier history.
+    is_reloaded: bool,
 }
 
 /// Records each history as its primary writes it, and checks all servers' data against it.
@@ -93,7 +95,7 @@ impl Checker {
             let (story, before) = (self.stories.len(), before.map(|last| last.0));
             self.names.insert(said.id.to_owned(), story);
             let points = vec![(said.offset, said.data)];
-            self.stories.push(Story { author: (said.server, said.run), points, before });
+            self.stories.push(Story { author: (said.server, said.run), points, before, is_reloaded: false });
             self.last.insert(said.server, (story, said.offset, said.data));
             return;
         };
@@ -119,6 +121,14 @@ impl Checker {
         }
     }
 
+    /// A server has replaced its data by a full sync.
+    pub fn loaded_snapshot(&mut self, server: usize) {
+        self.judged.full_syncs += 1;
+        for story in self.stories.iter_mut().filter(|story| story.author.0 == server) {
+            story.is_reloaded = true;
+        }
+    }
+
     /// A server has no position, or no process.
     pub fn no_position(&mut self, server: usize) {
         self.last.remove(&server);
@@ -140,7 +150,8 @@ impl Checker {
             return false;
         };
         let story = &self.stories[*own];
-        let goes_on = story.author.0 == server && story.before == Some(*asked) && offset <= story.points[0].0;
+        let knows_origin = story.author.0 == server && !story.is_reloaded;
+        let goes_on = knows_origin && story.before == Some(*asked) && offset <= story.points[0].0;
         (own == asked || goes_on) && (kept_from..=*end).contains(&offset)
     }
 

@@ -230,7 +230,7 @@ impl World {
         server.unloaded = None;
         server.is_ordered = false;
         self.replace_data(s, conn, data, table);
-        self.checker.judged.full_syncs += 1;
+        self.checker.loaded_snapshot(s);
         self.servers[s].full_syncs += 1;
         self.end_round(s);
         self.run_stream(s);
