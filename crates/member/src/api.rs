@@ -397,6 +397,8 @@ pub enum SyncError {
     StartedEmpty,
     /// This server just started with less data than the replica has.
     StartedWithLess,
+    /// This server has left its commit quorum during the handshake.
+    LeftGroup,
 }
 
 impl fmt::Display for SyncError {
@@ -410,6 +412,7 @@ impl fmt::Display for SyncError {
             Self::StartedWithLess => {
                 f.write_str("NOMASTERLINK This server has just started with less data than you have: ask again")
             }
+            Self::LeftGroup => f.write_str("NOMASTERLINK This server has just left its commit quorum: ask again"),
         }
     }
 }

@@ -719,6 +719,10 @@ impl Member {
     pub fn psync(&mut self, now: Now, request: SyncRequest) -> Result<PsyncAnswer, SyncError> {
         self.note_committed();
         let SyncRequest { client, seen_ip, id, offset, newest_feature } = request;
+        if self.quorum.has_left_since_handshake(client) {
+            return Err(SyncError::LeftGroup);
+        }
+
         let cx = &mut self.cx;
         let own_id = cx.node.history().id;
         let has = u64::try_from(offset.saturating_sub(1));

@@ -274,6 +274,10 @@ pub enum Mutant {
     QuorumVouchesAfterForce,
     /// A member keeps no copy although its source has taken other data since the handshake.
     QuorumVouchesForLaterData,
+    /// A server that has left its group answers the `PSYNC` of a handshake that it has begun as a member.
+    QuorumSyncsAfterLeaving,
+    /// A server that has left its group sends its snapshot to a member that was waiting for it.
+    QuorumKeepsWaitingReplicas,
     /// A primary hands over to a voter that it cannot reach.
     QuorumHandsOverToLostVoter,
     /// After a full sync a voter acknowledges from memory until its append-only file has a base.

@@ -586,6 +586,11 @@ impl Quorum {
         })
     }
 
+    /// Whether this server has left its group since it answered this client's handshake (rule 2).
+    pub fn has_left_since_handshake(&self, client: ReplicaId) -> bool {
+        self.voters.has_left_since_handshake(client, &self.role_state.local)
+    }
+
     /// Whether this client is the candidate that has this server's promise (rule 9).
     pub fn may_fetch(&self, client: ReplicaId) -> bool {
         self.role_state.is_bound()

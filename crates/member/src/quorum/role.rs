@@ -472,6 +472,11 @@ impl RoleState {
             self.size = 0;
             self.intent = Intent::Serve;
             self.release(cx);
+
+            // Rule 2: a snapshot would no longer be of the group that the handshake has named.
+            if !breaks(Mutant::QuorumKeepsWaitingReplicas) {
+                cx.node.close_waiting_replicas();
+            }
         }
 
         let id = self.local.random_id();

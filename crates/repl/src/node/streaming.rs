@@ -194,6 +194,11 @@ impl Node {
         self.as_primary.replicas()
     }
 
+    /// Disconnects the replicas that wait for a snapshot, so that they judge this server by a new handshake.
+    pub fn close_waiting_replicas(&mut self) {
+        self.as_primary.replicas().close_waiting(&mut self.cx);
+    }
+
     /// What a client has announced with `REPLCONF`. `seen_ip` is the address that the client connects from.
     pub fn contact_mut(&mut self, client: ReplicaId, seen_ip: &str) -> &mut Contact {
         self.as_primary.replicas_mut().ensure_contact(client, seen_ip)

@@ -207,6 +207,12 @@ impl Replicas {
         cx.actions.extend(self.table.keys().map(|id| Action::CloseReplica(*id)));
     }
 
+    /// Disconnects the replicas whose snapshot has not begun.
+    pub(crate) fn close_waiting(&self, cx: &mut Context) {
+        let waiting = self.readers().filter(|(_, replica)| replica.is_waiting());
+        cx.actions.extend(waiting.map(|(id, _)| Action::CloseReplica(id)));
+    }
+
     /// Disconnects the online replicas that have sent nothing for `repl-timeout`.
     pub(crate) fn close_silent(&self, cx: &mut Context, now_ms: i64) {
         if breaks(Mutant::SilentReplicaStays) {

@@ -146,6 +146,16 @@ const BY_SCENARIO: &[Directed] = &[
         "without a copy",
     ),
     (
+        Mutant::QuorumSyncsAfterLeaving,
+        operations::a_member_takes_no_data_from_a_source_that_leaves_during_the_handshake,
+        "from outside its group",
+    ),
+    (
+        Mutant::QuorumKeepsWaitingReplicas,
+        operations::a_member_takes_no_data_from_a_source_that_leaves_before_its_snapshot,
+        "from outside its group",
+    ),
+    (
         Mutant::SyncKeepsNothing,
         operations::a_voter_that_force_has_overlooked_keeps_a_copy_of_its_data,
         "without a copy",

@@ -89,6 +89,57 @@ fn a_member_takes_another_groups_data_only_by_force() -> Verdict {
     stage.end()
 }
 
+/// The primary is dead, and server 2 has just been told to stand. It has to fetch so many writes from server 1.
+/// Returns the value of key 1, which both have.
+fn candidate_behind(plan: Plan, writes: usize) -> Verdict<(Stage, u64)> {
+    let mut stage = Stage::with_stranger(plan)?;
+    let value = stage.write(0, 1)?;
+    stage.run_for(100);
+    stage.kill(2, Loss::Process);
+    for _ in 0..writes {
+        stage.call(0, Command::Set(2));
+    }
+    stage.run_for(1500);
+
+    stage.kill(0, Loss::Process);
+    stage.start(2);
+    stage.run_for(100);
+    stage.order(2, Order::Promote);
+    Ok((stage, value))
+}
+
+/// The candidate keeps its data and its group, so the old primary's return makes a majority again.
+fn expect_candidate_unharmed(mut stage: Stage, value: u64) -> Verdict {
+    stage.run_for(3000);
+    stage.start(0);
+    stage.wait(|world| world.is(0, State::Leading) || world.is(2, State::Leading))?;
+    assert_eq!(stage.value(2, 1), value);
+    stage.end()
+}
+
+/// Server 1 answers the handshake as a member, and has a stranger's data when the `PSYNC` arrives.
+#[test]
+pub fn a_member_takes_no_data_from_a_source_that_leaves_during_the_handshake() -> Verdict {
+    // One of these moments lies between the answer and the `PSYNC`.
+    for handshake_ms in 5..25 {
+        let (mut stage, value) = candidate_behind(Plan { failover_after_ms: 2000, ..Plan::quiet(3, 4, ALWAYS) }, 1)?;
+        stage.run_for(handshake_ms);
+        stage.delay_calls(2, 200);
+        stage.order(1, Order::Leave(3));
+        expect_candidate_unharmed(stage, value)?;
+    }
+    Ok(())
+}
+
+#[test]
+pub fn a_member_takes_no_data_from_a_source_that_leaves_before_its_snapshot() -> Verdict {
+    let plan = Plan { failover_after_ms: 2000, sync_delay_ms: 1000, backlog_bytes: 300, ..Plan::quiet(3, 4, ALWAYS) };
+    let (mut stage, value) = candidate_behind(plan, 1500)?;
+    stage.run_for(300);
+    stage.order(1, Order::Leave(3));
+    expect_candidate_unharmed(stage, value)
+}
+
 #[test]
 fn a_closed_group_answers_without_its_replicas_and_can_be_founded_again() -> Verdict {
     let mut stage = Stage::new(Plan::quiet(3, 3, ALWAYS))?;

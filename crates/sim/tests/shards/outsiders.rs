@@ -83,3 +83,9 @@ fn random_worlds_find_a_removed_node_that_returns() {
     assert!(repl::mutants::with(repl::mutants::Mutant::QuorumServesForgotten, || finds(Exit::Dead, "is forgotten")));
     assert!(cluster::mutants::with(cluster::mutants::Mutant::RejoinsAfterReset, || finds(Exit::Reset, "was reset")));
 }
+
+/// The node is reset between a candidate's handshake and its `PSYNC`.
+#[test]
+fn a_candidate_fetches_nothing_from_a_node_that_is_reset() {
+    sim::kinds::must_hold("shards", 78_002_603..=78_002_603);
+}

@@ -67,7 +67,7 @@ impl Newcomer<'_> {
         if self.lacks_link(now, role_state, voters, cx)? {
             return Err(PeerError::NotHolder);
         }
-        voters.introduce(now, client, state, from.own_ip);
+        voters.introduce(now, client, state, from.own_ip, &role_state.local);
         Ok(())
     }
 

@@ -77,6 +77,8 @@ struct Introduced {
     state: PeerState,
     /// The IP address at which the replica has reached this server.
     own_ip: String,
+    /// This server's own ID at that time, if it was in a group. It takes a new one when it leaves.
+    answered_as: Option<Id>,
     /// When the replica introduced itself, by [`Now::ms`].
     at_ms: i64,
     /// The same moment on the commit quorum's clock.
@@ -103,12 +105,20 @@ pub struct Voters {
 }
 
 impl Voters {
-    pub fn introduce(&mut self, now: Now, client: ReplicaId, state: PeerState, own_ip: &str) {
+    pub fn introduce(&mut self, now: Now, client: ReplicaId, state: PeerState, own_ip: &str, local: &LocalVoter) {
         self.without_right.remove(&client);
         // A server that has restarted is no longer stopping. A server that is still stopping will send `LEAVE` again.
         self.leaving.remove(&state.id);
         let (own_ip, at_ms, since_ms) = (own_ip.to_owned(), now.ms, now.fresh());
-        self.introduced.insert(client, Introduced { state, own_ip, at_ms, since_ms, has_acknowledged: false });
+        let answered_as = local.affiliation.group().map(|_| local.id());
+        self.introduced
+            .insert(client, Introduced { state, own_ip, answered_as, at_ms, since_ms, has_acknowledged: false });
+    }
+
+    /// Rule 2: whether this server has answered the client's handshake as a member that it no longer is.
+    pub fn has_left_since_handshake(&self, client: ReplicaId, local: &LocalVoter) -> bool {
+        let answered_as = self.introduced.get(&client).and_then(|introduced| introduced.answered_as);
+        answered_as.is_some_and(|id| id != local.id()) && !breaks(Mutant::QuorumSyncsAfterLeaving)
     }
 
     pub fn forget(&mut self, client: ReplicaId) {

@@ -474,6 +474,15 @@ impl Checker {
         }
     }
 
+    /// A member of this group has received `new`. Only data of its group may replace its own, unless the group has ended.
+    pub fn judge_source_group(&mut self, server: usize, group: usize, new: &Store) {
+        let is_own = |record: &Record| self.groups[record.group].name == self.groups[group].name;
+        let has_ended = self.records.iter().any(|record| is_own(record) && record.size == 0);
+        if !has_ended && !new.record.is_some_and(|record| is_own(&self.records[record])) {
+            self.fail(format!("server {server} takes data from outside its group"));
+        }
+    }
+
     // Records.
 
     /// A primary appends a record to its data. It ends at the offset `end`. Returns whether that begins an epoch.
