@@ -374,3 +374,10 @@ pub fn a_server_starts_after_a_power_loss_at_the_end_of_its_group() -> Verdict {
     }
     Ok(())
 }
+
+/// A read-only disk fails a sync and a store, and then recovers in time for the removal of the voter file. The power
+/// fails before the padding is gone. As the manual says, that server's operator has to repair its files.
+#[test]
+fn a_group_outlasts_a_hole_in_a_server_whose_failed_store_has_cost_its_voter_file() {
+    sim::kinds::must_hold("local-reads", 78_001_183..=78_001_183);
+}

@@ -301,7 +301,7 @@ impl World {
         }
 
         let mut files = machine.load(s, &self.plan, &mut self.check);
-        // So does a server whose padded write a power loss has torn, after a full disk has cost it the voter file.
+        // So does a server whose padded write a power loss has torn, after its disk has cost it the voter file.
         let has_hole = matches!(files, Err(AofError::Damaged { damage: Damage::Hole | Damage::Checksum { .. }, .. }));
         if has_hole && may_be_torn && machine.has_dropped_voter_file {
             machine.lose(Loss::Disk, &mut self.wire.rng);
