@@ -104,6 +104,12 @@ fn main() -> ExitCode {
     };
     // `help COMMAND` is the command's own help.
     let status = match (command.as_str(), args.first()) {
+        // Only these have subcommands. Any other command would take the further words for its arguments.
+        ("help", Some(about)) if about == "group" || about == "archive" => {
+            let mut words: Vec<OsString> = args.get(1).cloned().into_iter().collect();
+            words.push("--help".into());
+            run(&about.to_string_lossy(), &words, started_as)
+        }
         ("help", Some(about)) if about != "help" => {
             run(&about.to_string_lossy(), &[&["--help".into()], &args[1..]].concat(), started_as)
         }

@@ -41,6 +41,11 @@ fn each_command_has_help_of_its_own() {
         assert_eq!(run(&["help", command]), (true, out, String::new()), "{command}");
     }
     assert!(run(&["help"]).1.starts_with("Usage: rekindle COMMAND"));
+
+    for (command, subcommand) in [("group", "convert"), ("archive", "verify")] {
+        let (is_ok, out, _) = run(&["help", command, subcommand]);
+        assert!(is_ok && out.contains(&format!("Usage: rekindle {command} {subcommand}")), "{out}");
+    }
 }
 
 #[test]
