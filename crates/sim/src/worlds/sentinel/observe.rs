@@ -43,12 +43,22 @@ impl World {
     /// A primary is said to have lost its data only if it has. Who has got it back may not have been asked since.
     pub(crate) fn observe_log(&mut self, node: NodeId, text: &str) {
         self.tell(|| format!("sentinel {node}: {text}"));
+        if !text.contains("came back with less data") {
+            return;
+        }
+
         let primary = self.view(node).and_then(|view| server_at(&view.host));
+        if let Some(primary) = primary
+            && self.has_loaded_less(node, primary)
+        {
+            self.servers[primary].was_found_behind = true;
+        }
+
         let asked_since = |at: Time| self.now > at + self.plan.info_ms * 3;
         let has_lost = |server: &Server| server.has_lost || server.regained_at.is_some_and(|at| !asked_since(at));
         let lacks_data =
-            |p: usize| has_lost(&self.servers[p]) || self.has_loaded_less(node, p) || self.has_copied_less(p);
-        if text.contains("came back with less data") && !primary.is_some_and(lacks_data) {
+            |p: usize| has_lost(&self.servers[p]) || self.servers[p].was_found_behind || self.has_copied_less(p);
+        if !primary.is_some_and(lacks_data) {
             let what =
                 format!("sentinel {node} takes {primary:?} for one that has lost data, which it has not: {text}");
             self.checker.violations.push(Violation { at: self.now, what });

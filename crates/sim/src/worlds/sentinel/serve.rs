@@ -398,7 +398,9 @@ impl World {
             process.had =
                 DataFile { data: group.data, table: group.table, position: member.position().filter(|_| !forgets) };
             // What it had when it had run for long enough is its data, however much was lost before.
-            process.has_lost &= self.now < process.started_at + LOSS_MS;
+            let is_recent = self.now < process.started_at + LOSS_MS;
+            process.has_lost &= is_recent;
+            process.was_found_behind &= is_recent;
         }
     }
 

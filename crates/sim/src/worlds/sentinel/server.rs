@@ -31,6 +31,8 @@ pub struct Server {
     pub loaded: Data,
     /// It started with less than it had before, and has not got another server's data since.
     pub has_lost: bool,
+    /// A sentinel has rightly found its file behind another server. That outlasts a restart as long as `has_lost` would.
+    pub was_found_behind: bool,
     /// When it last got another server's data in place of what it had lost.
     pub regained_at: Option<Time>,
     /// When it started.
@@ -64,6 +66,7 @@ impl Server {
             had: DataFile { data: Data::EMPTY, table: TableId::EMPTY, position: None },
             loaded: Data::EMPTY,
             has_lost: false,
+            was_found_behind: false,
             regained_at: None,
             started_at: 0,
             following: Following::default(),
