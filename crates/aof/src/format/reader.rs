@@ -401,8 +401,9 @@ impl Reader<'_> {
         };
 
         // A start that finds commands after the last mark begins a new history. Its offsets can meet the old ones by chance.
+        // At a file's first mark, the earlier ID is unknown.
         let has_unmarked_commands = self.first_command.take().is_some_and(|first| first < start);
-        if has_unmarked_commands && self.id.is_some_and(|earlier| earlier != id) {
+        if has_unmarked_commands && self.id != Some(id) {
             self.stream_index.clear();
         }
 
