@@ -22,7 +22,7 @@ pub enum Mutant {
     ForgetsLeavingShard,
     /// `remove-shard` has the cluster forget nodes that are newer than its last look.
     ForgetsByOldLook,
-    /// A command refuses to go on with a new shard while one on other machines has the same number.
+    /// A command refuses to resume the addition of a shard while one on other machines has the same number.
     TwinsAreAmbiguous,
 }
 

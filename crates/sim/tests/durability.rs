@@ -59,7 +59,7 @@ fn each_broken_rule_is_found() {
     assert_eq!(rules.into_iter().filter(survives).collect::<Vec<_>>(), []);
 }
 
-/// A new file begins with unmarked commands. Its first mark has a new ID, and by chance the last file's offset.
+/// A new file begins with unmarked commands. Its first mark has a new ID, but continues the last file's offset.
 #[test]
 fn the_backlog_has_no_bytes_of_an_earlier_history_from_an_earlier_file() {
     sim::kinds::must_hold("crashes", 78_054_639..=78_054_639);

@@ -172,7 +172,9 @@ impl Driver<'_> {
         }
         self.check.judge_full_sync(self.s, replaced, group, &snapshot.store);
         link.reader = Reader::Builder;
-        if let Some(group) = group.filter(|_| self.p.member().quorum_record_text().is_some()) {
+        if let Some(group) = group
+            && self.p.member().quorum_record_text().is_some()
+        {
             self.check.judge_source_group(self.s, group, &snapshot.store);
         }
         if old_data == OldData::Kept && self.change(|member, _| member.data_is_whole(attempt)) {
