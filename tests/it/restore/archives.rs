@@ -76,6 +76,35 @@ fn a_repeated_replacement_from_the_target_s_own_archive_keeps_its_moment() {
     assert!(archive.restore(server.port, &narrow, "Restored 1000 keys").contains("may not set"));
 }
 
+/// No moment names the latest data while the archive ends in a gap, so the marker then has the stream's position.
+#[test]
+fn a_repeated_restore_of_the_latest_data_ends_at_the_position_in_its_marker() {
+    let (source, target, folder) = (ours(&[]), ours(&[]), Folder::new());
+    let archive = Backup { path: folder.file("archive"), folder };
+    let _archiver =
+        Run::start(&["archive", "run", &uri(source.port), &archive.path, "--spool", &archive.folder.file("spool")]);
+    await_archive(&source);
+    populate(&source, 1000, 100);
+    await_archive(&source);
+    let end = format!("{} {}", source.info("master_replid"), source.number("master_repl_offset"));
+
+    let gate = Gate::before(target.port, 50_000);
+    let interrupted = archive.start(&uri(gate.port), &[]);
+    gate.wait();
+    drop((interrupted, gate));
+    wait_until(PATIENCE, || target.number("connected_clients") == 1);
+    let marker = texts(&target.call(&["KEYS", "rekindle-restore:*"])).remove(0);
+    let value = target.text(&["GET", &marker]);
+    let (_, at_ms) = value.rsplit_once(" at ").unwrap();
+    target.ok(&["SET", &marker, &format!("before {end} at {at_ms}")]);
+
+    run(&source, &["SET key:1 newer", "SET other since"]);
+    await_archive(&source);
+    let printed = archive.restore(target.port, &[], "Restored 1000 keys");
+    assert!(printed.contains("takes the same moment: --before"), "{printed}");
+    assert_eq!((target.int(&["DBSIZE"]), target.int(&["STRLEN", "key:1"])), (1000, 100));
+}
+
 #[test]
 fn the_mark_of_an_abandoned_restore_chooses_no_moment_and_allows_no_overwriting() {
     let (source, target, folder) = (ours(&[]), ours(&[]), Folder::new());
