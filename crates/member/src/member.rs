@@ -312,6 +312,11 @@ impl Member {
         self.cx.node.history()
     }
 
+    /// See [`repl::Node::last_known_id`].
+    pub fn last_known_id(&self) -> ReplicationId {
+        self.cx.node.last_known_id()
+    }
+
     /// The replication stream, as far back as it is kept.
     #[inline]
     pub fn log(&self) -> &Log {

@@ -140,6 +140,34 @@ fn publishing_waits_briefly_and_a_subscriber_that_has_missed_a_message_is_closed
     assert!(whole.iter_mut().all(|session| payload(session) == "next"));
 }
 
+/// The third server still follows the first, and its snapshot has the replication ID from before the handover.
+#[test]
+fn sessions_outlast_a_handover_while_their_server_loads_a_full_sync() {
+    let nodes = group(2, &["--enable-debug-command", "yes"]);
+    let mut listener = subscriber(nodes[2].one, "2", &["SUBSCRIBE", "news"]);
+    let mut transaction = nodes[2].session();
+    transaction.ok(&["MULTI"]);
+    transaction.call(&["INCR", "count"]);
+    let mut worker = nodes[2].session();
+    worker.send(&["BLPOP", "jobs", "0"]);
+    wait_until(PATIENCE, || nodes[0].number("blocked_clients") == 1);
+
+    // The load takes three seconds.
+    nodes[0].ok(&["DEBUG", "POPULATE", "100"]);
+    nodes[2].ok(&["CONFIG", "SET", "key-load-delay", "30000"]);
+    nodes[0].ok(&["DEBUG", "CHANGE-REPL-ID"]);
+    nodes[0].call(&["CLIENT", "KILL", "TYPE", "replica"]);
+    wait_until(PATIENCE, || nodes[0].log().matches("Synchronization with replica").count() == 4);
+    nodes[0].hand_over(&nodes[1]);
+    wait_until(PATIENCE, || nodes[2].info("master_replid") == nodes[1].info("master_replid"));
+
+    assert_eq!(transaction.call(&["EXEC"]).elements(), [Value::Int(1)]);
+    nodes[1].call(&["RPUSH", "jobs", "first"]);
+    assert_eq!(texts(&worker.reply()), ["jobs", "first"]);
+    nodes[1].call(&["PUBLISH", "news", "next"]);
+    assert_eq!(payload(&mut listener), "next");
+}
+
 #[test]
 fn a_subscriber_is_closed_after_a_crash_also_if_it_has_moved_before() {
     let mut nodes = group(2, &[]);

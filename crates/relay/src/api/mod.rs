@@ -52,7 +52,8 @@ pub enum Place {
 pub struct View {
     /// Where the primary is.
     pub place: Place,
-    /// The server's replication ID. In a chain of replicas, a new replication ID is the only sign of a failover.
+    /// The last replication ID that the server has learned. In a chain of replicas, a new one is the only sign of a
+    /// failover. That of a full sync counts from its start: at its end, the sessions may have reached a later primary.
     pub history: String,
     /// The replication link is up.
     pub is_linked: bool,

@@ -405,6 +405,12 @@ impl Node {
         self.as_replica.link()
     }
 
+    /// The last replication ID that this server has learned. It is that of the data, unless a full sync has announced
+    /// another one and has not finished.
+    pub fn last_known_id(&self) -> ReplicationId {
+        self.link().and_then(Link::announced_id).unwrap_or(self.history().id)
+    }
+
     /// Whether the link to the primary is up and streaming.
     pub fn is_linked(&self) -> bool {
         self.as_replica.is_linked()

@@ -57,7 +57,7 @@ impl ReplicaSide {
     pub fn accept_offer(&mut self, cx: &mut Context, offer: Offer, input: Vec<u8>) {
         cx.notice(format!("Full resync from master: {}:{}", offer.history.id, offer.offset));
         if let Some(link) = &mut self.link {
-            link.enter(LinkState::Announced { offer, input });
+            link.announce(offer, input);
         }
         cx.actions.push_back(Action::Receive { attempt: self.attempt });
     }

@@ -20,6 +20,7 @@ use crate::replica::delays::{REFUSED_MS_MAX, RESTART_MS, RETRY_MS, RETRY_MS_MAX,
 use crate::replica::handshake::Handshake;
 use crate::replica::heartbeat::Heartbeats;
 use crate::replica::replacement::Offer;
+use crate::stream::history::ReplicationId;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -141,10 +142,12 @@ pub struct Link {
     broken_receptions: u8,
     /// A lost link has already been retried at once. The next retry waits, unless the link was up for a while.
     retried_at_once: bool,
+    /// The replication ID of the last full sync that has begun since the link was up, even if the primary has changed.
+    announced_id: Option<ReplicationId>,
 }
 
 impl Link {
-    pub(crate) fn new(primary: (String, u16), down_since_ms: Option<i64>) -> Self {
+    pub(crate) fn new(primary: (String, u16), former: Option<&Self>) -> Self {
         Self {
             primary,
             is_named: true,
@@ -153,7 +156,9 @@ impl Link {
             heard_ms: 0,
             arrival: ArrivedBytes::default(),
             keepalives: 0,
-            down_since_ms,
+            // Sentinels ask for how long the data has been without a primary. Naming a new primary that never answers
+            // does not reset that time.
+            down_since_ms: former.and_then(Self::down_since_ms),
             up_since_ms: None,
             heartbeats: Heartbeats::default(),
             shorter_since_ms: None,
@@ -163,6 +168,7 @@ impl Link {
             breakage: Breakage::default(),
             broken_receptions: 0,
             retried_at_once: false,
+            announced_id: former.and_then(Self::announced_id),
         }
     }
 
@@ -240,6 +246,10 @@ impl Link {
         if let LinkState::Receiving { old_data, .. } = self.state { Some(old_data) } else { None }
     }
 
+    pub(crate) fn announced_id(&self) -> Option<ReplicationId> {
+        self.announced_id
+    }
+
     /// The state as `ROLE` names it.
     pub fn state_name(&self) -> &'static str {
         match self.state {
@@ -276,6 +286,11 @@ impl Link {
 
     pub(crate) fn enter(&mut self, state: LinkState) {
         self.state = state;
+    }
+
+    pub(crate) fn announce(&mut self, offer: Offer, input: Vec<u8>) {
+        self.announced_id = Some(offer.history.id);
+        self.state = LinkState::Announced { offer, input };
     }
 
     #[inline]
@@ -325,6 +340,7 @@ impl Link {
         self.up_since_ms = Some(now_ms);
         self.shorter_since_ms = None;
         self.broken_receptions = 0;
+        self.announced_id = None;
         self.idle_at_ms = None;
         self.idle_ms = 0;
         self.heartbeats = Heartbeats::default();

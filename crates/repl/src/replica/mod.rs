@@ -152,11 +152,7 @@ impl ReplicaSide {
         cx.stream.follow();
         self.guard.end_consent();
         self.primary_from_start_ms = None;
-
-        // Sentinels ask for how long the data has been without a primary. Naming a new primary that never answers does
-        // not reset that time.
-        let down_since_ms = self.link.as_ref().and_then(Link::down_since_ms);
-        self.link = Some(Link::new(primary, down_since_ms));
+        self.link = Some(Link::new(primary, self.link.as_ref()));
     }
 
     pub fn promote(&mut self, cx: &mut Context, replicas: &Replicas, now_ms: i64) {

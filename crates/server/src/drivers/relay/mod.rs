@@ -272,7 +272,7 @@ impl Relay {
         let now_ms = cx.engine.core.steady_ms();
         let member = &*cx.membership;
         let serves = cx.membership.serving_history().is_some();
-        let (is_linked, history, group) = (member.is_linked(), member.history().id, cx.membership.group());
+        let (is_linked, history, group) = (member.is_linked(), member.last_known_id(), cx.membership.group());
         let reads = cx.engine.config().primary_port_reads;
         if std::mem::replace(&mut self.replicated_bytes, cx.engine.stats().repl_in) < cx.engine.stats().repl_in {
             self.core.hear_replication(now_ms);

@@ -243,7 +243,8 @@ impl Replica {
             member.primary().cloned().map_or(Place::Unknown, Place::Via)
         };
         self.has_clients = matches!(place, Place::Via(_)) && member.group().is_some();
-        let (history, group) = (member.history().id.to_string(), member.group().map(|name| format!("{name:016x}")));
+        let history = member.last_known_id().to_string();
+        let group = member.group().map(|name| format!("{name:016x}"));
         self.core.set_view(around.now_ms, View { place, history, is_linked: member.is_linked(), group });
     }
 
