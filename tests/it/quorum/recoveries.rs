@@ -6,6 +6,7 @@ use crate::support::groups::voters::Voters;
 use crate::support::{Folder, PATIENCE, Server, holds_within};
 use std::fs;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 pub const DURABLE: [&str; 6] = ["--appendonly", "yes", "--appendfsync", "always", "--save", ""];
 const LOADED: &str = "DB loaded from disk";
@@ -75,11 +76,14 @@ fn a_primary_that_was_replaced_in_a_freeze_runs_no_waiting_write_and_loads_nothi
     writer.ok(&["SET", "early", "1"]);
     publisher.ok(&["SELECT", "0"]);
     freeze_idle_primary(&group);
+    let frozen_at = Instant::now();
 
     writer.send(&["INCR", "late"]);
     publisher.send(&["PUBLISH", "news", "late"]);
     elect(&group, 1);
     group.0[1].ok(&["SET", "after", "the failover"]);
+    // A primary holds its writes only after a stall of 500 ms, and an election on request can end a little sooner.
+    group.wait(|| frozen_at.elapsed() > Duration::from_millis(550));
     group.0[0].thaw();
 
     assert_returned(&group, 0, 0);
