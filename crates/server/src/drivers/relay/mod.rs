@@ -104,9 +104,9 @@ impl Sockets {
     }
 }
 
-/// The inputs of the relay's view, in a form that is cheap to compare: whether this server serves sessions, its attempt to follow a
-/// primary, whether that link is up, its replication ID, and its commit quorum. `reads` is included so that a change of
-/// `primary-port-reads` applies at once.
+/// The inputs of the relay's view, in a form that is cheap to compare: whether this server serves sessions, its attempt
+/// to follow a primary, whether that link is up, the last replication ID that it has learned, and its commit quorum.
+/// `reads` is included so that a change of `primary-port-reads` applies at once.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct ViewInputs {
     serves: bool,
@@ -272,7 +272,9 @@ impl Relay {
         let now_ms = cx.engine.core.steady_ms();
         let member = &*cx.membership;
         let serves = cx.membership.serving_history().is_some();
-        let (is_linked, history, group) = (member.is_linked(), member.last_known_id(), cx.membership.group());
+        let is_linked = member.is_linked();
+        let history = member.last_known_id();
+        let group = cx.membership.group();
         let reads = cx.engine.config().primary_port_reads;
         if std::mem::replace(&mut self.replicated_bytes, cx.engine.stats().repl_in) < cx.engine.stats().repl_in {
             self.core.hear_replication(now_ms);
