@@ -278,8 +278,8 @@ const _: () = {
     // A server that has stalled gets a probe or a notice before its timeouts count again.
     assert!(Timer::Stall.outlasts(Timer::Probe, 2));
     assert!(Timer::Stall.outlasts(Timer::Notice, 2));
-    // An idle primary has no gap. One that has missed a winner's first commit has had one, unless it ran for long after
-    // its last probe, from which the winner counts. It then rolls its late writes back.
+    // An idle primary has no gap, and a primary that stalls until a winner's first commit usually has one. The winner
+    // counts from the last probe, so that stall can be a little shorter than a gap. A late write then needs a rollback.
     assert!(Timer::Gap.outlasts(Timer::Probe, 4));
     assert!(Timer::LeaseWait.outlasts(Timer::Gap, 1));
     // A healthy primary's probe does not count as late when its last write arrives.

@@ -53,7 +53,8 @@ pub struct View {
     /// Where the primary is.
     pub place: Place,
     /// The last replication ID that the server has learned. In a chain of replicas, a new one is the only sign of a
-    /// failover. That of a full sync counts from its start: at its end, the sessions may have reached a later primary.
+    /// failover. A full sync's ID counts as soon as the sync is announced, because the sessions may have reached a
+    /// later primary by the end of the load.
     pub history: String,
     /// The replication link is up.
     pub is_linked: bool,
