@@ -36,6 +36,7 @@ use member::Event;
 use net::{ConnId, DataSlot};
 use pacing::Turn;
 use resp::{Args, Limits};
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
@@ -92,7 +93,7 @@ pub struct Dispatcher {
     /// The connections whose part of the batch was cut short because of their replies.
     paced: Vec<ConnId>,
     /// Connections that ended while requests of theirs were still to run.
-    leaving: Vec<(ConnId, Option<io::Error>)>,
+    leaving: BTreeMap<ConnId, Option<io::Error>>,
     /// The connections that are being flushed. The list keeps its memory.
     flushed: Vec<ConnId>,
 }
@@ -532,7 +533,12 @@ impl Dispatcher {
             || cx.connections.is_resumed(id)
             || cx.wait(id).is_some_and(Wait::outlasts_peer)
         {
-            self.leaving.push((id, error));
+            // An error can follow the end of the input. A second entry would close the connection as soon as the first
+            // has cancelled its big read, before the requests behind that read have run.
+            let known = self.leaving.entry(id).or_default();
+            if error.is_some() {
+                *known = error;
+            }
         } else {
             cx.ended(id, error);
         }
@@ -555,7 +561,7 @@ impl Dispatcher {
                 if wait == Some(Wait::Worker) {
                     self.cancel_if_gone(cx, id, error.is_some());
                 }
-                self.leaving.push((id, error));
+                self.leaving.insert(id, error);
             } else if let Some(key) = cx.key(id)
                 && error.is_none()
                 && is_owed_replies(cx, id)
