@@ -38,6 +38,7 @@
 //! - An old primary that comes back is told its new role at once (`repair/`).
 //! - The servers of a commit quorum elect their primary themselves. A sentinel proposes one, and adopts the winner
 //!   (`failover/adoption.rs`).
+//! - A hello from a server's channel counts only as far as the monitored servers confirm it (`watch/hearsay.rs`).
 //! - What others say is bounded: the instances of a primary, sizes and epochs (`limits.rs`).
 //!
 //! Limits: names, passwords and paths are UTF-8. TLS is left to the driver.

@@ -10,6 +10,8 @@ pub enum Mutant {
     WatchesAnyGroup,
     /// The hellos of a sentinel with another `group-name` count.
     HearsAnyGroup,
+    /// A hello from a server's channel counts like one that a sentinel has sent directly.
+    TrustsChannel,
     /// A restarted primary has lost data even if no replica has more.
     EveryRestartLoses,
     /// A restarted primary is confirmed by a sentinel that has missed its replacement.

@@ -26,6 +26,7 @@ pub const KINDS: &[Kind] = &[
     Kind { name: "replication", run: planned::<replication::Plan> },
     Kind { name: "crashes", run: crashes },
     Kind { name: "strangers", run: |seed, mode| explore(seed, sentinel::Plan::with_strangers(seed), mode) },
+    Kind { name: "forgeries", run: |seed, mode| explore(seed, sentinel::Plan::with_forgeries(seed), mode) },
     Kind { name: "relays", run: |seed, _| relays::run(seed).map_err(Violation::untimed) },
     Kind { name: "quorums", run: planned::<quorum::Plan> },
     Kind { name: "local-reads", run: |seed, mode| explore(seed, quorum::Plan::for_local_reads(seed), mode) },

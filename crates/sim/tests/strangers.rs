@@ -30,6 +30,6 @@ fn is_found(violation: &str) -> bool {
 fn each_removed_comparison_of_names_is_found() {
     use sentinel::mutants::{Mutant, with};
     assert!(with(Mutant::WatchesAnyGroup, || is_found("another group's server gets")));
-    assert!(with(Mutant::HearsAnyGroup, || is_found("sends clients to another group's primary")));
+    assert!(with(Mutant::HearsAnyGroup, || is_found("takes another group's sentinel for its own")));
     assert!(repl::mutants::with(repl::mutants::Mutant::FollowsAnyGroup, || is_found("asks for another group's data")));
 }

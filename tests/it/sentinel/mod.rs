@@ -4,6 +4,7 @@ mod beside_valkey;
 mod clients;
 mod failover;
 mod first_files;
+mod forged_hellos;
 mod group_names;
 mod ipv6;
 mod operators;

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::context::answers::{Need, Outcome};
 use crate::failover::Failovers;
 use crate::formats::config::File;
-use crate::formats::hello::HELLO_CHANNEL;
+use crate::formats::hello::{HELLO_CHANNEL, Origin};
 use crate::formats::replies::{arity, bulk, error, ok, shown};
 use crate::links::Links;
 use crate::view::View;
@@ -161,7 +161,7 @@ impl Executor<'_> {
         if channel != HELLO_CHANNEL.as_bytes() {
             return Err(error("Only HELLO messages are accepted by Sentinel instances."));
         }
-        hellos::handle_message(self.cx, self.links, self.failovers, self.strangers, message);
+        hellos::handle_message(self.cx, self.links, self.failovers, self.strangers, Origin::Direct, message);
         Ok(Outcome::Reply(Reply::Int(1)))
     }
 }

@@ -13,6 +13,15 @@ use alloc::string::String;
 /// The channel on which sentinels introduce themselves to each other.
 pub(crate) const HELLO_CHANNEL: &str = "__sentinel__:hello";
 
+/// The way on which a message has arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// By `PUBLISH` on this sentinel's own port, from a client that has logged in there.
+    Direct,
+    /// On a server's channel, from any client that may publish there.
+    Channel,
+}
+
 /// A hello message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {

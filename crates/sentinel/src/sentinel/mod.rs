@@ -12,6 +12,7 @@ use crate::context::answers::Need;
 use crate::failover::leader::Leader;
 use crate::failover::{Failovers, inquiry};
 use crate::formats::config::{self, ConfigError, File, IncludedLine};
+use crate::formats::hello::Origin;
 use crate::judgement::down;
 use crate::judgement::tilt::Tilt;
 use crate::links::asked::Asked;
@@ -151,11 +152,11 @@ impl Sentinel {
             }
             // A hello does not count without the name that precedes it.
             Arrival::FirstMessage(message) if group_name::checks_names(&self.cx.options) => {
-                self.strangers.handle_name(&mut self.cx, &message);
+                self.strangers.handle_name(&mut self.cx, Origin::Channel, &message);
             }
             Arrival::FirstMessage(message) | Arrival::Message(message) => {
                 let Self { cx, links, failovers, strangers, .. } = self;
-                hellos::handle_message(cx, links, failovers, strangers, &message);
+                hellos::handle_message(cx, links, failovers, strangers, Origin::Channel, &message);
             }
         }
     }

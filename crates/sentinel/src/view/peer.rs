@@ -24,7 +24,7 @@ pub(crate) struct Peer {
     pub verified: bool,
     /// When this sentinel first heard of the peer.
     pub since: u64,
-    /// When the peer last told its configuration of the primary, and the epoch of that configuration.
+    /// When the peer last told its configuration of the primary directly, and the epoch of that configuration.
     pub told: Option<(u64, u64)>,
 }
 

@@ -1,7 +1,8 @@
 //! Hellos: how sentinels find each other, and how a new configuration spreads. `formats/hello.rs` has the message.
 //!
 //! A sentinel publishes its hello every two seconds on the primary and on each replica, and sends it to each other
-//! sentinel. The configuration with the greater epoch always wins, whoever tells it.
+//! sentinel. The configuration with the greater epoch wins if a sentinel tells it directly. Any client of a server may
+//! be able to publish on the channel, so `watch/hearsay.rs` compares those hellos with what the servers report.
 //!
 //! After each INFO, a Rekindle server also gets the hello by `REPLCONF sentinel-hello`. The server remembers its
 //! sentinels, and asks them for its role after a restart. It could not trust the channel, since anybody may publish.
@@ -9,12 +10,14 @@
 use crate::api::{LogLevel, Reply};
 use crate::context::{Context, NEVER};
 use crate::failover::Failovers;
-use crate::formats::hello::{HELLO_CHANNEL, Hello, HelloError};
+use crate::formats::addr::Addr;
+use crate::formats::hello::{HELLO_CHANNEL, Hello, HelloError, Origin};
 use crate::links::Links;
 use crate::links::asked::Asked;
+use crate::mutants::{Mutant, breaks};
 use crate::view::instance::InstanceId;
-use crate::watch::peers;
 use crate::watch::strangers::{self, Strangers};
+use crate::watch::{hearsay, peers};
 use alloc::format;
 use alloc::string::{String, ToString};
 use core::net::IpAddr;
@@ -30,32 +33,47 @@ pub(crate) fn handle_message(
     links: &mut Links,
     failovers: &mut Failovers,
     strangers: &mut Strangers,
+    origin: Origin,
     message: &[u8],
 ) {
     let hello = match Hello::parse(message) {
         Ok(hello) => hello,
-        Err(HelloError::Malformed) => return strangers.handle_name(cx, message),
+        Err(HelloError::Malformed) => return strangers.handle_name(cx, origin, message),
         Err(HelloError::Impossible(what, value)) => {
             let value: String = value.chars().take(64).collect();
             return cx.log_refusal(format!("hello with an impossible {what}: {value:?}"));
         }
     };
-    if hello.run_id == cx.my_id || strangers.contains(&hello.run_id, cx.now) {
+    if hello.run_id == cx.my_id || strangers.contains(origin, &hello.run_id, cx.now) {
         return;
     }
     let Some(primary) = cx.view.named(&hello.name) else { return };
 
-    let sender = peers::sender_of(cx, links, primary, &hello);
+    let origin = if breaks(Mutant::TrustsChannel) { Origin::Direct } else { origin };
+    let Some(sender) = peers::sender_of(cx, links, primary, origin, &hello) else { return };
+    let confirmed = match origin {
+        Origin::Direct => None,
+        Origin::Channel => match hearsay::confirmed_primary(cx, links, failovers, sender, &hello) {
+            Some(server) => Some(cx.view[server].addr.clone()),
+            None => return peers::note_hello(cx, links, sender, origin, &hello),
+        },
+    };
+
     let is_possible = cx.observe_epoch(primary, hello.current_epoch);
     if !is_possible {
         return cx.log_refusal(format!("hello with an impossible epoch: {:?}", hello.current_epoch.to_string()));
     }
-    let Some(sender) = sender else { return };
 
     if cx.view.primary(primary).config_epoch < hello.config_epoch {
-        take_configuration(cx, links, failovers, sender, &hello);
+        // A host name from the channel could lead elsewhere later, so the server keeps the address that it had.
+        match confirmed.or_else(|| cx.address(&hello.primary_host, hello.primary_port).ok()) {
+            Some(to) => take_configuration(cx, links, failovers, sender, to, &hello),
+            None => {
+                cx.log_refusal(format!("hello with an impossible address of the primary: {:?}", hello.primary_host))
+            }
+        }
     }
-    peers::note_hello(cx, links, sender, &hello);
+    peers::note_hello(cx, links, sender, origin, &hello);
 }
 
 /// Another sentinel has a newer configuration of its primary, which holds from now on.
@@ -64,11 +82,9 @@ fn take_configuration(
     links: &mut Links,
     failovers: &mut Failovers,
     sender: InstanceId,
+    to: Addr,
     hello: &Hello,
 ) {
-    let Ok(to) = cx.address(&hello.primary_host, hello.primary_port) else {
-        return cx.log_refusal(format!("hello with an impossible address of the primary: {:?}", hello.primary_host));
-    };
     let primary = cx.view[sender].owner;
     cx.view.primary_mut(primary).config_epoch = hello.config_epoch;
     cx.saving.epoch_changed();

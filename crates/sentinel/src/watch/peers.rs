@@ -8,7 +8,7 @@
 use crate::api::{LogLevel, Reply};
 use crate::context::{Context, NEVER};
 use crate::formats::addr::Addr;
-use crate::formats::hello::Hello;
+use crate::formats::hello::{Hello, Origin};
 use crate::links::{Links, roster};
 use crate::view::instance::InstanceId;
 use alloc::format;
@@ -17,9 +17,22 @@ use alloc::format;
 const SILENT_PERIODS: u64 = 5;
 /// After this many periods, a sentinel that is still heard is verified.
 const HEARD_PERIODS: u64 = 15;
+/// For this many periods after a direct hello, the channel is not believed about its sender.
+const DIRECT_PERIODS: u64 = 2;
+
+/// Whether a sentinel has lately sent its hello directly to this one.
+pub(super) fn speaks_directly(cx: &Context, id: InstanceId) -> bool {
+    cx.view.peer(id).told.is_some_and(|(at, _)| cx.now <= at + cx.periods.publish * DIRECT_PERIODS)
+}
 
 /// The instance of a hello's sender. It is made if the sender is new, or has a new address.
-pub(super) fn sender_of(cx: &mut Context, links: &mut Links, primary: InstanceId, hello: &Hello) -> Option<InstanceId> {
+pub(super) fn sender_of(
+    cx: &mut Context,
+    links: &mut Links,
+    primary: InstanceId,
+    origin: Origin,
+    hello: &Hello,
+) -> Option<InstanceId> {
     let Ok(addr) = cx.address(&hello.host, hello.port) else {
         cx.log_refusal(format!("hello with an impossible address: {:?}", hello.host));
         return None;
@@ -31,6 +44,10 @@ pub(super) fn sender_of(cx: &mut Context, links: &mut Links, primary: InstanceId
     if let Some(id) = known {
         if cx.view[id].addr.same(&addr) {
             return Some(id);
+        }
+        if origin == Origin::Channel && speaks_directly(cx, id) {
+            // The sentinel would tell its new address itself. A forged one would cut it off from this sentinel.
+            return None;
         }
         roster::remove_sentinel(cx, links, primary, &hello.run_id);
         let detail = format!("ip {} port {} for {}", hello.host, hello.port, hello.run_id);
@@ -68,10 +85,12 @@ fn move_everywhere(cx: &mut Context, links: &mut Links, run_id: &str, addr: &Add
     }
 }
 
-pub(super) fn note_hello(cx: &mut Context, links: &mut Links, sender: InstanceId, hello: &Hello) {
+pub(super) fn note_hello(cx: &mut Context, links: &mut Links, sender: InstanceId, origin: Origin, hello: &Hello) {
     let peer = cx.view.peer_mut(sender);
     peer.last_hello = cx.now;
-    peer.told = Some((cx.now, hello.config_epoch));
+    if origin == Origin::Direct {
+        peer.told = Some((cx.now, hello.config_epoch));
+    }
     if cx.now >= peer.since + cx.periods.publish * HEARD_PERIODS {
         verify(cx, links, sender);
     }

@@ -8,7 +8,7 @@
 //! ```
 
 use crate::context::Context;
-use crate::formats::hello::HELLO_CHANNEL;
+use crate::formats::hello::{HELLO_CHANNEL, Origin};
 use crate::limits::SENTINELS_MAX;
 use crate::links::Links;
 use crate::links::asked::Asked;
@@ -33,36 +33,48 @@ pub(super) fn publish_name(cx: &mut Context, links: &mut Links, id: InstanceId) 
 
 /// The run IDs of the sentinels with another `group-name`, and until when their hellos are ignored.
 #[derive(Debug, Default)]
-pub(crate) struct Strangers(BTreeMap<String, u64>);
+pub(crate) struct Strangers {
+    direct: BTreeMap<String, u64>,
+    /// These are kept apart, so that a forged name on a channel does not silence a sentinel's direct hellos.
+    on_channels: BTreeMap<String, u64>,
+}
 
 impl Strangers {
     /// Whether the sentinel with this run ID has lately told another name.
-    pub(super) fn contains(&self, run_id: &str, now: u64) -> bool {
-        self.0.get(run_id).is_some_and(|until| now < *until)
+    pub(super) fn contains(&self, origin: Origin, run_id: &str, now: u64) -> bool {
+        let known = match origin {
+            Origin::Direct => &self.direct,
+            Origin::Channel => &self.on_channels,
+        };
+        known.get(run_id).is_some_and(|until| now < *until)
     }
 
     /// Takes a message that is no hello, and may tell a sentinel's name.
-    pub fn handle_name(&mut self, cx: &mut Context, message: &[u8]) {
+    pub fn handle_name(&mut self, cx: &mut Context, origin: Origin, message: &[u8]) {
         let mut parts = message.splitn(3, |byte| *byte == b',');
         let (Some(tag), Some(run_id), Some(name)) = (parts.next(), parts.next(), parts.next()) else { return };
         if tag != TAG.as_bytes() || run_id.len() != 40 || !run_id.iter().all(u8::is_ascii_alphanumeric) {
             return;
         }
 
+        let known = match origin {
+            Origin::Direct => &mut self.direct,
+            Origin::Channel => &mut self.on_channels,
+        };
         let run_id = String::from_utf8_lossy(run_id).into_owned();
         let objection = if breaks(Mutant::HearsAnyGroup) { None } else { cx.options.group_name.objection(name) };
         let Some(why) = objection else {
-            self.0.remove(&run_id);
+            known.remove(&run_id);
             return;
         };
 
-        self.0.retain(|_, until| cx.now < *until);
-        if !self.0.contains_key(&run_id) {
-            if self.0.len() >= SENTINELS_MAX {
-                self.0.pop_first();
+        known.retain(|_, until| cx.now < *until);
+        if !known.contains_key(&run_id) {
+            if known.len() >= SENTINELS_MAX {
+                known.pop_first();
             }
             cx.log_refusal(format!("the hellos of sentinel {run_id}: {why}"));
         }
-        self.0.insert(run_id, cx.now + cx.periods.publish * TAG_PERIODS);
+        known.insert(run_id, cx.now + cx.periods.publish * TAG_PERIODS);
     }
 }

@@ -2,6 +2,7 @@
 
 mod bad_timing;
 mod first_day;
+mod forgeries;
 mod operators;
 mod restarts;
 mod service;

@@ -38,6 +38,13 @@ pub enum FaultKind {
         /// Which.
         server: usize,
     },
+    /// A client of a server publishes a hello that names its own server as the primary.
+    ForgeHello {
+        /// On which server.
+        server: usize,
+        /// In whose name.
+        sentinel: usize,
+    },
     /// A server does not run for a while.
     HangServer {
         /// Which; `None`: whoever is the primary then.

@@ -21,6 +21,7 @@
 pub mod check;
 pub mod faults;
 pub mod first_day;
+pub mod forgeries;
 pub mod node;
 mod observe;
 pub mod phases;

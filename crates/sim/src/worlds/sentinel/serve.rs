@@ -465,6 +465,7 @@ impl World {
             FaultKind::ReuseAddress { server } => {
                 self.reuse_address(server.unwrap_or_else(|| self.believed_primary()), over);
             }
+            FaultKind::ForgeHello { server, sentinel } => self.forge_hello(server, sentinel),
             FaultKind::StrangeHello { server } => self.strange_hello(server),
             FaultKind::HangServer { server } => {
                 let server = server.unwrap_or_else(|| self.believed_primary());

@@ -17,6 +17,8 @@ use sentinel::Reply;
 const RUN: u32 = u32::MAX;
 /// The second group's primary, as its sentinels name it.
 pub(crate) const PRIMARY: &str = "10.0.9.1";
+/// One of the second group's sentinels.
+pub(crate) const SENTINEL: &str = "10.0.9.9";
 
 /// Who in a world has a `group-name`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +77,7 @@ impl World {
     /// A sentinel of the second group, which has had many failovers, says hello through one of our servers.
     pub(crate) fn strange_hello(&mut self, server: usize) {
         let run_id = "f".repeat(40);
-        let hello = format!("10.0.9.9,26379,{run_id},50,mymaster,{PRIMARY},6379,50");
+        let hello = format!("{SENTINEL},26379,{run_id},50,mymaster,{PRIMARY},6379,50");
         if self.server_runs(server) {
             for message in [format!("group-name,{run_id},theirs"), hello] {
                 self.publish(server, b"__sentinel__:hello", message.as_bytes());

@@ -664,8 +664,16 @@ impl World {
         match name {
             "+sdown" if text.starts_with("master ") => self.down[node] = true,
             "-sdown" if text.starts_with("master ") => self.down[node] = false,
+            "+sentinel" if text.contains(strangers::SENTINEL) => {
+                let what = format!("sentinel {node} takes another group's sentinel for its own");
+                self.checker.violations.push(Violation { at: self.now, what });
+            }
             "+switch-master" if text.contains(strangers::PRIMARY) => {
                 let what = format!("sentinel {node} sends clients to another group's primary");
+                self.checker.violations.push(Violation { at: self.now, what });
+            }
+            "+switch-master" if text.contains(super::forgeries::SERVER) => {
+                let what = format!("sentinel {node} sends clients to the forger's server");
                 self.checker.violations.push(Violation { at: self.now, what });
             }
             "+switch-master" => {
