@@ -189,6 +189,8 @@ texts! {
     CANNOT_COMMIT = "NOQUORUM This server cannot commit";
     /// A member of a shard runs without cluster mode.
     UNCONVERTED = "MASTERDOWN This server has missed the conversion of its group to shards: the command did not run";
+    /// The operator has removed the server from its commit quorum.
+    REMOVED = "MASTERDOWN This server has been removed from its group, and serves no data: the command did not run";
     /// The data set is being loaded.
     LOADING = "LOADING Redis is loading the dataset in memory";
     /// The server does not know yet whether it is a primary. The code is one that clients wait out.

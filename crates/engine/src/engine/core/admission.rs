@@ -86,7 +86,7 @@ pub(crate) fn decide(name: &str, own: Flags, request_flags: RequestFlags, now: &
         return BreakStream;
     }
     if conditions.any(Conditions::NO_QUORUM) && !from_primary && request_flags.any.has(Flags::USES_DATA) {
-        return Refuse(if conditions.any(Conditions::UNCONVERTED) { error::UNCONVERTED } else { error::NO_QUORUM });
+        return Refuse(conditions.no_quorum());
     }
 
     let writes = request_flags.any.has(Flags::WRITE);

@@ -45,6 +45,8 @@ conditions! {
     FOUNDING = 16;
     /// With `NO_QUORUM`: our group is one of several shards, and we run without cluster mode.
     UNCONVERTED = 17;
+    /// With `NO_QUORUM`: the operator has removed this server from its group.
+    REMOVED = 25;
     /// With `group-shard`: our shard has no slot, and we know no working cluster, as after our removal.
     OUTSIDE = 18;
     /// With `MISCONF`: another voter is about to take over, and the writes of sessions with receipts wait for that.
@@ -80,8 +82,20 @@ impl Conditions {
             | Self::NO_STORAGE.0
             | Self::FOUNDING.0
             | Self::UNCONVERTED.0
+            | Self::REMOVED.0
             | Self::NO_QUORUM.0,
     );
+
+    /// The error for a data command under [`Self::NO_QUORUM`].
+    pub(crate) fn no_quorum(self) -> crate::error::Error {
+        if self.any(Self::REMOVED) {
+            crate::error::REMOVED
+        } else if self.any(Self::UNCONVERTED) {
+            crate::error::UNCONVERTED
+        } else {
+            crate::error::NO_QUORUM
+        }
+    }
 
     /// The error for a write under [`Self::FEW_REPLICAS`].
     pub(crate) fn too_few_replicas(self) -> crate::error::Error {
