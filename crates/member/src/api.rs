@@ -399,6 +399,8 @@ pub enum SyncError {
     StartedWithLess,
     /// This server has left its commit quorum during the handshake.
     LeftGroup,
+    /// The operator has removed this server from its commit quorum.
+    Removed,
 }
 
 impl fmt::Display for SyncError {
@@ -411,6 +413,9 @@ impl fmt::Display for SyncError {
             }
             Self::StartedWithLess => {
                 f.write_str("NOMASTERLINK This server has just started with less data than you have: ask again")
+            }
+            Self::Removed => {
+                f.write_str("NOMASTERLINK This server has been removed from its group, and serves no data")
             }
             Self::LeftGroup => f.write_str("NOMASTERLINK This server has just left its commit quorum: ask again"),
         }

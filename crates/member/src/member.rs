@@ -727,6 +727,10 @@ impl Member {
         if self.quorum.has_left_since_handshake(client) {
             return Err(SyncError::LeftGroup);
         }
+        // Until the removal is committed, a candidate may need this server's vote, and so its data.
+        if self.is_removed() && !self.quorum.may_fetch(client) {
+            return Err(SyncError::Removed);
+        }
 
         let cx = &mut self.cx;
         let own_id = cx.node.history().id;
@@ -757,9 +761,18 @@ impl Member {
     /// If the client cannot be served now. It stays an ordinary client.
     pub fn sync(&mut self, now: Now, client: ReplicaId, seen_ip: &str) -> Result<(), SyncError> {
         self.note_committed();
+        if self.is_removed() {
+            return Err(SyncError::Removed);
+        }
         self.cx.node.sync(now.ms, client, seen_ip).map_err(SyncError::Refused)?;
         self.remember_replica(now, client);
         Ok(())
+    }
+
+    /// Whether the operator has removed this server from its commit quorum, so that it serves no data.
+    #[inline]
+    pub fn is_removed(&self) -> bool {
+        self.quorum.role_state.withholds_data()
     }
 
     /// What a client says about itself with `REPLCONF`.

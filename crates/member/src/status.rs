@@ -36,7 +36,7 @@ pub struct Status {
     /// `quorum-group`: the name of the server's commit quorum.
     pub quorum_group: Option<u64>,
     /// One bit for each [`Reason`] that applies.
-    reasons: u16,
+    reasons: u32,
 }
 
 /// Whose writes a server takes.
@@ -111,6 +111,8 @@ pub enum Reason {
     NoQuorum,
     /// With `NoQuorum`: the server runs without cluster mode, and its group is one of several shards.
     Unconverted,
+    /// The operator has removed the server from its commit quorum. Reads are refused too.
+    Removed,
     /// The server is a read-only replica.
     ReadOnly,
     /// The link is down, and `replica-serve-stale-data` is off. Reads are refused too.
@@ -141,8 +143,9 @@ pub enum Reason {
 }
 
 impl Reason {
-    const REFUSING: [Self; 9] = [
+    const REFUSING: [Self; 10] = [
         Self::Loading,
+        Self::Removed,
         Self::NoQuorum,
         Self::ReadOnly,
         Self::StaleData,
@@ -155,8 +158,8 @@ impl Reason {
     const HOLDING: [Self; 5] =
         [Self::Handover, Self::LeadershipCheck, Self::Waking, Self::Shutdown, Self::Backpressure];
 
-    const fn bit_if(self, applies: bool) -> u16 {
-        (applies as u16) << self as u16
+    const fn bit_if(self, applies: bool) -> u32 {
+        (applies as u32) << self as u32
     }
 }
 
@@ -181,6 +184,7 @@ impl Status {
         let reasons = Reason::Loading.bit_if(loading.hides_data())
             | Reason::NoQuorum.bit_if(lacks_quorum || is_unconverted || quorum.role_state.is_congested())
             | Reason::Unconverted.bit_if(is_unconverted)
+            | Reason::Removed.bit_if(quorum.role_state.withholds_data())
             | Reason::ReadOnly.bit_if(is_replica && settings.replica_read_only)
             | Reason::StaleData.bit_if(is_replica && !node.is_linked() && !settings.replica_serves_stale_data)
             | Reason::AofFailed.bit_if(aof.failure().is_some())

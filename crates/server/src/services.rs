@@ -277,7 +277,7 @@ impl Services {
             (member.is_replica() && !member.is_linked(), NotReady::StaleLink),
             (quorum.reach == Reach::Election, NotReady::Election),
             (quorum.reach == Reach::CutOff, NotReady::CutOff),
-            (quorum.reach == Reach::Removed, NotReady::Removed),
+            (status.has(Reason::Removed), NotReady::Removed),
             (!quorum.is_settled, NotReady::NotListed),
             (core.is_some_and(|core| core.is_down() && core.summary().size > 0), NotReady::ClusterDown),
             (status.quorum_group.is_some() && core.is_some_and(|core| core.summary().size == 0), NotReady::NoSlots),

@@ -20,6 +20,7 @@ mod messages;
 mod narrow_links;
 mod padding;
 mod recoveries;
+mod removed;
 mod replies;
 mod rewrites;
 mod roles;

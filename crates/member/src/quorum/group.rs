@@ -180,10 +180,7 @@ impl Quorum {
 
     /// `QUORUM FORGET`. Returns how many addresses are forgotten.
     pub fn forget_abandoned(&mut self) -> usize {
-        let addresses = &mut self.role_state.local.addresses;
-        let count = addresses.abandoned().addresses().len();
-        addresses.forget_abandoned();
-        count
+        self.role_state.local.addresses.give_up_abandoned()
     }
 
     /// `QUORUM REMOVE`.
@@ -277,9 +274,10 @@ impl Quorum {
 
         let has_file = start.voter_file.is_some();
         let remembered = if start.voters > 0 { Id::parse(&start.group) } else { None };
-        if let Some(file) = self.role_state.local.identity.start(start) {
+        if let Some(file) = self.role_state.local.identity.start(start).cloned() {
             self.role_state.local.affiliation = Affiliation::Joining { group: file.group, peers: file.peers.clone() };
-            self.role_state.local.addresses.abandon(file.abandoned.clone());
+            self.role_state.local.addresses.recall_abandoned(&file);
+            self.role_state.local.recall_refusal(file.is_removed);
         } else if let Some(group) = remembered {
             self.role_state.local.affiliation = Affiliation::Joining { group, peers: Vec::new() };
         } else if has_file {

@@ -157,6 +157,12 @@ impl RoleState {
         }
     }
 
+    /// Rule 38: whether the operator has removed this server from its group, so that it serves no data.
+    #[inline]
+    pub fn withholds_data(&self) -> bool {
+        !self.leads() && self.is_bound() && self.local.withholds_data()
+    }
+
     /// Rule 34: whether the server is a primary that refuses writes, because no majority can store them.
     #[inline]
     pub fn lacks_storage(&self) -> bool {
@@ -504,6 +510,7 @@ impl RoleState {
 
         self.local.peers.close_all(cx);
         self.local.addresses.forget_group();
+        self.local.forget_refusal();
         self.local.identity.forget_doubt();
         self.forget_known_commit();
         self.founding = Founding::ByOption;
@@ -859,6 +866,7 @@ impl RoleState {
 
         let is_forced = matches!(origin, Origin::Forced);
         self.lead(now_ms, origin, record, cx);
+        self.local.forget_refusal();
         self.local.addresses.review_abandoned(&self.local.affiliation, &self.local.peers);
 
         if is_forced {

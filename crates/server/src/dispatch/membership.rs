@@ -221,7 +221,8 @@ impl Membership {
         let mut conditions = Conditions::default();
         for (condition, holds) in [
             (Conditions::READ_ONLY, status.has(Reason::ReadOnly)),
-            (Conditions::NO_QUORUM, status.has(Reason::NoQuorum)),
+            (Conditions::NO_QUORUM, status.has(Reason::NoQuorum) || status.has(Reason::Removed)),
+            (Conditions::REMOVED, status.has(Reason::Removed)),
             (Conditions::UNCONVERTED, status.has(Reason::Unconverted)),
             (Conditions::STALE, status.has(Reason::StaleData)),
             (Conditions::MISCONF, status.has(Reason::AofFailed) || status.has(Reason::SaveFailed)),

@@ -745,8 +745,8 @@ fn known_primaries(local: &LocalVoter) -> Vec<HostPort> {
     let leads = |state: PeerState| state.role == PeerRole::Primary && state.open_group() == local.affiliation.group();
     let mut addresses = local.site_addresses();
     if local.addresses.has_seeds() {
-        addresses.extend(local.addresses.other_seeds());
-        addresses.extend(local.addresses.directory().hinted_addresses().cloned());
+        addresses.extend(local.addresses.other_seeds(&local.affiliation));
+        addresses.extend(local.addresses.hinted(&local.affiliation));
     }
     addresses.retain(|address| matches!(local.peers.contact(address), Contact::Answers(state) if leads(state)));
     addresses

@@ -8,6 +8,8 @@
 //!   claim synced | boot <id> | stopped <epoch> <offset> | nothing
 //!   group 3a9d…c4 <host>:<port> …        where to ask for the primary if the data is gone
 //!   abandoned <host>:<port> …            only while FORCE has left members behind
+//!   forgotten <host>:<port> …            only after QUORUM FORGET: the members that are called no more
+//!   removed                              only while the group refuses this server as removed
 //!   checksum <CRC-64 of all before this line>
 //! ```
 
@@ -50,6 +52,8 @@ pub struct VoterFile {
     pub group: Id,
     pub peers: Vec<HostPort>,
     pub abandoned: Vec<HostPort>,
+    pub forgotten: Vec<HostPort>,
+    pub is_removed: bool,
 }
 
 /// The voter that a voter file describes. A starting server uses it to check whether this voter already runs elsewhere.
@@ -91,11 +95,16 @@ impl VoterFile {
         for (host, port) in &self.peers {
             let _ = write!(body, " {host}:{port}");
         }
-        if !self.abandoned.is_empty() {
-            body.push_str("\nabandoned");
+        for (name, addresses) in [("abandoned", &self.abandoned), ("forgotten", &self.forgotten)] {
+            if !addresses.is_empty() {
+                let _ = write!(body, "\n{name}");
+            }
+            for (host, port) in addresses {
+                let _ = write!(body, " {host}:{port}");
+            }
         }
-        for (host, port) in &self.abandoned {
-            let _ = write!(body, " {host}:{port}");
+        if self.is_removed {
+            body.push_str("\nremoved");
         }
         body.push('\n');
         let checksum = checksum_line(&body);
@@ -127,15 +136,19 @@ impl VoterFile {
         let mut words = field("group")?.split(' ');
         let group = Id::parse(words.next()?)?;
         let peers = words.by_ref().take(VOTERS_MAX).map(parse_address).collect::<Option<_>>()?;
-        let abandoned: Vec<HostPort> = match lines.next() {
-            Some(line) => {
-                let words = line.strip_prefix("abandoned ")?.split(' ').take(ABANDONED_MAX + 1);
-                words.map(parse_address).collect::<Option<_>>()?
-            }
-            None => Vec::new(),
+
+        let mut lines = lines.peekable();
+        let mut addresses = |prefix: &str| {
+            let Some(line) = lines.next_if(|line| line.starts_with(prefix)) else { return Some(Vec::new()) };
+            let words = line[prefix.len()..].split(' ').take(ABANDONED_MAX + 1);
+            words.map(parse_address).collect::<Option<Vec<_>>>().filter(|all| all.len() <= ABANDONED_MAX)
         };
-        let is_whole = words.next().is_none() && lines.next().is_none() && abandoned.len() <= ABANDONED_MAX;
-        is_whole.then_some(Self { owner, id, promised, durability, group, peers, abandoned })
+        let abandoned = addresses("abandoned ")?;
+        let forgotten = addresses("forgotten ")?;
+        let is_removed = lines.next_if_eq(&"removed").is_some();
+
+        let is_whole = words.next().is_none() && lines.next().is_none();
+        is_whole.then_some(Self { owner, id, promised, durability, group, peers, abandoned, forgotten, is_removed })
     }
 }
 
@@ -150,7 +163,7 @@ mod tests {
             std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/released")).unwrap();
         let mut durabilities = Vec::new();
         for release in releases.map(|entry| entry.unwrap().path()) {
-            for name in ["nothing", "boot", "synced", "stopped"] {
+            for name in ["nothing", "boot", "synced", "stopped", "forgotten", "removed"] {
                 let Ok(text) = std::fs::read_to_string(release.join(format!("{name}.voter"))) else { continue };
                 let file = VoterFile::parse(text.as_bytes()).expect(&text);
                 assert_eq!(file.write(), text);

@@ -134,8 +134,9 @@ pub fn judge_source(
     // Another product answers with an error, and has no state.
     let (state, history) = SourceHistory::split(line);
     let source = state.strip_prefix(b"+").and_then(PeerState::parse);
-    if source.is_none() {
-        leave_unless_voter(role_state, cx);
+    match source {
+        Some(_) => role_state.local.forget_refusal(),
+        None => leave_unless_voter(role_state, cx),
     }
     note_source(source, role_state, cx);
     if is_behind_stranger(role_state, cx) {

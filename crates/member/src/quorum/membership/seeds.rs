@@ -25,7 +25,7 @@ impl SeedSearch {
             return;
         }
         let (now_ms, local) = (now.fresh(), &mut role_state.local);
-        let seeds = local.addresses.other_seeds();
+        let seeds = local.addresses.other_seeds(&local.affiliation);
         let group_at = |seed: &HostPort| {
             let state = local.peers.state_since(now_ms + -Timer::Survey.ms(), seed)?;
             Some((state.open_group().filter(|_| state.position.is_some())?, seed.clone()))

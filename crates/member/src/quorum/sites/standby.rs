@@ -98,10 +98,10 @@ impl Standby {
         if let Some(answer) = &self.answer {
             return vec![answer.primary.address.clone()];
         }
-        let mut all = [local.voter_addresses(), local.site_addresses(), local.addresses.other_seeds()].concat();
-        all.extend(
-            local.addresses.directory().hinted_addresses().chain(cx.node.primary()).chain(&self.prober).cloned(),
-        );
+        let mut all =
+            [local.voter_addresses(), local.site_addresses(), local.addresses.other_seeds(&local.affiliation)].concat();
+        all.extend(local.addresses.hinted(&local.affiliation));
+        all.extend(cx.node.primary().into_iter().chain(&self.prober).cloned());
         all.sort();
         all.dedup();
         all

@@ -7,7 +7,7 @@ use super::identity::is_forced_since;
 use super::peers::{Contact, Peers};
 use crate::api::HostPort;
 use crate::quorum::formats::record::Record;
-use crate::quorum::formats::voter_file::ABANDONED_MAX;
+use crate::quorum::formats::voter_file::{ABANDONED_MAX, VoterFile};
 use crate::quorum::formats::wire::PeerState;
 use repl::mutants::{Mutant, breaks};
 
@@ -18,10 +18,35 @@ pub struct Abandoned {
     addresses: Vec<HostPort>,
     /// The abandoned addresses at which a server answers that the group may take in as a member.
     reachable: Vec<HostPort>,
+    /// The addresses that `QUORUM FORGET` has given up, the newest first. The seeds or the record's sites may still name them.
+    forgotten: Vec<HostPort>,
 }
 
 impl Abandoned {
+    pub fn of_file(file: &VoterFile) -> Self {
+        Self { addresses: file.abandoned.clone(), reachable: Vec::new(), forgotten: file.forgotten.clone() }
+    }
+
+    /// `QUORUM FORGET`. Returns how many addresses are given up.
+    pub fn give_up(&mut self) -> usize {
+        let count = self.addresses.len();
+        self.reachable.clear();
+        self.forgotten.splice(..0, self.addresses.drain(..));
+        self.forgotten.truncate(ABANDONED_MAX);
+        count
+    }
+
+    pub fn forgotten(&self) -> &[HostPort] {
+        &self.forgotten
+    }
+
+    /// A member has called from this address, so the address is in use again.
+    pub fn note_member_at(&mut self, address: &HostPort) {
+        self.forgotten.retain(|forgotten| forgotten != address);
+    }
+
     pub fn add(&mut self, mut addresses: Vec<HostPort>) {
+        self.forgotten.retain(|address| !addresses.contains(address));
         addresses.retain(|address| !self.addresses.contains(address));
         addresses.append(&mut self.addresses);
         addresses.truncate(ABANDONED_MAX);

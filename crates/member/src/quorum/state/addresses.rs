@@ -10,6 +10,7 @@ use crate::api::HostPort;
 use crate::clocks::FreshTime;
 use crate::context::Context;
 use crate::quorum::formats::record::{Id, Voter, is_address};
+use crate::quorum::formats::voter_file::VoterFile;
 use crate::quorum::formats::wire::{Request, SEEN_HOST};
 use repl::mutants::{Mutant, breaks};
 
@@ -68,9 +69,27 @@ impl Addresses {
         !self.seeds.is_empty()
     }
 
-    /// The seeds other than the address that this server announces.
-    pub fn other_seeds(&self) -> Vec<HostPort> {
-        self.seeds.iter().filter(|address| **address != self.announced).cloned().collect()
+    /// The seeds other than the address that this server announces, and than those that are given up.
+    pub fn other_seeds(&self, affiliation: &Affiliation) -> Vec<HostPort> {
+        let is_wanted = |address: &&HostPort| **address != self.announced && !self.is_given_up(address, affiliation);
+        self.seeds.iter().filter(is_wanted).cloned().collect()
+    }
+
+    /// Whether the operator has removed or forgotten the machine at this address. Each call begins with the servers' login, and the
+    /// address may be somebody else's by now. The address counts again once the record or another member has a voter there.
+    pub fn is_given_up(&self, address: &HostPort, affiliation: &Affiliation) -> bool {
+        let is_removed = affiliation.record().is_some_and(|record| record.removed.has_address(address));
+        if !is_removed && !self.abandoned.forgotten().contains(address) {
+            return false;
+        }
+
+        let is_listed = affiliation.voters().iter().any(|voter| voter.address == *address);
+        !is_listed && !self.directory.has_reported_voter_at(address)
+    }
+
+    /// The addresses at which members are said to be, without those that are given up.
+    pub fn hinted(&self, affiliation: &Affiliation) -> Vec<HostPort> {
+        self.directory.hinted_addresses().filter(|address| !self.is_given_up(address, affiliation)).cloned().collect()
     }
 
     // The other members (rule 25).
@@ -99,7 +118,8 @@ impl Addresses {
         // An earlier ID of this server may be listed at its address.
         let is_own = |server: &Voter| server.id == own_id || server.address == self.announced;
         let others = sites.members.iter().map(|member| &member.server).filter(|server| !is_own(server));
-        others.map(|server| peers.locate(server).clone()).filter(|(host, _)| host != SEEN_HOST).collect()
+        let is_wanted = |address: &HostPort| address.0 != SEEN_HOST && !self.is_given_up(address, affiliation);
+        others.map(|server| peers.locate(server).clone()).filter(is_wanted).collect()
     }
 
     pub fn directory(&self) -> &Directory {
@@ -108,6 +128,7 @@ impl Addresses {
 
     /// A member has sent `PEERS` from this address.
     pub fn add_hint(&mut self, now_ms: FreshTime, sender: Voter, affiliation: &Affiliation) {
+        self.abandoned.note_member_at(&sender.address);
         self.directory.add_hint(now_ms, sender, affiliation.record());
     }
 
@@ -131,7 +152,9 @@ impl Addresses {
             own_id,
             record: affiliation.record(),
             listed: [affiliation.addresses(), self.of_site_members(own_id, affiliation, peers)].concat(),
-            seeds: self.other_seeds(),
+            seeds: self.other_seeds(affiliation),
+            has_seeds: self.seeds.iter().any(|seed| *seed != self.announced),
+            hinted: self.hinted(affiliation),
             abandoned: self.abandoned.addresses(),
             own_address: self.own(own_id, affiliation, peers),
             request: sender.map_or(Request::Status, |sender| Request::Peers { group, sender, asks_clock: true }),
@@ -154,6 +177,15 @@ impl Addresses {
 
     pub fn abandon(&mut self, addresses: Vec<HostPort>) {
         self.abandoned.add(addresses);
+    }
+
+    pub fn recall_abandoned(&mut self, file: &VoterFile) {
+        self.abandoned = Abandoned::of_file(file);
+    }
+
+    /// See [`Abandoned::give_up`].
+    pub fn give_up_abandoned(&mut self) -> usize {
+        self.abandoned.give_up()
     }
 
     /// See [`Abandoned::review`].

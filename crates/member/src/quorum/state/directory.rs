@@ -34,8 +34,12 @@ pub struct Survey<'a> {
     pub record: Option<&'a Record>,
     /// The addresses of the record, or of the voter file.
     pub listed: Vec<HostPort>,
-    /// The machines of the option `group`.
+    /// The machines of the option `group` that may be called.
     pub seeds: Vec<HostPort>,
+    /// Whether that option names any other machine.
+    pub has_seeds: bool,
+    /// The hinted addresses that may be called.
+    pub hinted: Vec<HostPort>,
     /// The members that `FORCE` has left behind.
     pub abandoned: &'a [HostPort],
     /// This server's own address, as far as it knows.
@@ -82,6 +86,11 @@ impl Directory {
     pub fn reported_addresses(&self, id: Id) -> impl Iterator<Item = &HostPort> {
         let found = self.reaches.iter().filter(move |(from, _)| **from != id).flat_map(|(_, told)| &told.what);
         found.filter(move |voter| voter.id == id).map(|voter| &voter.address)
+    }
+
+    /// Whether another member says that it reaches a voter at this address.
+    pub fn has_reported_voter_at(&self, address: &HostPort) -> bool {
+        self.reaches.values().flat_map(|told| &told.what).any(|voter| voter.address == *address)
     }
 
     /// The addresses at which members of this group are said to be.
@@ -159,7 +168,7 @@ impl Directory {
         let others = || voters.iter().filter(|voter| voter.id != survey.own_id);
         let mut addresses = survey.listed.clone();
         // Rule 37: the primary may have become a voter after this server's last record.
-        let seeks_primary = !survey.seeds.is_empty() && cx.node.is_replica() && !cx.node.is_linked();
+        let seeks_primary = survey.has_seeds && cx.node.is_replica() && !cx.node.is_linked();
         if !voters.is_empty() && !seeks_primary && others().all(|voter| peers.is_at(voter.id, &voter.address)) {
             // Rule 26: the operator must know whether the voters reach a spare before it replaces one of them.
             if let Some(record) = survey.record.filter(|record| record.lists(survey.own_id) && cx.node.is_replica()) {
@@ -168,7 +177,7 @@ impl Directory {
             addresses.retain(|address| Some(address) != survey.own_address.as_ref());
         } else {
             addresses.extend(others().map(|voter| peers.locate(voter).clone()));
-            addresses.extend(self.hinted_addresses().chain(cx.node.primary()).chain(&survey.seeds).cloned());
+            addresses.extend(survey.hinted.iter().chain(cx.node.primary()).chain(&survey.seeds).cloned());
         }
         addresses.extend_from_slice(survey.abandoned);
         addresses.retain(|(host, _)| host != SEEN_HOST);

@@ -4,6 +4,7 @@
 //! it. So a server acknowledges only what the durability in the voter file *on the disk* covers. It sends a promise only when the file has
 //! that promise, or when the file states no durability.
 
+use super::abandoned::Abandoned;
 use super::disk::{DiskHealth, is_failing};
 use super::doubt::OwnDoubt;
 use super::start::Start;
@@ -469,11 +470,20 @@ impl Identity {
     // The voter file.
 
     /// The content of the voter file for this server as a member of `group`.
-    pub fn file(&self, durability: Durability, group: Id, peers: Vec<HostPort>, abandoned: Vec<HostPort>) -> VoterFile {
+    pub fn file(
+        &self,
+        durability: Durability,
+        group: Id,
+        peers: Vec<HostPort>,
+        lost: &Abandoned,
+        is_removed: bool,
+    ) -> VoterFile {
         let owner = self.owner.clone();
         let id = self.id;
         let promised = self.highest_epoch;
-        VoterFile { owner, id, promised, durability, group, peers, abandoned }
+        let abandoned = lost.addresses().to_vec();
+        let forgotten = lost.forgotten().to_vec();
+        VoterFile { owner, id, promised, durability, group, peers, abandoned, forgotten, is_removed }
     }
 
     /// Whether there is no voter file, and it is time to write one. Without the file a restart would know nothing of the group.

@@ -50,6 +50,8 @@ pub struct LocalVoter {
     pub twins: TwinSearch,
     /// When a member last refused this server as removed, unless a handshake has succeeded since or [`Timer::Refused`] has passed.
     refused_ms: Option<FreshTime>,
+    /// Whether a member has refused this server as removed, and none has accepted it since. The voter file keeps this.
+    was_refused: bool,
     rng: Rng,
 }
 
@@ -74,6 +76,7 @@ impl LocalVoter {
             time_of_day: TimeOfDay::default(),
             twins: TwinSearch::default(),
             refused_ms: None,
+            was_refused: false,
             rng,
         }
     }
@@ -137,6 +140,23 @@ impl LocalVoter {
             || self.affiliation.record().is_some_and(|record| record.has_removed(self.id(), self.addresses.announced()))
     }
 
+    /// Rule 38: whether the server keeps its data from its clients. Unlike the pause of its campaigns, this does not end by itself,
+    /// because the server hears of no withdrawn password any more.
+    #[inline]
+    pub fn withholds_data(&self) -> bool {
+        self.was_refused || self.is_removed()
+    }
+
+    /// Restores a refusal from the voter file.
+    pub fn recall_refusal(&mut self, was_refused: bool) {
+        self.was_refused = was_refused;
+    }
+
+    /// The server is a member again, or has left the group that has refused it.
+    pub fn forget_refusal(&mut self) {
+        self.was_refused = false;
+    }
+
     /// Rule 63: whether this member runs without cluster mode, and so would take other shards' keys for its own.
     /// A server without seeds or a seat is a plain replica, or a copy of the data, that an operator has asked for.
     #[inline]
@@ -159,6 +179,7 @@ impl LocalVoter {
     /// A source has answered this server's handshake, and may have refused the server as removed.
     pub fn note_handshake(&mut self, now_ms: FreshTime, is_refused_as_removed: bool) {
         self.refused_ms = is_refused_as_removed.then_some(now_ms);
+        self.was_refused |= is_refused_as_removed;
     }
 
     /// Rule 36: the primary has refused this server's ID, so it calls the addresses at which the group has that ID. Its own record may be
@@ -326,8 +347,9 @@ impl LocalVoter {
 
     /// The content of the voter file, stating this durability. A server outside a group has no voter file.
     pub fn file(&self, durability: Durability) -> Option<VoterFile> {
-        let abandoned = self.addresses.abandoned().addresses().to_vec();
-        Some(self.identity.file(durability, self.affiliation.group()?, self.affiliation.addresses(), abandoned))
+        let group = self.affiliation.group()?;
+        let peers = self.affiliation.addresses();
+        Some(self.identity.file(durability, group, peers, self.addresses.abandoned(), self.was_refused))
     }
 
     /// Rule 4: how much the server acknowledges now. That may end its doubt.

@@ -140,6 +140,8 @@ pub struct Relay {
     next_measure_ms: i64,
     /// Since when a stop waits only for the sessions.
     ready_to_exit_ms: Option<i64>,
+    /// Since when the sessions are being ended, because the group has removed this server.
+    removed_ms: Option<i64>,
 }
 
 impl Relay {
@@ -160,6 +162,7 @@ impl Relay {
             memory_bytes: 0,
             next_measure_ms: 0,
             ready_to_exit_ms: None,
+            removed_ms: None,
         }
     }
 
@@ -300,6 +303,7 @@ impl Relay {
             self.core.drain(now_ms);
             self.run(cx);
         }
+        self.end_sessions_if_removed(cx, now_ms);
         self.core.advance_reads(now_ms, &mut ReplicaData { engine: cx.engine, membership: cx.membership });
         self.run(cx);
         for key in std::mem::take(&mut cx.engine.sessions_mut().moving) {
@@ -310,6 +314,8 @@ impl Relay {
             };
             if flags.any(ClientFlags::BLOCKED) || cx.membership.sendable(key.0).is_some() {
                 cx.engine.sessions_mut().moving.push(key);
+            } else if self.removed_ms.is_some() {
+                cx.engine.core.close(key);
             } else if let Some(leaving) = relayed::take_session(&mut cx.engine.core, key) {
                 self.take_over(cx, key, conn, leaving);
             }
@@ -319,6 +325,26 @@ impl Relay {
             self.next_measure_ms = now_ms + MEASURE_EVERY_MS;
             self.close_overdue(cx);
             self.memory_bytes = self.session_ids().map(|id| self.memory_of(cx.connections, id)).sum();
+        }
+    }
+
+    /// A removed server leads nobody to the primary. Its sessions end as at a stop, so they still get the replies that are under way.
+    fn end_sessions_if_removed(&mut self, cx: &mut Context, now_ms: i64) {
+        if !cx.membership.is_removed() {
+            let was_removed = self.removed_ms.take().is_some();
+            if was_removed && !cx.membership.is_about_to_stop() {
+                self.core.cancel_drain();
+            }
+            return;
+        }
+
+        let since_ms = *self.removed_ms.get_or_insert(now_ms);
+        self.core.drain(now_ms);
+        self.run(cx);
+        if now_ms - since_ms >= STOP_MS {
+            for id in Vec::from_iter(self.session_ids()) {
+                self.close(cx, id);
+            }
         }
     }
 
