@@ -108,6 +108,32 @@ fn each_folder_has_only_the_secrets_that_its_machine_needs() {
 }
 
 #[test]
+fn git_stages_no_file_that_init_has_written_inside_a_checkout() {
+    if !have("git") {
+        return;
+    }
+    let desk = Desk::new();
+    let git = |words: &[&str]| {
+        let mut command = Command::new("git");
+        command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).current_dir(desk.folder.path());
+        let output = command.args(words).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+    git(&["init"]);
+    desk.run(&format!("{INIT} --archive s3://backups/shop")).expect(0, &[]);
+
+    // A folder that is written later, and one that the operator has moved.
+    fs::remove_dir_all(desk.folder.file("shop/app")).unwrap();
+    desk.run("init --renew").expect(0, &["shop/app"]);
+    fs::rename(desk.folder.file("shop/admin"), desk.folder.file("operator")).unwrap();
+    fs::write(desk.folder.file("shop/notes.txt"), "the operator's own file").unwrap();
+
+    git(&["add", "."]);
+    assert_eq!(git(&["ls-files"]), "shop/notes.txt\n");
+}
+
+#[test]
 fn certificates_pass_strict_checks_for_their_own_names_only() {
     if !have("openssl") {
         return;

@@ -89,7 +89,9 @@ pub fn url_file(admin: &AdminFolder) -> PathBuf {
 
 /// The name for a new folder. It must not mix with the files of a present or a removed machine, or with the operator's.
 fn free_name(root: &Path, group: &GroupFile) -> &'static str {
-    let is_own = |entry: fs::DirEntry| WRITTEN.iter().chain(&ADDED).any(|name| entry.file_name() == *name);
+    let is_own = |entry: fs::DirEntry| {
+        WRITTEN.iter().chain(&ADDED).chain(&[files::GIT_IGNORE]).any(|name| entry.file_name() == *name)
+    };
     let is_free = match fs::read_dir(root.join(APP)) {
         Ok(entries) => entries.flatten().all(is_own),
         Err(error) => error.kind() == std::io::ErrorKind::NotFound,
@@ -125,6 +127,7 @@ pub(super) fn supply(admin: &AdminFolder, group: &GroupFile) -> Result<Option<St
     let port = ProxyPort::of_folder(admin.path())?;
     let entries = files_of(group, &admin.login(Role::App)?.password, port, roots(admin)?);
     if folder.exists() {
+        Entry::git_ignore().write_into(&folder)?;
         entries.iter().try_for_each(|entry| entry.write_into(&folder))?;
     } else {
         files::create_folders(&root, &[(name.to_owned(), entries)])?;
@@ -194,8 +197,13 @@ pub(super) fn withdraw(admin: &AdminFolder) -> Result<Option<String>, Error> {
     let Some(folder) = find(admin) else { return Ok(None) };
 
     WRITTEN.iter().try_for_each(|name| files::remove(&folder.join(name)))?;
-    // The folder stays if it has other files.
-    let _ = fs::remove_dir(&folder);
+    // The folder stays if it has other files, which may hold secrets too.
+    let is_ignore_file =
+        |entry: std::io::Result<fs::DirEntry>| entry.is_ok_and(|entry| entry.file_name() == files::GIT_IGNORE);
+    if fs::read_dir(&folder).is_ok_and(|mut entries| entries.all(is_ignore_file)) {
+        files::remove(&folder.join(files::GIT_IGNORE))?;
+        let _ = fs::remove_dir(&folder);
+    }
     Ok(Some(format!("A proxy cannot serve shards, so {} is withdrawn. Stop the proxies.", folder.display())))
 }
 

@@ -10,6 +10,9 @@ use std::path::{Path, PathBuf};
 /// The beginning of the name of a file or folder that is still being written.
 const UNFINISHED: &str = ".unfinished-";
 
+/// The file that keeps a folder out of Git.
+pub const GIT_IGNORE: &str = ".gitignore";
+
 /// A file that is to be written.
 pub struct Entry {
     name: String,
@@ -29,6 +32,12 @@ impl Entry {
     /// A file that only its owner may read.
     pub fn secret(name: &str, bytes: impl Into<Vec<u8>>) -> Self {
         Self { name: name.to_owned(), bytes: bytes.into(), mode: 0o600 }
+    }
+
+    /// The file that keeps `git add` from staging a folder with secrets. Each folder has its own, which stays with it when it is
+    /// moved or copied. A file above the folders could hide the operator's other files.
+    pub fn git_ignore() -> Self {
+        Self::public(GIT_IGNORE, "# This directory holds secrets, which do not belong in a repository.\n*\n")
     }
 
     pub fn name(&self) -> &str {
@@ -155,7 +164,7 @@ fn stage(root: &Path, staging: &Path, folders: &[Folder]) -> io::Result<()> {
     for (name, entries) in folders {
         let folder = staging.join(name);
         private.create(&folder)?;
-        for entry in entries {
+        for entry in [&Entry::git_ignore()].into_iter().chain(entries) {
             entry.create(&folder.join(&entry.name))?;
         }
         File::open(&folder)?.sync_all()?;

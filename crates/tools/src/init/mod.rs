@@ -172,6 +172,7 @@ pub(crate) fn certify_alone(name: &str, hosts: &[&str], days: u32, folder: &Path
     let key = certificates::Key::generate(KeyType::default())?;
     let certificate = issuer.issue(&key, hosts, days)?.expect("a new CA has its key");
 
+    Entry::git_ignore().write_into(folder)?;
     Entry::public(CERTIFICATE, certificate).write_into(folder)?;
     Entry::secret(KEY, key.to_pem()?).write_into(folder)?;
     issuer.roots_file()?.write_into(folder)
