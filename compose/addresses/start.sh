@@ -19,8 +19,6 @@ fi
 
 [ -e redis.conf ] || cat >redis.conf <<END
 group-name addresses-example
-replicate-acl yes
-replicate-config yes
 appendonly yes
 requirepass $password
 masterauth $password

@@ -4,7 +4,7 @@ services:
     image: rekindle
     container_name: redis
     command: >-
-      redis-server --group-name archive-example --replicate-acl yes --replicate-config yes
+      redis-server --group-name archive-example
       --appendonly yes --requirepass root
     environment: {REDISCLI_AUTH: root}
     volumes: ["redis:/data"]

@@ -4,7 +4,7 @@ services:
     image: rekindle
     container_name: redis-master
     command: >-
-      redis-server --group-name replicas-example --replicate-acl yes --replicate-config yes
+      redis-server --group-name replicas-example
       --appendonly yes --requirepass root
     ports: ["127.0.0.1:6379:6379"]
     volumes: ["redis-master:/data"]
@@ -17,7 +17,7 @@ services:
     image: rekindle
     container_name: redis-replica-1
     command: >-
-      redis-server --group-name replicas-example --replicate-acl yes --replicate-config yes
+      redis-server --group-name replicas-example
       --appendonly yes --requirepass root --replicaof redis-master 6379 --masterauth root
     ports: ["127.0.0.1:6380:6379"]
     volumes: ["redis-replica-1:/data"]
@@ -28,7 +28,7 @@ services:
     image: rekindle
     container_name: redis-replica-2
     command: >-
-      redis-server --group-name replicas-example --replicate-acl yes --replicate-config yes
+      redis-server --group-name replicas-example
       --appendonly yes --requirepass root --replicaof redis-master 6379 --masterauth root
     ports: ["127.0.0.1:6381:6379"]
     volumes: ["redis-replica-2:/data"]

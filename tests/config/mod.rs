@@ -1,5 +1,6 @@
 //! Options and the files that hold them.
 
+mod compose;
 mod config_files;
 mod config_values;
 mod documented;
