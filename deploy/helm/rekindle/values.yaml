@@ -57,7 +57,8 @@ tls:
   authClients: false
 
 metrics:
-  # A Secret with the key `token`, which the admin port then demands, except for probes.
+  # The admin port demands a token, except for probes. It is the key admin.token of the Secret with the passwords, or the key `token` of the
+  # Secret that is named here. If auth.existingSecret lacks the key, nobody can read the metrics.
   tokenSecret: ""
   # These two need the Prometheus operator.
   serviceMonitor:

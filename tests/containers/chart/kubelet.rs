@@ -201,7 +201,7 @@ fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_up
 
     // The earlier chart had no proxy.
     let mut secret_after = secret();
-    assert!(secret_after.remove("proxy.url").is_some());
+    assert!(secret_after.remove("proxy.url").is_some() && secret_after.remove("admin.token").is_some());
     assert_eq!(secret_after, secret_before);
 
     release.step("two of three volumes lost", 3, || {
@@ -231,8 +231,9 @@ fn a_release_begins_with_a_dump_expects_its_archive_and_its_voters_follow_its_po
     assert_eq!(texts(&release.call(&["CONFIG", "GET", "replicate-acl"])), ["replicate-acl", "yes"]);
 
     for ordinal in 0..3 {
-        let metrics = format!("exec shop-{ordinal} -- wget -Y off -qO- http://127.0.0.1:9121/metrics");
-        cluster.expect(&metrics, "\nrekindle_archive_expected 1");
+        let wget = r#"wget -Y off -qO- --header "Authorization: Bearer $ADMIN_TOKEN" http://127.0.0.1:9121/metrics"#;
+        let metrics = cluster.tools.run("kubectl", &["exec", &format!("shop-{ordinal}"), "--", "sh", "-c", wget]);
+        assert!(metrics.contains("\nrekindle_archive_expected 1"), "{metrics}");
     }
 
     release.step("five pods with room for four, and a rollback", 3, || {

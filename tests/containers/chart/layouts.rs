@@ -384,9 +384,12 @@ fn the_archiver_follows_a_quorum_under_tls_to_a_new_primary_and_its_pod_undoes_a
 #[ignore = "runs in .ci/nightly"]
 fn each_pod_exports_that_it_expects_the_archive_until_that_is_switched_off() {
     // OpenShift chooses such a user.
-    let values = "sharing=false,podSecurityContext.runAsUser=1000680000,podSecurityContext.runAsGroup=0";
+    let values = "sharing=false,podSecurityContext.runAsUser=1000680000,podSecurityContext.runAsGroup=0,\
+        metrics.tokenSecret=token";
     let Some(mut pods) = Pods::install(&format!("{values},archive.enabled=true")) else { return };
-    let metrics = |ordinal| format!("docker exec server-{ordinal} wget -Y off -qO- http://127.0.0.1:9121/metrics");
+    let header = "--header 'Authorization: Bearer bearer'";
+    let metrics =
+        |ordinal| format!("docker exec server-{ordinal} wget -Y off -qO- {header} http://127.0.0.1:9121/metrics");
 
     pods.wait_until_ready();
     for ordinal in 0..3 {

@@ -8,6 +8,7 @@ mod drill;
 mod kubelet;
 mod layouts;
 mod pods;
+mod script;
 mod sidecar;
 mod writer;
 
@@ -187,6 +188,24 @@ fn sidecars_volumes_an_account_and_another_key_reach_the_pods() {
     );
     assert_eq!([&pod["serviceAccountName"], &of_kind("ServiceAccount")["metadata"]["name"]], ["rekindle"; 2]);
     assert!(pod["containers"][0]["env"].to_string().contains(r#""key":"redis-password""#));
+}
+
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn the_pods_and_prometheus_get_the_same_token_without_any_value() {
+    let Some(tools) = Tools::find() else { return };
+    let objects = tools.render("layout=sentinel,metrics.serviceMonitor.enabled=true");
+    let of_kind = |kind: &str| objects.iter().find(|object| object["kind"] == kind).unwrap();
+    assert!(of_kind("Secret")["data"]["admin.token"].as_str().is_some_and(|token| token.len() > 32));
+
+    let key = json!({"name": "rekindle", "key": "admin.token"});
+    for number in 0..2 {
+        assert_eq!(of_kind("ServiceMonitor")["spec"]["endpoints"][number]["authorization"]["credentials"], key);
+        let variables = &of_kind("StatefulSet")["spec"]["template"]["spec"]["containers"][number]["env"];
+        let token = variables.as_array().unwrap().iter().find(|variable| variable["name"] == "ADMIN_TOKEN").unwrap();
+        let source = &token["valueFrom"]["secretKeyRef"];
+        assert_eq!([&source["name"], &source["key"]], [&key["name"], &key["key"]]);
+    }
 }
 
 #[test]

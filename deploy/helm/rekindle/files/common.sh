@@ -48,6 +48,17 @@ replace() {
   mv "$1.new" "$1"
 }
 
+# Prints the token of the admin port. An empty one would open the port, so a random one takes its place.
+admin_token() {
+  case ${ADMIN_TOKEN-} in
+    *[![:space:]]*) printf %s "$ADMIN_TOKEN" ;;
+    *)
+      echo "The Secret has no key admin.token, so the admin port answers only probes." >&2
+      head -c 32 /dev/urandom | digest
+      ;;
+  esac
+}
+
 digest() { sha256sum | cut -d' ' -f1; }
 
 # Prints a user's password as the Secret has it now. The files of `rekindle init` end in a newline, which is no part of the password.

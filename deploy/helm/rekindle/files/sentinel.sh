@@ -37,7 +37,7 @@ replace sentinel.conf <<END
 $state
 $options
 requirepass $(quoted "$REDISCLI_AUTH")
-admin-token $(quoted "${ADMIN_TOKEN-}")
+admin-token $(quoted "$(admin_token)")
 $logins
 sentinel announce-ip $self
 END

@@ -54,6 +54,31 @@ choose_sharing() {
   fi
 }
 
+quoted_lines() { while read -r line; do printf ' %s' "$(quoted "$line")"; done; }
+
+# Whether the server is known to have no shared user with the name of a dropped one.
+lacks_dropped_users() {
+  ask 127.0.0.1 info replication | grep -qx -e role:master -e master_link_status:up || return 1
+  shared=$(ask 127.0.0.1 --json shared list | grep '^\[') || return 1
+  while read -r user; do
+    case $shared in *"[\"user\",\"$user\","*) return 1 ;; esac
+  done </run/rekindle/dropped-users
+}
+
+# A user of a Secret may hide a shared user of the same name, with an older password. That one must not return when the Secret
+# drops the user. Only the primary can delete it, and it does so in the transaction that stops hiding it.
+delete_dropped_users() {
+  stop_hiding="config set replicate-acl-local $(quoted "$(tr '\n' ' ' </run/rekindle/secret-users)")"
+  until lacks_dropped_users; do
+    if ask 127.0.0.1 info replication | grep -qx role:master; then
+      printf '%s\n' multi "$stop_hiding" "acl deluser$(quoted_lines </run/rekindle/dropped-users)" exec | ask 127.0.0.1 >/dev/null
+    fi
+    sleep 1
+  done
+  until [ "$(echo "$stop_hiding" | ask 127.0.0.1)" = OK ]; do sleep 1; done
+  replace secret-users </run/rekindle/secret-users
+}
+
 was=$(cat layout 2>/dev/null || echo "$layout")
 if [ "$was" != "$layout" ] && [ "$was $layout" != "single quorum" ]; then
   echo "This volume has the layout $was, and cannot change to $layout. Set layout=$was again." >&2
@@ -119,7 +144,13 @@ more_users=
 } >/run/rekindle/users.acl
 
 # The Secrets decide about their users at each start, so the group does not share those.
-local_users=$(awk '$1 == "user" { print $2 }' /run/rekindle/users.acl | while read -r user; do printf ' %s' "$(quoted "$user")"; done)
+awk '$1 == "user" { print $2 }' /run/rekindle/users.acl >/run/rekindle/secret-users
+# The volume remembers them, and those that the Secrets have dropped stay local until the group has no user of their name.
+touch secret-users
+grep -vxFf /run/rekindle/secret-users secret-users >/run/rekindle/dropped-users || true
+cat /run/rekindle/secret-users /run/rekindle/dropped-users | replace secret-users
+local_users=$(quoted_lines <secret-users)
+if [ "$sharing" = yes ] && [ -s /run/rekindle/dropped-users ]; then delete_dropped_users & fi
 
 [ "$layout" != quorum ] || write_admin_directory
 
@@ -155,7 +186,7 @@ $logins
 replicate-acl $sharing
 replicate-acl-local$local_users
 replicate-config $sharing
-admin-token $(quoted "${ADMIN_TOKEN-}")
+admin-token $(quoted "$(admin_token)")
 quorum-voters $voters
 replica-priority $priority
 $(if [ "$layout" = cluster ]; then echo cluster-announce-hostname; else echo replica-announce-ip; fi) $self

@@ -94,6 +94,12 @@ yes
 {{ dict "secretKeyRef" $key | toJson }}
 {{- end -}}
 
+{{/* The Secret and the key with the token of the admin port. */}}
+{{- define "rekindle.token" -}}
+{{- $own := .Values.metrics.tokenSecret -}}
+{{ dict "name" ($own | default (include "rekindle.secret" .)) "key" (ternary "admin.token" "token" (empty $own)) | toJson }}
+{{- end -}}
+
 {{/* Empty for the default account. `--reuse-values` from an earlier chart has no serviceAccount. */}}
 {{- define "rekindle.account" -}}
 {{- with .Values.serviceAccount -}}
@@ -200,10 +206,9 @@ env:
   {{- /* quorum.sh puts its own `rekindle` first. */}}
   - {name: PATH, value: "/run/rekindle/bin:/usr/local/bin:/usr/bin:/bin"}
   {{- end }}
-  {{- with .Values.metrics.tokenSecret }}
+  {{- /* auth.existingSecret may lack the key. The pod then makes up a token that nobody knows. */}}
   - name: ADMIN_TOKEN
-    valueFrom: {secretKeyRef: {name: {{ quote . }}, key: token}}
-  {{- end }}
+    valueFrom: {secretKeyRef: {{ set (include "rekindle.token" . | fromJson) "optional" (empty .Values.metrics.tokenSecret) | toJson }}}
 volumeMounts:
   - {name: data, mountPath: /data}
   - {name: run, mountPath: /run/rekindle}

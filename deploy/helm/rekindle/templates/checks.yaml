@@ -29,6 +29,12 @@
 {{- if and .Values.localReads (or (eq .Values.layout "cluster") (eq (toString .Values.sharing) "false")) -}}
   {{- fail "localReads needs sharing, and another layout than cluster" -}}
 {{- end -}}
+{{- if and .Values.metrics.serviceMonitor.enabled .Values.auth.existingSecret (not .Values.metrics.tokenSecret) -}}
+  {{- $data := lookup "v1" "Secret" .Release.Namespace .Values.auth.existingSecret | dig "data" dict -}}
+  {{- if and $data (not (hasKey $data "admin.token")) -}}
+    {{- fail "Prometheus needs the token of the admin port. Add the key admin.token to auth.existingSecret, or set metrics.tokenSecret" -}}
+  {{- end -}}
+{{- end -}}
 {{- if and .Values.tls.authClients (not .Values.tls.existingSecret) -}}
   {{- fail "tls.authClients needs tls.existingSecret" -}}
 {{- end -}}

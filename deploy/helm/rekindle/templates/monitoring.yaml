@@ -18,10 +18,8 @@ spec:
       relabelings:
         - {action: replace, targetLabel: job, replacement: rekindle}
         - {action: replace, targetLabel: group, replacement: {{ $.Release.Namespace }}/{{ $name }}}
-      {{- with $.Values.metrics.tokenSecret }}
       authorization:
-        credentials: {name: {{ quote . }}, key: token}
-      {{- end }}
+        credentials: {{ include "rekindle.token" $ }}
       {{- with $.Values.tls.existingSecret }}
       scheme: https
       tlsConfig:

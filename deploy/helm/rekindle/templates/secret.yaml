@@ -3,6 +3,7 @@
 apiVersion: v1
 kind: Secret
 metadata:
+  admin.token: {{ get $old "admin.token" | default (randAlphaNum 32 | b64enc) | quote }}
   name: {{ include "rekindle.name" . }}
   labels: {{- include "rekindle.labels" . | nindent 4 }}
   annotations:
