@@ -605,7 +605,13 @@ mod tests {
         let mut identity = Identity::new(Id(1));
         for epoch in [1, 2] {
             assert!(identity.grant_promise(epoch, Id(2)));
-            identity.begin_store(Some(identity.file(Durability::Synced, Id(9), Vec::new(), Vec::new())));
+            identity.begin_store(Some(identity.file(
+                Durability::Synced,
+                Id(9),
+                Vec::new(),
+                &Abandoned::default(),
+                false,
+            )));
         }
 
         identity.end_store(FreshTime::EARLIEST, true);
