@@ -1,6 +1,6 @@
 //! Users of real processes: their files, their rights on connections, replicas and sentinels that log in.
 
-use crate::support::client::{Client, text, texts};
+use crate::support::client::{Client, text, texts, words};
 use crate::support::sentinel::Sentinel;
 use crate::support::{Folder, PATIENCE, Product, Server, ours, refused, wait_until};
 use std::time::Instant;
@@ -129,4 +129,27 @@ fn the_documented_users_are_enough() {
     assert_eq!(ask_as(&primary, "reports", "reports-password", &["GET", "shop:1"]), "x");
     assert!(ask_as(&primary, "reports", "reports-password", &["GETDEL", "shop:1"]).starts_with("NOPERM"));
     assert!(Client::tcp(primary.port).unwrap().text(&["PING"]).starts_with("NOAUTH"));
+}
+
+fn logged_in_with(server: &Server, name: &str, rules: &str) -> Client {
+    server.ok(&[&["ACL", "SETUSER", name, "on", ">password"], &words(rules)[..]].concat());
+    server.client().logged_in(name, "password").unwrap()
+}
+
+#[test]
+fn no_command_writes_a_destination_that_the_user_may_not_touch() {
+    let server = ours(&[]);
+    server.ok(&["SET", "theirs", "kept"]);
+    server.int(&["RPUSH", "a", "1"]);
+    let mut client = logged_in_with(&server, "few", "+@all ~a* ~get* ~limit");
+
+    for line in ["PFMERGE other", "SORT a STORE get STORE theirs", "SORT a STORE limit STORE theirs"] {
+        assert_eq!(client.text(&words(line)), "NOPERM No permissions to access a key", "{line}");
+    }
+    assert_eq!((server.text(&["GET", "theirs"]), server.int(&["EXISTS", "other"])), ("kept".into(), 0));
+
+    let refusal = client.text(&words("ZUNIONSTORE a2 many a"));
+    assert!(refusal.starts_with("NOPERM") && refusal.contains("malformed"), "{refusal}");
+    client.ok(&["PFMERGE", "a2"]);
+    assert_eq!(client.call(&words("SORT a STORE get STORE a3")).as_int(), Some(1));
 }

@@ -56,6 +56,10 @@ pub enum Denial {
     Command,
     /// The key at this argument index is denied.
     Key(usize),
+    /// The arguments are malformed, so it is unknown which keys the request would use.
+    UnknownKeys,
     /// The channel at this argument index is denied.
     Channel(usize),
+    /// The client is not logged in, or its user has been deleted.
+    NoUser,
 }

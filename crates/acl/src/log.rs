@@ -31,7 +31,7 @@ impl Reason {
 impl From<Denial> for Reason {
     fn from(denial: Denial) -> Self {
         match denial {
-            Denial::Command => Self::Command,
+            Denial::Command | Denial::UnknownKeys | Denial::NoUser => Self::Command,
             Denial::Key(_) => Self::Key,
             Denial::Channel(_) => Self::Channel,
         }

@@ -84,10 +84,11 @@ impl Selector {
         if !spec.flags.has(Flags::NO_AUTH) && !self.commands.allow(spec, args) {
             return Err(Denial::Command);
         }
-        if self.keys != Keys::All
-            && let Some(key) = keys.get(spec, args).iter().find(|key| !self.keys.allow(&args[key.at], **key))
-        {
-            return Err(Denial::Key(key.at));
+        if self.keys != Keys::All {
+            let keys = keys.get(spec, args).map_err(|_| Denial::UnknownKeys)?;
+            if let Some(key) = keys.iter().find(|key| !self.keys.allow(&args[key.at], **key)) {
+                return Err(Denial::Key(key.at));
+            }
         }
         if self.channels != Channels::All
             && let Some(kind) = spec.channels

@@ -154,7 +154,8 @@ impl User {
     pub fn check(&self, request: &Request) -> Result<(), Denial> {
         let mut worst = Denial::Command;
         let weight = |denial: Denial| match denial {
-            Denial::Command => (0, 0),
+            Denial::Command | Denial::NoUser => (0, 0),
+            Denial::UnknownKeys => (1, 0),
             Denial::Key(at) => (1, at),
             Denial::Channel(at) => (2, at),
         };

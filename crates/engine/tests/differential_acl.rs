@@ -225,6 +225,10 @@ fn compare(seed: u64, v3: bool, rounds: usize) {
             let mut dry = request("ACL DRYRUN u", &[]);
             dry.extend(name.split('|').map(|word| word.as_bytes().to_vec()));
             dry.extend((0..rng.below(7)).map(|_| pick(&mut rng, ARGUMENTS).as_bytes().to_vec()));
+            // Redis 7.0 does not check a destination without sources. As its own source, it needs the same rights.
+            if name == "pfmerge" && dry.len() == 5 {
+                dry.push(dry[4].clone());
+            }
             requests.push(dry);
         }
         requests.push(words("ACL SETUSER u on nopass"));

@@ -10,6 +10,7 @@ mod dispatch;
 pub mod docs;
 pub mod error;
 pub mod request_keys;
+pub mod sort_options;
 
 pub use dispatch::{ChannelArgs, KeyParser, NamedBy, Secrets, Shares, TargetDb, TimeoutArg, Unanswered};
 
@@ -245,6 +246,11 @@ impl Spec {
             && !self.flags.has(Flags::TOUCHES_ARBITRARY_KEYS)
     }
 
+    /// Whether the command takes keys. A shard channel or a cursor is declared as a key only for routing, and does not count.
+    pub fn has_keys(&self) -> bool {
+        self.keys.iter().any(|key| !key.flags.contains(&"NOT_KEY"))
+    }
+
     /// Whether `n` arguments (name included) are as many as the command takes.
     #[inline]
     pub fn arity_fits(&self, n: usize) -> bool {
@@ -290,7 +296,7 @@ impl Spec {
 }
 
 /// The arguments are malformed, so the keys cannot be found.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoKeys;
 
 impl KeySpec {
@@ -327,6 +333,8 @@ impl KeySpec {
             Begin::Unknown => return none(),
         };
         let (first, last, step) = match self.find {
+            // A list that runs to the end of the request may be empty, like the sources of `PFMERGE`.
+            Find::Range { last: -1, .. } if first == n => return none(),
             Find::Range { last, step, limit } => {
                 let last = match (last, limit) {
                     (last, _) if last >= 0 => first + last as usize,

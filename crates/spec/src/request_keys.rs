@@ -2,8 +2,13 @@
 //!
 //! The key specifications are enough for nearly all commands. For a few, the options decide which keys are used or how:
 //! these commands have a [`KeyParser`].
+//!
+//! The search fails closed. If it cannot tell which keys a request uses, it says so, and the ACL refuses the request to a
+//! user who may not use all keys. Debug builds assert that each command touches only the keys that are found here
+//! (`engine/src/store/checked_keys.rs`).
 
-use crate::{Begin, KeyParser, Spec};
+use crate::sort_options::{SortOption, sort_options};
+use crate::{Begin, KeyParser, NoKeys, Spec};
 use resp::Args;
 use std::cell::OnceCell;
 
@@ -32,18 +37,16 @@ impl KeyUse {
 
 /// The keys of one request, extracted on first use. Most requests are never asked for them.
 #[derive(Debug, Default)]
-pub struct KeyCache(OnceCell<Vec<KeyUse>>);
+pub struct KeyCache(OnceCell<Result<Vec<KeyUse>, NoKeys>>);
 
 impl KeyCache {
-    /// The keys of the request, or none if its arguments are malformed. Every call must pass the same request.
+    /// The result of [`keys_of`]. Every call must pass the same request.
+    ///
+    /// # Errors
+    /// The arguments are malformed.
     #[inline]
-    pub fn get(&self, spec: &'static Spec, args: &Args) -> &[KeyUse] {
-        self.0.get_or_init(|| {
-            let mut keys = keys_of(spec, args);
-            // A script can check its permission for a command without passing the arguments.
-            keys.retain(|key| key.at < args.len());
-            keys
-        })
+    pub fn get(&self, spec: &'static Spec, args: &Args) -> Result<&[KeyUse], NoKeys> {
+        self.0.get_or_init(|| keys_of(spec, args)).as_deref().map_err(|error| *error)
     }
 }
 
@@ -53,31 +56,49 @@ const READ_AND_WRITTEN: &[&str] = &["RW", "ACCESS", "UPDATE"];
 const MOVED: &[&str] = &["RW", "ACCESS", "DELETE"];
 
 impl KeyParser {
-    fn parse(self, args: &Args) -> Vec<KeyUse> {
-        match self {
+    fn parse(self, args: &Args) -> Result<Vec<KeyUse>, NoKeys> {
+        Ok(match self {
             Self::Bitfield => bitfield(args),
             Self::Delex => delex(args),
             Self::Georadius => georadius(args, 6),
             Self::GeoradiusByMember => georadius(args, 5),
-            Self::Migrate => migrate(args),
+            Self::Migrate => migrate(args)?,
             Self::Set => set(args),
             Self::Sort => sort(args),
             Self::SortRo => sort_ro(args),
             Self::Xreadgroup => xreadgroup(args),
-        }
+        })
     }
 }
 
-/// The keys of a request. Malformed arguments yield no keys, and the handler reports the error.
-pub fn keys_of(spec: &'static Spec, args: &Args) -> Vec<KeyUse> {
+/// The keys of a request.
+///
+/// # Errors
+/// The arguments are malformed, so that the keys cannot be found.
+pub fn keys_of(spec: &'static Spec, args: &Args) -> Result<Vec<KeyUse>, NoKeys> {
+    // Such a request never runs. It comes from a script that asks for its right to a command without giving the arguments.
+    if !spec.arity_fits(args.len()) {
+        let found = search(spec, args).unwrap_or_default();
+        return Ok(found.into_iter().filter(|key| key.at < args.len()).collect());
+    }
+    // A script only declares its keys, and each command that it calls is checked by itself.
+    if spec.program.is_some() {
+        return Ok(search(spec, args).unwrap_or_default());
+    }
+
+    let found = search(spec, args)?;
+    if found.is_empty() && spec.has_keys() { Err(NoKeys) } else { Ok(found) }
+}
+
+fn search(spec: &'static Spec, args: &Args) -> Result<Vec<KeyUse>, NoKeys> {
     let open = |flag: &&str| matches!(*flag, "VARIABLE_FLAGS" | "INCOMPLETE");
     if spec.keys.iter().any(|key| !matches!(key.begin, Begin::Index(_)) || key.flags.iter().any(open))
         && let Some(parser) = spec.key_parser
     {
         return parser.parse(args);
     }
-    let found = spec.key_positions(args).unwrap_or_default();
-    found.into_iter().map(|(at, key)| KeyUse { at, flags: key.flags }).collect()
+    let found = spec.key_positions(args)?;
+    Ok(found.into_iter().map(|(at, key)| KeyUse { at, flags: key.flags }).collect())
 }
 
 fn is(word: &[u8], name: &str) -> bool {
@@ -125,37 +146,30 @@ fn sort_ro(_: &Args) -> Vec<KeyUse> {
 /// If STORE is repeated, the last destination is used.
 fn sort(args: &Args) -> Vec<KeyUse> {
     let mut keys = sort_ro(args);
-    let mut i = 2;
-    while let Some(word) = args.get(i) {
-        match () {
-            () if is(word, "LIMIT") => i += 2,
-            () if is(word, "GET") || is(word, "BY") => i += 1,
-            () if is(word, "STORE") && i + 1 < args.len() => {
-                keys.truncate(1);
-                keys.push(KeyUse { at: i + 1, flags: OVERWRITTEN });
-            }
-            () => {}
+    for option in sort_options(args) {
+        if let SortOption::Store(at) = option {
+            keys.truncate(1);
+            keys.push(KeyUse { at, flags: OVERWRITTEN });
         }
-        i += 1;
     }
     keys
 }
 
 /// The third argument or, if that is empty, all arguments after KEYS. A KEYS in the last position is ignored.
-fn migrate(args: &Args) -> Vec<KeyUse> {
+fn migrate(args: &Args) -> Result<Vec<KeyUse>, NoKeys> {
     let has_keys = (2..args.len() - 1).any(|i| is(&args[i], "KEYS"));
     let mut i = if has_keys { 6 } else { args.len() };
     while let Some(word) = args.get(i) {
         match () {
-            () if is(word, "KEYS") && !args[3].is_empty() => return Vec::new(),
-            () if is(word, "KEYS") => return (i + 1..args.len()).map(|at| KeyUse { at, flags: MOVED }).collect(),
+            () if is(word, "KEYS") && !args[3].is_empty() => return Err(NoKeys),
+            () if is(word, "KEYS") => return Ok((i + 1..args.len()).map(|at| KeyUse { at, flags: MOVED }).collect()),
             () if is(word, "AUTH") => i += 1,
             () if is(word, "AUTH2") => i += 2,
             () => {}
         }
         i += 1;
     }
-    vec![KeyUse { at: 3, flags: MOVED }]
+    Ok(vec![KeyUse { at: 3, flags: MOVED }])
 }
 
 /// The key specification finds the first word STREAMS, but that may be the name of the group or the consumer.
@@ -172,7 +186,7 @@ mod tests {
     use super::*;
     use crate::SPECS;
 
-    fn check(line: &str, expected: &[(&str, &str)]) {
+    fn found(line: &str) -> Result<Vec<(String, &'static str)>, NoKeys> {
         let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
         let (mut bytes, mut spans) = (Vec::new(), Vec::new());
         resp::encode_command(&mut bytes, words.into_iter());
@@ -189,9 +203,12 @@ mod tests {
             };
             (String::from_utf8_lossy(&args[key.at]).into_owned(), access)
         };
-        let found: Vec<(String, &str)> = keys_of(spec, &args).into_iter().map(shown).collect();
+        Ok(keys_of(spec, &args)?.into_iter().map(shown).collect())
+    }
+
+    fn check(line: &str, expected: &[(&str, &str)]) {
         let expected: Vec<(String, &str)> = expected.iter().map(|(key, access)| ((*key).to_owned(), *access)).collect();
-        assert_eq!(found, expected, "{line}");
+        assert_eq!(found(line), Ok(expected), "{line}");
     }
 
     #[test]
@@ -220,8 +237,20 @@ mod tests {
         check("GEORADIUS a 0 0 1 m STORE b", &[("a", "r"), ("b", "w")]);
         check("GEORADIUS a 0 0 1 m STORE", &[("a", "r")]);
         check("ZUNIONSTORE d 2 a b", &[("d", "w"), ("a", "r"), ("b", "r")]);
-        check("ZUNIONSTORE d 0 a b", &[]);
-        check("ZUNIONSTORE d x a b", &[]);
         check("SPUBLISH a b", &[]);
+    }
+
+    #[test]
+    fn a_destination_is_found_without_sources_and_behind_a_key_named_like_an_option() {
+        check("PFMERGE d", &[("d", "rw")]);
+        check("SORT a STORE get STORE d", &[("a", "r"), ("d", "w")]);
+        check("SORT a STORE limit STORE d", &[("a", "r"), ("d", "w")]);
+    }
+
+    #[test]
+    fn a_malformed_request_does_not_pass_for_one_without_keys() {
+        for line in ["ZUNIONSTORE d 0 a b", "ZUNIONSTORE d x a b", "XREAD COUNT 1 a 0", "MIGRATE h 1 a 0 5 KEYS b"] {
+            assert_eq!(found(line), Err(NoKeys), "{line}");
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! SORT and SORT_RO: the elements of a list, set or sorted set in the order of themselves or of
 //! what other keys say about them.
 
-use super::options::{c_double, int, is};
+use super::options::{c_double, int};
 use crate::commands::scan::slot_of_pattern;
 use crate::commands::{ReadCall, WriteCall};
 use crate::error::{self, Error, Result};
@@ -12,6 +12,7 @@ use base::slots::slot_of;
 use keyspace::{EntryRef, List, Value, ValueRef};
 use options::notify::Classes;
 use resp::Args;
+use spec::sort_options::{SortOption, sort_options};
 use std::cmp::Ordering;
 
 /// The options of SORT.
@@ -35,51 +36,32 @@ pub(crate) fn may_leave_slot(a: &Args) -> bool {
 impl<'a> Options<'a> {
     /// `all_keys`: any key may be read. BY and GET make up names of keys, which nobody can look at before.
     fn read(a: &Args<'a>, read_only: bool, all_keys: bool, is_cluster: bool) -> Result<Self> {
-        let may_leave_slot = |pattern| is_cluster && slot_of_pattern(pattern) != Some(slot_of(&a[1]));
+        let may_leave_slot = |pattern: &[u8]| is_cluster && slot_of_pattern(pattern) != Some(slot_of(&a[1]));
         let other_slots = |option| {
             Error::new(format!(
                 "ERR {option} option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots."
             ))
         };
         let mut o = Self::default();
-        let mut i = 2;
-        while let Some(word) = a.get(i) {
-            let value = a.get(i + 1);
-            match value {
-                _ if is(word, "ASC") => o.descending = false,
-                _ if is(word, "DESC") => o.descending = true,
-                _ if is(word, "ALPHA") => o.alpha = true,
-                Some(offset) if is(word, "LIMIT") && i + 2 < a.len() => {
-                    o.limit = Some((int(offset)?, int(&a[i + 2])?));
-                    i += 2;
-                }
-                Some(key) if is(word, "STORE") && !read_only => {
-                    o.store = Some(key);
-                    i += 1;
-                }
-                Some(pattern) if is(word, "BY") && pattern.contains(&b'*') && may_leave_slot(pattern) => {
-                    return Err(other_slots("BY"));
-                }
-                Some(pattern) if is(word, "GET") && pattern != b"#" && may_leave_slot(pattern) => {
-                    return Err(other_slots("GET"));
-                }
-                Some(pattern) if is(word, "BY") && pattern.contains(&b'*') && !all_keys => {
+        for option in sort_options(a) {
+            match option {
+                SortOption::Ascending => o.descending = false,
+                SortOption::Descending => o.descending = true,
+                SortOption::Alpha => o.alpha = true,
+                SortOption::Limit(at) => o.limit = Some((int(&a[at])?, int(&a[at + 1])?)),
+                SortOption::Store(at) if !read_only => o.store = a.get(at),
+                SortOption::By(at) if a[at].contains(&b'*') && may_leave_slot(&a[at]) => return Err(other_slots("BY")),
+                SortOption::Get(at) if a[at] != *b"#" && may_leave_slot(&a[at]) => return Err(other_slots("GET")),
+                SortOption::By(at) if a[at].contains(&b'*') && !all_keys => {
                     return Err(Error::fixed("ERR BY option of SORT denied due to insufficient ACL permissions."));
                 }
-                Some(_) if is(word, "GET") && !all_keys => {
+                SortOption::Get(_) if !all_keys => {
                     return Err(Error::fixed("ERR GET option of SORT denied due to insufficient ACL permissions."));
                 }
-                Some(pattern) if is(word, "BY") => {
-                    o.by = Some(pattern);
-                    i += 1;
-                }
-                Some(pattern) if is(word, "GET") => {
-                    o.get.push(pattern);
-                    i += 1;
-                }
-                _ => return Err(error::SYNTAX),
+                SortOption::By(at) => o.by = a.get(at),
+                SortOption::Get(at) => o.get.extend(a.get(at)),
+                SortOption::Store(_) | SortOption::Invalid => return Err(error::SYNTAX),
             }
-            i += 1;
         }
         Ok(o)
     }

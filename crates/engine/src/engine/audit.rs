@@ -10,13 +10,18 @@
 //!
 //! The same value set again is propagated, as in Redis, so equal data alone proves nothing of the second kind: there the
 //! question is whether any database was lent to be changed. Release builds have none of this.
+//!
+//! The audit also tells the store [which keys the ACL has checked](crate::store::checked_keys).
 
-use crate::engine::Engine;
 use crate::engine::handlers::Run;
+use crate::engine::{Core, Engine};
+use crate::store::checked_keys::CheckedKeys;
 use crate::store::effects::Propagated;
 use crate::table::Command;
+use crate::table::request::Request;
 use keyspace::{EntryRef, Keyspace, StrRef, hash};
-use spec::Flags;
+use spec::request_keys::KeyUse;
+use spec::{Flags, KeyParser};
 
 /// Keys and elements up to which data is compared.
 const ELEMENTS_MAX: usize = 256;
@@ -67,6 +72,33 @@ impl Audit {
         let may_write = command.flags.any(Flags::WRITE | Flags::MAY_REPLICATE);
         assert!(may_write || !e.core.store.audited.own_change, "{name} writes, and its facts do not say so");
     }
+}
+
+/// The handler of a request is about to run. From now on it may touch only the keys that the search for keys has found.
+pub(crate) fn restrict_keys(core: &mut Core, request: &Request) {
+    let spec = request.command.spec;
+    // The commands that a script calls are audited one by one.
+    if !spec.has_keys() || spec.program.is_some() {
+        return;
+    }
+    let is_allowed = core.clients.caller().is_none() || core.check_rights(core.clients.current, request).is_ok();
+    assert!(is_allowed, "{} runs although its user has no right to it", spec.name);
+    let Ok(keys) = request.try_keys() else { return };
+
+    // As in Redis, the right to read is enough for `XREADGROUP` to move its group on, and for `PFCOUNT` to store its count.
+    let writes_as_reader = matches!(spec.key_parser, Some(KeyParser::Xreadgroup))
+        || spec.flags.has(Flags::READONLY | Flags::MAY_REPLICATE);
+    let checked = |key: &KeyUse| (&request.args[key.at], key.writes() || writes_as_reader);
+    let sorts = matches!(spec.key_parser, Some(KeyParser::Sort | KeyParser::SortRo));
+    let may_read_all = sorts && core.may_read_all_keys(request);
+    core.store.checked_keys = Some(CheckedKeys::new(spec.name, keys.iter().map(checked), may_read_all));
+}
+
+/// The handler has returned. A request whose keys are unknown must have failed, since limited users are refused it.
+pub(crate) fn release_keys(core: &mut Core, request: &Request, has_failed: bool) {
+    core.store.checked_keys = None;
+    let name = request.command.spec.name;
+    assert!(has_failed || request.try_keys().is_ok(), "{name} accepts a request whose keys cannot be found");
 }
 
 /// A number for all data, whatever the order and the encoding of what has none; nothing where there is too much.
@@ -174,12 +206,37 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "get writes, and its facts do not say so")]
+    #[should_panic(expected = "echo writes, and its facts do not say so")]
     fn a_reading_command_that_writes_is_noticed() {
-        run("get", |e, a| {
+        run("echo", |e, a| {
             e.core.store.set_string(&a[1], &a[2]);
             e.core.store.changed(Classes::STRING, "set", &a[1], 1);
             Ok(())
         });
+    }
+
+    #[test]
+    #[should_panic(expected = "set touches the key '1', which the ACL has not checked")]
+    fn a_lookup_of_a_key_that_was_not_checked_is_noticed() {
+        run("set", |e, a| {
+            e.core.store.exists(&a[2]);
+            Ok(())
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "mget changes the key 'k', which the ACL has not checked for writing")]
+    fn a_change_of_a_key_that_was_only_checked_for_reading_is_noticed() {
+        run("mget", |e, a| {
+            e.core.store.set_string(&a[1], &a[2]);
+            e.core.store.changed(Classes::STRING, "set", &a[1], 1);
+            Ok(())
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "zunion accepts a request whose keys cannot be found")]
+    fn a_request_that_only_the_handler_understands_is_noticed() {
+        run("zunion", |_, _| Ok(()));
     }
 }

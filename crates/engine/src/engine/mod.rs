@@ -451,7 +451,11 @@ impl Engine {
 
         let reply_start = self.core.out.buf.len();
         let db = self.core.store.db;
+        #[cfg(debug_assertions)]
+        audit::restrict_keys(&mut self.core, request);
         let result = self.run_handler(host, command, args, reply_start);
+        #[cfg(debug_assertions)]
+        audit::release_keys(&mut self.core, request, result.is_err());
         let mut failed = false;
         if let Err(error) = result {
             failed = true;

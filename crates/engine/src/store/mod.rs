@@ -19,6 +19,8 @@ use resp::Args;
 use std::collections::{BTreeMap, BTreeSet};
 use tracking::Tracking;
 
+#[cfg(debug_assertions)]
+pub(crate) mod checked_keys;
 pub mod defrag;
 pub mod deviation;
 pub mod digest;
@@ -131,6 +133,9 @@ pub struct Store {
     /// What the running command has propagated so far.
     #[cfg(debug_assertions)]
     pub(crate) audited: effects::Propagated,
+    /// The keys that the running command may touch, if it is one that names its keys.
+    #[cfg(debug_assertions)]
+    pub(crate) checked_keys: Option<checked_keys::CheckedKeys>,
     /// The command that removes a key whose time has come, for replicas: `UNLINK` or `DEL`, by `lazyfree-lazy-expire`.
     pub expire_word: &'static [u8],
     /// The command that removes an evicted key, for replicas: `UNLINK` or `DEL`, by `lazyfree-lazy-eviction`.
@@ -233,6 +238,8 @@ impl Store {
             propagation: effects::Stream::default(),
             #[cfg(debug_assertions)]
             audited: effects::Propagated::default(),
+            #[cfg(debug_assertions)]
+            checked_keys: None,
             expire_word: b"UNLINK",
             evict_word: b"UNLINK",
             remove_word: b"UNLINK",
@@ -316,6 +323,8 @@ impl Store {
     /// The hash of a key.
     #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
+        #[cfg(debug_assertions)]
+        self.checked_keys.iter().for_each(|checked| checked.assert_used(key));
         self.hint.hash(&self.keyspace, key)
     }
 
@@ -506,6 +515,8 @@ impl Store {
 
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
     pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
+        #[cfg(debug_assertions)]
+        self.checked_keys.iter().for_each(|checked| checked.assert_used(key));
         self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(*entry)).map(|entry| entry.value().kind())
     }
 
@@ -595,6 +606,8 @@ impl Store {
     }
 
     fn insert_with_access(&mut self, entry: Entry, access: u32) {
+        #[cfg(debug_assertions)]
+        self.checked_keys.iter().for_each(|checked| checked.assert_written(entry.key()));
         entry.set_access(access);
         if self.wait_count > 0 {
             self.signal(self.db, entry.key());
@@ -651,6 +664,8 @@ impl Store {
     /// watchers and subscribers are told.
     #[inline]
     pub fn changed(&mut self, class: Classes, event: &'static str, key: &[u8], n: u64) {
+        #[cfg(debug_assertions)]
+        self.checked_keys.iter().for_each(|checked| checked.assert_written(key));
         self.fx.changed(n);
         self.touch(key);
         self.notify(class, event, key);

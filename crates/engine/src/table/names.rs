@@ -56,7 +56,7 @@ pub(crate) fn each_name(command: &Command, args: &Args, mut visit: impl FnMut(&[
                 visit(key);
             }
         }
-        RoutedBy::HiddenKeys => keys_of(command.spec, args).iter().filter_map(|key| args.get(key.at)).for_each(visit),
+        RoutedBy::HiddenKeys => keys_of(command.spec, args).iter().flatten().for_each(|key| visit(&args[key.at])),
         RoutedBy::Keys | RoutedBy::Channels | RoutedBy::Cursor => {
             for spec in command.spec.keys {
                 spec.positions(args).into_iter().flatten().for_each(|at| visit(&args[at]));

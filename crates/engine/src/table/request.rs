@@ -9,8 +9,8 @@
 use crate::table::Command;
 use resp::Args;
 use resp::Span;
-use spec::Flags;
 use spec::request_keys::{KeyCache, KeyUse};
+use spec::{Flags, NoKeys};
 
 /// A request whose command has been looked up.
 #[derive(Debug)]
@@ -31,6 +31,14 @@ impl<'a> Request<'a> {
 
     /// The keys that it uses, and what it does with each. Where the arguments make no sense there are none.
     pub fn keys(&self) -> &[KeyUse] {
+        self.try_keys().unwrap_or_default()
+    }
+
+    /// Like [`Request::keys`], but tells a malformed request from one without keys.
+    ///
+    /// # Errors
+    /// The arguments are malformed.
+    pub fn try_keys(&self) -> Result<&[KeyUse], NoKeys> {
         self.keys.get(self.command.spec, self.args)
     }
 

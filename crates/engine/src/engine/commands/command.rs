@@ -366,8 +366,7 @@ fn keys_of_argument<'a>(core: &Core, a: &Args<'a>) -> Result<Vec<(&'a [u8], &'st
         Some(sub) if !command.subcommands.is_empty() => command.subcommand(sub).ok_or_else(invalid)?,
         _ => command,
     };
-    // Channels of sharded Pub/Sub are declared as keys for routing only.
-    if command.spec.keys.iter().all(|key| key.flags.contains(&"NOT_KEY")) {
+    if !command.spec.has_keys() {
         return Err(Error::fixed("ERR The command has no key arguments"));
     }
     if !command.spec.arity_fits(args.len()) {

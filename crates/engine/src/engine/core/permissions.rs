@@ -60,14 +60,20 @@ fn text_of(denial: Denial, user: &[u8], command: &Command) -> Error {
             Error::quoting("NOPERM User ", user, &after)
         }
         Denial::Key(_) => Error::fixed("NOPERM No permissions to access a key"),
+        Denial::UnknownKeys => Error::new(format!(
+            "NOPERM The keys of this '{}' command cannot be checked, because its arguments are malformed",
+            command.spec.name
+        )),
         Denial::Channel(_) => Error::fixed("NOPERM No permissions to access a channel"),
+        Denial::NoUser => Error::fixed("NOPERM This connection is not logged in, or its user has been deleted"),
     }
 }
 
 /// What `ACL DRYRUN` says of a refusal: with the key or the channel.
 pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &Args) -> Vec<u8> {
     let (what, object, kind): (_, &[u8], _) = match denial {
-        Denial::Command => ("run", command.spec.name.as_bytes(), "command"),
+        Denial::Command | Denial::NoUser => ("run", command.spec.name.as_bytes(), "command"),
+        Denial::UnknownKeys => ("run", command.spec.name.as_bytes(), "command with malformed arguments"),
         Denial::Key(at) => ("access", up_to_zero(&args[at]), "key"),
         Denial::Channel(at) => ("access", up_to_zero(&args[at]), "channel"),
     };
@@ -131,11 +137,14 @@ impl Core {
         let &Request { command, args, .. } = request;
         let user = self.acl.users.name(self.clients.client().user).to_vec();
         let object = match denial {
-            Denial::Command => command.spec.name.as_bytes(),
+            Denial::Command | Denial::UnknownKeys | Denial::NoUser => command.spec.name.as_bytes(),
             Denial::Key(at) | Denial::Channel(at) => &args[at],
         };
         let error = text_of(denial, &user, command);
-        self.note_refusal(args, denial.into(), object, &user);
+        // Such a client only holds the place of the default user, who has been refused nothing.
+        if denial != Denial::NoUser {
+            self.note_refusal(args, denial.into(), object, &user);
+        }
         match (self.clients.origin, error.text().strip_prefix(b"NOPERM ")) {
             (Origin::Script, Some(text)) => Error::new([b"ERR ACL failure in script: ", text].concat()),
             _ => error,
@@ -161,7 +170,8 @@ impl Core {
         self.refuse_right(request, denial);
         let reason = match denial {
             Denial::Command => "no permission to execute the command or subcommand",
-            Denial::Key(_) => "no permission to touch the specified keys",
+            Denial::Key(_) | Denial::UnknownKeys => "no permission to touch the specified keys",
+            Denial::NoUser => "the connection is not logged in, or its user has been deleted",
             Denial::Channel(_) => "no permission to access one of the channels used as arguments",
         };
         Some(Error::new(format!(

@@ -1,7 +1,8 @@
 //! What the fuzzer calls: any bytes as a data file whose values are then worked with, and any bytes as a program of commands.
 //!
 //! Both compare instead of only waiting for a panic: what is saved must be what is loaded, and a replica that is given the effects of a
-//! program must end with the same data.
+//! program must end with the same data. Debug builds also assert that each command touches only
+//! the keys that the ACL has checked.
 
 mod acl;
 mod contents;
@@ -36,6 +37,9 @@ const CLIENTS: usize = 3;
 const STRING_BYTES_MAX: i64 = 400_000;
 /// The hard output limit of subscribers. `SRANDMEMBER` with a huge negative count fills it, which takes seconds with the default.
 const SUBSCRIBER_OUTPUT_BYTES_MAX: i64 = 500_000;
+/// The user of `:limit`. It may use about half of the sample keys and the keys that are named like options. It may only read some of
+/// the others, only write some, and not use the rest at all.
+const LIMITED_RULES: &str = "reset on nopass +@all allchannels ~*:* ~k* ~[A-Z]* %R~[a-l]* %W~[m-s]*";
 
 /// An outside that refuses everything but the messages of an import stream.
 struct Nowhere;
@@ -132,6 +136,12 @@ impl Side {
                 }
                 Step::Fill(request) => self.send(CLIENTS - 1, &request),
                 Step::Other => client = 1 - client,
+                Step::Limit => {
+                    let rules: Vec<&[u8]> = LIMITED_RULES.split(' ').map(str::as_bytes).collect();
+                    self.engine.core.set_user(b"limited", &rules).expect("these are rules");
+                    self.actions();
+                    self.send(client, &["AUTH", "limited", "any"]);
+                }
                 Step::Pass(ms) => self.pass(ms.into()),
                 Step::Skip(ms) => self.engine.core.set_time(self.engine.core.store.now_ms + i64::from(ms)),
                 Step::Set(name, value) => {

@@ -49,6 +49,8 @@ const NAMED: &[(&str, &str)] = &[
 const MODES: &[&str] = &[
     ":other",
     ":other",
+    ":limit",
+    ":limit",
     ":pass 1",
     ":pass 1500",
     ":pass 200000",
@@ -70,6 +72,12 @@ type Line = Vec<Vec<u8>>;
 
 fn split(line: &[u8]) -> Line {
     line.split(|byte| *byte == b' ').map(Vec::from).collect()
+}
+
+/// The words that begin these arguments and those within them, such as `STORE`.
+fn tokens_of(args: &[Arg]) -> Vec<&'static str> {
+    let of_one = |arg: &Arg| [arg.token].into_iter().chain(tokens_of(arg.args));
+    args.iter().flat_map(of_one).filter(|token| !token.is_empty()).collect()
 }
 
 struct Mutator {
@@ -183,11 +191,34 @@ impl Mutator {
         line
     }
 
+    /// A request that repeats options, or gives them values that are named like options, as in `STORE GET STORE k0`. On such
+    /// requests the search for keys and the command can disagree.
+    fn confusing_request(&mut self, spec: &Spec) -> Line {
+        let mut line = self.request(spec);
+        let tokens = tokens_of(spec.args);
+        if self.one_in(2) {
+            line.truncate(spec.arity.unsigned_abs() as usize);
+        }
+        if tokens.is_empty() {
+            return line;
+        }
+
+        for _ in 0..self.below(4) {
+            line.push((*self.pick(&tokens)).into());
+            line.push(if self.one_in(2) { (*self.pick(&tokens)).into() } else { self.key(spec.group) });
+        }
+        if self.one_in(4) && line.len() > 1 {
+            let at = 1 + self.below(line.len() - 1);
+            line[at] = (*self.pick(&tokens)).into();
+        }
+        line
+    }
+
     /// A request for a command that `wanted` accepts, or for any command if there is no such one.
     fn request_where(&mut self, wanted: impl Fn(&Spec) -> bool) -> Line {
         let fitting: Vec<&Spec> = COMMANDS.iter().copied().filter(|spec| wanted(spec)).collect();
         let spec = *self.pick(if fitting.is_empty() { &COMMANDS } else { &fitting });
-        self.request(spec)
+        if self.one_in(8) { self.confusing_request(spec) } else { self.request(spec) }
     }
 
     fn new_line(&mut self) -> Line {
@@ -284,6 +315,22 @@ pub fn mutate_commands(program: &[u8], seed: u64, mutate_bytes: &mut dyn FnMut(&
 mod tests {
     use super::*;
     use crate::engine::fuzz::Side;
+
+    /// The store makes the assertion.
+    #[test]
+    fn no_confusing_request_touches_a_key_that_was_not_checked() {
+        let mut mutator = Mutator { rng: Rng::new(1), lines: Vec::new() };
+        for spec in COMMANDS.iter().filter(|spec| spec.has_keys()) {
+            let mut side = Side::new();
+            let requests = if spec.key_parser.is_some() { 1500 } else { 40 };
+            for number in 0..requests {
+                let login: &[u8] = if number % 2 == 0 { b":limit\n" } else { b"" };
+                side.run(&[b"FLUSHALL\n", login, &mutator.confusing_request(spec).join(&b' ')].concat());
+                // The client may be blocked, or logged in.
+                side.replace(0);
+            }
+        }
+    }
 
     #[test]
     fn generated_requests_succeed_for_every_command_that_takes_keys() {

@@ -7,6 +7,7 @@
 //! ZADD z ...100 $ m$     the words after ...100 are repeated 100 times, up to a ; if there is one, and $ counts the rounds
 //! RESTORE k 0 @list      @list is what DUMP returns for that key
 //! :other                 the other client sends the following requests
+//! :limit                 the current client logs in as a user who may use only some keys
 //! :pass 1500             milliseconds pass, and the server does its periodic work
 //! :skip 1500             milliseconds pass without that work, so expired keys and fields stay
 //! :set NAME VALUE        one of the SETTINGS changes
@@ -146,6 +147,8 @@ pub(super) enum Step {
     Fill(Vec<Vec<u8>>),
     /// The other client becomes the current one.
     Other,
+    /// The current client logs in as a user who may use only some keys.
+    Limit,
     /// Time passes: milliseconds.
     Pass(u32),
     /// Time passes, and nothing expires actively: milliseconds.
@@ -215,6 +218,7 @@ fn takes_too_long(request: &[Vec<u8>]) -> bool {
 fn step(words: Vec<Vec<u8>>, request: fn(Vec<Vec<u8>>) -> Step) -> Option<Step> {
     match (&words[0][..], &words[1..]) {
         (b":other", _) => Some(Step::Other),
+        (b":limit", _) => Some(Step::Limit),
         (b":sync", _) => Some(Step::Sync),
         (b":evict", _) => Some(Step::Evict),
         (b":pass", [ms]) => number(ms).map(Step::Pass),

@@ -85,7 +85,7 @@ fn note(args: &Args, db: &mut u32, events: &Events) -> Option<()> {
         None => None,
     };
     let (cache, databases) = (KeyCache::default(), [Some(*db), other_db.and_then(number)]);
-    let keys = cache.get(spec, args);
+    let keys = cache.get(spec, args).ok()?;
     for key in keys {
         for db in databases.into_iter().flatten() {
             events.note(db, &args[key.at]);
