@@ -153,3 +153,25 @@ fn no_command_writes_a_destination_that_the_user_may_not_touch() {
     client.ok(&["PFMERGE", "a2"]);
     assert_eq!(client.call(&words("SORT a STORE get STORE a3")).as_int(), Some(1));
 }
+
+#[test]
+fn a_transaction_has_no_rights_left_once_it_has_deleted_its_own_user() {
+    let folder = Folder::new();
+    let file = folder.file("users.acl");
+    std::fs::write(&file, "").unwrap();
+    let server = ours(&["--aclfile", &file]);
+    server.ok(&["SET", "theirs", "secret"]);
+
+    for deletion in ["ACL DELUSER few", "ACL LOAD"] {
+        let mut client = logged_in_with(&server, "few", "+@all ~mine*");
+        client.ok(&["MULTI"]);
+        for line in [deletion, "EVAL return(redis.call('GETDEL','theirs')) 0", "SET mine 1"] {
+            assert_eq!(client.text(&words(line)), "QUEUED");
+        }
+
+        let replies = client.call(&["EXEC"]);
+        let [_, script, write] = replies.elements() else { panic!("{replies:?}") };
+        assert!(text(script).starts_with("NOPERM") && text(write).starts_with("NOPERM"), "{replies:?}");
+        assert_eq!((server.text(&["GET", "theirs"]), server.int(&["EXISTS", "mine"])), ("secret".into(), 0));
+    }
+}

@@ -85,6 +85,8 @@ client_flags! {
     IMPORT = 31;
     /// It is a link of a proxy that has fallen silent. It runs no request, and its blocked command gets no element.
     UNHEARD = 32;
+    /// Its user has been deleted. It has no rights at all, although `user` names the default user until it is closed.
+    ORPHANED = 33;
 }
 
 impl ClientFlags {

@@ -16,6 +16,7 @@ use acl::{Denial, User, UserId, Users};
 use options::Config;
 use relay::Login;
 use resp::Args;
+use spec::Flags;
 use std::collections::BTreeSet;
 
 /// Users, and what was refused to them.
@@ -88,6 +89,11 @@ impl Core {
     /// What it may not: the command, a key or a channel.
     pub fn check_rights(&self, client: ClientKey, request: &Request) -> Result<(), Denial> {
         let client = &self.clients[client];
+        // A transaction or a script can outlast its client's login.
+        let lacks_login = !client.authenticated && !request.command.flags.has(Flags::NO_AUTH);
+        if lacks_login || client.flags.any(ClientFlags::ORPHANED) {
+            return Err(Denial::NoUser);
+        }
         if !client.flags.any(ClientFlags::LIMITED) {
             return Ok(());
         }
@@ -335,13 +341,23 @@ impl Core {
         if key == self.clients.current { self.clients.close_after_reply(key) } else { self.close(key) }
     }
 
+    /// Takes all rights from a client whose user is gone. The rest of its transaction or script still runs before it is closed.
+    fn orphan(&mut self, key: ClientKey) {
+        let client = &mut self.clients[key];
+        client.flags.set(ClientFlags::ORPHANED, true);
+        client.user = UserId::DEFAULT;
+        client.logged_in = false;
+        client.password_hash = None;
+        self.update_rights(key);
+    }
+
     /// Deletes users and cuts off their clients. Returns how many of them existed.
     pub fn delete_users<'a>(&mut self, names: impl Iterator<Item = &'a [u8]>) -> usize {
         let deleted: BTreeSet<UserId> = names.filter_map(|name| self.acl.users.remove(name)).collect();
         self.acl.removals += u64::from(!deleted.is_empty());
         let theirs = self.clients_of(|user| deleted.contains(&user));
         // No client may keep the number of a deleted user while another one is closed.
-        theirs.iter().for_each(|key| self.become_user(*key, UserId::DEFAULT, false));
+        theirs.iter().for_each(|key| self.orphan(*key));
         theirs.into_iter().for_each(|key| self.cut_off(key));
         deleted.len()
     }
@@ -352,10 +368,12 @@ impl Core {
         self.acl.removals += 1;
         let moved: Vec<_> = self.clients.iter().map(|(key, c)| (key, self.acl.users.find(old.name(c.user)))).collect();
         for (key, user) in moved {
-            self.clients[key].user = user.unwrap_or(UserId::DEFAULT);
-            if user.is_none() {
-                self.clients[key].logged_in = false;
-                self.cut_off(key);
+            match user {
+                Some(user) => self.clients[key].user = user,
+                None => {
+                    self.orphan(key);
+                    self.cut_off(key);
+                }
             }
         }
         let users = &self.acl.users;

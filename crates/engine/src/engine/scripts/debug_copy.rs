@@ -102,7 +102,7 @@ impl Engine {
         twin.out.protocol = self.core.out.protocol;
         // Keys are shared with the real data, and so is the time of their last use.
         twin.flags = ClientFlags::DEBUGS | ClientFlags::DEBUGS_DATA | ClientFlags::NO_TOUCH;
-        for flag in [ClientFlags::LIMITED, ClientFlags::READONLY, ClientFlags::ASKING] {
+        for flag in [ClientFlags::LIMITED, ClientFlags::ORPHANED, ClientFlags::READONLY, ClientFlags::ASKING] {
             twin.flags.set(flag, own.flags.any(flag));
         }
         DebugCopy { engine, client, bytes: 0 }
