@@ -175,3 +175,31 @@ fn a_transaction_has_no_rights_left_once_it_has_deleted_its_own_user() {
         assert_eq!((server.text(&["GET", "theirs"]), server.int(&["EXISTS", "mine"])), ("secret".into(), 0));
     }
 }
+
+#[test]
+fn a_client_that_logs_in_as_another_user_keeps_only_what_that_user_may_have() {
+    let server = ours(&["--repl-diskless-sync-delay", "0"]);
+    logged_in_with(&server, "poor", "+@all -@admin -client|tracking &news ~mine");
+    let is_connected = |id: &str| server.text(&["CLIENT", "LIST", "ID", id]).contains("user=");
+
+    let lines = ["SUBSCRIBE secrets", "PSUBSCRIBE *", "SSUBSCRIBE secrets", "MONITOR", "CLIENT TRACKING ON BCAST"];
+    for line in lines.into_iter().chain(["WATCH theirs", "PSYNC ? -1"]) {
+        let mut client = logged_in_with(&server, "rich", "+@all allchannels allkeys");
+        client.call(&["HELLO", "3"]);
+        let id = client.call(&["CLIENT", "ID"]).as_int().unwrap().to_string();
+        client.call(&words(line));
+        assert!(is_connected(&id), "{line}");
+
+        client.send(&["AUTH", "poor", "password"]);
+        wait_until(PATIENCE, || !is_connected(&id));
+    }
+
+    let mut client = logged_in_with(&server, "rich", "+@all allchannels");
+    client.call(&["HELLO", "3"]);
+    client.call(&["SUBSCRIBE", "news"]);
+    client.ok(&["AUTH", "poor", "password"]);
+    server.int(&["ACL", "DELUSER", "rich"]);
+    assert_eq!(server.int(&["PUBLISH", "news", "still allowed"]), 1);
+    server.int(&["ACL", "DELUSER", "poor"]);
+    wait_until(PATIENCE, || server.int(&["PUBLISH", "news", "no longer"]) == 0);
+}

@@ -239,7 +239,6 @@ fn reset(core: &mut Core, _: &Args) -> Result {
     core.store.db = 0;
     core.store.no_touch = false;
     core.out.protocol = Protocol::V2;
-    core.become_default_user(key);
     let client = core.client();
     client.db = 0;
     client.name = Box::default();
@@ -252,6 +251,7 @@ fn reset(core: &mut Core, _: &Args) -> Result {
         | ClientFlags::NO_EVICT
         | ClientFlags::READONLY;
     client.flags.set(gone, false);
+    core.become_default_user(key);
     core.out.simple("RESET");
     Ok(())
 }

@@ -8,6 +8,7 @@ mod conditions;
 pub(crate) mod footprints;
 pub(crate) mod frame;
 mod interface;
+mod lasting_rights;
 mod log;
 pub mod memory;
 pub(crate) mod migration_lock;

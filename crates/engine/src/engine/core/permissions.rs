@@ -221,11 +221,16 @@ impl Core {
 
     fn become_user(&mut self, key: ClientKey, user: UserId, logged_in: bool) {
         let client = &mut self.clients[key];
+        let is_another_user = client.user != user;
         client.user = user;
         client.logged_in = logged_in;
         client.password_hash = None;
         client.login_ms = self.store.now_ms;
         self.update_rights(key);
+
+        if is_another_user {
+            self.review_lasting_rights(key);
+        }
     }
 
     /// Works out what a client may do as the user that it is.
