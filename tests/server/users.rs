@@ -203,3 +203,21 @@ fn a_client_that_logs_in_as_another_user_keeps_only_what_that_user_may_have() {
     server.int(&["ACL", "DELUSER", "poor"]);
     wait_until(PATIENCE, || server.int(&["PUBLISH", "news", "no longer"]) == 0);
 }
+
+#[test]
+fn only_a_user_who_may_replace_the_primary_publishes_on_the_channel_of_sentinels() {
+    let server = ours(&[]);
+    let hello = ["PUBLISH", "__sentinel__:hello", "forged"];
+    let script = ["EVAL", "return redis.call('PUBLISH', '__sentinel__:hello', 'forged')", "0"];
+    let mut app = logged_in_with(&server, "app", base::rights::Role::App.rules());
+
+    assert_eq!(app.text(&hello), "NOPERM No permissions to access a channel");
+    assert!(app.text(&script).contains("No permissions to access a channel"));
+    assert!(server.text(&[&["ACL", "DRYRUN", "app"], &hello[..]].concat()).contains("no permissions"));
+    assert_eq!(app.call(&["PUBLISH", "news", "allowed"]).as_int(), Some(0));
+
+    for right in ["+replicaof", "+slaveof"] {
+        let mut sentinel = logged_in_with(&server, &right[1..], &format!("allchannels +publish {right}"));
+        assert_eq!(sentinel.call(&hello).as_int(), Some(0), "{right}");
+    }
+}

@@ -157,7 +157,7 @@ fn dryrun(core: &mut Core, a: &Args) -> Result {
     if !command.arity_fits(request.len()) {
         return Err(Error::arity(command.spec.name));
     }
-    match core.acl.users.get(user).check(&Request::new(command, &request).for_acl()) {
+    match core.check_rights_of_user(core.acl.users.get(user), &Request::new(command, &request)) {
         Ok(()) => core.out.ok(),
         Err(denial) => core.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
     }

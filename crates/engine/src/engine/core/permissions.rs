@@ -8,13 +8,13 @@ use super::Core;
 use crate::clients::{Class, ClientFlags, ClientKey, Kept, Origin};
 use crate::error::{self, Error, up_to_zero};
 use crate::stats::shortened;
-use crate::table::Command;
 use crate::table::request::Request;
+use crate::table::{Command, CommandTable};
 use acl::log::{Context, Log, Reason, Refusal};
 use acl::rules::RulesError;
 use acl::{Denial, User, UserId, Users};
 use options::Config;
-use relay::Login;
+use relay::{HELLO_CHANNEL, Login};
 use resp::Args;
 use spec::Flags;
 use std::collections::BTreeSet;
@@ -82,6 +82,18 @@ pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &A
     [b"User ", user, before.as_bytes(), object, after.as_bytes()].concat()
 }
 
+/// Whether a user's rules allow the request on this line, whose words are separated by spaces.
+pub(crate) fn user_may_run(table: &'static CommandTable, user: &User, line: &str) -> bool {
+    let request = Kept::of_words(line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
+    let args = request.args();
+    table.resolve(&args).is_ok_and(|command| user.check(&Request::new(command, &args).for_acl()).is_ok())
+}
+
+/// Whether a user may name another primary for a server.
+pub(crate) fn may_replace_primary(table: &'static CommandTable, user: &User) -> bool {
+    ["REPLICAOF NO ONE", "SLAVEOF NO ONE"].iter().any(|line| user_may_run(table, user, line))
+}
+
 impl Core {
     /// Whether a client's user may run this request. Clients of a user who may do everything are not looked at, nor is the link to our primary.
     ///
@@ -97,7 +109,22 @@ impl Core {
         if !client.flags.any(ClientFlags::LIMITED) {
             return Ok(());
         }
-        self.acl.users.get(client.user).check(&request.for_acl())
+        self.check_rights_of_user(self.acl.users.get(client.user), request)
+    }
+
+    /// Whether a user may run this request.
+    ///
+    /// # Errors
+    /// What the user may not use: the command, a key or a channel.
+    pub(crate) fn check_rights_of_user(&self, user: &User, request: &Request) -> Result<(), Denial> {
+        user.check(&request.for_acl())?;
+
+        // Sentinels choose their primary by the hellos on a server's channel, so publishing there is as strong as `REPLICAOF`.
+        let is_hello = request.command.spec.publishes() && request.args.get(1) == Some(HELLO_CHANNEL);
+        if is_hello && !self.config.sentinel && !may_replace_primary(self.table, user) {
+            return Err(Denial::Channel(1));
+        }
+        Ok(())
     }
 
     /// Whether the running client may also read keys that the request does not name, as SORT does for BY and GET.

@@ -3,10 +3,10 @@
 //! Such a change does no harm at once, because the connection stays logged in. It breaks the group at the next failover.
 
 use super::users::UserChange;
-use crate::clients::{Class, Client, ClientFlags, Clients, Kept};
+use crate::clients::{Class, Client, ClientFlags, Clients};
+use crate::engine::core::permissions::{may_replace_primary, user_may_run};
 use crate::error::{Error, Result};
 use crate::table::CommandTable;
-use crate::table::request::Request;
 use acl::{User, UserId, Users};
 
 const OF_REPLICAS: &[&str] = &["PING", "REPLCONF capa eof", "PSYNC ? -1"];
@@ -43,8 +43,7 @@ fn role_of(
         Some(("voter", OF_VOTERS))
     } else if client.is_sentinel() {
         // Any client can give itself a sentinel's name, and would then keep its user from being deleted.
-        let may_fail_over = ["REPLICAOF NO ONE", "SLAVEOF NO ONE"].iter().any(|line| may_run(table, user, line));
-        may_fail_over.then_some(("sentinel", OF_SENTINELS))
+        may_replace_primary(table, user).then_some(("sentinel", OF_SENTINELS))
     } else {
         None
     }
@@ -60,12 +59,6 @@ pub(super) fn could_log_in(client: &Client, user: &User) -> bool {
     }
 }
 
-fn may_run(table: &'static CommandTable, user: &User, line: &str) -> bool {
-    let request = Kept::of_words(line.split(' ').map(str::as_bytes).collect::<Vec<_>>().into_iter());
-    let args = request.args();
-    table.resolve(&args).is_ok_and(|command| user.check(&Request::new(command, &args).for_acl()).is_ok())
-}
-
 /// What a client loses by a change of its user. What it has lost before does not count.
 fn loss(
     table: &'static CommandTable,
@@ -78,7 +71,7 @@ fn loss(
         return None;
     }
     let Some(new) = new.filter(|new| could_log_in(client, new)) else { return Some("log in as it has".into()) };
-    let lost = needs.iter().find(|line| may_run(table, old, line) && !may_run(table, new, line))?;
+    let lost = needs.iter().find(|line| user_may_run(table, old, line) && !user_may_run(table, new, line))?;
     Some(format!("run {}", lost.split(' ').next()?))
 }
 
