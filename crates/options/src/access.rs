@@ -49,6 +49,19 @@ pub struct UserLine {
     place: Place,
     name: Vec<u8>,
     rules: Vec<Vec<u8>>,
+    /// The file with the user's password, if `group-secrets` implies the line.
+    password_file: Option<String>,
+}
+
+/// Where a server reads a user at its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UserSource<'a> {
+    /// The ACL file with this path.
+    AclFile(&'a str),
+    /// `group-secrets` implies the user's rights, and the file with this path has its password.
+    PasswordFile(&'a str),
+    /// A `user` line or `requirepass`. The text is the path of the file, or names another source of options.
+    Options(&'a str),
 }
 
 impl UserLine {
@@ -81,10 +94,35 @@ impl Config {
             return Err(UserLineError::Duplicate(shown.into_owned()));
         }
         let place = Place { text: format!("user {shown} …"), ..place.clone() };
-        let line = UserLine { place, name: name.to_vec(), rules: rules.iter().map(|rule| rule.to_vec()).collect() };
+        let rules = rules.iter().map(|rule| rule.to_vec()).collect();
+        let line = UserLine { place, name: name.to_vec(), rules, password_file: None };
         line.user(self).map_err(UserLineError::Rule)?;
         Arc::make_mut(&mut self.user_lines).insert(name.to_vec(), line);
         Ok(())
+    }
+
+    /// Adds a line that `group-secrets` implies, unless the operator has given one for this user.
+    pub(super) fn imply_user(&mut self, name: &str, rules: &[&str], password_file: Option<String>) {
+        if self.user_lines.contains_key(name.as_bytes()) {
+            return;
+        }
+        let rules: Vec<&[u8]> = rules.iter().map(|rule| rule.as_bytes()).collect();
+        let place = Place { source: Source::GroupSecrets, ..Place::default() };
+        self.user_line(name.as_bytes(), &rules, &place).expect("an implied user is valid");
+        Arc::make_mut(&mut self.user_lines)[name.as_bytes()].password_file = password_file;
+    }
+
+    /// Where the next start would read a user that the files define.
+    pub fn source_of_user(&self, name: &[u8]) -> UserSource<'_> {
+        let line = self.user_lines.get(name);
+        if let Some(path) = line.and_then(|line| line.password_file.as_deref()) {
+            return UserSource::PasswordFile(path);
+        }
+        if !self.aclfile.get().is_empty() {
+            return UserSource::AclFile(self.aclfile.get());
+        }
+        let source = line.and_then(|line| self.other_source(line)).or(self.file.as_deref());
+        UserSource::Options(source.unwrap_or("the command line"))
     }
 
     /// The default user as defined by `requirepass` alone.

@@ -1,7 +1,6 @@
 //! The option `group` and its companions, and the settings that they imply. An option that the operator has given is never changed.
 
 use super::facts::Form;
-use super::file::{Place, Source};
 use super::values::{OptionValue, Words, one, text};
 use super::{Config, OptionSpec, backlog, find};
 use base::group_name::GroupName;
@@ -276,17 +275,19 @@ impl Config {
             self.imply("masterauth-file", &format!("{}/{}", secrets.folder, files::SERVER_PASSWORD));
         }
         self.imply("admin-token", &secrets.admin_token);
-        let passwords =
-            [(server, format!(">{}", secrets.server_password)), (admin, format!("#{}", secrets.admin_hash))];
-        for (role, password) in passwords {
+        let passwords = [
+            (server, format!(">{}", secrets.server_password), files::SERVER_PASSWORD),
+            (admin, format!("#{}", secrets.admin_hash), files::ADMIN_HASH),
+        ];
+        for (role, password, file) in passwords {
             let mut rules: Vec<&str> = ["on", &password].into_iter().chain(role.rules().split(' ')).collect();
             if role == server && self.shard().is_some() {
                 rules.extend(SHARD_SERVER_RULES.split(' '));
             }
-            self.imply_user(role.user(), &rules);
+            self.imply_user(role.user(), &rules, Some(format!("{}/{file}", secrets.folder)));
         }
         if self.requirepass.get().is_empty() {
-            self.imply_user("default", &["off"]);
+            self.imply_user("default", &["off"], None);
         }
     }
 
@@ -339,14 +340,6 @@ impl Config {
         if !self.given.contains_key(option.name) {
             option.parse(self, &[value.as_bytes()]).expect("an implied value is valid");
             self.implied.insert(option.name, option.show(self));
-        }
-    }
-
-    fn imply_user(&mut self, name: &str, rules: &[&str]) {
-        if !self.user_lines.contains_key(name.as_bytes()) {
-            let rules: Vec<&[u8]> = rules.iter().map(|rule| rule.as_bytes()).collect();
-            let place = Place { source: Source::GroupSecrets, ..Place::default() };
-            self.user_line(name.as_bytes(), &rules, &place).expect("an implied user is valid");
         }
     }
 

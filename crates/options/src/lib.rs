@@ -31,6 +31,7 @@ mod row;
 mod table;
 pub mod values;
 
+pub use access::UserSource;
 pub use cluster::{ClusterConflict, databases_option};
 pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_role, rewrite_users};

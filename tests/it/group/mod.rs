@@ -15,3 +15,4 @@ mod rights;
 mod slow_servers;
 mod tasks;
 mod tending;
+mod users;

@@ -79,6 +79,40 @@ fn local_users_are_neither_sent_nor_overwritten_and_other_own_users_go() {
     assert!(logs_in(&primary, "mine", "more"));
 }
 
+/// The Helm chart sets its users up like this, with or without sharing.
+#[test]
+fn a_local_user_loses_what_the_acl_file_gives_it_only_through_that_file_or_by_force() {
+    for shares in ["yes", "no"] {
+        let folder = crate::support::Folder::new();
+        let file = folder.file("users.acl");
+        let write = |password: &str| {
+            std::fs::write(&file, format!("user app on >{password} +ping\nuser default on >root ~* &* +@all\n"))
+                .unwrap();
+        };
+        write("old");
+        let options = ["--aclfile", &file, "--replicate-acl", shares, "--replicate-acl-local", "app default"];
+        let server = crate::support::ours(&[&options[..], &["--requirepass", "root"]].concat());
+        let mut admin = server.client();
+
+        for line in ["ACL SETUSER app <old", "ACL SETUSER app -ping", "ACL DELUSER app", "CONFIG SET requirepass new"] {
+            let refusal = admin.text(&crate::support::client::words(line));
+            assert!(refusal.starts_with("ERR") && refusal.contains(&file), "{line}: {refusal}");
+        }
+        // The files do not have this password, so no start brings it back.
+        admin.ok(&["ACL", "SETUSER", "app", ">brief"]);
+        admin.ok(&["ACL", "SETUSER", "app", "<brief"]);
+
+        write("new");
+        admin.ok(&["ACL", "LOAD"]);
+        assert_eq!(["old", "new"].map(|password| logs_in(&server, "app", password)), [false, true]);
+
+        admin.ok(&["SHARED", "FORCE"]);
+        admin.ok(&["ACL", "SETUSER", "app", "<new"]);
+        assert!(!logs_in(&server, "app", "new"));
+        assert!(admin.text(&["ACL", "SETUSER", "app", "-ping"]).starts_with("ERR"), "FORCE holds for one change");
+    }
+}
+
 #[test]
 fn a_change_of_a_shared_user_that_was_made_local_is_logged_as_staying_here() {
     let primary = sharing(&[]);

@@ -88,6 +88,12 @@ impl Files {
         self.password_note.as_ref()
     }
 
+    /// A user as the files define it. The default user counts only if they give it a line or a password.
+    pub fn user(&self, name: &[u8]) -> Option<&User> {
+        let user = self.users.get(self.users.find(name)?);
+        (name != DEFAULT_NAME || self.has_default_line || !user.needs_no_password()).then_some(user)
+    }
+
     pub fn disagreement(&self) -> Disagreement {
         Disagreement { granting: self.granting.len(), lacking: self.lacking }
     }

@@ -11,6 +11,7 @@ mod conflicts;
 mod conversion;
 mod files;
 mod libraries;
+mod local_users;
 mod lockout;
 mod logins;
 mod rights;

@@ -62,6 +62,13 @@ fn entry_of(option: &OptionSpec) -> Option<Key> {
     }
 }
 
+/// What the `requirepass` of `next` does to the default user.
+fn change_of_password(core: &Core, next: &Config) -> super::users::UserChange {
+    let mut user = core.acl.users.default_user().clone();
+    user.set_password(next.requirepass.get().as_bytes());
+    (DEFAULT_NAME.into(), Some(user))
+}
+
 impl Sharing {
     /// The entry that a change of this option changes, if this server follows that entry.
     pub(super) fn key_of(&self, option: &OptionSpec) -> Option<Key> {
@@ -107,14 +114,16 @@ impl Sharing {
             if self.is_caller_unconfirmed(core) && !(core.store.is_replica && option.is(Mark::PrimaryLogin)) {
                 return Err(UNCONFIRMED);
             }
+            if option.hook == Hook::Password {
+                self.check_local_users(core, &[change_of_password(core, next)])?;
+            }
             if next.replicate_config_local.0.contains(&option.name) {
                 continue;
             }
             if option.hook == Hook::Password && self.shares_users() {
                 self.check_edit(core, DEFAULT_NAME)?;
-                let mut user = core.acl.users.default_user().clone();
-                user.set_password(next.requirepass.get().as_bytes());
-                users = self.check_user_changes(core, vec![(DEFAULT_NAME.into(), Some(user))], Manner::Edit)?;
+                let change = change_of_password(core, next);
+                users = self.check_user_changes(core, vec![change], Manner::Edit)?;
                 changes.append(&mut users.shared);
             } else if let Some(key) = entry_of(option).filter(|key| self.is_on(&key.kind)) {
                 let value = Some(option.as_set(next).as_bytes().into());

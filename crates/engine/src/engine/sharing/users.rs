@@ -52,6 +52,11 @@ pub(super) fn decode(name: &[u8], value: &[u8]) -> std::result::Result<User, &'s
         .map_err(|_| "this release does not know one of its rules, so the user is off")
 }
 
+/// Whether the running client has sent `SHARED FORCE`, which holds for one change of users.
+fn take_force(core: &mut Core) -> bool {
+    core.clients.caller_mut().is_some_and(|client| std::mem::take(&mut client.forces_change))
+}
+
 impl Sharing {
     /// Whether `replicate-acl` is on.
     pub(super) fn shares_users(&self) -> bool {
@@ -65,7 +70,9 @@ impl Sharing {
         changes: Vec<UserChange>,
         manner: Manner,
     ) -> Result {
+        self.check_local_users(core, &changes)?;
         if !self.shares_users() {
+            take_force(core);
             for (name, _) in &changes {
                 self.overrule(core, Key::new(Kind::User, name));
             }
@@ -140,7 +147,7 @@ impl Sharing {
         changes: Vec<UserChange>,
         manner: Manner,
     ) -> Result<UserChanges> {
-        let is_forced = core.clients.caller_mut().is_some_and(|client| std::mem::take(&mut client.forces_change));
+        let is_forced = take_force(core);
         let mut checked = UserChanges::default();
         for (name, user) in &changes {
             let (key, value) = (Key::new(Kind::User, name), user.as_ref().and_then(encode));
