@@ -1,4 +1,4 @@
-//! The address that a node of a cluster announces. Despite its name, `cluster-announce-ip` may hold a host name, which Redis and Valkey
+//! The address of a client, and the one that a node of a cluster announces. Despite its name, `cluster-announce-ip` may hold a host name, which Redis and Valkey
 //! pass on in the fields for IP addresses.
 
 use core::fmt;
@@ -11,6 +11,13 @@ pub const NAME_BYTES_MAX: usize = 45;
 /// Whether a name is too long to stand in the place of an IP address on the bus.
 pub fn is_long(name: &str) -> bool {
     name.len() > NAME_BYTES_MAX
+}
+
+/// Whether a client's address is this machine's loopback or a Unix socket.
+pub fn is_local_client(addr: &str) -> bool {
+    let Some((ip, port)) = addr.rsplit_once(':') else { return false };
+    let ip = ip.trim_start_matches('[').trim_end_matches(']');
+    ip.parse::<IpAddr>().map_or(port == "0", |ip| ip.is_loopback())
 }
 
 /// An IP address, or a name that stands in its place.

@@ -126,7 +126,7 @@ fn protected_allowed(e: &mut Engine) -> bool {
     match e.config().enable_protected_configs {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::listening::is_local(&e.core.client().addr),
+        Protected::Local => base::host::is_local_client(&e.core.client().addr),
     }
 }
 

@@ -20,7 +20,7 @@ pub fn debug(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let allowed = match e.config().enable_debug_command {
         Protected::Yes => true,
         Protected::No => false,
-        Protected::Local => crate::listening::is_local(&e.core.client().addr),
+        Protected::Local => base::host::is_local_client(&e.core.client().addr),
     };
     if !allowed {
         return Err(Error::fixed(

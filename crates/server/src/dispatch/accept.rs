@@ -2,10 +2,10 @@
 
 use super::context::Context;
 use crate::io::Connections;
-use crate::listening::is_local;
 use crate::listening::reserve::{Limits, Reserve};
 use crate::listening::sockets::Listening;
 use crate::os::log::log;
+use base::host::is_local_client;
 use base::private::Private;
 use base::text::as_word;
 use engine::clients::{ClientFlags, ClientKey};
@@ -126,7 +126,7 @@ pub fn ip_of(addr: &str) -> String {
 
 /// Whether protected mode refuses a client at this address.
 pub fn is_protected_from(engine: &Engine, addr: &str) -> bool {
-    engine.config().protected_mode && engine.acl().users.default_user().is_open() && !is_local(addr)
+    engine.config().protected_mode && engine.acl().users.default_user().is_open() && !is_local_client(addr)
 }
 
 /// An encrypted connection is ready. Its certificate may name the user.

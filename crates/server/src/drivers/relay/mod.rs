@@ -23,9 +23,9 @@ use crate::config::proxy_files::{NoEpochs, ProxyFiles};
 use crate::dispatch::sessions::SessionHost;
 use crate::dispatch::{self, Context, Membership};
 use crate::io::{Conn, Connections, Peer};
-use crate::listening::is_local;
 use crate::os::log::log;
 use crate::os::worker::LoopHandle;
+use base::host::is_local_client;
 use data::ReplicaData;
 use engine::clients::relayed::Relayed;
 use engine::clients::sessions::Leaving;
@@ -516,8 +516,15 @@ impl Relay {
         self.sessions[id] =
             Some(Sockets { client: conn, is_encrypted, outflow, progress_ms: now_ms, ending: Ending::Open });
         self.configure(cx);
-        let arrival =
-            Arrival { is_local: is_local(&address), address, connected_ms, origin, token, requests: replay, replies };
+        let arrival = Arrival {
+            is_local: is_local_client(&address),
+            address,
+            connected_ms,
+            origin,
+            token,
+            requests: replay,
+            replies,
+        };
         self.core.add(now_ms, id, arrival);
         self.run(cx);
         self.poll_session(cx, id);
