@@ -87,6 +87,8 @@ client_flags! {
     UNHEARD = 32;
     /// Its user has been deleted. It has no rights at all, although `user` names the default user until it is closed.
     ORPHANED = 33;
+    /// Protected mode has admitted it only so that it can log in. It is never the default user without a password.
+    MUST_LOG_IN = 34;
 }
 
 impl ClientFlags {

@@ -11,6 +11,7 @@ use base::text::as_word;
 use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::Engine;
 use net::ConnId;
+use options::Config;
 use options::values::TlsAuthClientsUser;
 use std::os::fd::AsRawFd;
 use tls::Priority;
@@ -40,7 +41,9 @@ pub fn accepted(cx: &mut Context, (reserve, own_links): (&mut Reserve, usize), i
         engine.stats_mut().refused_connections += 1;
         return connections.refuse(id, FULL);
     }
-    if !is_unix && is_protected_from(engine, &addr) {
+    let is_ordinary_port = matches!(socket, Listening::Tcp | Listening::Tls);
+    let is_protected = !is_unix && is_protected_from(engine, &addr);
+    if is_protected && !(is_ordinary_port && lets_remote_clients_log_in(engine.config())) {
         engine.stats_mut().refused_connections += 1;
         return connections.refuse(id, PROTECTED_MODE);
     }
@@ -54,7 +57,7 @@ pub fn accepted(cx: &mut Context, (reserve, own_links): (&mut Reserve, usize), i
         }
     }
     log!(Verbose, "Accepted {addr}");
-    let key = add_client(engine, connections, id, (addr, laddr));
+    let key = add_client(engine, connections, id, (addr, laddr), is_protected);
     engine.clients_mut()[key].flags.set(ClientFlags::UNIX, is_unix);
     if is_in_reserve {
         reserve.add(engine, key);
@@ -83,11 +86,12 @@ pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
     engine.stats_mut().connections += 1;
     let (addr, laddr) = connections.addresses(id);
     let is_full = connections.len() >= Limits::of(engine.config(), membership.group().is_some()).shared;
-    if is_full || is_protected_from(engine, &addr) {
+    let is_protected = is_protected_from(engine, &addr);
+    if is_full || is_protected && !lets_remote_clients_log_in(engine.config()) {
         engine.stats_mut().refused_connections += 1;
         return connections.refuse(id, if is_full { FULL } else { PROTECTED_MODE });
     }
-    let key = add_client(engine, connections, id, (addr, laddr));
+    let key = add_client(engine, connections, id, (addr, laddr), is_protected);
     let client = &mut engine.clients_mut()[key];
     client.flags.set(ClientFlags::TLS, connections.net_mut().is_encrypted(trunk));
 
@@ -97,9 +101,16 @@ pub fn opened(cx: &mut Context, trunk: ConnId, id: ConnId) {
     }
 }
 
-fn add_client(engine: &mut Engine, connections: &mut Connections, id: ConnId, ends: (String, String)) -> ClientKey {
+fn add_client(
+    engine: &mut Engine,
+    connections: &mut Connections,
+    id: ConnId,
+    ends: (String, String),
+    must_log_in: bool,
+) -> ClientKey {
     let key = engine.core.add_client(ends.0, ends.1, connections.socket(id).map_or(-1, |fd| fd.as_raw_fd()));
     engine.clients_mut()[key].takes_shared = true;
+    engine.clients_mut()[key].flags.set(ClientFlags::MUST_LOG_IN, must_log_in);
     engine.core.become_default_user(key);
     connections.add_client(id, key.0);
     key
@@ -127,6 +138,14 @@ pub fn ip_of(addr: &str) -> String {
 /// Whether protected mode refuses a client at this address.
 pub fn is_protected_from(engine: &Engine, addr: &str) -> bool {
     engine.config().protected_mode && engine.acl().users.default_user().is_open() && !is_local_client(addr)
+}
+
+/// Whether protected mode lets a remote client connect and log in as another user than `default`, instead of refusing it.
+///
+/// Where users are shared, one command can open the default user on all servers, whatever their `protected-mode` is. The servers must
+/// still reach each other then, and the operator must be able to undo it. That is possible if they have users of their own.
+fn lets_remote_clients_log_in(config: &Config) -> bool {
+    config.replicate_acl && !matches!(config.primaryuser.get(), "" | "default")
 }
 
 /// An encrypted connection is ready. Its certificate may name the user.

@@ -238,6 +238,10 @@ impl Core {
     pub(crate) fn become_user_with(&mut self, key: ClientKey, name: &[u8], password: &[u8]) -> bool {
         let hash = acl::hash_password(password);
         let Some(user) = self.acl.users.log_in(name, &hash) else { return false };
+        let is_open_default = user == UserId::DEFAULT && self.acl.users.default_user().is_open();
+        if is_open_default && !self.needs_no_login(key) {
+            return false;
+        }
         self.become_user(key, user, true);
         self.clients[key].password_hash = Some(hash);
         if let Some(session) = &mut self.clients[key].session {
@@ -260,9 +264,14 @@ impl Core {
         }
     }
 
+    /// Whether a client has the rights of the default user without a login.
+    fn needs_no_login(&self, key: ClientKey) -> bool {
+        self.acl.users.default_user().is_open() && !self.clients[key].flags.any(ClientFlags::MUST_LOG_IN)
+    }
+
     /// Works out what a client may do as the user that it is.
     fn update_rights(&mut self, key: ClientKey) {
-        let open = self.acl.users.default_user().is_open();
+        let open = self.needs_no_login(key);
         let client = &mut self.clients[key];
         let limited = !self.acl.users.get(client.user).is_unlimited();
         client.authenticated = client.logged_in || open;
@@ -271,7 +280,7 @@ impl Core {
 
     /// Makes a client the default user, as one that has just connected: it needs no password where that user has none.
     pub fn become_default_user(&mut self, key: ClientKey) {
-        let open = self.acl.users.default_user().is_open();
+        let open = self.needs_no_login(key);
         self.become_user(key, UserId::DEFAULT, open);
         if let Some(session) = &mut self.clients[key].session {
             session.set_login(Login::Anonymous);

@@ -4,10 +4,11 @@
 
 use super::users::UserChange;
 use crate::clients::{Class, Client, ClientFlags, Clients};
+use crate::engine::core::Core;
 use crate::engine::core::permissions::{may_replace_primary, user_may_run};
 use crate::error::{Error, Result};
 use crate::table::CommandTable;
-use acl::{User, UserId, Users};
+use acl::{DEFAULT_NAME, User, UserId, Users};
 
 const OF_REPLICAS: &[&str] = &["PING", "REPLCONF capa eof", "PSYNC ? -1"];
 const OF_VOTERS: &[&str] = &["QUORUM STATUS", "REPLICAOF NO ONE"];
@@ -88,6 +89,25 @@ pub(super) fn check(clients: &Clients, users: &Users, table: &'static CommandTab
             );
             return Err(Error::quoting("ERR This change of the user '", name, &after));
         }
+    }
+    Ok(())
+}
+
+/// Fails if the changes let the default user in without a password, so that protected mode would refuse the other machines.
+pub(super) fn check_protected_mode(core: &Core, changes: &[UserChange]) -> Result {
+    let users = &core.acl.users;
+    let opens_default = |(name, new): &UserChange| **name == *DEFAULT_NAME && new.as_ref().is_some_and(User::is_open);
+    if !core.config.protected_mode || users.default_user().is_open() || !changes.iter().any(opens_default) {
+        return Ok(());
+    }
+
+    let is_remote_peer = |client: &Client| {
+        role_of(core.table, client, users.get(client.user)).is_some() && !base::host::is_local_client(&client.addr)
+    };
+    if core.config.group.is_set() || core.clients.iter().any(|(_, client)| is_remote_peer(client)) {
+        return Err(Error::fixed(
+            "ERR This change would let the user 'default' in without a password, and protected mode would then refuse connections from other machines. Give that user a password. Or, on a network that you trust, first put `protected-mode no` into the configuration of every server and restart them",
+        ));
     }
     Ok(())
 }

@@ -171,6 +171,7 @@ impl Sharing {
         }
         if !is_forced {
             super::lockout::check(&core.clients, &core.acl.users, core.table, &changes)?;
+            super::lockout::check_protected_mode(core, &changes)?;
         }
         Ok(checked)
     }
@@ -230,7 +231,14 @@ impl Sharing {
         if has_all && self.shares_users() {
             changes.extend(self.users_outside_table(core).into_iter().map(|name| (name, None)));
         }
+        let was_open = core.acl.users.default_user().is_open();
         core.put_users(changes);
+
+        if core.config.protected_mode && !was_open && core.acl.users.default_user().is_open() {
+            core.defer(Action::Warn(
+                "The group's user default now needs no password, so this server's protected mode refuses clients from other machines. Give that user a password on the primary, or turn it off".into(),
+            ));
+        }
     }
 
     /// The users that this server has only from its own files, and logs that they go.
