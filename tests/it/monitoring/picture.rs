@@ -145,6 +145,33 @@ fn no_client_can_make_the_server_connect_to_an_address() {
 }
 
 #[test]
+fn a_replica_that_has_logged_in_with_the_old_password_is_not_sent_the_new_one() {
+    let options = "--masteruser copy --masterauth old --user copy on >old +psync +replconf +ping +info";
+    let [(primary, port), (replica, replica_port)] =
+        [(); 2].map(|()| monitored(&options.split(' ').collect::<Vec<_>>()));
+    replica.follow(&primary);
+    let bait = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (mut intruder, bait_port) = (primary.client(), bait.local_addr().unwrap().port());
+    intruder.ok(&["AUTH", "copy", "old"]);
+    intruder.ok(&["REPLCONF", "listening-port", &bait_port.to_string()]);
+    intruder.send(&["PSYNC", "?", "-1"]);
+    wait_until(PATIENCE, || primary.number("connected_slaves") == 2);
+
+    for server in [&primary, &replica] {
+        server.ok(&["ACL", "SETUSER", "copy", "resetpass", ">new"]);
+        server.ok(&["CONFIG", "SET", "masterauth", "new"]);
+    }
+    replica.int(&["CLIENT", "KILL", "TYPE", "master"]);
+
+    // The primary learns of the intruder from its own clients, and the replica from the primary's INFO.
+    for port in [port, replica_port] {
+        picture(port, |picture| answering(picture) == 2 && node(picture, bait_port)["failure"]["kind"] == "unasked");
+    }
+    bait.set_nonblocking(true).unwrap();
+    assert_eq!(bait.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
 fn without_the_right_to_run_info_the_picture_has_what_the_server_knows_and_names_the_right() {
     let options =
         "--requirepass s3cret --masteruser copy --masterauth other --user copy on >other +psync +replconf +ping";

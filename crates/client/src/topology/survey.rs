@@ -4,7 +4,7 @@
 //! | node | named by | gets |
 //! |---|---|---|
 //! | a primary, a voter, a node of the cluster | this process or a member, which sends it its password anyway | the servers' login |
-//! | a replica | this process or a member, at which it has logged in as the same user as the survey | the servers' login |
+//! | a replica | this process or a member, at which it has logged in with the same user and password as the survey | the servers' login |
 //! | a sentinel | this process | the sentinels' login |
 //! | a former member, for a minute; its words make nobody a member | the last survey | the servers' login |
 //!

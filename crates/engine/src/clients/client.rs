@@ -313,6 +313,11 @@ impl Client {
         }
     }
 
+    /// The hash of the password with which it has logged in, if it has given one.
+    pub fn password_hash(&self) -> Option<acl::PasswordHash> {
+        self.password_hash
+    }
+
     /// Whether it is connected over IPv6.
     pub fn is_ipv6(&self) -> bool {
         self.addr.starts_with('[')

@@ -51,7 +51,8 @@ impl Knowledge {
         let login = crate::config::login(config);
         let crate::config::Login { user, password } = login.clone().unwrap_or_default();
         let name = if user.is_empty() { DEFAULT_NAME } else { user.as_bytes() };
-        let reader = e.acl().users.log_in(name, &acl::hash_password(password.as_bytes()));
+        let hash = acl::hash_password(password.as_bytes());
+        let reader = e.acl().users.log_in(name, &hash).map(|user| (user, Some(hash)));
         // The picture shows no sum over clients, so they are not counted.
         let source = Source { services, e, process, census: &Census::default().into(), reader };
         let mut snapshot = Snapshot::new(Reader::Info, 256);

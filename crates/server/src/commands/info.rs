@@ -23,7 +23,7 @@ pub fn info(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
         Listed::ByTitle => has(section.title),
         Listed::Never => false,
     };
-    let reader = e.clients().get(e.core.current()).map(|client| client.user);
+    let reader = e.clients().get(e.core.current()).map(|client| (client.user, client.password_hash()));
     let source = Source { services, e, process: &Process::on_demand(), census: &OnceCell::new(), reader };
     let mut snapshot = Snapshot::new(Reader::Info, 0);
     for section in sections(services).iter().filter(is_wanted) {

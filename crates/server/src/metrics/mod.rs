@@ -22,7 +22,7 @@ pub use scrape::Scrape;
 pub use table::{Listed, Section, sections};
 
 use crate::services::Services;
-use acl::UserId;
+use acl::{PasswordHash, UserId};
 use engine::engine::Engine;
 use std::cell::OnceCell;
 
@@ -37,8 +37,8 @@ pub struct Source<'a> {
     pub process: &'a Process,
     /// Sums over all clients, taken on first use.
     pub census: &'a OnceCell<Census>,
-    /// The ACL user who reads the metrics, if there is one.
-    pub reader: Option<UserId>,
+    /// The login of whoever reads the metrics, if there is one: the user, and the hash of the password that was given.
+    pub reader: Option<(UserId, Option<PasswordHash>)>,
 }
 
 impl<'a> Source<'a> {

@@ -4,6 +4,7 @@ use super::{Snapshot, Source, group_options, rows};
 use crate::dispatch::membership::client_of;
 use crate::services::NotReady;
 use crate::services::history::Event;
+use engine::clients::Client;
 use member::quorum::{Finding, Sighting};
 
 pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &mut Snapshot) {
@@ -19,19 +20,22 @@ pub(super) fn group(source @ Source { services, e, reader, .. }: Source, out: &m
     if let Some(machine) = &e.config().group_machine.0 {
         rows!(out, "group_machine" => machine.to_string(););
     }
-    // List only the replicas that have logged in as the reader's user. Any user who may replicate can announce any address, but the reader
-    // risks nothing by sending its password to a replica that already knows that login.
-    if let Some(reader) = reader {
+    // List only the replicas that have logged in with the reader's user and password. Any user who may replicate can announce any address,
+    // but the reader risks nothing by sending its password to a replica that already knows it.
+    if let Some((user, password)) = reader {
         let replicas = services.membership.replicas();
-        let is_readers =
-            |id: &_| client_of(e, *id).and_then(|key| e.clients().get(key)).is_some_and(|c| c.user == reader);
+        let has_password = !e.acl().users.get(user).needs_no_password();
+        let knows_login = |replica: &Client| {
+            replica.user == user && (!has_password || password.is_none() || replica.password_hash() == password)
+        };
+        let is_readers = |id: &_| client_of(e, *id).and_then(|key| e.clients().get(key)).is_some_and(knows_login);
         let contacts = replicas.iter().map(|(id, _)| id).filter(is_readers).filter_map(|id| replicas.contact(id));
         for (i, contact) in contacts.enumerate() {
             out.record("group_peer", i, |out| {
                 rows!(out,
                     "host" => contact.ip().to_owned();
                     "port" => contact.port;
-                    "has_password" => !e.acl().users.get(reader).needs_no_password();
+                    "has_password" => has_password;
                 );
             });
         }
