@@ -250,11 +250,16 @@ fn fuzz_replay(piece: usize, data: &[u8]) -> Option<usize> {
 
     let end = stream.len() as u64;
     let horizon = Horizon { first: 0, oldest_unix_ms: 1_000_000_000_000, live_from: end / 8, own_from: end / 2 };
+    let last_change =
+        |piece| Messages::new(horizon).last_change_of_user(&Blocks(stream, piece), |record| record.ends_with(b"u"));
+    assert_eq!(last_change(piece), last_change(usize::MAX));
+
     let missed = Missed {
         heard: heard.offset,
         subscriptions: &subscriptions,
         protocol: resp::Protocol::V2,
         had_events: piece.is_multiple_of(2),
+        entitled_from: last_change(piece).unwrap_or(0),
     };
     let mut messages = Messages::new(horizon);
     let answer = messages.replay(&Blocks(stream, piece), missed, usize::MAX);

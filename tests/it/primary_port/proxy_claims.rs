@@ -5,7 +5,7 @@ use super::receipts::RECEIPTS;
 use crate::support::client::{bulk, encoded, text, texts, words};
 use crate::support::groups::voters::Voters;
 use crate::support::waiting::connection;
-use crate::support::{Client, Server};
+use crate::support::{Client, PATIENCE, Server, wait_until};
 use resp::Value;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -406,5 +406,43 @@ fn only_the_tag_and_its_user_get_a_reply_and_neither_the_stream_nor_a_log_has_th
     assert!(shown.iter().filter(|line| line.contains("\"INCRBY\"")).count() == 2, "both monitors have the write");
     for line in shown {
         assert!(["rk-r", owner.tag(), successor.tag(), "app-secret"].iter().all(|word| !line.contains(word)), "{line}");
+    }
+}
+
+#[test]
+fn a_user_gets_no_replay_of_messages_from_before_it_had_the_right_to_them() {
+    for shares in ["yes", "no"] {
+        let more = ["--quorum-commit-messages", "yes", "--primary-port-timeout", "120000", "--replicate-acl", shares];
+        let (mut voters, _) = voters_with("lease", &[&words(OPTIONS)[..], &RECEIPTS, &more].concat());
+        let history = voters.0[0].info("master_replid");
+        let publish = |server: &Server, message: &str| {
+            let offset = server.info("master_repl_offset");
+            server.int(&["PUBLISH", "secrets", message]);
+            offset
+        };
+
+        let before_grant = publish(&voters.0[0], "early");
+        let granting = if shares == "yes" { &voters.0[0] } else { &voters.0[1] };
+        wait_until(PATIENCE, || voters.0[1].number("master_repl_offset") > before_grant.parse().unwrap());
+        granting.ok(&words("ACL SETUSER few +subscribe &secrets"));
+        let after_grant = publish(&voters.0[0], "late");
+
+        voters.0[0].kill();
+        voters.0[1].ok(&["REPLICAOF", "NO", "ONE"]);
+        voters.wait_for(1, "leading");
+        wait_until(PATIENCE, || voters.0[1].text(&["SET", "serves", "yes"]) == "OK");
+
+        let resume = |offset: &str| {
+            let heard = pair("heard", format!("{history} {offset}"));
+            let subscription = pair("subscription", "csecrets");
+            Proxy::enter(&voters.0[1], FEW, &[heard, subscription, pair("messages", "1"), pair("version", "3")])
+        };
+        let refusal = resume(&before_grant).err().expect("the replay is refused");
+        assert!(refusal.starts_with("-GONE") && refusal.contains("changed since"), "{refusal}");
+
+        let mut session = resume(&after_grant).unwrap();
+        let (_, replay) =
+            std::iter::from_fn(|| session.frame()).find(|(_, payload)| payload.starts_with(b"*3")).unwrap();
+        assert_eq!(replay, request("message secrets late"));
     }
 }

@@ -150,7 +150,13 @@ impl Primary {
     fn replay(&self, token: &SessionToken, state: &State) -> Vec<u8> {
         let Some(heard) = &token.heard else { return Vec::new() };
         let protocol = if state.is_resp3 { Protocol::V3 } else { Protocol::V2 };
-        let missed = Missed { heard: heard.offset, subscriptions: &token.subscriptions, protocol, had_events: false };
+        let missed = Missed {
+            heard: heard.offset,
+            subscriptions: &token.subscriptions,
+            protocol,
+            had_events: false,
+            entitled_from: 0,
+        };
 
         let mut messages =
             Messages::new(Horizon { first: 0, oldest_unix_ms: 0, live_from: 0, own_from: self.inherited });

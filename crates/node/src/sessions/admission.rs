@@ -212,6 +212,9 @@ impl<E: Engine> Admission<'_, E> {
             Some(Ok(replay)) => Ok(replay),
             Some(Err(NoReplay::NoRoom)) => Err(Answer::Later("other subscribers are catching up".into())),
             Some(Err(NoReplay::Backlog)) => Err(Answer::Gone(Code::OldMessages.text().into())),
+            Some(Err(NoReplay::ChangedUser)) => {
+                Err(Answer::Gone("The session's user may have been changed since a message that it has missed".into()))
+            }
             Some(Err(NoReplay::Size)) => Err(Answer::Gone(Code::ManyMessages.text().into())),
             Some(Err(NoReplay::Subscription)) | None => Err(refusal_of(RestoreError::MissedMessage)),
         }

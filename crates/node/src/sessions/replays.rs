@@ -28,16 +28,52 @@ struct Promotion<L> {
     unsent_bytes: usize,
 }
 
+/// From where on in the stream this server's users have been what they are, as far as the stream itself does not tell.
+#[derive(Debug, Default)]
+struct OwnUsers {
+    /// The last value of [`Engine::unshared_user_changes`]. `None` until the server has started.
+    changes: Option<u64>,
+    /// Where the stream ended at the start. The files of users may have been edited before that.
+    started_at: u64,
+    /// Where the stream ended at the last change that it has no record of.
+    changed_at: u64,
+}
+
+impl OwnUsers {
+    #[inline]
+    fn observe(&mut self, member: &Member, changes: u64) {
+        if member.is_starting() {
+            *self = Self::default();
+            return;
+        }
+
+        let offset = member.offset();
+        match self.changes.replace(changes) {
+            None => self.started_at = offset,
+            Some(seen) if seen != changes => self.changed_at = offset,
+            Some(_) => {}
+        }
+        // A full sync or a rollback can move the end of the stream back.
+        self.started_at = self.started_at.min(offset);
+        self.changed_at = self.changed_at.min(offset);
+    }
+
+    fn unchanged_from(&self, is_from_own_files: bool) -> u64 {
+        if is_from_own_files { self.changed_at.max(self.started_at) } else { self.changed_at }
+    }
+}
+
 #[derive(Debug)]
 pub struct Replays<L> {
     /// Where the stream has ended in the last minute, the oldest first.
     marks: VecDeque<(i64, u64)>,
+    own_users: OwnUsers,
     promotion: Option<Promotion<L>>,
 }
 
 impl<L> Default for Replays<L> {
     fn default() -> Self {
-        Self { marks: VecDeque::new(), promotion: None }
+        Self { marks: VecDeque::new(), own_users: OwnUsers::default(), promotion: None }
     }
 }
 
@@ -46,6 +82,7 @@ impl<L: Copy> Replays<L> {
     #[inline]
     pub fn observe(&mut self, now_ms: i64, inherited: Option<&Log>, engine: &impl Engine) {
         let member = engine.member();
+        self.own_users.observe(member, engine.unshared_user_changes());
         if member.is_starting() {
             // Nobody knows how old the bytes from the files are.
             self.marks.clear();
@@ -103,7 +140,14 @@ impl<L: Copy> Replays<L> {
 
         let backlog = Joined { inherited: Some(inherited?), own: member.log() };
         let had_events = engine.events_off_ms() < now_ms - promotion.at_ms + REACH_MS;
-        let missed = Missed { heard: heard.offset, subscriptions, protocol, had_events };
+        let last_shared_change =
+            match promotion.messages.last_change_of_user(&backlog, |record| engine.changes_callers_user(record)) {
+                Ok(offset) => offset,
+                Err(refusal) => return Some(Err(refusal)),
+            };
+        let entitled_from = last_shared_change.max(self.own_users.unchanged_from(engine.has_rights_from_own_files()));
+
+        let missed = Missed { heard: heard.offset, subscriptions, protocol, had_events, entitled_from };
         let room_bytes = promotion.room_bytes(engine);
         let replay = promotion.messages.replay(&backlog, missed, room_bytes);
 

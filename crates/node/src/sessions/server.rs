@@ -82,6 +82,9 @@ pub trait Engine {
     /// Whether protected mode refuses a client at this address.
     fn is_protected_from(&self, address: &str) -> bool;
 
+    /// Rule 40: a counter that rises with each change of users that the replication stream has no record of.
+    fn unshared_user_changes(&self) -> u64;
+
     // Links.
 
     /// The link with this tag, if that is open.
@@ -129,6 +132,12 @@ pub trait Engine {
 
     /// Whether the caller may change users.
     fn may_change_users(&self) -> bool;
+
+    /// Rule 40: whether this record of shared users and options changes the caller's user.
+    fn changes_callers_user(&self, record: &[u8]) -> bool;
+
+    /// Rule 40: whether the caller's rights come from this server's files, and do not let it read the whole stream anyway.
+    fn has_rights_from_own_files(&self) -> bool;
 
     /// Whether this link is logged in as the caller's user.
     fn has_callers_user(&self, link: Self::Link) -> bool;

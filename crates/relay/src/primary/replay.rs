@@ -22,6 +22,10 @@ const OVERHEAD_BYTES: usize = 64;
 const TIME_DIGITS: usize = 13;
 /// How the record of a commit quorum begins, which is the argument of a `PING` too.
 const RECORD_PREFIX: &[u8] = b"quorum ";
+/// How a change of shared users or options begins, which is the argument of a `PING` too.
+const SHARED_PREFIX: &[u8] = b"rekindle-shar";
+/// So many bytes of such changes are read for one subscriber. The change that exceeds this counts as one of the subscriber's user.
+const SHARED_BYTES_MAX: u64 = 256 << 10;
 
 /// Which messages are recent enough for a replay. Anybody can claim any offset, so this bounds what a user can read.
 #[derive(Clone, Copy, Debug)]
@@ -47,6 +51,8 @@ pub struct Missed<'a> {
     pub protocol: Protocol,
     /// Keyspace events may have been published in the time that a replay can cover.
     pub had_events: bool,
+    /// Its user has had its present rights from this offset on, and may have had no right to an earlier message.
+    pub entitled_from: u64,
 }
 
 /// Why a subscriber gets no replay.
@@ -56,13 +62,15 @@ pub enum NoReplay {
     Backlog,
     /// The stream does not have the messages of one of its subscriptions.
     Subscription,
+    /// Its user has been changed after a message that it asks for.
+    ChangedUser,
     /// It has missed too much.
     Size,
     /// Other replays take the memory, or the time of this round. A later question can succeed.
     NoRoom,
 }
 
-/// Where a message is in the stream.
+/// Where a message, or a change of shared users and options, is in the stream.
 #[derive(Clone, Copy, Debug)]
 struct Message {
     offset: u64,
@@ -92,6 +100,8 @@ pub struct Messages {
     last_end: u64,
     channels: ByChannel,
     shard_channels: ByChannel,
+    /// Where the changes of shared users and options are, in the stream's order.
+    shared_changes: Vec<Message>,
     bytes: usize,
     /// What the replays of this round have used of [`COMPARISONS_MAX`].
     comparisons: Cell<usize>,
@@ -108,6 +118,7 @@ impl Messages {
             last_end: horizon.first,
             channels: ByChannel::new(),
             shard_channels: ByChannel::new(),
+            shared_changes: Vec::new(),
             bytes: 0,
             comparisons: Cell::new(0),
         }
@@ -135,11 +146,7 @@ impl Messages {
         if !missed.subscriptions.iter().all(is_in_stream) {
             return Err(NoReplay::Subscription);
         }
-        if self.extend(backlog).is_none() {
-            self.forget_all();
-            self.parsed_to = None;
-            return Err(NoReplay::Backlog);
-        }
+        self.update(backlog)?;
 
         // Rule 39: the subscriber's offset can lie in a part of its history that has not survived.
         let start =
@@ -149,10 +156,52 @@ impl Messages {
         }
 
         let (deliveries, bytes) = self.find(start, missed.subscriptions)?;
+        if deliveries.first().is_some_and(|first| first.message.offset < missed.entitled_from) {
+            return Err(NoReplay::ChangedUser);
+        }
         if bytes > room_bytes {
             return Err(NoReplay::NoRoom);
         }
         encode(&deliveries, backlog, missed.protocol).ok_or(NoReplay::Backlog)
+    }
+
+    /// The offset of the last change of a shared user, or 0 if the listed part of the stream has none. `changes_user` says whether
+    /// a record of shared users and options changes the user in question.
+    ///
+    /// # Errors
+    /// If the backlog cannot be searched.
+    pub fn last_change_of_user(
+        &mut self,
+        backlog: &impl Backlog,
+        changes_user: impl Fn(&[u8]) -> bool,
+    ) -> Result<u64, NoReplay> {
+        self.update(backlog)?;
+
+        let mut read_bytes = 0;
+        let mut record = Vec::new();
+        for change in self.shared_changes.iter().rev() {
+            read_bytes += change.payload_len;
+            if read_bytes > SHARED_BYTES_MAX {
+                return Ok(change.offset);
+            }
+
+            record.clear();
+            let is_read = Cursor::new(backlog, change.payload_at).copy(change.payload_len, &mut record).is_some();
+            if !is_read || changes_user(&record) {
+                return Ok(change.offset);
+            }
+        }
+        Ok(0)
+    }
+
+    /// Brings the list up to the end of the backlog, or gives it up for good.
+    fn update(&mut self, backlog: &impl Backlog) -> Result<(), NoReplay> {
+        if self.extend(backlog).is_none() {
+            self.forget_all();
+            self.parsed_to = None;
+            return Err(NoReplay::Backlog);
+        }
+        Ok(())
     }
 
     /// The deliveries from `start` on in the stream's order, and a bound of their length.
@@ -253,12 +302,16 @@ impl Messages {
         } else if word == b"PING" {
             let (len, end) = cursor.word()?;
             if len >= TIME_DIGITS as u64 {
+                let payload_at = cursor.offset();
                 let start = cursor.array::<TIME_DIGITS>()?;
                 let time = str::from_utf8(&start).ok().and_then(|digits| digits.parse().ok());
                 if let Some(unix_ms) = time.filter(|_| len == TIME_DIGITS as u64) {
                     self.note_heartbeat(offset, unix_ms);
                 } else if start.starts_with(RECORD_PREFIX) {
                     self.note_record();
+                } else if start.starts_with(SHARED_PREFIX) {
+                    self.bytes += 2 * size_of::<Message>();
+                    self.shared_changes.push(Message { offset, payload_at, payload_len: len });
                 }
             }
             cursor.seek(end);
@@ -308,6 +361,7 @@ impl Messages {
         self.complete_from = self.last_end;
         self.channels.clear();
         self.shard_channels.clear();
+        self.shared_changes.clear();
         self.bytes = 0;
     }
 }

@@ -35,7 +35,7 @@ impl Stream {
     fn replay(&self, messages: &mut Messages, heard: u64, to: &[Subscription]) -> Result<Vec<String>, NoReplay> {
         let bytes = messages.replay(
             self,
-            Missed { heard, subscriptions: to, protocol: Protocol::V2, had_events: true },
+            Missed { heard, subscriptions: to, protocol: Protocol::V2, had_events: true, entitled_from: 0 },
             usize::MAX,
         )?;
 
@@ -163,7 +163,7 @@ fn a_replay_is_refused_beyond_its_limit_and_put_off_without_room() {
     let mut messages = stream.promote(0);
 
     let subscriptions = &[to(Channel, "news")];
-    let from = |heard| Missed { heard, subscriptions, protocol: Protocol::V3, had_events: true };
+    let from = |heard| Missed { heard, subscriptions, protocol: Protocol::V3, had_events: true, entitled_from: 0 };
     assert_eq!(messages.replay(&stream, from(0), usize::MAX), Err(NoReplay::Size));
     assert_eq!(messages.replay(&stream, from(second), 1 << 20), Err(NoReplay::NoRoom));
 }
@@ -177,8 +177,13 @@ fn the_replays_of_a_round_share_a_budget_in_which_skipped_channels_count() {
     }
     let mut messages = stream.promote(0);
 
-    let missed =
-        Missed { heard: stream.end(), subscriptions: &[to(Pattern, "n*")], protocol: Protocol::V2, had_events: true };
+    let missed = Missed {
+        heard: stream.end(),
+        subscriptions: &[to(Pattern, "n*")],
+        protocol: Protocol::V2,
+        had_events: true,
+        entitled_from: 0,
+    };
     let served = (0..100).take_while(|_| messages.replay(&stream, missed, usize::MAX).is_ok()).count();
     assert_eq!(served * CHANNELS, 4_000_000);
     assert_eq!(messages.replay(&stream, missed, usize::MAX), Err(NoReplay::NoRoom));
@@ -277,4 +282,31 @@ fn a_subscriber_of_everything_could_resume_only_while_events_are_off() {
     reporter.remove(Pattern, b"*");
     reporter.observe(60, Some(200));
     assert_eq!(reporter.heard_at(60), Some(200));
+}
+
+#[test]
+fn no_replay_has_a_message_from_before_the_last_change_of_its_user() {
+    let mut stream = Stream::default();
+    stream.beat(1);
+    let old = stream.push("PUBLISH news old");
+    stream.push("PING rekindle-shared,alice");
+    let recent = stream.push("PUBLISH news recent");
+    stream.push("PING rekindle-shared,bob");
+    let mut messages = stream.promote(0);
+
+    let mut replay = |stream: &Stream, user: &str, heard: u64, channel: &str| {
+        let entitled_from = messages.last_change_of_user(stream, |record| record.ends_with(user.as_bytes()))?;
+        let subscriptions = &[to(Channel, channel)];
+        let missed = Missed { heard, subscriptions, protocol: Protocol::V2, had_events: false, entitled_from };
+        messages.replay(stream, missed, usize::MAX).map(|bytes| !bytes.is_empty())
+    };
+    assert_eq!(replay(&stream, "alice", old, "news"), Err(NoReplay::ChangedUser));
+    assert_eq!(replay(&stream, "alice", recent, "news"), Ok(true));
+    assert_eq!(replay(&stream, "bob", recent, "news"), Err(NoReplay::ChangedUser));
+    assert_eq!(replay(&stream, "carol", old, "news"), Ok(true));
+    assert_eq!(replay(&stream, "bob", old, "quiet"), Ok(false), "an idle subscriber has missed nothing");
+
+    // A change that is too long to read may be anybody's.
+    stream.push(&format!("PING rekindle-shared,{}", "x".repeat(300_000)));
+    assert_eq!(replay(&stream, "carol", old, "news"), Err(NoReplay::ChangedUser));
 }

@@ -225,6 +225,19 @@ impl node::sessions::Engine for SessionHost<'_> {
         self.engine.core.may_run(&["acl", "setuser", "default"])
     }
 
+    #[inline]
+    fn unshared_user_changes(&self) -> u64 {
+        self.engine.acl().unshared_changes()
+    }
+
+    fn changes_callers_user(&self, record: &[u8]) -> bool {
+        relayed::changes_callers_user(&self.engine.core, record)
+    }
+
+    fn has_rights_from_own_files(&self) -> bool {
+        relayed::has_rights_from_own_files(&self.engine.core, &self.engine.sharing)
+    }
+
     fn has_callers_user(&self, link: Link) -> bool {
         let clients = self.engine.clients();
         clients[link.key].user == clients[self.engine.core.current()].user

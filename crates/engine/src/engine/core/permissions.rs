@@ -28,6 +28,8 @@ pub struct Acl {
     pub log: Log,
     /// How often users may have been removed.
     pub(crate) removals: u64,
+    /// See [`Acl::unshared_changes`].
+    pub(crate) unshared_changes: u64,
     /// `requirepass` as the default user has last been given it.
     requirepass: String,
 }
@@ -36,7 +38,18 @@ impl Acl {
     /// The users that the settings name.
     pub fn new(config: &Config) -> Self {
         let users = config.users().expect("the lines have been tried when the settings were read");
-        Self { users, log: Log::default(), removals: 0, requirepass: config.requirepass.get().to_owned() }
+        Self {
+            users,
+            log: Log::default(),
+            removals: 0,
+            unshared_changes: 0,
+            requirepass: config.requirepass.get().to_owned(),
+        }
+    }
+
+    /// How often users may have gained something by a change that the replication stream has no record of.
+    pub fn unshared_changes(&self) -> u64 {
+        self.unshared_changes
     }
 
     /// Takes over a `requirepass` that has changed: it becomes the one password of the default user. False where it has not.
@@ -46,6 +59,7 @@ impl Acl {
             return false;
         }
         self.requirepass = password.to_owned();
+        self.unshared_changes += 1;
         let mut user = self.users.default_user().clone();
         user.set_password(password.as_bytes());
         self.users.set(acl::DEFAULT_NAME, user);
@@ -343,6 +357,7 @@ impl Core {
                 narrowed.extend((!user.keeps_channels_of(self.acl.users.get(id))).then_some(id));
             }
             self.acl.users.set(&name, user);
+            self.acl.unshared_changes += 1;
         }
         if !narrowed.is_empty() {
             self.cut_subscribers(&narrowed);
@@ -407,6 +422,7 @@ impl Core {
     pub fn replace_users(&mut self, users: Users) {
         let old = std::mem::replace(&mut self.acl.users, users);
         self.acl.removals += 1;
+        self.acl.unshared_changes += 1;
         let moved: Vec<_> = self.clients.iter().map(|(key, c)| (key, self.acl.users.find(old.name(c.user)))).collect();
         for (key, user) in moved {
             match user {

@@ -3,9 +3,11 @@
 
 use super::Relayed;
 use crate::engine::core::Core;
+use crate::engine::sharing::Sharing;
 use crate::table::Command;
 use relay::HELLO_CHANNEL;
 use resp::Args;
+use shared::{Key, Kind, Record};
 
 /// What a primary remembers of its messages until it loses its role.
 #[derive(Debug, Default)]
@@ -78,6 +80,20 @@ pub fn can_promise_messages(core: &Core) -> bool {
 pub fn end_of_messages(core: &Core) -> Option<u64> {
     let is_whole = !core.store.is_replica && !core.store.propagation.is_in_transaction() && !core.script_suspended();
     is_whole.then_some(core.store.propagation.end_offset)
+}
+
+/// Rule 40: whether a record of shared users and options changes the running client's user. One that cannot be read may do so.
+pub fn changes_callers_user(core: &Core, record: &[u8]) -> bool {
+    let Ok(record) = Record::parse(record) else { return true };
+    let key = Key::new(Kind::User, core.acl.users.name(core.clients.client().user));
+
+    record.is_whole || record.entries.iter().any(|entry| entry.key == key)
+}
+
+/// Rule 40: whether the running client's rights come from this server's files, and do not let it read the whole stream anyway.
+pub fn has_rights_from_own_files(core: &Core, sharing: &Sharing) -> bool {
+    let name = core.acl.users.name(core.clients.client().user);
+    !sharing.is_group_user(name) && !core.may_run(&["psync", "?", "-1"])
 }
 
 /// Rule 40: the running client is a link that has just begun, and gets the messages that it has missed.

@@ -198,7 +198,7 @@ impl Sharing {
     }
 
     /// Whether the group decides about the user of this name.
-    fn is_group_user(&self, name: &[u8]) -> bool {
+    pub(super) fn is_group_user(&self, name: &[u8]) -> bool {
         static MARKER: LazyLock<Key> = LazyLock::new(|| Key::marker(&Kind::User));
         self.switches.users && !self.is_local(name) && self.table.get(&MARKER).is_some() && !self.saved.voids_users()
     }
@@ -425,7 +425,10 @@ impl Sharing {
         let was_ahead = self.saved.is_ahead();
         keys.extend(self.saved.compare(&self.table, is_cluster));
         is_whole |= was_ahead && !self.saved.is_ahead();
+        // The stream has a record of this change, so it does not count as an unshared one.
+        let unshared_changes = core.acl.unshared_changes;
         self.apply_entries(core, &keys, is_whole);
+        core.acl.unshared_changes = unshared_changes;
         // The change may reach this server long after it was made: a replica has been down, or a shard has been cut off.
         if let Some(changed_ms @ 1..) = changed_ms {
             self.end_logins_after(core, changed_ms);

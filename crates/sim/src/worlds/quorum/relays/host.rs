@@ -194,6 +194,19 @@ impl Engine for Host<'_, '_> {
         true
     }
 
+    // The simulated servers have one user, which never changes.
+    fn unshared_user_changes(&self) -> u64 {
+        0
+    }
+
+    fn changes_callers_user(&self, _: &[u8]) -> bool {
+        false
+    }
+
+    fn has_rights_from_own_files(&self) -> bool {
+        false
+    }
+
     fn has_callers_user(&self, _: Socket) -> bool {
         true
     }
