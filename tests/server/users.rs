@@ -148,10 +148,28 @@ fn no_command_writes_a_destination_that_the_user_may_not_touch() {
     }
     assert_eq!((server.text(&["GET", "theirs"]), server.int(&["EXISTS", "other"])), ("kept".into(), 0));
 
-    let refusal = client.text(&words("ZUNIONSTORE a2 many a"));
-    assert!(refusal.starts_with("NOPERM") && refusal.contains("malformed"), "{refusal}");
     client.ok(&["PFMERGE", "a2"]);
     assert_eq!(client.call(&words("SORT a STORE get STORE a3")).as_int(), Some(1));
+}
+
+#[test]
+fn a_request_whose_keys_cannot_be_found_reaches_no_key_and_gets_the_error_that_redis_gives() {
+    let Some(peer) = crate::support::redis(&[]) else { return };
+    let server = ours(&[]);
+    let [mut theirs, mut client] = [&peer, &server].map(|server| logged_in_with(server, "few", "+@all ~mine*"));
+
+    for line in [
+        "ZUNIONSTORE mine many a",
+        "LMPOP 0 mine LEFT",
+        "XREAD COUNT 1 mine 0",
+        "MULTI",
+        "SINTERCARD 0 mine",
+        "SET mine 1",
+        "EXEC",
+    ] {
+        assert_eq!(client.call(&words(line)), theirs.call(&words(line)), "{line}");
+    }
+    assert!(client.text(&words("MIGRATE 127.0.0.1 1 mine 0 1 KEYS theirs")).starts_with("NOPERM"));
 }
 
 #[test]

@@ -39,6 +39,7 @@ mod imports;
 mod interface;
 mod long_values;
 mod receipts;
+mod refusals;
 pub mod relayed;
 pub mod replay;
 mod role;
@@ -619,14 +620,6 @@ impl Engine {
         {
             self.core.feed_monitors(request.command, request.args);
         }
-    }
-
-    /// Refuses the running client's request if its user may not run it.
-    #[cold]
-    pub(crate) fn refuse_without_right(&mut self, request: &Request) -> Option<Flow> {
-        let denial = self.core.check_rights(self.core.clients.current, request).err()?;
-        let error = self.core.refuse_right(request, denial);
-        Some(self.refuse(Some(request.command), error))
     }
 
     /// Has `QUIT question` answered with `proof`, which needs no login. So the server can tell without sending a

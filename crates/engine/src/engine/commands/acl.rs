@@ -7,9 +7,9 @@ use crate::engine::sharing::Manner;
 use crate::engine::{Core, Engine};
 use crate::error::{Error, Result};
 use crate::table::request::Request;
-use acl::Selector;
 use acl::log::Entry;
 use acl::rules::is_user_name;
+use acl::{Denial, Selector};
 use resp::{Args, Out};
 use spec::{Categories, Flags};
 use std::collections::BTreeSet;
@@ -158,7 +158,8 @@ fn dryrun(core: &mut Core, a: &Args) -> Result {
         return Err(Error::arity(command.spec.name));
     }
     match core.check_rights_of_user(core.acl.users.get(user), &Request::new(command, &request)) {
-        Ok(()) => core.out.ok(),
+        // A request whose keys cannot be found fails for its syntax, whoever sends it.
+        Ok(()) | Err(Denial::UnknownKeys) => core.out.ok(),
         Err(denial) => core.out.bulk(&permissions::full_text(denial, &a[2], command, &request)),
     }
     Ok(())

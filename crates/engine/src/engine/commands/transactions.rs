@@ -105,7 +105,7 @@ impl Engine {
         while let Some(Queued { command, request }) = queued.next() {
             let args = request.args();
             let request = Request::new(command, &args);
-            match self.core.refuse_queued(&request) {
+            match self.refuse_queued(&request) {
                 Some(error) => {
                     self.core.store.footprints.note(Footprint::Unknown);
                     self.core.fail(&error);

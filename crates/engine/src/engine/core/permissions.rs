@@ -87,8 +87,7 @@ fn text_of(denial: Denial, user: &[u8], command: &Command) -> Error {
 /// What `ACL DRYRUN` says of a refusal: with the key or the channel.
 pub(crate) fn full_text(denial: Denial, user: &[u8], command: &Command, args: &Args) -> Vec<u8> {
     let (what, object, kind): (_, &[u8], _) = match denial {
-        Denial::Command | Denial::NoUser => ("run", command.spec.name.as_bytes(), "command"),
-        Denial::UnknownKeys => ("run", command.spec.name.as_bytes(), "command with malformed arguments"),
+        Denial::Command | Denial::UnknownKeys | Denial::NoUser => ("run", command.spec.name.as_bytes(), "command"),
         Denial::Key(at) => ("access", up_to_zero(&args[at]), "key"),
         Denial::Channel(at) => ("access", up_to_zero(&args[at]), "channel"),
     };
@@ -210,10 +209,8 @@ impl Core {
         self.acl.log.add(refusal, self.store.now_ms, self.config.acllog_max_len.get() as usize);
     }
 
-    /// The error for a queued request that the running client's user may not run any more when EXEC comes to it.
-    pub(crate) fn refuse_queued(&mut self, request: &Request) -> Option<Error> {
-        self.clients.caller()?;
-        let denial = self.check_rights(self.clients.current, request).err()?;
+    /// Like [`Core::refuse_right`], for a queued request that `EXEC` has come to.
+    pub(crate) fn refuse_queued(&mut self, request: &Request, denial: Denial) -> Error {
         self.refuse_right(request, denial);
         let reason = match denial {
             Denial::Command => "no permission to execute the command or subcommand",
@@ -221,9 +218,9 @@ impl Core {
             Denial::NoUser => "the connection is not logged in, or its user has been deleted",
             Denial::Channel(_) => "no permission to access one of the channels used as arguments",
         };
-        Some(Error::new(format!(
+        Error::new(format!(
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed for the following reason: {reason}"
-        )))
+        ))
     }
 
     /// The user that a login as `default` means, if that is another one.

@@ -381,7 +381,8 @@ impl Engine {
         }
         let request = Request::new(command, args);
         if let Err(denial) = self.core.check_rights(self.core.clients.current, &request) {
-            return refuse(self.core.refuse_right(&request, denial));
+            let syntax_error = self.syntax_error(&request, denial);
+            return refuse(syntax_error.unwrap_or_else(|| self.core.refuse_right(&request, denial)));
         }
         if run.read_only && flags.any(Flags::WRITE | Flags::MAY_REPLICATE) {
             return refuse(Error::fixed("ERR Write commands are not allowed from read-only scripts."));
