@@ -3,13 +3,13 @@
 apiVersion: v1
 kind: Secret
 metadata:
-  admin.token: {{ get $old "admin.token" | default (randAlphaNum 32 | b64enc) | quote }}
   name: {{ include "rekindle.name" . }}
   labels: {{- include "rekindle.labels" . | nindent 4 }}
   annotations:
     {{- /* Like the volumes, it outlasts the release. And an upgrade to auth.existingSecret may name it. */}}
     helm.sh/resource-policy: keep
 data:
+  admin.token: {{ get $old "admin.token" | default (randAlphaNum 32 | b64enc) | quote }}
   {{- if include "rekindle.hasInitUsers" . }}
   {{- range include "rekindle.userKeys" . | trim | splitList " " }}
   {{- $password := get $old . | default (randAlphaNum 32 | b64enc) }}
