@@ -58,7 +58,9 @@ pub mod mutants;
 mod ownership;
 mod view;
 
-pub use api::{Action, Answer, Caller, Class, ClientId, Counters, Data, DropReason, EndpointType, Event, Facts};
+pub use api::{
+    Action, Answer, Caller, Class, ClientId, Counters, Data, DropReason, EndpointType, Event, Facts, LostSlots,
+};
 pub use api::{Contents, Successor, Summary};
 pub use api::{GroupOrder, GroupRole, LinkId, LogLevel, Millis, PrimaryLink, Reply, SaveError, SaveId, Settings};
 pub use cluster::Cluster;

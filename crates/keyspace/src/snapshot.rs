@@ -29,6 +29,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 /// A value of so many elements is let go of by itself. Smaller ones are given back soon, with what is beside them.
 const LET_GO_FROM: usize = 1000;
+/// Keys between two looks at whether the sink has failed.
+const KEYS_PER_SCAN: usize = 4096;
 
 /// The databases of a server.
 #[derive(Debug)]
@@ -394,6 +396,31 @@ impl DbSnapshot {
     /// About how many bytes a key takes beside its entry.
     pub fn overhead_per_key(&self) -> usize {
         self.trie.overhead_per_entry()
+    }
+
+    /// Visits the entries of these slots.
+    ///
+    /// # Errors
+    /// The first error of `visit`, after which no further entry is visited.
+    pub fn try_each_in_slots<E>(
+        &self,
+        slots: &SlotSet,
+        mut visit: impl FnMut(EntryRef<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for range in slots.ranges() {
+            let mut cursor = Some(0);
+            while let Some(from) = cursor {
+                let mut result = Ok(());
+                let next = self.scan_slots(&range, from, KEYS_PER_SCAN, |entry| {
+                    if result.is_ok() {
+                        result = visit(entry);
+                    }
+                });
+                result?;
+                cursor = (next != 0).then_some(next);
+            }
+        }
+        Ok(())
     }
 
     /// As [`Db::scan_slots`], in [`Order::BySlot`].

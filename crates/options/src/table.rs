@@ -254,8 +254,8 @@ options! {
     /// How a replica with data takes a full sync: `disabled` and `on-empty-db` go through a file, and `swapdb` holds both data sets in memory.
     /// `flush-before-load` and `flushdb` drop the old data first.
     repl_diskless_load: DisklessLoad = DisklessLoad::Disabled, "repl-diskless-load", Live, Works(Replication);
-    /// Whether a full sync that no operator asked for first saves the replica's data to a file, if the primary may lack some of it. `auto`
-    /// does so on a server with save points or `appendonly yes`.
+    /// Whether a full sync that no operator asked for first saves the replica's data to a file, if the primary may lack some of it, and
+    /// whether a cluster node saves the keys of a lost slot. `auto` does so on a server with save points or `appendonly yes`.
     repl_keep_replaced: KeepReplaced = KeepReplaced::Auto, "repl-keep-replaced", Live, Works(Replication), hook PrimaryLink, marks [Own];
     /// Whether the stream and diskless full syncs are compressed with zstd, with `sites` only between two sites; Valkey's `lz4` means `yes`.
     /// Both ends of a link need it, and must not name the same `availability-zone`.

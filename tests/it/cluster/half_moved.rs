@@ -247,6 +247,26 @@ fn closing_the_slot_deletes_the_kept_keys() {
 }
 
 #[test]
+fn a_deleted_key_does_not_return_when_the_slot_moves_back_to_the_node_that_kept_it() {
+    let nodes = Nodes::form(Product::Ours, &[], &[]);
+    finish_early(&nodes);
+    ok(&nodes[1], &format!("SET {} newer", key(9)));
+    assert_eq!(nodes[1].int(&["DEL", &key(9)]), 1);
+
+    ok(&nodes[0], &format!("CLUSTER SETSLOT {SLOT} IMPORTING {}", nodes.ids[1]));
+    ok(&nodes[1], &format!("CLUSTER SETSLOT {SLOT} MIGRATING {}", nodes.ids[0]));
+    for number in 0..3 {
+        ok(&nodes[1], &format!("MIGRATE 127.0.0.1 {} {} 0 20000", nodes[0].port, key(number)));
+    }
+    for at in [0, 1] {
+        ok(&nodes[at], &format!("CLUSTER SETSLOT {SLOT} NODE {}", nodes.ids[0]));
+    }
+
+    nodes.settle();
+    assert_eq!((nodes[0].int(&["EXISTS", &key(9)]), count_keys(&nodes, 0)), (0, 3));
+}
+
+#[test]
 fn fix_moves_the_kept_keys_around_a_conflict_and_closing_the_slot_settles_that() {
     let nodes = Nodes::form(Product::Ours, &[], &[]);
     finish_early(&nodes);

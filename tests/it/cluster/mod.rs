@@ -45,6 +45,7 @@ mod file;
 mod full_targets;
 mod half_moved;
 mod imports;
+mod lost_keys;
 mod maintenance;
 mod messages;
 mod moves;

@@ -342,6 +342,15 @@ pub enum Class {
     PubSub,
 }
 
+/// Slots whose keys a primary deletes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostSlots {
+    /// All of the slots.
+    pub all: SlotSet,
+    /// Those that no finished move has handed over. Nobody else may have their keys, so the driver saves them first.
+    pub unmoved: SlotSet,
+}
+
 /// What the driver has to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -399,7 +408,7 @@ pub enum Action {
     /// Delete all keys. Follows [`Action::Promote`] when `CLUSTER RESET` resets a replica.
     Flush,
     /// Delete the keys of these slots, and propagate the deletions.
-    DropSlots(Box<SlotSet>),
+    DropSlots(Box<LostSlots>),
     /// Let nothing move the offset (writes, expiry, eviction, pings to replicas), and report [`Event::Paused`].
     PauseWrites,
     /// End the pause.

@@ -92,7 +92,7 @@ pub enum MoveAction {
     /// Close a stream. Nothing more of it may be applied.
     Close(JobId),
     /// Delete the keys of these slots, propagate the deletions, and report [`JobEvent::Emptied`].
-    Empty(JobId, Box<SlotSet>),
+    Empty(JobId, Box<super::LostSlots>),
     /// These restrictions replace the earlier ones.
     Restrict {
         /// Writers to these slots wait, and their keys are neither expired nor evicted.

@@ -1,8 +1,9 @@
 //! What the driver and the other nodes were last told about this node, so that each change is passed on once, and in a safe order.
 
-use crate::api::Action;
+use crate::api::{Action, LostSlots};
 use crate::context::pings;
 use crate::context::{Context, Unbound};
+use crate::formats::sets::difference;
 use crate::formats::wire::NodeId;
 use crate::mutants::{Mutant, breaks};
 use alloc::boxed::Box;
@@ -60,9 +61,11 @@ impl Announcer {
             cx.actions.push_back(Action::Changed);
         }
         self.tell_role(cx);
-        if let Some(slots) = cx.slots_to_drop.take().filter(|_| cx.view.myself().is_primary() && !cx.group.is_passive())
-        {
-            cx.actions.push_back(Action::DropSlots(Box::new(slots)));
+
+        let moved_away = cx.moved_away.take();
+        if let Some(all) = cx.slots_to_drop.take().filter(|_| cx.view.myself().is_primary() && !cx.group.is_passive()) {
+            let unmoved = difference(&all, &moved_away.unwrap_or_default());
+            cx.actions.push_back(Action::DropSlots(Box::new(LostSlots { all, unmoved })));
         }
     }
 

@@ -281,6 +281,8 @@ fn change_slots(
         slots.iter().filter(|slot| facts.has_keys_in(*slot)).collect()
     };
     note_unbound(cx, &with_keys);
+    cx.gathered.retain(|slot| !slots.contains(*slot));
+    cx.gathered.extend(with_keys.iter());
 
     // An import that has keys stays open, or a restart would delete them.
     let imported: Vec<_> = cx.view.importing().filter(|(slot, _)| slots.contains(*slot)).collect();
@@ -324,7 +326,7 @@ fn set_slot(
         cx.taken.remove(slot);
     }
     match parsed {
-        Ok((slot, SlotChange::Open(open))) => cx.view.set_open(slot, Some(open)),
+        Ok((slot, SlotChange::Open(open))) => kept::open(cx, slot, open),
         Ok((slot, SlotChange::Stable)) => kept::close(cx, slot),
         Ok((slot, SlotChange::Assign(id))) => assign_slot(cx, slot, id, facts),
         // This node's view may lag behind the primary's, and gossip catches it up.
@@ -398,6 +400,9 @@ fn assign_slot(cx: &mut Context, slot: u16, owner: NodeId, facts: &dyn Facts) {
     let head = cx.view.head_of(cx.view.myself()).id;
     let was_ours = cx.view.owner(slot).is_some_and(|node| node.id == head);
     cx.view.assign(&SlotSet::from_iter([slot]), Some(owner));
+    if owner == head {
+        cx.gathered.remove(&slot);
+    }
     match cx.view.open(slot) {
         Some(Open::MigratingTo(_)) if !facts.has_keys_in(slot) => cx.view.set_open(slot, None),
         Some(Open::ImportingFrom(source)) if owner == head => {

@@ -95,6 +95,8 @@ pub struct Context {
     pub has_left_group: bool,
     /// Slots whose keys the driver has yet to be told to delete.
     pub slots_to_drop: Option<SlotSet>,
+    /// The slots that a move has handed over with all their keys, since the driver was last told.
+    pub moved_away: Option<SlotSet>,
     /// The epoch of the last election that this node has won since its start.
     pub elected_epoch: Option<u64>,
     pub epochs: Epochs,
@@ -103,6 +105,8 @@ pub struct Context {
     pub handed_over: BTreeSet<u16>,
     /// Imported slots that this node has taken on their source's word. To the operator they are still open.
     pub taken: BTreeSet<u16>,
+    /// Slots with keys that `DELSLOTS` has unbound, as `--cluster fix` does before it opens them to move those keys out.
+    pub gathered: BTreeSet<u16>,
     /// When the kept keys of each closed slot are deleted.
     pub closing: BTreeMap<u16, u64>,
     /// The node that has taken this shard's last slot. This node follows it unless an open slot turns out to have keys.

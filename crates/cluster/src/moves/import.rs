@@ -12,6 +12,7 @@
 //!
 //! In a commit quorum the first preparation is a commit, and `prepared.rs` takes over in place of the second.
 
+use super::job::OtherCopy;
 use super::job::{Job, OUT_OF_ORDER, Permissions, QUORUM_CHANGED, Share, TIMED_OUT};
 use super::record::Outcome;
 use super::release::Release;
@@ -221,7 +222,7 @@ impl Import {
         if self.is_queued() {
             self.stage = Stage::Ended(Outcome::failed(why));
         } else {
-            job.empty(cx);
+            job.empty(cx, OtherCopy::AtSource);
             self.stage = Stage::Emptying(Outcome::failed(why));
         }
     }
@@ -314,7 +315,7 @@ impl Import {
         let (me, source) = (cx.view.me(), self.source);
         match &mut self.stage {
             Stage::Queued => permissions.has_slots_alone.then(|| {
-                job.empty(cx);
+                job.empty(cx, OtherCopy::Unknown);
                 Stage::Clearing
             }),
             Stage::Preparing(preparation) => {
@@ -379,7 +380,7 @@ impl Import {
                 fence.poll(cx, permissions.may_fence, |_| false).then_some(Stage::Ended(Outcome::Success))
             }
             Stage::Releasing(release, outcome) => release.poll(cx, job.slots()).then(|| {
-                job.empty(cx);
+                job.empty(cx, OtherCopy::after_grant(cx));
                 Stage::Emptying(outcome.clone())
             }),
             Stage::Clearing

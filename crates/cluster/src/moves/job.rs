@@ -1,6 +1,7 @@
 //! What the parts of a job share: its slots, its record, and the liveness of its stream.
 
 use super::record::{Operation, Record};
+use crate::api::LostSlots;
 use crate::api::moves::{JobId, MoveAction};
 use crate::context::Context;
 use crate::context::group::Step;
@@ -10,6 +11,22 @@ use crate::formats::wire::NodeId;
 use crate::view::node::Node;
 use alloc::boxed::Box;
 use base::slots::SlotSet;
+
+/// Whether another node has the keys that the target of a job deletes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OtherCopy {
+    /// The source has sent them, and has never given the slots up.
+    AtSource,
+    /// They were here before the job, or the source may have deleted its own.
+    Unknown,
+}
+
+impl OtherCopy {
+    /// For an import that ends after the source may have granted the slots. Only commit quorums settle that for certain.
+    pub fn after_grant(cx: &Context) -> Self {
+        if cx.group.is_member() { Self::AtSource } else { Self::Unknown }
+    }
+}
 
 /// How often each side says that it is alive.
 const ACK_MS: u64 = 1000;
@@ -107,10 +124,13 @@ impl Job {
     }
 
     /// Has the keys deleted, but for those of slots that this node has got in another way, or has a prepared intent for.
-    pub fn empty(&self, cx: &mut Context) {
+    pub fn empty(&self, cx: &mut Context, keys: OtherCopy) {
         let kept = union(cx.view.myself().slots(), &cx.view.importing().map(|(slot, _)| slot).collect());
         let kept = union(&kept, &cx.group.slots_with_intent(Step::Prepared));
-        cx.move_actions.push(MoveAction::Empty(self.id, Box::new(difference(self.slots(), &kept))));
+        let all = difference(self.slots(), &kept);
+
+        let unmoved = if keys == OtherCopy::AtSource { SlotSet::default() } else { all.clone() };
+        cx.move_actions.push(MoveAction::Empty(self.id, Box::new(LostSlots { all, unmoved })));
     }
 
     pub fn hear(&mut self, cx: &Context) {

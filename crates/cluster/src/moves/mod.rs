@@ -617,6 +617,9 @@ impl Moves {
         match side {
             Side::Export(_) if !lost.is_empty() => {
                 let lost = difference(&lost, cx.view.myself().slots());
+                if matches!(outcome, Outcome::Success) {
+                    cx.moved_away = Some(union(&cx.moved_away.take().unwrap_or_default(), &lost));
+                }
                 let due = if cx.view.myself().is_primary() { &mut cx.slots_to_drop } else { &mut cx.departed };
                 *due = Some(union(&due.take().unwrap_or_default(), &lost));
             }

@@ -179,6 +179,7 @@ impl OutcomeSender {
         let slots = intersection(job.slots(), cx.view.myself().slots());
         let new_owner = cx.view.member(new_owner).filter(|node| node.is_primary()).map(|node| node.id);
         cx.view.assign(&slots, new_owner);
+        cx.moved_away = Some(union(&cx.moved_away.take().unwrap_or_default(), &slots));
         cx.slots_to_drop = Some(union(&cx.slots_to_drop.take().unwrap_or_default(), &slots));
     }
 }

@@ -4,6 +4,7 @@
 //! no claim on the bus and no failover.
 
 use super::job::Job;
+use super::job::OtherCopy;
 use super::record::Outcome;
 use crate::api::moves::{JobEvent, JobId, MoveAction};
 use crate::context::Context;
@@ -65,7 +66,7 @@ impl Prepared {
         let proposal = group::propose_intent(cx, job.record.name, None);
         *self = if is_granted { Self::Taking(proposal) } else { Self::Emptying };
         if !is_granted {
-            job.empty(cx);
+            job.empty(cx, OtherCopy::AtSource);
         }
         proposal
     }

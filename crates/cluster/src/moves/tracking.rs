@@ -1,5 +1,6 @@
 //! An import as the target's replicas know it: they hide its keys, and the one that is promoted deletes them.
 
+use super::job::OtherCopy;
 use super::job::{Job, Share};
 use super::record::Outcome;
 use crate::api::moves::JobEvent;
@@ -45,7 +46,7 @@ impl Tracking {
             Self::Following if is_primary && job.share_of(cx, cx.view.me()) == Share::All => Some(Outcome::Success),
             Self::Following | Self::Emptying => {
                 if is_primary && *self == Self::Following {
-                    job.empty(cx);
+                    job.empty(cx, OtherCopy::after_grant(cx));
                 }
                 *self = if is_primary { Self::Emptying } else { Self::Following };
                 None

@@ -2,11 +2,13 @@
 //!
 //! Such a slot is migrating to its new owner, so `CLUSTER NODES`, `nodes.conf` and the replicas show it, and `--cluster fix` moves the
 //! keys. Clients get `MOVED`. The slot closes by itself when it has no keys, and `SETSLOT … STABLE` deletes those that it has.
+//! So does an import of the slot, because clients may have deleted those keys at the new owner meanwhile.
 
 use crate::api::Facts;
 use crate::context::Context;
 use crate::formats::sets::union;
 use crate::mutants::{Mutant, breaks};
+use crate::view::Open;
 use crate::view::node::Node;
 use base::slots::SlotSet;
 
@@ -53,6 +55,19 @@ pub fn close(cx: &mut Context, slot: u16) {
         cx.closing.insert(slot, cx.now() + CLOSING_MS);
     }
     cx.view.set_open(slot, None);
+}
+
+/// Runs `SETSLOT … IMPORTING` or `MIGRATING`.
+///
+/// The `fix` of each product also marks a slot as importing, only so that `MIGRATE` may send its keys to the owner. It sends `DELSLOTS`
+/// first, after which Valkey has the keys too.
+pub fn open(cx: &mut Context, slot: u16, open: Open) {
+    let is_gathered = cx.gathered.remove(&slot);
+    let is_moved_back = matches!(open, Open::ImportingFrom(_)) && !is_gathered && cx.view.myself().is_primary();
+    if is_moved_back && slots(cx).any(|kept| kept == slot) {
+        cx.closing.insert(slot, cx.now());
+    }
+    cx.view.set_open(slot, Some(open));
 }
 
 /// Deletes the kept keys of closed slots when their time is over, or at once if an import would bring them back.

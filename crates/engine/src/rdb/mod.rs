@@ -17,7 +17,7 @@ pub use cancel::CancelToken;
 pub(crate) use dialect::VERSION_PLAIN;
 pub use dialect::{Audience, Layout};
 pub use reading::{Pass, Purpose, Reading};
-pub use save::{SaveOptions, write_snapshot, write_value};
+pub use save::{SaveOptions, write_snapshot, write_snapshot_of_slots, write_value};
 
 use crate::notes::{self, Note, Notes};
 use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD, ancestry_of, record_of};

@@ -21,8 +21,6 @@ use resp::Out;
 
 /// The most items in one command.
 const ITEMS_MAX: usize = 64;
-/// Keys between two looks at whether the sink has failed.
-const KEYS_PER_SCAN: usize = 4096;
 /// Bytes that are collected before the sink gets them. A command takes no more items once it is this long.
 const BUFFER_LEN: usize = 64 << 10;
 /// A larger stream moves as commands, because both ends hold a payload in memory beside its value.
@@ -77,20 +75,12 @@ pub fn write_slots(
     for db in snapshot.dbs() {
         // The target may have fewer databases, so only one with such keys is selected.
         let mut select = Some(db.number.to_string());
-        for range in slots.ranges() {
-            let (mut cursor, mut result) = (Some(0), Ok(()));
-            while let Some(from) = cursor.filter(|_| result.is_ok()) {
-                let next = db.scan_slots(&range, from, KEYS_PER_SCAN, |entry| {
-                    if result.is_ok() {
-                        keys += 1;
-                        let selected = select.take().map_or(Ok(()), |db| out.command(&[b"SELECT", db.as_bytes()]));
-                        result = selected.and_then(|()| out.moved_entry(entry)).and_then(|()| options.after_key(keys));
-                    }
-                });
-                cursor = (next != 0).then_some(next);
-            }
-            result?;
-        }
+        db.try_each_in_slots(slots, |entry| {
+            select.take().map_or(Ok(()), |db| out.command(&[b"SELECT", db.as_bytes()]))?;
+            out.moved_entry(entry)?;
+            keys += 1;
+            options.after_key(keys)
+        })?;
     }
     out.flush_from(1)
 }

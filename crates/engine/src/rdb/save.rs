@@ -10,6 +10,7 @@ use crate::rdb::quorum::{AUX_ANCESTRY, AUX_RECORD};
 use crate::scripts::Functions;
 use crate::store::Store;
 use crate::store::types::{DataType, with_type};
+use base::slots::SlotSet;
 use keyspace::list::ChunkRef;
 use keyspace::{Element, EntryRef, Snapshot, ValueDrain};
 use options::Config;
@@ -107,7 +108,41 @@ pub fn write_snapshot(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOpt
     write_all(snapshot, sink, options).map_err(|e| e.to_string())
 }
 
-fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
+/// Writes a file with the keys of some slots, and without the server's functions, users and notes. The snapshot is ordered by slot, so
+/// the other keys are not written.
+///
+/// # Errors
+/// The sink failed.
+pub fn write_snapshot_of_slots(
+    snapshot: &Snapshot,
+    slots: &SlotSet,
+    sink: &mut dyn Sink,
+    options: SaveOptions,
+) -> Result<(), SinkError> {
+    let options =
+        SaveOptions { functions: Vec::new(), shared: None, notes: Notes::default(), is_appended: false, ..options };
+    let mut writer = begin_file(snapshot, sink, &options)?;
+
+    let mut keys = 0;
+    for db in snapshot.dbs() {
+        writer.select_db(db.number as u64)?;
+        db.try_each_in_slots(slots, |entry| {
+            begin_entry(&mut writer, entry, &options)?;
+            ValueDrain::new(entry.value()).map_or(Ok(()), |elements| write_elements(&mut writer, elements))?;
+            keys += 1;
+            options.after_key(keys)
+        })?;
+    }
+    writer.finish()?;
+    Ok(())
+}
+
+/// Writes all that comes before the keys.
+fn begin_file<'a>(
+    snapshot: &Snapshot,
+    sink: &'a mut dyn Sink,
+    options: &SaveOptions,
+) -> Result<Writer<&'a mut dyn Sink>, SinkError> {
     let has_disputed = || snapshot.dbs().iter().any(|db| db.trie.iter().any(is_disputed_stream));
     let Layout { version, backlen } =
         options.audience.layout(snapshot.stream_format(), snapshot.has_expiring_fields(), has_disputed);
@@ -145,6 +180,11 @@ fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> 
     writer.aux(b"aof-base", if options.is_aof_base { b"1" } else { b"0" })?;
     options.notes.iter().try_for_each(|note| writer.aux(notes::NAME, &note.encode()))?;
     options.functions.iter().try_for_each(|source| writer.function(source))?;
+    Ok(writer)
+}
+
+fn write_all(snapshot: Snapshot, sink: &mut dyn Sink, options: &SaveOptions) -> Result<(), SinkError> {
+    let mut writer = begin_file(&snapshot, sink, options)?;
     let mut entries = snapshot.into_entries();
     let mut keys = 0;
     while let Some(db) = entries.next_db() {

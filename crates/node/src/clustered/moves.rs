@@ -20,7 +20,7 @@ impl Moves {
     /// Begins the wait that an action implies, if any.
     pub fn note(&mut self, action: &MoveAction) {
         match action {
-            MoveAction::Empty(job, slots) => self.emptying.push((*job, slots.clone())),
+            MoveAction::Empty(job, lost) => self.emptying.push((*job, Box::new(lost.all.clone()))),
             MoveAction::ListImports(list) => self.for_replicas.push(StreamCommand::Imports(list.clone())),
             MoveAction::Replicate(words) => self.for_replicas.push(StreamCommand::SyncSlots(words.clone())),
             MoveAction::Connect { .. }

@@ -73,13 +73,18 @@ pub fn priority(config: &Config) -> u32 {
     if is_barred { 0 } else { u32::try_from(config.replica_priority.get()).unwrap_or(u32::MAX) }
 }
 
-fn replication(config: &Config) -> repl::Settings {
-    let limit = &config.client_output_buffer_limit.0[1];
-    let keeps_replaced = match config.repl_keep_replaced {
+/// Whether `repl-keep-replaced` has this server save data of which it may have the only copy, before it replaces or deletes that data.
+pub fn keeps_replaced_data(config: &Config) -> bool {
+    match config.repl_keep_replaced {
         KeepReplaced::Auto => config.appendonly || !(config.save.0.is_empty() || config.dbfilename.0.is_empty()),
         KeepReplaced::Yes => true,
         KeepReplaced::No => false,
-    };
+    }
+}
+
+fn replication(config: &Config) -> repl::Settings {
+    let limit = &config.client_output_buffer_limit.0[1];
+    let keeps_replaced = keeps_replaced_data(config);
     // Do not drop the old data early if a copy of it must be kept. The copy is made from memory or from the RDB file.
     // After an early flush only the append-only file would have the latest writes, and the next full sync would overwrite it.
     let may_flush_early = !(keeps_replaced && config.appendonly);

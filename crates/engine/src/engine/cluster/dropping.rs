@@ -21,6 +21,16 @@ impl Cluster {
         self.drop_more_slots(core);
     }
 
+    /// Puts off the deletion of these slots' keys, and of no others. A slot that returns to this node is emptied regardless.
+    pub fn set_unsaved_slots(&mut self, slots: SlotSet) {
+        self.unsaved = slots;
+    }
+
+    /// Whether the keys of this slot are being deleted, or are waiting for that.
+    pub fn is_dropping_slot(&self, slot: Slot) -> bool {
+        self.dropping.contains(slot)
+    }
+
     /// Deletes some keys of lost slots, unless writes must wait. Returns whether another step has work at once.
     pub fn drop_more_slots(&mut self, core: &mut Core) -> bool {
         if core.store.is_replica {
@@ -31,7 +41,7 @@ impl Cluster {
             return false;
         }
         let mut budget = KEYS_PER_STEP;
-        for slot in self.dropping.clone().iter() {
+        for slot in self.dropping.clone().iter().filter(|slot| !self.unsaved.contains(*slot)) {
             budget = budget.saturating_sub(delete_from_slot(core, slot, budget));
             if budget == 0 {
                 return true;

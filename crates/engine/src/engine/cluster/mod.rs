@@ -30,6 +30,8 @@ pub struct Cluster {
     moves: moves::Moves,
     /// Lost slots that may still have keys.
     dropping: SlotSet,
+    /// Lost slots whose keys stay for now, because the server is still saving a copy of them.
+    unsaved: SlotSet,
     /// The primary's open slots that a full sync has brought, until the server takes them.
     synced_slots: Option<String>,
     holds: holds::Holds,

@@ -4,7 +4,7 @@ use super::links::Links;
 use super::{Driver, moves, names, replies, routes, sharing, write_log};
 use crate::dispatch::Membership;
 use base::slots::SlotSet;
-use cluster::moves::MoveEvent;
+use cluster::moves::{MoveAction, MoveEvent};
 use cluster::{Action, ClientId, Cluster, LinkId, LogLevel, Millis, Reply};
 use engine::engine::Engine;
 use engine::error::Error;
@@ -142,7 +142,11 @@ impl ClusterHost for Host<'_> {
             Action::Save { id, text } => driver.file.save(id, text),
             Action::Changed => self.update_routes(),
             Action::Flush => engine.empty_all(),
-            Action::DropSlots(slots) => drop_slots(engine, &slots),
+            Action::DropSlots(lost) => {
+                log_deletion(engine, &lost.all);
+                driver.lost_keys.drop_slots(engine, &lost);
+            }
+            Action::Move(MoveAction::Empty(_, lost)) => driver.lost_keys.drop_slots(engine, &lost),
             Action::Move(action) => driver.moves.carry_out(engine, action),
             Action::Deliver { sharded, channel, message } => engine.core.deliver_from_bus(sharded, &channel, &message),
             Action::Reply { client, reply } => {
@@ -159,12 +163,11 @@ impl ClusterHost for Host<'_> {
     }
 }
 
-fn drop_slots(engine: &mut Engine, slots: &SlotSet) {
+fn log_deletion(engine: &Engine, slots: &SlotSet) {
     let keys: usize = slots.iter().map(|slot| engine.core.keys_in_slot(slot)).sum();
     if keys > 0 {
         write_log(LogLevel::Notice, &format!("Deleting {keys} keys of slots that now belong to other shards."));
     }
-    engine.cluster.drop_slots(&mut engine.core, slots);
 }
 
 /// The facts about the data and the links that a `CLUSTER` command may need.

@@ -6,6 +6,7 @@
 mod file;
 mod host;
 mod links;
+mod lost_keys;
 mod moves;
 mod names;
 mod outbox;
@@ -56,12 +57,15 @@ pub enum Report {
     Resolved(names::Resolved),
     /// Another primary has answered `SHARED MERGE`, or has failed to.
     Merged(sharing::Answered),
+    /// The keys of lost slots have been saved, or could not be.
+    Copied(lost_keys::Copied),
 }
 
 /// The sockets and the file that the cluster's core uses.
 pub struct Driver {
     links: links::Links,
     moves: moves::Streams,
+    lost_keys: lost_keys::LostKeys,
     file: file::File,
     resolver: LoopHandle<names::Resolved>,
     cache: replies::Cache,
@@ -122,6 +126,7 @@ impl Driver {
         Ok(Self {
             links: links::Links::default(),
             moves,
+            lost_keys: lost_keys::LostKeys::new(threads.map(Report::Copied)),
             file,
             resolver: threads.map(Report::Resolved),
             cache: replies::Cache::default(),
@@ -184,6 +189,7 @@ impl Driver {
             Report::Saved(file::Saved(id, result)) => self.handle(engine, membership, Event::Saved(id, result)),
             Report::Resolved(names::Resolved(id, ips)) => self.handle(engine, membership, Event::Resolved(id, &ips)),
             Report::Merged(answered) => self.sharing.answered(answered),
+            Report::Copied(copied) => self.lost_keys.copied(engine, copied),
         }
     }
 
@@ -363,6 +369,7 @@ impl Driver {
             driver.moves.flush(&mut Context { engine, membership, connections, encryption });
         });
         self.flush_links(cx);
+        self.lost_keys.retry(cx.engine);
         self.sharing.end_round(cx.engine, core(cx.membership), cx.encryption);
     }
 

@@ -79,7 +79,8 @@ pub fn act(world: &mut World, at: usize, action: MoveAction) {
                 world.transmit(end, Segment::Closed);
             }
         }
-        MoveAction::Empty(job, slots) => {
+        MoveAction::Empty(job, lost) => {
+            let slots = Box::new(lost.all);
             append(world, at, |_| Entry::Drop(slots));
             report(world, at, job, JobEvent::Emptied);
         }

@@ -527,7 +527,9 @@ impl World {
                 self.say(at, &text);
                 self.machines[at].log.push(text);
             }
-            Action::DropSlots(slots) if self.plan.has_keys => _ = streams::append(self, at, |_| Entry::Drop(slots)),
+            Action::DropSlots(lost) if self.plan.has_keys => {
+                _ = streams::append(self, at, |_| Entry::Drop(Box::new(lost.all)))
+            }
             Action::Group(order) => groups::obey(self, at, order),
             Action::Move(action) => streams::act(self, at, action),
             Action::Changed | Action::DropSlots(_) => {}

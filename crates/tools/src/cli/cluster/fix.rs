@@ -130,6 +130,7 @@ fn assign(group: &mut Group, owners: &BTreeMap<Slot, usize>, keys: &Keys) -> Res
             group.nodes[at].link.run(&format!("CLUSTER DELSLOTS {slot}"))?;
         }
         for at in keys.holders(slot).into_iter().filter(|at| *at != owner) {
+            unbind_kept_slot(group, at, slot)?;
             set_slot(group, at, slot, "NODE", owner)?;
             set_slot(group, at, slot, "IMPORTING", owner)?;
         }
@@ -204,9 +205,27 @@ fn move_strays(group: &mut Group, slot: Slot, holder: usize, owner: usize) -> Re
         }
     }
 
+    if unbind_kept_slot(group, holder, slot)? {
+        set_slot(group, holder, slot, "NODE", owner)?;
+    }
     set_slot(group, holder, slot, "IMPORTING", owner)?;
     group.nodes[holder].refresh()?;
     move_keys(group, slot, holder, owner, Progress::Keys)
+}
+
+/// A node deletes the keys that it has kept of a lost slot when it imports that slot, unless `DELSLOTS` has come first, as in the `fix`
+/// of Redis. Returns whether this has sent that command.
+fn unbind_kept_slot(group: &mut Group, at: usize, slot: Slot) -> Result<bool> {
+    let node = &mut group.nodes[at];
+    let is_kept = node.own.migrating.contains_key(&slot) && !node.own.slots.contains(slot);
+    if !is_kept {
+        return Ok(false);
+    }
+
+    match node.link.run(&format!("CLUSTER DELSLOTS {slot}")) {
+        Err(Failure::Refused { error, .. }) if error.contains("already unassigned") => Ok(true),
+        outcome => outcome.map(|_| true),
+    }
 }
 
 fn close(group: &mut Group, at: usize, slot: Slot) -> Result {

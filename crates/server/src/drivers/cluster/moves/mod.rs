@@ -167,10 +167,11 @@ impl Streams {
                     engine.cluster.end_import(&mut engine.core, import.id);
                 }
             }
-            MoveAction::Empty(_, slots) => engine.cluster.drop_slots(&mut engine.core, &slots),
             MoveAction::Restrict { held, sealed, hidden } => {
                 engine.cluster.restrict_slots(&mut engine.core, &held, &sealed, &hidden)
             }
+            // The host gives this action to the part that deletes lost keys.
+            MoveAction::Empty(..) => {}
             // The node holds these actions until it may append to the replication stream.
             MoveAction::ListImports(_) | MoveAction::Replicate(_) => {}
         }

@@ -410,7 +410,7 @@ impl ClusterHost for Driver<'_> {
                 self.reach(Moment::Promotion);
             }
             Action::Flush => (0..KEYS).for_each(|key| self.delete(key)),
-            Action::DropSlots(slots) => self.drop_slots(&slots),
+            Action::DropSlots(lost) => self.drop_slots(&lost.all),
             Action::PauseWrites => self.reach(Moment::Pause),
             Action::Group(cluster::GroupOrder::Leave { .. }) => self.p.has_left = true,
             Action::ResumeWrites | Action::Group(_) => {}

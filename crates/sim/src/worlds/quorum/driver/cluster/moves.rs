@@ -127,7 +127,7 @@ impl Driver<'_> {
                     self.p.inbox.push(super::Input::Parcel(stream.socket, Parcel::End));
                 }
             }
-            MoveAction::Empty(_, slots) => self.drop_slots(&slots),
+            MoveAction::Empty(_, lost) => self.drop_slots(&lost.all),
             MoveAction::Restrict { held, sealed, .. } => {
                 (self.streams().held, self.streams().sealed) = (keys_in(&held, homes), keys_in(&sealed, homes));
             }
