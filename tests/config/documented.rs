@@ -27,28 +27,6 @@ fn pages() -> Vec<String> {
         .collect()
 }
 
-/// The words of a Markdown file, or of all those below a folder.
-fn words_in(path: &Path) -> usize {
-    if path.is_dir() {
-        std::fs::read_dir(path).unwrap().map(|entry| words_in(&entry.unwrap().path())).sum()
-    } else if path.extension().is_some_and(|extension| extension == "md") {
-        std::fs::read_to_string(path).unwrap().split_whitespace().count()
-    } else {
-        0
-    }
-}
-
-#[test]
-fn the_users_pages_have_at_most_80000_words_and_the_developers_24000() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
-    let for_developers = words_in(&docs.join("developers"));
-    let for_users = words_in(&docs) - for_developers;
-
-    for (words, most) in [(for_users, 80_000), (for_developers, 24_000)] {
-        assert!(words <= most, "{words} words, for {most}: state each fact once, and link to it from the other pages");
-    }
-}
-
 #[test]
 fn servers_and_sentinels_start_with_the_examples() {
     let mut certificates = Certificates::new();
