@@ -53,11 +53,10 @@ check_data_file() {
   [ -e "$2" ] || return 0
 
   if ! report=$(as_redis /usr/bin/rekindle "$1" --databases "$3" "$2" 2>&1); then
-    # The file is whole for Redis, and `--fix` would cut it.
+    # `--fix` is for damage, and this file may be whole for Redis.
     printf '%s\n' "$report" | grep -v -e '^\[info\]' -e --fix
     return 1
   fi
-  ! printf '%s\n' "$report" | grep '^\[info\] Search indexes'
 }
 
 # The same for all that a server with this configuration file would load.

@@ -68,9 +68,6 @@ fn check(options: &Options) -> Result<bool, ToolError> {
     }
     let good = match report.outcome.as_ref().expect("the check sets its outcome") {
         Ok(summary) => {
-            if summary.has_search_indexes {
-                println!("[info] Search indexes are defined, which the server drops");
-            }
             match summary.checksum {
                 Some(_) => println!("[offset {}] Checksum OK", summary.bytes),
                 None => println!(

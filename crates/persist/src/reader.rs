@@ -7,7 +7,7 @@
 //! Nothing in the data is trusted. Lengths decide no allocation ahead of the bytes that they announce, packed values are checked entry
 //! by entry whatever wrote them, and nothing nests.
 //!
-//! Limits: arrays, values of modules and what `format::lacking` names are not supported and stop the reader with [`Fault::Unsupported`].
+//! Limits: arrays, data of modules and what `format::lacking` names are not supported and stop the reader with [`Fault::Unsupported`].
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
@@ -56,8 +56,6 @@ pub struct Summary {
     pub blessed_keys: u64,
     /// The data has an envelope, or opcodes of Redis Enterprise, so a server may know its version and still refuse it.
     pub has_extensions: bool,
-    /// The data defines search indexes, which a reader skips.
-    pub has_search_indexes: bool,
 }
 
 /// Reads one RDB file or stream.
@@ -116,7 +114,6 @@ impl<S: Source> Reader<S> {
         let mut metadata_fault = None;
         let mut blessed_keys = 0;
         let mut has_extensions = false;
-        let mut has_search_indexes = false;
         loop {
             let at = self.offset();
             let number = self.decoder.byte("a type or an opcode")?;
@@ -159,7 +156,7 @@ impl<S: Source> Reader<S> {
                         self.decoder.len("a slot's sizes")?;
                     }
                 }
-                opcode::MODULE_AUX => has_search_indexes |= self.decoder.skip_module_aux()?,
+                opcode::MODULE_AUX => self.decoder.skip_module_aux(at)?,
                 opcode::FUNCTION_PRE_GA => {
                     return Err(unsupported(at, "function library of a release candidate of 7.0", number));
                 }
@@ -187,7 +184,7 @@ impl<S: Source> Reader<S> {
             }
         }
         let checksum = self.checksum(version)?;
-        Ok(Summary { version, bytes: self.offset(), checksum, blessed_keys, has_extensions, has_search_indexes })
+        Ok(Summary { version, bytes: self.offset(), checksum, blessed_keys, has_extensions })
     }
 
     /// An import that a Valkey node had under way, as `NAME 0-5,7-7`.

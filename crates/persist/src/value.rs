@@ -214,11 +214,20 @@ impl<S: Source> Decoder<S> {
         }
     }
 
-    /// Skips what a module keeps outside any key. Returns whether that defines a search index.
-    pub(crate) fn skip_module_aux(&mut self) -> Result<bool> {
+    /// Skips what a module keeps outside any key, if that is only numbers. Modules write those even when they are unused. Any string,
+    /// such as the definition of a search index, is refused: the next save would overwrite its only copy.
+    pub(crate) fn skip_module_aux(&mut self, at: u64) -> Result<()> {
         let id = self.len("a module's id")?;
-        // Without an index, that module writes only numbers.
-        Ok(self.skip_module_data()? && type_name(id) == SEARCH_INDEXES)
+        if !self.skip_module_data()? {
+            return Ok(());
+        }
+
+        let name = match type_name(id) {
+            name if name == SEARCH_INDEXES => "search indexes, which FT.DROPINDEX removes".into(),
+            name => format!("data of the module type {name} outside any key").into(),
+        };
+        let fault = Fault::Unsupported { name, number: opcode::MODULE_AUX };
+        Err(Box::new(RdbError { offset: at, key: None, fault }))
     }
 
     /// Skips the metadata of a key. Returns the fault to report if a module has marked some of it as indispensable.

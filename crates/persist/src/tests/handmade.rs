@@ -212,11 +212,7 @@ fn expiries_of_fields_before_the_release_of_7_4() {
 fn opcodes_before_keys() {
     let mut bytes = b"REDIS0009".to_vec();
     bytes.extend_from_slice(&[opcode::SLOT_INFO, 1, 0x40, 0x80, 3]);
-    let module = [
-        &[opcode::MODULE_AUX, 0x81][..],
-        &[7; 8],
-        b"\x02\x02\x05\x01x\x05\xc3\x02\x03\x00q\x01\x2a\x03____\x04________\x00",
-    ];
+    let module = [&[opcode::MODULE_AUX, 0x81][..], &[7; 8], b"\x02\x02\x01\x2a\x03____\x04________\x00"];
     bytes.extend_from_slice(&module.concat());
     bytes.extend_from_slice(&[opcode::SELECT_DB, 9, opcode::RESIZE_DB, 2, 1]);
     bytes.extend_from_slice(&[
