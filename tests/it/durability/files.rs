@@ -159,7 +159,8 @@ fn a_torn_end_is_cut_and_kept_and_other_damage_stops_the_start() {
     ] {
         fs::write(&path, format!("{good}{rest}")).unwrap();
         let log = refusal(&mut server, &["--aof-load-truncated", "no", "--hide-user-data-from-log", "no"]);
-        assert!(log.contains(said) && log.contains("rekindle check-aof --fix"), "{log}");
+        let is_damage = rest.starts_with("!!!") || rest.ends_with('x');
+        assert!(log.contains(said) && log.contains("rekindle check-aof --fix") == is_damage, "{log}");
         assert_eq!(fs::read_to_string(&path).unwrap(), format!("{good}{rest}"));
     }
     server.restart_with(&ON);

@@ -114,7 +114,8 @@ fn a_single_file_that_does_not_load_stays_where_redis_6_looks_for_it() {
     server.spawn_with(&["--appendonly", "yes"]);
     assert!(!server.wait_for_end().success());
     assert_eq!(fs::read(&path).unwrap(), bytes);
-    server.expect_log(&format!("check-aof --fix {path}\n"));
+    server.expect_log("The file may be intact");
+    assert!(!server.log().contains("--fix"), "{}", server.log());
     server.restart_with(&["--appendonly", "yes", "--databases", "32"]);
     wait_until(PATIENCE, || server.call(&["GET", "k"]) == bulk("v"));
 }

@@ -496,8 +496,7 @@ pub(super) fn explain(engine: &Engine, error: LoadError) {
                     Warning,
                     "The file may be intact. To keep all data, use the options of the server that wrote it, or run BGREWRITEAOF on that server. To skip a command that fails for its data, start once with `propagation-error-behavior ignore` and run BGREWRITEAOF"
                 );
-            }
-            if matches!(error, AofError::Damaged { .. }) {
+            } else if matches!(error, AofError::Damaged { .. }) {
                 let location = appending::location(engine.config());
                 let listed = Some(location.manifest()).filter(|path| !is_missing(path));
                 let file = Path::new(engine.config().dir.get()).join(listed.unwrap_or(location.single_file()));
