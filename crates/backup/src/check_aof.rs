@@ -1,12 +1,13 @@
-//! `rekindle check-aof`: replays an append-only file as the server would, and reports or cuts off what it cannot load.
+//! `rekindle check-aof`: replays an append-only file as the server would, and reports what it cannot load. It cuts off only damage.
 //!
 //! The report has the lines of `redis-check-aof`, so that scripts which look for them keep working. Whatever is cut off is kept in a file
 //! beside the original. Limit: the data is built in memory.
 
 use crate::tool::{ServerOptions, ToolError, file_error, find_manifest, location_of, open, progress_of};
-use aof::{AofError, Damage, End, Manifest, StreamIndex};
+use aof::{AofError, Damage, End, Location, Manifest, Preamble, Refusal, Replay, StreamIndex};
 use datafiles::disk::RealDisk;
 use datafiles::replay::Rebuild;
+use persist::RdbError;
 use persist::disk::{Cursor, Handle, parent};
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -18,7 +19,7 @@ use std::process::ExitCode;
 pub struct Options {
     /// A manifest, the directory that holds it, or a single AOF file.
     file: PathBuf,
-    /// Truncate the last file before its first damaged command, after asking.
+    /// Truncate the last file before its first damaged command, after asking. A whole command that cannot run is no damage.
     #[arg(long)]
     fix: bool,
     /// Truncate the last file after this Unix second. `rekindle restore --to` leaves the files unchanged.
@@ -46,22 +47,73 @@ struct Part<'a> {
     is_of_member: bool,
 }
 
+/// The files that the command line leads to.
+struct Files {
+    /// In the order of their replay.
+    all: Vec<(PathBuf, Handle)>,
+    /// How many of them are a base, if the command line names a manifest.
+    bases: Option<usize>,
+    /// The place of the file that the command line names by itself. The earlier files only provide the data that it builds on.
+    named: Option<usize>,
+    _lock: Option<Handle>,
+}
+
+impl Files {
+    fn open(options: &Options) -> Result<Self, ToolError> {
+        let path = find_manifest(&options.file)?.unwrap_or_else(|| options.file.clone());
+        let is_manifest = location_of(&path).is_some();
+        println!("Start checking {} AOF", if is_manifest { "Multi Part" } else { "Old-Style" });
+
+        let path =
+            if path.is_symlink() && !is_manifest { path.canonicalize().map_err(file_error(&path))? } else { path };
+        let Some(location) = location_of(&path).or_else(|| owner_of(&path)) else {
+            return Ok(Self { all: vec![(path.clone(), open(&path)?)], bases: None, named: Some(0), _lock: None });
+        };
+
+        let changes = options.fix || options.truncate_to_timestamp.is_some();
+        let _lock = changes.then(|| location.lock(&RealDisk, !options.no_lock)).transpose()?;
+        let manifest = Manifest::read(&RealDisk, &location.manifest())?;
+        let named = manifest.files().position(|entry| path.file_name() == Some(entry.name.as_ref()));
+        if !is_manifest && named.is_none() {
+            return Ok(Self { all: vec![(path.clone(), open(&path)?)], bases: None, named: Some(0), _lock });
+        }
+
+        let all = aof::open_listed(&RealDisk, &location.dir, &manifest)?;
+        Ok(Self { all, bases: is_manifest.then_some(manifest.base.iter().len()), named, _lock })
+    }
+
+    /// The files to replay.
+    fn checked(&self) -> &[(PathBuf, Handle)] {
+        &self.all[..self.named.map_or(self.all.len(), |named| named + 1)]
+    }
+}
+
+/// The append-only file that this file belongs to: the one in its folder with the longest name that begins the file's own.
+fn owner_of(file: &Path) -> Option<Location> {
+    let name = file.file_name()?.to_str()?;
+    let entries = std::fs::read_dir(parent(file)).ok()?;
+    let locations = entries.flatten().filter_map(|entry| location_of(&entry.path()));
+    locations.filter(|location| name.starts_with(&location.stem)).max_by_key(|location| location.stem.len())
+}
+
+/// Reads a file without running its commands, to tell damage from a command that cannot run here.
+struct FormatOnly<'a>(Rebuild<'a>);
+
+impl Replay for FormatOnly<'_> {
+    fn preamble(&mut self, source: Cursor) -> Result<Preamble, Box<RdbError>> {
+        self.0.preamble(source)
+    }
+
+    fn commands(&mut self, _: usize, _: &[resp::Args]) -> Result<(), (usize, Refusal)> {
+        Ok(())
+    }
+}
+
 /// Runs the command with these arguments.
 pub fn main(args: &[String]) -> ExitCode {
     crate::tool::run(args, |options: &Options| {
-        let path = find_manifest(&options.file)?.unwrap_or_else(|| options.file.clone());
-        let location = location_of(&path);
-        println!("Start checking {} AOF", if location.is_some() { "Multi Part" } else { "Old-Style" });
-        let (files, bases) = match &location {
-            Some(location) => {
-                let manifest = Manifest::read(&RealDisk, &path)?;
-                (aof::open_listed(&RealDisk, &location.dir, &manifest)?, Some(manifest.base.iter().len()))
-            }
-            None => (vec![(path.clone(), open(&path)?)], None),
-        };
-        let changes = options.fix || options.truncate_to_timestamp.is_some();
-        let _lock =
-            location.filter(|_| changes).map(|location| location.lock(&RealDisk, !options.no_lock)).transpose()?;
+        let found = Files::open(options)?;
+        let (files, bases) = (found.checked(), found.bases);
         let bar = progress_of(files.iter().map(|(_, file)| file));
         let progress = |bytes| bar.inc(bytes);
         let mut rebuild = Rebuild::new(&options.server.config(), crate::tool::now_ms(), &progress);
@@ -78,8 +130,8 @@ pub fn main(args: &[String]) -> ExitCode {
                 return Err(ToolError::TooEarly);
             }
             let is_of_member = rebuild.replayer.record().is_some() || is_beside_voter_file(path);
-            let part =
-                Part { label, path, file, is_first: index == 0, is_last: index + 1 == files.len(), is_of_member };
+            let is_last = index + 1 == found.all.len();
+            let part = Part { label, path, file, is_first: index == 0, is_last, is_of_member };
             if !bar.suspend(|| judge(&part, scan, options))? {
                 return Ok(false);
             }
@@ -99,8 +151,40 @@ pub fn main(args: &[String]) -> ExitCode {
     })
 }
 
-/// Reports on one file and truncates it if asked to. Returns whether it is valid afterwards.
+/// Reports on one file and truncates it if asked to. Returns whether it can be loaded afterwards.
 fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> Result<bool, ToolError> {
+    let Err(error @ AofError::Damaged { offset, damage: Damage::Refused(refusal), .. }) = &scan else {
+        return Ok(judge_bytes(part, scan, options)?.is_some());
+    };
+    println!("{error}");
+
+    // A flipped bit can change a command's name, which only the checksum after it shows.
+    let mut format_only = FormatOnly(Rebuild::new(&options.server.config(), crate::tool::now_ms(), &|_| {}));
+    let scan = aof::read_file(part.file, part.path, &mut format_only, &mut StreamIndex::default());
+    let is_whole = scan.as_ref().is_ok_and(|scan| scan.end == End::Whole);
+    let has_bad_mark = part.is_of_member && !part.is_first && aof::verify_marks(part.file, part.path).1.is_some();
+    if !is_whole || has_bad_mark {
+        let Some(len) = judge_bytes(part, scan, options)? else { return Ok(false) };
+        if len <= *offset {
+            return Ok(true);
+        }
+    }
+
+    println!("The command at byte {offset} is not damaged, so it is never cut off.");
+    println!(
+        "{}",
+        match refusal {
+            Refusal::UnknownCommand(_) =>
+                "Open the file with the server that wrote it. If that server renames commands, give this tool the same names.",
+            Refusal::Failed(_) =>
+                "Name the manifest if earlier files have its keys, and give the server's --databases. --skip-failures checks the file without this command.",
+        }
+    );
+    Ok(false)
+}
+
+/// Reports on the format of one file, and truncates it if asked to. Returns the length of its data, unless damage remains.
+fn judge_bytes(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> Result<Option<u64>, ToolError> {
     let name = part.path.file_name().unwrap_or_default().display();
     let (marked, damage) =
         if part.is_of_member && !part.is_first { Some(aof::verify_marks(part.file, part.path)) } else { None }.unzip();
@@ -112,9 +196,6 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         Err(error @ AofError::Damaged { damage: Damage::Preamble(_), .. }) => return Err(error.into()),
         Err(error @ AofError::Damaged { intact, .. }) => {
             println!("{error}");
-            if matches!(error, AofError::Damaged { damage: Damage::Refused(aof::Refusal::Failed(_)), .. }) {
-                println!("--fix drops every later write too. --skip-failures checks the file without this command.");
-            }
             (intact, End::Torn)
         }
         Err(error) => return Err(error.into()),
@@ -138,11 +219,11 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
     let goal = match end {
         End::Whole => {
             println!("{} {name} is {}", part.label, if size == 0 { "empty" } else { "valid" });
-            return Ok(true);
+            return Ok(Some(size));
         }
         End::Torn if !options.fix => {
             println!("AOF {name} is not valid. Use the --fix option to try fixing it.");
-            return Ok(false);
+            return Ok(None);
         }
         End::Torn => String::new(),
         End::Stopped if part.is_first && intact == 0 => return Err(ToolError::TooEarly),
@@ -152,7 +233,7 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         println!(
             "Failed to truncate AOF {name}{goal} because it is not the last file. To give up the later files, remove their lines from the manifest."
         );
-        return Ok(false);
+        return Ok(None);
     }
     if end == End::Torn
         && !confirm(&format!(
@@ -161,7 +242,7 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         ))
     {
         println!("Aborting...");
-        return Ok(false);
+        return Ok(None);
     }
     crate::tool::remove_voter_files(&data_dir_of(part.path)?)?;
     let cut = aof::cut(&RealDisk, part.path, intact)?;
@@ -170,7 +251,7 @@ fn judge(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options) -> R
         cut.bytes,
         cut.copy.display()
     );
-    Ok(true)
+    Ok(Some(intact))
 }
 
 fn is_beside_voter_file(file: &Path) -> bool {

@@ -1,7 +1,7 @@
 //! `backup`, `restore`, `check-aof` and `check-rdb --stats`.
 
 use super::*;
-use crate::support::client::texts;
+use crate::support::client::{encoded, texts};
 use crate::support::data::{fill, random_writes};
 use crate::support::impostor::Impostor;
 use crate::support::waiting::Ending;
@@ -225,14 +225,87 @@ fn tools_that_change_the_data_delete_voter_files_and_restore_drops_the_record() 
 }
 
 #[test]
-fn check_rdb_names_search_indexes_only_if_one_is_defined() {
-    let server = ours(&[]);
+fn a_file_with_a_search_index_is_refused_and_stays_as_it_is() {
     // The type `ft_index0`, saved before the keys. The number of indexes follows.
     let start = b"REDIS0010\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x18\x02\x01";
+    let file_with = |indexes: &[u8]| [start, indexes, b"\x00\xff", &[0; 8]].concat();
+    let mut server = Server::prepare(Product::Ours, &[]);
+    let path = server.folder.file("dump.rdb");
 
-    for (indexes, is_named) in [(&b"\x02\x00"[..], false), (b"\x02\x01\x05\x03idx", true)] {
-        fs::write(server.folder.file("search.rdb"), [start, indexes, b"\x00\xff", &[0; 8]].concat()).unwrap();
-        let (is_good, report) = tool(&server, &["check-rdb", "search.rdb"]);
-        assert_eq!((is_good, report.contains("Search indexes")), (true, is_named), "{report}");
+    let indexed = file_with(b"\x02\x01\x05\x03idx");
+    fs::write(&path, &indexed).unwrap();
+    says(&server, &["check-rdb", "dump.rdb"], false, "search indexes");
+    let log = refusal(&mut server, &["--appendonly", "no"]);
+    assert!(log.contains("search indexes") && log.contains("may well be intact"), "{log}");
+    assert_eq!(fs::read(&path).unwrap(), indexed);
+
+    // Redis 8 writes this part even without an index.
+    fs::write(&path, file_with(b"\x02\x00")).unwrap();
+    server.restart_with(&[]);
+    assert_eq!(server.int(&["DBSIZE"]), 0);
+}
+
+fn resp(lines: &[&str]) -> Vec<u8> {
+    let encode = |line: &&str| encoded(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>());
+    lines.iter().flat_map(encode).collect()
+}
+
+#[test]
+fn fix_cuts_no_whole_command_that_cannot_run_here() {
+    let mut server = appending(&[]);
+    server.ok(&["SET", "k", "v"]);
+    server.shutdown(&[]);
+    let (path, good) = (last_file(&server), fs::read(last_file(&server)).unwrap());
+
+    for command in ["VADD vectors VALUES 1 1 a", "RENAME missing other", "SELECT 99"] {
+        let whole = [good.clone(), resp(&[command, "SET later 1"])].concat();
+        fs::write(&path, &whole).unwrap();
+        let (succeeded, said) = tool(&server, &["check-aof", "--fix", "appendonlydir"]);
+        assert!(!succeeded && said.contains("is not damaged") && !said.contains("--fix"), "{said}");
+        assert_eq!(fs::read(&path).unwrap(), whole);
+
+        fs::write(&path, [&whole[..], b"*2\r\n$3"].concat()).unwrap();
+        says(&server, &["check-aof", "--fix", "appendonlydir"], false, "The 6 removed bytes");
+        assert_eq!(fs::read(&path).unwrap(), whole);
     }
+}
+
+#[test]
+fn fix_cuts_a_command_whose_name_fails_the_checksum() {
+    let mut server = appending(&[]);
+    let _replica = replica_of(&server, &[]);
+    wait_for_rewrite(&server);
+    server.ok(&["SET", "k", "v"]);
+    server.ok(&["SET", "k", "w"]);
+    // The reader runs a batch of these before it comes to their mark.
+    server.call(&["EVAL", "for i = 1, 100 do redis.call('INCR', 'n') end", "0"]);
+    server.shutdown(&[]);
+
+    let text = fs::read_to_string(last_file(&server)).unwrap();
+    fs::write(last_file(&server), text.replacen("INCR", "INCS", 1)).unwrap();
+    says(&server, &["check-aof", "--fix", "appendonlydir"], true, "Successfully truncated");
+    server.restart();
+    assert_eq!((server.text(&["GET", "k"]), server.int(&["EXISTS", "n"])), ("w".into(), 0));
+}
+
+#[test]
+fn an_incremental_file_that_is_named_by_itself_is_checked_with_its_base_and_its_lock() {
+    let mut server = appending(&[]);
+    server.ok(&["SET", "k", "v"]);
+    rewrite(&server);
+    server.ok(&["RENAME", "k", "renamed"]);
+    let path = last_file(&server);
+    let fix = ["check-aof", "--fix", path.to_str().unwrap()];
+    says(&server, &fix, false, "another process uses this append only file");
+
+    server.shutdown(&[]);
+    let whole = fs::read(&path).unwrap();
+    says(&server, &fix, true, "incr.aof is valid");
+    fs::write(&path, [&whole[..], b"*2\r\n$3"].concat()).unwrap();
+    says(&server, &fix, true, "The 6 removed bytes");
+    assert_eq!(fs::read(&path).unwrap(), whole);
+
+    fs::write(server.folder.file("copy.aof"), &whole).unwrap();
+    says(&server, &["check-aof", "--fix", "copy.aof"], false, "Name the manifest");
+    assert_eq!(fs::read(server.folder.file("copy.aof")).unwrap(), whole);
 }
