@@ -13,7 +13,7 @@
 //!
 //! | part | owns |
 //! |---|---|
-//! | `format/` | records, marks, padding and its holes, the manifest, the reader of one file, the index of the stream, and the errors |
+//! | `format/` | records, marks, wrapped messages, padding and its holes, the manifest, the reader of one file, the index of the stream, and the errors |
 //! | `files/` | the directory and its lock, the open incremental file and its padding, cut files, the doubt file, scrubs |
 //! | `recovery/` | what a start does: replay, damage, rollback |
 //! | `jobs.rs` | what runs on a thread, and its outcomes |

@@ -2,6 +2,7 @@
 
 use crate::files::room::{Extension, Padded, Room};
 use crate::format::error::{AofError, Operation};
+use crate::format::messages;
 use crate::format::padding::Padding;
 use crate::format::record::{Checksum, Mark, NO_POSITION, Position, timestamp};
 use crate::format::stream_index::StreamIndex;
@@ -38,6 +39,8 @@ pub(crate) struct Batch<'a> {
     pub local: &'a [(u64, Vec<u8>)],
     /// The replication id for the marks. Without one there are no marks.
     pub id: Option<ReplicationId>,
+    /// Whether the log may have messages. That of a server which has had no replica and no primary has none.
+    pub has_messages: bool,
     /// The time for `aof-timestamp-enabled`, Unix seconds.
     pub unix_s: Option<i64>,
 }
@@ -195,13 +198,14 @@ impl OpenIncrement {
         }
 
         let mut at = offsets.start;
-        while at < offsets.end {
-            let block = batch.log.read(at);
-            let block = &block[..(block.len() as u64).min(offsets.end - at) as usize];
-            assert!(!block.is_empty(), "local commands lie within the log");
-            self.push(block)?;
-            at += block.len() as u64;
+        if batch.has_messages {
+            for (offset, head) in messages::wrap_all(|offset| batch.log.read(offset), offsets.clone()) {
+                self.push_log(batch.log, at..offset)?;
+                self.push(&head)?;
+                at = offset + head.len() as u64;
+            }
         }
+        self.push_log(batch.log, at..offsets.end)?;
 
         let previous = std::mem::replace(&mut self.end.marked, batch.id.map(|id| Position { id, offset: offsets.end }));
         if batch.id.is_some() {
@@ -211,6 +215,17 @@ impl OpenIncrement {
             self.segments.push((start..self.end.len + self.buffer.len() as u64, before, offsets));
         } else if previous.is_some() {
             self.push(NO_POSITION)?;
+        }
+        Ok(())
+    }
+
+    fn push_log(&mut self, log: &Log, mut offsets: Range<u64>) -> io::Result<()> {
+        while !offsets.is_empty() {
+            let block = log.read(offsets.start);
+            let block = &block[..(block.len() as u64).min(offsets.end - offsets.start) as usize];
+            assert!(!block.is_empty(), "local commands lie within the log");
+            self.push(block)?;
+            offsets.start += block.len() as u64;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ pub mod fuzz;
 pub(crate) mod holes;
 pub(crate) mod manifest;
 pub(crate) mod marks;
+pub(crate) mod messages;
 pub(crate) mod padding;
 pub(crate) mod reader;
 pub(crate) mod recent;

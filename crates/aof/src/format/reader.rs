@@ -5,6 +5,7 @@
 
 use crate::format::error::{AofError, Damage, Operation, Refusal};
 use crate::format::holes::{Hole, Holes};
+use crate::format::messages;
 use crate::format::padding::Ending;
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Mark, NO_POSITION, Position, Record, unexpected};
 use crate::format::stream_index::{STRETCH_BYTES, StreamIndex};
@@ -291,6 +292,13 @@ impl Reader<'_> {
                     self.first_command.get_or_insert(place);
                     self.forget_position();
                 }
+                Record::Message => {
+                    self.spans.truncate(first_span);
+                    self.run_batch(bytes)?;
+                    self.run_message(bytes[at..at + len].to_vec(), at)?;
+                    self.first_command.get_or_insert(place);
+                    self.forget_position();
+                }
                 Record::Select(db) => {
                     self.run_batch(bytes)?;
                     self.db = db;
@@ -378,6 +386,16 @@ impl Reader<'_> {
         self.batch.clear();
         self.spans.clear();
         Ok(())
+    }
+
+    /// Replays a wrapped message in the form that it has in the stream. It begins at the byte `at` of the buffer.
+    fn run_message(&mut self, mut command: Vec<u8>, at: usize) -> Result<(), AofError> {
+        messages::unwrap_all(&mut command);
+        record::parse(&command, &mut self.spans).map_err(|damage| self.damaged(at, damage))?;
+
+        let result = self.replay.commands(self.db, &[Args::new(&command, &self.spans)]);
+        self.spans.clear();
+        result.map_err(|(_, refusal)| self.damaged(at, Damage::Refused(refusal)))
     }
 
     fn take_mark(

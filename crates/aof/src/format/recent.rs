@@ -1,5 +1,6 @@
 //! The last bytes of the replication stream, collected while a start replays them, so that the backlog needs no further read.
 
+use crate::format::messages;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -61,6 +62,7 @@ impl Recent {
         }
         self.end = offsets.end;
 
+        messages::unwrap_all(&mut self.unmarked[part.clone()]);
         let bytes = &self.unmarked[part.start.max(part.end.saturating_sub(self.limit))..part.end];
         self.stream.drain(..(self.stream.len() + bytes.len()).saturating_sub(self.limit));
         self.stream.extend(bytes);

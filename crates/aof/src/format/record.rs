@@ -9,10 +9,11 @@
 //! #SKIPS                          a following write failed on the replica, which skipped it
 //! ```
 //! A *mark* (`#POS`) says that the data up to here is at `offset`, and that the `length` bytes before the mark are the stream up to that
-//! offset. Its checksum is the CRC-32C of the whole file before the checksum itself. Nobody derives an offset by counting: commands that
+//! offset, with its [messages] wrapped. Its checksum is the CRC-32C of the whole file before the checksum itself. Nobody derives an offset by counting: commands that
 //! no valid mark follows, because Redis appended them or a person edited the file, leave the position unknown.
 
 use crate::format::error::Damage;
+use crate::format::messages;
 use base::num::{format_i64, parse_i64};
 use crc_fast::{CrcAlgorithm, Digest};
 use repl::{OFFSET_MAX, ReplicationId};
@@ -102,6 +103,8 @@ pub fn timestamp(unix_s: i64) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
     Command,
+    /// A command that looks like a [wrapped message](crate::format::messages).
+    Message,
     Select(usize),
     Multi,
     Exec,
@@ -185,6 +188,7 @@ fn classify(args: &Args) -> Record {
         1 if is(b"multi") => Record::Multi,
         1 if is(b"exec") => Record::Exec,
         2 if is(b"select") => number(&args[1]).map_or(Record::Command, |db| Record::Select(db as usize)),
+        2 if messages::may_be_wrapped(&args[0], &args[1]) => Record::Message,
         _ => Record::Command,
     }
 }

@@ -8,6 +8,7 @@
 //! The index has one entry for about 256 KiB of file. Reading a stretch keeps the bytes that its marks cover and drops the rest.
 //! Each entry has the checksum of the file before it, so that every mark in it can be verified.
 
+use crate::format::messages;
 use crate::format::recent::Recent;
 use crate::format::record::{self, Checksum, MARK_END_BYTES, Record};
 use persist::disk::{Disk, Handle, Mode};
@@ -54,6 +55,8 @@ impl Stretch {
             spans.clear();
             at += len;
         }
+
+        messages::unwrap_all(&mut stream);
         (self.offsets.start + stream.len() as u64 == self.offsets.end).then_some(stream)
     }
 }

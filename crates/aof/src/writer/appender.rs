@@ -124,7 +124,9 @@ impl Appender {
         }
 
         let id = position(node).map(|at| at.id);
-        let batch = Batch { log: node.log(), from: progress.written().offset, local: progress.local(), id, unix_s };
+        let from = progress.written().offset;
+        let batch =
+            Batch { log: node.log(), from, local: progress.local(), id, has_messages: node.is_shared(), unix_s };
         Some(increment.append(&batch, &mut self.stream_index))
     }
 
