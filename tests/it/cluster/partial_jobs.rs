@@ -42,6 +42,39 @@ fn no_subcommand_succeeds_without_a_node_that_it_concerns() {
 }
 
 #[test]
+fn a_backup_that_fails_leaves_the_earlier_one_in_its_folder_whole() {
+    let (mut nodes, folder) = (Nodes::form(Product::Ours, &[], &[]), Folder::new());
+    let backup = format!("cli --cluster backup {} {}", nodes.address(0), folder.file(""));
+    let files = || {
+        let paths = std::fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+        paths.filter_map(|path| Some((std::fs::read(&path).ok()?, path))).collect::<std::collections::BTreeSet<_>>()
+    };
+    expect(&backup, true, "[OK] Backup created");
+    let first = files();
+
+    ok(&nodes[0], "SET b second");
+    expect(&backup, true, "[OK] Backup created");
+    let second = files();
+    assert!(second != first && std::fs::read_dir(folder.path()).unwrap().count() == 4);
+
+    ok(&nodes[0], "SET b third");
+    nodes.all[2].kill();
+    expect(&backup, false, "unfinished is incomplete");
+    assert!(files() == second);
+}
+
+#[test]
+fn del_node_keeps_the_last_replica_of_a_dead_primary() {
+    let mut nodes = Nodes::form(Product::Ours, &[1], &["--cluster-replica-no-failover", "yes"]);
+    ok(&nodes[1], "SET c only-copy");
+    nodes[3].wait_for_offset_of(&nodes[1]);
+    nodes.all[1].kill();
+
+    expect(&del_node(&nodes, 3), false, "may have the only copy");
+    assert_eq!(run(&nodes[3], "DBSIZE"), "1");
+}
+
+#[test]
 #[ignore = "nightly"]
 fn add_node_says_why_a_removed_node_has_to_wait() {
     let nodes = Nodes::form(Product::Ours, &[0], &[]);

@@ -369,6 +369,28 @@ fn what_a_server_refuses_is_not_fetched() {
 }
 
 #[test]
+fn a_transfer_that_breaks_off_leaves_the_earlier_file_as_it_is() {
+    let (server, folder) = (crate::support::impostor::Impostor::new(), crate::support::Folder::new());
+    let path = folder.file("nightly.rdb");
+    std::fs::write(&path, "the only backup").unwrap();
+
+    let port = server.port().to_string();
+    let mut command = our_program();
+    let cli = command.args(["cli", "-p", &port, "--rdb", &path]).stderr(Stdio::piped()).spawn().unwrap();
+    let mut connection = server.accept();
+    for reply in ["+OK\r\n", "+OK\r\n", "$1000\r\nREDIS0010"] {
+        assert!(connection.read(&mut [0; 256]).unwrap() > 0);
+        connection.write_all(reply.as_bytes()).unwrap();
+    }
+    drop(connection);
+
+    let output = cli.wait_with_output().unwrap();
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("1000 bytes"), "{output:?}");
+    assert_eq!(std::fs::read_to_string(&path).unwrap(), "the only backup");
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+}
+
+#[test]
 fn hints_come_from_a_file_of_examples() {
     let server = Server::ours();
     let path = server.dir.join("hints.txt");

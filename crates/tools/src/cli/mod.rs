@@ -6,6 +6,7 @@
 
 mod cluster;
 mod debugger;
+mod download;
 pub(crate) mod format;
 #[cfg(any(test, feature = "fuzz"))]
 mod fuzz;

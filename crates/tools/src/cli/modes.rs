@@ -1,15 +1,13 @@
 //! The other special modes: `--pipe`, `--rdb`, `--stat`, `--latency` and its variants, `--intrinsic-latency`.
 
+use super::download::Download;
 use super::format::Style;
 use super::session::Session;
 use client::feed::Snapshot;
 use client::{output, reason};
-use persist::disk::Contents;
 use resp::Value;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::time::{Duration, Instant};
 
 /// How much of the standard input is read ahead of what the server has taken, in bytes.
@@ -128,34 +126,16 @@ pub fn rdb(session: &mut Session, path: &str, functions_only: bool) -> Result<()
         }
         Snapshot::Length(length) => eprintln!("SYNC sent to master, writing {length} bytes to '{path}'"),
     }
-    let earlier_rights = std::fs::metadata(path).ok().filter(|facts| path != "-" && facts.is_file());
-    let mut file: Box<dyn Write> = match path {
-        "-" => Box::new(io::stdout()),
-        path => Box::new(create_data_file(path).map_err(|e| format!("Error opening '{path}': {e}"))?),
-    };
-    snapshot.copy(connection, &mut file)?;
-    file.flush().map_err(|e| format!("Error writing data to disk: {e}"))?;
-    if let Some(earlier) = earlier_rights
-        && let Ok(written) = File::open(path)
-        && Contents::of_snapshot(&written) == Contents::Text
-    {
-        // This fails only where `create_data_file` could not take the permissions away either.
-        let _ = written.set_permissions(earlier.permissions());
+    if path == "-" {
+        snapshot.copy(connection, &mut io::stdout())?;
+        io::stdout().flush().map_err(|e| format!("Error writing data to disk: {e}"))?;
+    } else {
+        let mut download = Download::begin(path.as_ref()).map_err(|e| format!("Error opening '{path}': {e}"))?;
+        snapshot.copy(connection, download.file())?;
+        download.finish().map_err(|e| format!("Error writing data to disk: {e}"))?;
     }
     eprintln!("Transfer finished with success.");
     Ok(())
-}
-
-/// Creates or empties a file for a snapshot, which others may not read.
-fn create_data_file(path: &str) -> io::Result<File> {
-    let file =
-        File::options().write(true).create(true).truncate(true).mode(Contents::Data.restrict(0o666)).open(path)?;
-    let facts = file.metadata()?;
-    if facts.is_file() {
-        // Only the owner of an existing file may change its permissions, and some file systems have none.
-        let _ = file.set_permissions(Permissions::from_mode(Contents::Data.restrict(facts.permissions().mode())));
-    }
-    Ok(file)
 }
 
 /// `--replica`: asks for the replication stream like a replica, skips the snapshot, and prints the commands.

@@ -8,11 +8,49 @@ use base::slots::{Slot, SlotSet};
 use std::collections::BTreeMap;
 use std::path::Path;
 
+const LIST: &str = "nodes.json";
+/// The subfolder in which a backup is made if its folder holds an earlier one.
+const UNFINISHED: &str = "unfinished";
+
+fn failed(why: String) -> Failure {
+    Failure::Finding(format!("{why}\n[ERR] Failed to back cluster!"))
+}
+
 pub fn backup(group: &mut Group, folder: &Path, save: SaveData) -> Result {
-    let failed = |why: String| Failure::Finding(format!("{why}\n[ERR] Failed to back cluster!"));
+    if folder.join(LIST).exists() {
+        // The earlier backup stays whole until the new one is.
+        let unfinished = folder.join(UNFINISHED);
+        let names = write(group, &unfinished, save)?;
+        replace(folder, &unfinished, &names).map_err(|error| failed(format!("{}: {error}", folder.display())))?;
+    } else {
+        write(group, folder, save)?;
+    }
+
+    println!("[OK] Backup created into: {}", folder.display());
+    Ok(())
+}
+
+/// The list goes first and comes last, so that it never describes a mix of two backups.
+fn replace(folder: &Path, unfinished: &Path, names: &[String]) -> std::io::Result<()> {
+    std::fs::remove_file(folder.join(LIST))?;
+    for name in names.iter().map(String::as_str).chain([LIST]) {
+        std::fs::rename(unfinished.join(name), folder.join(name))?;
+    }
+
+    // An interrupted run may have left the file of a node that is no primary now.
+    let _ = std::fs::remove_dir(unfinished);
+    Ok(())
+}
+
+/// Makes the backup. Returns the names of its RDB files.
+fn write(group: &mut Group, folder: &Path, save: SaveData) -> Result<Vec<String>> {
     let found = check::examine(group, true)?;
     let problems = found.count() + group.unreachable_primaries;
     std::fs::create_dir_all(folder).map_err(|error| failed(format!("{}: {error}", folder.display())))?;
+    // The list of a failed attempt must not describe this one's files.
+    let _ = std::fs::remove_file(folder.join(LIST));
+
+    let mut names = Vec::new();
     for node in group.nodes.iter().filter(|node| node.own.is_primary()) {
         let address = node.address();
         println!(">>> Node {address} -> Saving RDB...");
@@ -20,9 +58,10 @@ pub fn backup(group: &mut Group, folder: &Path, save: SaveData) -> Result {
         let name = format!("redis-node-{}-{}-{}.rdb", address.host, address.port, node.own.id).replace('/', "_");
         let link = Link::open(group.options, &group.options.target, address)?;
         link.wait_without_limit()?;
-        save(link.into_connection(), &folder.join(name)).map_err(failed)?;
+        save(link.into_connection(), &folder.join(&name)).map_err(failed)?;
+        names.push(name);
     }
-    let path = folder.join("nodes.json");
+    let path = folder.join(LIST);
     println!("Saving cluster configuration to: {}", path.display());
     let nodes: Vec<String> = group.nodes.iter().map(|node| json(node, problems)).collect();
     std::fs::write(&path, format!("[\n{}\n]", nodes.join(",\n")))
@@ -38,8 +77,7 @@ pub fn backup(group: &mut Group, folder: &Path, save: SaveData) -> Result {
         group.require_answers(|line| !line.slots.is_empty(), &outcome)?;
     }
     require_same_owners(group, &found.uncovered, folder)?;
-    println!("[OK] Backup created into: {}", folder.display());
-    Ok(())
+    Ok(names)
 }
 
 /// Keys that have moved from a shard that was saved later to one that was saved earlier are in no file. Nor are those of a slot that no

@@ -71,6 +71,7 @@ pub fn del_node(options: &Options, entry: &Address, id: &str) -> Result {
         let dead = group.absent.remove(at.ok_or_else(|| Failure::Finding(format!("[ERR] No such node ID {id}")))?);
         return del_dead_node(&mut group, &dead);
     };
+    require_other_copy(&group, leaving)?;
     quorum::require_majority_without(&mut group, leaving)?;
     let node = &mut group.nodes[leaving];
     // A primary with keys would refuse the reset, after all others have forgotten it.
@@ -89,6 +90,23 @@ pub fn del_node(options: &Options, entry: &Address, id: &str) -> Result {
     println!(">>> Sending CLUSTER RESET SOFT to the deleted node.");
     node.link.run("CLUSTER RESET SOFT")?;
     require_forgotten(&group, &node.own.id)
+}
+
+/// The reset empties a replica, which may have the last copy of its shard's keys.
+fn require_other_copy(group: &Group, leaving: usize) -> Result {
+    let node = &group.nodes[leaving];
+    let is_its_primary = |line: &&Line| node.own.primary.as_ref() == Some(&line.id) && !line.slots.is_empty();
+    let Some(primary) = group.absent.iter().find(is_its_primary) else { return Ok(()) };
+    if group.nodes.iter().filter(|other| other.own.primary == node.own.primary).count() > 1 {
+        return Ok(());
+    }
+
+    Err(Failure::Finding(format!(
+        "[ERR] Node {} may have the only copy of {} slots, since their primary {} does not answer. Let it take over with CLUSTER FAILOVER FORCE, or give up their data with fix --cluster-fix-with-unreachable-masters.",
+        node.address(),
+        primary.slots.len(),
+        primary.address
+    )))
 }
 
 fn del_dead_node(group: &mut Group, dead: &Line) -> Result {
