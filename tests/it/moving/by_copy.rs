@@ -6,7 +6,7 @@ use crate::support::groups::nodes::{Nodes, run};
 use crate::support::lookups::address;
 use crate::support::proxy::{Proxy, Route, Shape};
 use crate::support::session::document;
-use crate::support::{PATIENCE, Product, Server, newest, ours, program, wait_until};
+use crate::support::{PATIENCE, Product, Server, newest, ours, peer_products, program, wait_until};
 use std::process::Command;
 
 const FORBIDDEN: &str =
@@ -70,6 +70,54 @@ fn a_copy_resumes_and_repairs_what_no_notification_has_named() {
     let printed = copy(&from, &to, "--yes").ends(0, "Repaired: 3 keys");
     assert!(printed.contains("Copied: 0 keys"), "{printed}");
     assert_same(&from, &to);
+}
+
+#[test]
+fn a_single_server_refuses_other_writers_until_the_copy_is_verified() {
+    let (from, mut to) = (ours(&[]), ours(&["--appendonly", "yes"]));
+    from.ok(&["SET", "copied", "1"]);
+    to.ok(&["ACL", "SETUSER", "default", "-config|set"]);
+    copy(&from, &to, "--no-switch").ends(1, "+config|set");
+    to.ok(&["ACL", "SETUSER", "default", "+config|set"]);
+
+    copy(&from, &to, "--no-switch").ends(0, "Copied: 1 keys");
+    assert!(run(&to, "SET early 1").contains("migration-lock"));
+
+    // Only a group keeps the lock through a restart.
+    to.shutdown(&[]);
+    to.restart();
+    to.ok(&["SET", "early", "1"]);
+    copy(&from, &to, "--yes").ends(1, "has lost its migration-lock");
+    assert_eq!(to.int(&["EXISTS", "early"]), 1);
+
+    to.int(&["HDEL", MARKER, "other-writes"]);
+    copy(&from, &to, "--yes").ends(0, "Verified");
+    to.ok(&["SET", "later", "1"]);
+}
+
+#[test]
+fn a_copy_to_a_peer_does_not_continue_after_another_client_has_written_there() {
+    let from = ours(&[]);
+    from.ok(&["SET", "copied", "1"]);
+    for product in peer_products() {
+        let mut to = Server::start(product, &["--appendonly", "yes"]);
+        for (write, restarts) in [("SET early 1", false), ("HSET early field 1", false), ("SET early 1", true)] {
+            copy(&from, &to, "--no-switch").ends(0, "cannot refuse other writers");
+            copy(&from, &to, "--check").ends(0, "nothing stands in the way");
+            run(&to, write);
+            if restarts {
+                to.shutdown(&[]);
+                to.restart();
+            }
+
+            copy(&from, &to, "--yes").ends(1, "would undo their writes");
+            assert_eq!(to.int(&["EXISTS", "early"]), 1, "{product:?}: {write}");
+            to.ok(&["FLUSHALL"]);
+        }
+
+        copy(&from, &to, "--no-switch").ends(0, "Copied: 1 keys");
+        copy(&from, &to, "--yes").ends(0, "Verified");
+    }
 }
 
 #[test]

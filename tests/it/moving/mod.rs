@@ -3,6 +3,7 @@
 mod by_copy;
 mod interruptions;
 mod into_group;
+mod killed_copies;
 mod next_releases;
 mod refusals;
 mod sentinels;

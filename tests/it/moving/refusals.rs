@@ -209,3 +209,13 @@ fn a_container_that_is_too_small_for_the_data_is_an_obstacle() {
         replay(&shell, &session);
     }
 }
+
+#[test]
+fn a_target_that_would_send_no_keyspace_notifications_is_refused() {
+    let old = Server::start(old_product(), &["--notify-keyspace-events", "Ex"]);
+    let new = Server::start(Product::Ours, &[]);
+    Tool::start(&old, &new, &["--yes"]).ends(1, "subscribers would wait in vain");
+
+    new.ok(&["CONFIG", "SET", "notify-keyspace-events", "Ex"]);
+    Tool::start(&old, &new, &["--check"]).ends(0, "nothing stands in the way");
+}

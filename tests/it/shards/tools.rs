@@ -69,7 +69,7 @@ fn a_single_server_moves_into_the_shards_under_a_writer() {
 
     let writer = std::thread::spawn(move || {
         let mut acknowledged = 0;
-        while text(&client.call(&["SET", &format!("k{acknowledged}"), "v"])) == "OK" {
+        while client.try_call(&["SET", &format!("k{acknowledged}"), "v"]).is_ok_and(|reply| text(&reply) == "OK") {
             acknowledged += 1;
             // Leaves the other processes of a small machine some time.
             std::thread::sleep(std::time::Duration::from_millis(2));
@@ -85,6 +85,7 @@ fn a_single_server_moves_into_the_shards_under_a_writer() {
 
     assert_eq!(shop.run("cli dbsize").printed, format!("{}\n", writer.join().unwrap()));
     session(&shop, "fcall answer 1 a; fcall answer 1 b").expect(0, &["42\n42\n"]);
+    old.client().logged_in("default", "secret").unwrap().ok(&["ACL", "SETUSER", "default", "allkeys"]);
     shop.run(&format!("diff {source}")).expect(0, &[]);
     session(&shop, "select 3; incr a; del b; set x 1").expect(0, &["2\n1\nOK"]);
     shop.run(&format!("diff {source}")).expect(1, &["value db3 \"a\"", "only-a db3 \"b\"", "only-b db3 \"x\""]);

@@ -49,7 +49,14 @@ pub fn compare(from: &Behaviour, to: &Behaviour, verdict: &mut Verdict) {
         if let Some(new) = to.settings.get(name).filter(|new| *new != old)
             && (name != "notify-keyspace-events" || flags(old) != flags(new))
         {
-            verdict.notes.push(format!("{name:.40} is \"{old:.100}\" on FROM and \"{new:.100}\" on TO."));
+            let words = format!("{name:.40} is \"{old:.100}\" on FROM and \"{new:.100}\" on TO");
+            if name == "notify-keyspace-events" && !old.is_empty() && new.is_empty() {
+                verdict
+                    .obstacles
+                    .push(format!("{words}, so subscribers would wait in vain. Make both alike with CONFIG SET."));
+            } else {
+                verdict.notes.push(format!("{words}."));
+            }
         }
     }
     for (name, server, other, when) in

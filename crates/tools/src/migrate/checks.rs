@@ -115,6 +115,14 @@ pub fn releases(from: &Report, to: &Report) -> Vec<String> {
     }
 }
 
+/// Names the search indexes of a server, if its `INFO modules` shows any. The words lack their full stop.
+pub fn search_indexes(modules: &client::Info) -> Option<String> {
+    let count = modules.number("search_number_of_indexes");
+    (count > 0).then(|| {
+        format!("Search indexes cannot move, and FROM has {count}. FT._LIST names them: run FT.DROPINDEX, or keep them on another Redis")
+    })
+}
+
 pub fn judge(from: &Profile, to: &Profile, scope: Scope) -> Verdict {
     let mut verdict = Verdict::default();
     data(from, to, &mut verdict);
@@ -134,7 +142,7 @@ fn data(from: &Profile, to: &Profile, verdict: &mut Verdict) {
     }
     if !from.modules.is_empty() {
         let modules = listed(&from.modules);
-        verdict.notes.push(format!("FROM has modules, whose commands and indexes do not move: {modules}."));
+        verdict.notes.push(format!("FROM has modules, whose commands do not move: {modules}."));
     }
     let lacking: Vec<String> = from.commands.difference(&to.commands).cloned().collect();
     if !lacking.is_empty() {
@@ -315,6 +323,12 @@ mod tests {
         ] {
             assert_eq!(verdict(from, to, false).obstacles, [""; 0], "{from} / {to}");
         }
+    }
+
+    #[test]
+    fn only_a_defined_search_index_is_an_obstacle() {
+        let obstacle = |count| search_indexes(&client::Info::parse(&format!("search_number_of_indexes:{count}")));
+        assert!(obstacle(0).is_none() && obstacle(2).is_some_and(|words| words.contains("FROM has 2")));
     }
 
     #[test]

@@ -76,7 +76,8 @@ pub fn survey(from: &mut Node, to: &mut Node, scope: Scope) -> Result<Verdict, S
         expiring_members = newer_types::expiring_members(&mut side).map_err(|failure| from.blame(&failure))?;
     }
     let mut verdict = checks::judge(&source, &target, scope);
-    verdict.obstacles.extend(expiring_members.map(|obstacle| format!("{obstacle}.")));
+    let indexes = checks::search_indexes(&client::Info::of(&from.ask("info", &["modules"])?));
+    verdict.obstacles.extend(expiring_members.into_iter().chain(indexes).map(|obstacle| format!("{obstacle}.")));
     verdict.obstacles.extend(login(to, &target, from, &source).map_err(with_other_way)?);
     verdict.obstacles.extend(login(from, &source, to, &target)?);
     Ok(verdict)

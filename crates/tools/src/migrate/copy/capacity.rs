@@ -14,7 +14,7 @@ use resp::Value;
 const UNUSED_KEY: &[u8] = b"rekindle-migrate:probe";
 
 /// Fails if a user may not run a command that the copy needs, or a server lacks one.
-pub fn check_rights(pair: &mut Pair) -> Result<(), Halt> {
+pub fn check_rights(pair: &mut Pair, is_resumed: bool) -> Result<(), Halt> {
     for shard in &mut pair.from.shards {
         require(shard, "dump", &[UNUSED_KEY])?;
         require(shard, "pexpiretime", &[UNUSED_KEY])?;
@@ -22,10 +22,13 @@ pub fn check_rights(pair: &mut Pair) -> Result<(), Halt> {
     for shard in &mut pair.to.shards {
         // The payload is empty, and the last field lacks its value.
         require(shard, "restore", &[UNUSED_KEY, b"0", b""])?;
-        require(shard, "hset", &[UNUSED_KEY, b"a", b"1", b"b"])?;
+        // A resumed copy has sent `HSET` before, and would take this one for a client's write.
+        if !is_resumed {
+            require(shard, "hset", &[UNUSED_KEY, b"a", b"1", b"b"])?;
+        }
         require(shard, "unlink", &[UNUSED_KEY])?;
     }
-    Ok(())
+    super::other_writers::can_lock(&mut pair.to).map(drop)
 }
 
 fn require(shard: &mut Shard, command: &'static str, args: &[&[u8]]) -> Result<(), Halt> {

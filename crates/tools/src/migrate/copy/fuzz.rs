@@ -10,7 +10,7 @@ use client::topology::Answer;
 use resp::Value;
 
 /// The entry of the fuzz target `migrate_copy`. The input is read as RESP, and also as lines of words, which a mutation breaks less often.
-/// Each value serves as a notification, and as the reply to each command of a copy. The whole input serves as a replication stream.
+/// Each value serves as a notification, and as the reply to each command of a copy. The whole input serves as a replication stream, and as a user.
 ///
 /// # Panics
 /// If the marker would be copied, data without a marker would be overwritten, or a key would not have one owner.
@@ -24,6 +24,8 @@ pub fn fuzz_copy(data: &[u8]) {
     for line in data.split(|byte| *byte == b'\n').take(64) {
         replies.push(Value::Array(line.split(|byte| *byte == b' ').map(|word| Value::Bulk(word.to_vec())).collect()));
     }
+
+    _ = super::retirement::Closure::parse(data);
 
     let events = Events::default();
     let taken = super::stream::Reader::default().take(data, &events);

@@ -1,7 +1,7 @@
 //! Moves a running primary into the group of `REKINDLE_GROUP`, while its clients write.
 //!
 //! ```text
-//!   follow the stream ─► copy all keys ─► compare and repair ─► fence the source ─► copy what the stream has named ─► remove the marker
+//!   follow the stream ─► copy all keys ─► compare and repair ─► fence the source ─► copy what the stream has named ─► remove the marker ─► close the source
 //! ```
 //! The primary of a commit quorum follows no other server, so the data arrives as ordinary writes, and each is committed by a majority.
 //!
@@ -13,7 +13,7 @@ use super::keys::Pair;
 use super::marker::Marker;
 use super::store::Store;
 use super::stream::Stream;
-use super::{PASSES_MAX, await_yes, check_all, copy_all, copy_changed, other_writers, verify};
+use super::{PASSES_MAX, await_yes, check_all, copy_all, copy_changed, other_writers, retirement, settings, verify};
 use crate::init::app_folder::url_file;
 use crate::migrate::checks::release;
 use crate::migrate::node::Node;
@@ -76,7 +76,8 @@ fn check_source(from: &mut Node) -> Result<(), Halt> {
     } else if sentinels::subscribers(from).map_err(with_other_way)? > 0 {
         "is watched by sentinels"
     } else {
-        let lack = from.lack(&["psync ? -1", "replconf", "config|get n", "config|set n v"]).map_err(with_other_way)?;
+        let commands = [&["psync ? -1", "replconf", "config|get n", "config|set n v"][..], &retirement::COMMANDS];
+        let lack = from.lack(&commands.concat()).map_err(with_other_way)?;
         return lack.map_or(Ok(()), |lack| Err(Halt::Refused(with_other_way(lack))));
     };
     Err(Halt::Refused(format!(
@@ -89,15 +90,15 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     let mut pair = Pair::open(from, to, patience)?;
     introduce(&pair, from, to, folder.name());
     check_source(from)?;
-    let mut marker = check_all(&mut pair, from, options)?;
-    other_writers::refuse(&mut pair.to)?;
+    let mut marker = check_all(&mut pair, from, options, true)?;
     if options.check {
         return Ok(());
     }
     let events = Events::default();
     let stream = Stream::open(from, &events, patience).map_err(|failure| with_other_way(from.blame(&failure)))?;
     // The source may have got keys in another database since the check.
-    let pair = other_writers::begin(&mut marker, from, to, patience)?;
+    let mut pair = other_writers::begin(&mut marker, from, to, patience)?;
+    settings::carry_over(&mut pair.from, &mut pair.to)?;
     let mut work = Move { target_state: state_of(&pair.to), from, to, patience, pair, marker, events, stream };
     work.pair.copy_functions()?;
     copy_all(&mut work.pair, &work.marker, &|pair| make_room(pair, &work.stream, &work.events))?;
@@ -113,25 +114,21 @@ pub fn run(options: &Options, from: &mut Node, to: &Node, folder: &AdminFolder) 
     work.announce_pause()?;
     if !options.yes {
         say(&format!(
-            "After the switch {} refuses all writes, and clients must use the group. Type yes to switch.",
+            "After the switch {} refuses all reads and writes, and clients must use the group. Type yes to switch.",
             work.from
         ));
         await_yes(&mut work.pair, &work.events)?;
         work.approach()?;
     }
-    work.switch()?;
+    let unfence = work.switch()?;
     let from = work.from;
-    match from.record() {
-        Ok(None) => {}
-        Ok(Some(why)) | Err(why) => {
-            say(&format!("To do: Stop {from}, since it would accept writes again after a restart: {why}."))
-        }
-    }
+    let closed = retirement::close(from, &unfence);
+    let error = if closed.is_ok() { "get NOPERM" } else { "may get old data, so stop that server" };
     say(&format!(
-        "To do: Point all clients at the URL in {}. Those that write to {from} get NOREPLICAS, and those that read there get old data.",
+        "To do: Point all clients at the URL in {}. Those that use {from} {error}.",
         url_file(folder).display()
     ));
-    Ok(())
+    closed
 }
 
 impl Move<'_> {
@@ -186,8 +183,11 @@ impl Move<'_> {
     }
 
     /// Fences the source and copies the rest. After a failure the source takes writes again, unless the move may be complete.
-    fn switch(&mut self) -> Result<(), Halt> {
+    /// Returns the command that lifts the fence.
+    fn switch(&mut self) -> Result<String, Halt> {
         check_source(self.from)?;
+        // The question may have waited for hours.
+        settings::carry_over(&mut self.pair.from, &mut self.pair.to)?;
         let before = [self.from.setting(FENCE[0].0)?, self.from.setting(FENCE[1].0)?];
         let set = |from: &mut Node, values: [&str; 2]| {
             from.ask("config|set", &[FENCE[0].0, values[0], FENCE[1].0, values[1]])
@@ -216,7 +216,7 @@ impl Move<'_> {
             ));
         })?;
         say(&format!("Switched: the group has every write. That took {} ms.", began.elapsed().as_millis()));
-        Ok(())
+        Ok(format!("{undo} {} {}", FENCE[1].0, unfenced[1]))
     }
 
     fn copy_rest(&mut self) -> Result<(), Halt> {
@@ -231,6 +231,7 @@ impl Move<'_> {
     fn check_target(&mut self) -> Result<(), Halt> {
         // New sessions have the present counts of functions and evictions.
         let mut now = Pair::open(self.from, self.to, self.patience)?;
+        other_writers::refuse(&mut now.to)?;
         now.copy_functions()?;
 
         for shard in &now.to.shards {

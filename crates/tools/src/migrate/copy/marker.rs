@@ -2,7 +2,7 @@
 //!
 //! It is kept with the data and not in a file. So it cannot outlive the move, and allow a later run to overwrite what clients have written.
 
-use super::store::Store;
+use super::store::{Shard, Store};
 use crate::migrate::Halt;
 use crate::migrate::node::Node;
 use base::slots::Slot;
@@ -14,6 +14,8 @@ pub const KEY: &str = "rekindle-migrate:unfinished";
 /// The field with the source's address. A field that is a shard's run ID and a database has the cursor there.
 const SOURCE: &str = "from";
 const DONE: &str = "done";
+/// The field for [`Marker::count_of_writes`].
+const WRITES: &str = "own-writes";
 
 pub fn is_marker(db: u32, key: &[u8]) -> bool {
     db == 0 && key == KEY.as_bytes()
@@ -32,6 +34,12 @@ pub struct Marker {
 
 fn call(to: &mut Store, command: &'static str, args: &[&[u8]]) -> Result<resp::Value, Halt> {
     to.owner(0, KEY.as_bytes())?.call(command, &[&[KEY.as_bytes()], args].concat())
+}
+
+/// Sets fields, which alternate with their values.
+fn write(to: &mut Store, fields: &[&[u8]]) -> Result<(), Halt> {
+    let count = Marker::count_of_writes(to)?.wrapping_add(1).to_string();
+    call(to, "hset", &[fields, &[WRITES.as_bytes(), count.as_bytes()]].concat()).map(drop)
 }
 
 impl Marker {
@@ -57,14 +65,16 @@ impl Marker {
         }
     }
 
-    pub fn place(&mut self, from: &Store, to: &mut Store) -> Result<(), Halt> {
-        call(to, "hset", &[SOURCE.as_bytes(), self.source.as_bytes()])?;
-        for shard in &from.shards {
-            let (field, state) =
-                (field_of(shard.first_slot()), format!("{}:{}", shard.run_id(), shard.report().keys()));
-            call(to, "hset", &[field.as_bytes(), state.as_bytes()])?;
-            self.fields.insert(field, state);
-        }
+    /// Writes the marker with one command, so that it never lacks the field `guard`.
+    pub fn place(&mut self, from: &Store, to: &mut Store, guard: (&str, &str)) -> Result<(), Halt> {
+        let state_of =
+            |shard: &Shard| (field_of(shard.first_slot()), format!("{}:{}", shard.run_id(), shard.report().keys()));
+        let states: Vec<_> = from.shards.iter().map(state_of).collect();
+
+        let mut fields = vec![SOURCE, &self.source, guard.0, guard.1];
+        fields.extend(states.iter().flat_map(|(field, state)| [field.as_str(), state]));
+        write(to, &fields.into_iter().map(str::as_bytes).collect::<Vec<_>>())?;
+        self.fields.extend(states);
         Ok(())
     }
 
@@ -99,7 +109,12 @@ impl Marker {
     }
 
     pub fn note(to: &mut Store, part: &str, cursor: Option<&[u8]>) -> Result<(), Halt> {
-        call(to, "hset", &[part.as_bytes(), cursor.unwrap_or(DONE.as_bytes())]).map(drop)
+        write(to, &[part.as_bytes(), cursor.unwrap_or(DONE.as_bytes())])
+    }
+
+    /// How often the tool has sent `HSET` for the marker. Any other `HSET` that the server has counted is a client's.
+    pub fn count_of_writes(to: &mut Store) -> Result<u64, Halt> {
+        Ok(Self::field(to, WRITES)?.parse().unwrap_or(0))
     }
 
     /// The present value of a field, or the empty text.

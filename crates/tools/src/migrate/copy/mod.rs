@@ -16,13 +16,15 @@ pub mod into_group;
 mod keys;
 mod marker;
 mod other_writers;
+mod retirement;
+mod settings;
 mod store;
 mod stream;
 
 #[cfg(any(test, feature = "fuzz"))]
 pub use fuzz::fuzz_copy;
 
-use super::checks::{KNOWN_TYPES, release, version};
+use super::checks::{KNOWN_TYPES, release, search_indexes, version};
 use super::node::Node;
 use super::{Halt, Options, progress_bar, say};
 use crate::init::app_folder::url_file;
@@ -72,16 +74,14 @@ pub fn run(options: &Options, from: &Node, to: &Node, folder: Option<&client::Ad
     let mut pair = open()?;
     let (old, new) = (release(pair.from.report()), release(pair.to.report()));
     say(&format!("From {from} ({old}) to {to} ({new}), key by key."));
-    let mut marker = check_all(&mut pair, from, options)?;
-    other_writers::refuse(&mut pair.to)?;
+    let mut marker = check_all(&mut pair, from, options, folder.is_some())?;
     if options.check {
         return Ok(());
     }
     let events = Events::subscribe(&pair.from);
+    pair = other_writers::begin(&mut marker, from, to, timeout)?;
     if folder.is_some() {
-        pair = other_writers::begin(&mut marker, from, to, timeout)?;
-    } else {
-        marker.place(&pair.from, &mut pair.to)?;
+        settings::carry_over(&mut pair.from, &mut pair.to)?;
     }
     pair.copy_functions()?;
     copy_all(&mut pair, &marker, &|pair| copy_changed(pair, &events))?;
@@ -102,7 +102,8 @@ pub fn run(options: &Options, from: &Node, to: &Node, folder: Option<&client::Ad
         other_writers::refuse(&mut pair.to)?;
         pair.copy_functions()?;
         let (keys, repaired) = verify(&mut pair, &events, &|_| Ok(()))?;
-        let after = open()?;
+        let mut after = open()?;
+        other_writers::refuse(&mut after.to)?;
         if repaired > 0 {
             say(&format!("Repaired: {repaired} keys differed, so all are compared again."));
         } else if after.from.covers_as(&pair.from) && after.to.covers_as(&pair.to) {
@@ -121,9 +122,12 @@ pub fn run(options: &Options, from: &Node, to: &Node, folder: Option<&client::Ad
 }
 
 /// Makes all checks, and changes nothing. Returns how far an earlier run has come.
-fn check_all(pair: &mut Pair, from: &Node, options: &Options) -> Result<Marker, Halt> {
+fn check_all(pair: &mut Pair, from: &Node, options: &Options, is_into_group: bool) -> Result<Marker, Halt> {
     let marker = check(pair, from)?;
-    capacity::check_rights(pair)?;
+    capacity::check_rights(pair, marker.is_resumed)?;
+    other_writers::refuse(&mut pair.to)?;
+    compare_settings(pair, is_into_group)?;
+
     let lack = capacity::lack_of_memory(&pair.from, &pair.to);
     if options.check {
         check_types(&mut pair.from)?;
@@ -158,17 +162,34 @@ fn check(pair: &mut Pair, from: &Node) -> Result<Marker, Halt> {
     for db in pair.from.databases() {
         pair.to.require_database(db)?;
     }
+    for shard in &mut pair.from.shards {
+        let modules = shard.try_call("info", &[b"modules"])?.map(|reply| client::Info::of(&reply));
+        if let Some(obstacle) = modules.ok().as_ref().and_then(search_indexes) {
+            return Err(Halt::Refused(obstacle));
+        }
+    }
+    if pair.from.report().info.get("number_of_libraries").is_empty() {
+        say("Note: FROM does not tell whether it has functions, so none are copied.");
+    }
+    Ok(marker)
+}
+
+fn compare_settings(pair: &mut Pair, is_into_group: bool) -> Result<(), Halt> {
     for field in ["maxmemory", "maxmemory_policy"] {
         let (old, new) = (pair.from.report().info.get(field), pair.to.report().info.get(field));
         if old != new {
             say(&format!("Note: {} is \"{old:.40}\" on FROM and \"{new:.40}\" on TO.", field.replace('_', "-")));
         }
     }
-    if pair.from.report().info.get("number_of_libraries").is_empty() {
-        say("Note: FROM does not tell whether it has functions, so none are copied.");
+
+    let changes = if is_into_group { settings::Changes::find(&mut pair.from, &mut pair.to)? } else { None };
+    if let Some(changes) = changes {
+        changes.announce();
+        say("Note: Users are neither copied nor compared.");
+    } else {
+        say("Note: Users and other settings are neither copied nor compared.");
     }
-    say("Note: Users and other settings are neither copied nor compared.");
-    Ok(marker)
+    Ok(())
 }
 
 /// A copy stops at the first such key anyway, so only `--check` spends a pass on this.
