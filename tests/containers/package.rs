@@ -129,6 +129,12 @@ fn the_package_drops_the_stock_modules_only_if_nothing_needs_them() {
 
 #[test]
 #[ignore = "needs what .ci/packages builds"]
-fn the_package_goes_back_with_an_append_only_file_that_has_no_messages() {
+fn the_package_goes_back_with_an_append_only_file_that_publishes_no_message() {
     replay("messages");
+}
+
+#[test]
+#[ignore = "needs what .ci/packages builds"]
+fn the_package_keeps_the_data_when_redis_is_purged() {
+    replay("purge");
 }
