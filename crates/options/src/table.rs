@@ -706,7 +706,8 @@ options! {
     /// for a group with `--archive`.
     archive_expected: bool = false, "archive-expected", Live, Works(Replication), marks [Own, Shared];
     /// Whether only `rekindle migrate` may write. That tool sets it while it copies into a group, since it would undo other writes.
-    migration_lock: bool = false, "migration-lock", Live, Works(Replication), marks [Own, Shared];
+    /// With `restore`, only `rekindle restore` may read or write keys. That value always reaches the replicas and the data files.
+    migration_lock: MigrationLock = MigrationLock::No, "migration-lock", Live, Works(Replication), marks [Own, Shared];
     /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
     /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.
     quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];

@@ -743,6 +743,13 @@ macro_rules! choices {
     )*};
 }
 
+impl MigrationLock {
+    /// The name of the option.
+    pub const OPTION: &str = "migration-lock";
+    /// The client name with which `rekindle restore` may use the data under [`MigrationLock::Restore`].
+    pub const RESTORE_CLIENT: &str = "rekindle-restore";
+}
+
 choices! {
     /// Which keys are evicted when memory is used up.
     MaxMemoryPolicy {
@@ -751,6 +758,8 @@ choices! {
         AllKeysLru = "allkeys-lru", AllKeysLfu = "allkeys-lfu", AllKeysRandom = "allkeys-random", AllKeysLrm = "allkeys-lrm",
         NoEviction = "noeviction",
     }
+    /// Which tool keeps other clients away from the data: none, `rekindle migrate`, or `rekindle restore`.
+    MigrationLock { No = "no", Yes = "yes", Restore = "restore" }
     /// When the append-only file is forced to disk.
     AppendFsync { EverySec = "everysec", Always = "always", No = "no" }
     /// How much is logged.

@@ -1,6 +1,6 @@
 //! Compares what a group should be with what it is: its archiver, and the operator's admin folder, which may be an old copy.
 
-use super::Severity::{Note, Warning};
+use super::Severity::{Critical, Note, Warning};
 use super::server::ARCHIVER_RETURNS_MS;
 use super::{Cure, Findings, machine_in, name_of};
 use crate::admin_folder::GroupFile;
@@ -32,6 +32,7 @@ pub(super) fn examine(topology: &Topology, groups: &[Picture], set_up: &SetUp, f
         archiver(group, has_archive, found);
     }
     migration_lock(topology, found);
+    restore_lock(topology, found);
     if let Some(file) = &set_up.folder {
         folder(topology, file, found);
     }
@@ -97,6 +98,22 @@ fn migration_lock(topology: &Topology, found: &mut Findings) {
         .then(Cure::OnPrimary("config set migration-lock no".into()))
         .then(", and empty the group.");
     found.add(Warning, "migration-locked", &locked, reason, cure).summarize("A move into the group is unfinished");
+}
+
+fn restore_lock(topology: &Topology, found: &mut Findings) {
+    let is_locked = |seen: &Seen| seen.server.has_restore_lock && seen.node.link.is_none();
+    let locked: Vec<usize> = topology.servers().filter(is_locked).map(|seen| seen.at).collect();
+    if locked.is_empty() {
+        return;
+    }
+
+    let reason = "rekindle restore has not finished, so the data is incomplete, and all reads and writes are refused.";
+    let cure = Cure::from(
+        "Let rekindle restore finish. If it has stopped, run the same command again. To give it up and serve the \
+         incomplete data, run ",
+    )
+    .then(Cure::OnPrimary("config set migration-lock no".into()));
+    found.add(Critical, "restore-unfinished", &locked, reason, cure).summarize("A restore is unfinished");
 }
 
 /// A cluster's moment can be restored only if all shards are archived.

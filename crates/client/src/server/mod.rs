@@ -111,8 +111,10 @@ pub struct Server {
     pub cut_off_proxies: Vec<CutOffProxies>,
     /// The option `archive-expected`.
     pub expects_archive: bool,
-    /// The option `migration-lock`. `None` if the server does not have it.
+    /// Whether the option `migration-lock` is `yes`. `None` if the server does not have it.
     pub has_migration_lock: Option<bool>,
+    /// Whether that option is `restore`.
+    pub has_restore_lock: bool,
     /// What its clients have done that further shards would break. `None` if the server does not count that.
     pub unshardable: Option<Unshardable>,
     /// The users and options that it shares with its group.
@@ -222,6 +224,7 @@ impl Server {
             cut_off_proxies: CutOffProxies::all_in(info),
             expects_archive: info.is_on("archive_expected"),
             has_migration_lock: info.flag("group_migration_lock"),
+            has_restore_lock: info.is_on("restore_unfinished"),
             unshardable: Unshardable::of(info),
             sharing: Sharing::of(info),
             settings: Settings::of(info),

@@ -54,7 +54,7 @@ use crate::engine::big_reads::Workers;
 use crate::engine::cluster::Detour;
 use crate::engine::core::admission::{Context, Verdict};
 pub use crate::engine::core::{Conditions, Core};
-use crate::engine::core::{admission, footprints, migration_lock};
+use crate::engine::core::{admission, footprints};
 use crate::engine::host::Host;
 use crate::engine::relayed::Relayed;
 use crate::error::{self, Error};
@@ -331,8 +331,9 @@ impl Engine {
         }
         // A change of shared options counts as a write, and must be able to lift the lock.
         let is_composed = command.flags.has(Flags::RUNS_QUEUED) || command.program.is_some();
-        if !obeyed && self.core.is_locked_out(if is_composed { request_flags.any } else { command.flags }) {
-            return Some(self.refuse(Some(command), migration_lock::LOCKED));
+        let locked_flags = if is_composed { request_flags.any } else { command.flags };
+        if !obeyed && let Some(error) = self.core.refusal_by_lock(command, locked_flags) {
+            return Some(self.refuse(Some(command), error));
         }
         if client.any(ClientFlags::IMPORT)
             && !self.core.script_suspended()

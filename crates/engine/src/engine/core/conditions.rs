@@ -61,7 +61,7 @@ conditions! {
     AWAITS_SUBSCRIBERS = 22;
     /// No worker is free for a further big read.
     BUSY_WORKERS = 23;
-    /// `migration-lock` is set: only `rekindle migrate` may write.
+    /// `migration-lock` is set: only `rekindle migrate` may write, or only `rekindle restore` may use the data.
     MIGRATION_LOCK = 24;
 }
 

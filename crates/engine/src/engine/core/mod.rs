@@ -10,7 +10,7 @@ pub(crate) mod frame;
 mod interface;
 mod log;
 pub mod memory;
-pub(crate) mod migration_lock;
+mod migration_lock;
 mod monitor;
 mod notes;
 mod pause;

@@ -16,7 +16,6 @@ use super::time_limit::{ExecStart, Standing};
 use crate::clients::transaction::Queued;
 use crate::clients::{ClientFlags, ClientKey, Origin};
 use crate::engine::core::frame::Frame;
-use crate::engine::core::migration_lock;
 use crate::engine::core::unshardable::ScriptHome;
 use crate::engine::host::Host;
 use crate::engine::{Action, Conditions, Engine};
@@ -410,8 +409,8 @@ impl Engine {
                 }
             }
         }
-        if self.core.is_locked_out(flags) {
-            return refuse(migration_lock::LOCKED);
+        if let Some(error) = self.core.refusal_by_lock(command, flags) {
+            return refuse(error);
         }
         if run.out_of_memory && !run.allow_oom && flags.has(Flags::DENYOOM) {
             return refuse(error::OOM);

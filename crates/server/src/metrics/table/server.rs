@@ -66,8 +66,12 @@ pub(super) fn server(Source { services, e, process, .. }: Source, out: &mut Snap
         "io_threads_active" => u8::from(e.config().io_thread_count() > 0),
             Gauge "redis_io_threads_active": "1 if I/O threads serve the clients.";
     );
-    if e.config().group.is_set() || e.config().migration_lock {
-        rows!(out, "group_migration_lock" => e.config().migration_lock;);
+    let is_migrating = e.config().migration_lock == options::values::MigrationLock::Yes;
+    if e.config().group.is_set() || is_migrating {
+        rows!(out, "group_migration_lock" => is_migrating;);
+    }
+    if e.config().migration_lock == options::values::MigrationLock::Restore {
+        rows!(out, "restore_unfinished" => true;);
     }
     if let Some(deadline_ms) = services.membership.stop_deadline_ms() {
         rows!(out, "shutdown_in_milliseconds" => (deadline_ms - e.core.steady_ms()).max(0););

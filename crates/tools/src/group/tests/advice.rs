@@ -102,6 +102,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("all memory_ceiling:100000 maxmemory:45000; db3 memory_ceiling:50000".into(), 0, ""),
         ("db1 group_writes:BUSY".into(), 2, "script-running"),
         ("db1 group_migration_lock:1".into(), 1, "migration-locked"),
+        ("db1 restore_unfinished:1".into(), 2, "restore-unfinished"),
         ("db1 group_writes:PAUSED".into(), 1, "writes-paused"),
         ("db2 tls_server_cert_serial:1 tls_server_cert_expires_in_seconds:9".into(), 1, "certificate-expiring"),
         ("db2 tls_files_error:garbled".into(), 1, "certificate-unusable"),
