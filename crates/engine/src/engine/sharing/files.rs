@@ -174,6 +174,10 @@ impl Sharing {
             )));
         }
         let mut config = if purpose == Rewrite::Role { self.own_config(core) } else { core.config.clone() };
+        if config.migration_lock == options::values::MigrationLock::Restore {
+            // That lock is stored with the data. A line in the file would lock the finished data at the next start.
+            config.migration_lock = options::values::MigrationLock::No;
+        }
         if config.is_cluster() {
             // A node's primary is in nodes.conf, and the line would stop its next start.
             config.replicaof.0 = None;

@@ -13,6 +13,7 @@ mod files;
 mod libraries;
 mod lockout;
 mod logins;
+mod restore_lock;
 mod rights;
 mod saved;
 mod settings;
@@ -35,6 +36,7 @@ use crate::table::Command;
 use base::private::Private;
 use options::Config;
 use resp::Args;
+use restore_lock::is_lock;
 use shared::{Entry, Key, Kind, Reach, Record, Table, Value};
 use spec::Shares;
 use std::collections::{BTreeMap, BTreeSet};
@@ -188,7 +190,7 @@ impl Sharing {
             Kind::Option => self.switches.local_options.iter().any(|local| *local.as_bytes() == *key.name),
             Kind::Sharing | Kind::Library | Kind::Unknown(_) => false,
         };
-        self.is_on(&key.kind) && !is_local
+        (self.is_on(&key.kind) || is_lock(key)) && !is_local
     }
 
     /// Whether this is the key of a user that is not local.
@@ -395,7 +397,7 @@ impl Sharing {
         record.entries.retain(|entry| {
             let is_new = entry.value.is_some() && table.get(&entry.key).is_none_or(|old| old.value != entry.value);
             let needs_marker = entry.version == 0 && matches!(entry.key.kind, Kind::User | Kind::Option);
-            !(is_new && needs_marker) || table.shares(&entry.key.kind)
+            !(is_new && needs_marker) || table.shares(&entry.key.kind) || is_lock(&entry.key)
         });
     }
 
@@ -407,7 +409,7 @@ impl Sharing {
         self.may_have_leftovers = true;
         if table.is_empty() {
             self.table.detach();
-            self.follow(core, Record::default());
+            self.follow(core, self.lock_removal());
         } else {
             self.follow(core, table.whole());
             self.end_outdated_logins(core);
@@ -472,7 +474,7 @@ impl Sharing {
             match key.kind {
                 _ if !self.follows(key) => {}
                 // The primary does not share this kind, so the lack of an entry says nothing.
-                _ if !self.table.shares(&key.kind) && self.table.get(key).is_none() => {}
+                _ if !self.table.shares(&key.kind) && self.table.get(key).is_none() && !is_lock(key) => {}
                 Kind::User if key.is_note() || self.saved.voids_users() || self.is_leftover(core, key) => {}
                 Kind::User => users.push(key),
                 Kind::Option => options.push(key),

@@ -1,6 +1,7 @@
 //! Shared options: `CONFIG SET` for the whole group, and giving an option back to each server's file.
 
 use super::logins::UNCONFIRMED;
+use super::restore_lock::is_lock;
 use super::rights::{Use, check_use};
 use super::users::{Manner, UserChanges};
 use super::{Destination, Sharing};
@@ -125,7 +126,10 @@ impl Sharing {
                 }
             }
         }
-        let record = if changes.is_empty() { Record::default() } else { self.record_of(core, changes)? };
+        let mut record = if changes.is_empty() { Record::default() } else { self.record_of(core, changes)? };
+        if chosen.iter().any(|option| entry_of(option).is_some_and(|key| is_lock(&key))) {
+            record.entries.extend(self.lock_entries(core, next)?);
+        }
         Ok(SharedSettings { record, users, disowned })
     }
 

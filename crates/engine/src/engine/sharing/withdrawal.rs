@@ -4,6 +4,7 @@
 //! The record removes entries together with their kind's marker, so it changes no user or option that is in force.
 
 use super::Sharing;
+use super::restore_lock::is_lock;
 use super::users::decode;
 use crate::clients::action::Action;
 use crate::engine::core::Core;
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 impl Sharing {
     /// This server has changed a user or option by itself. If it is a primary that does not share that kind, the entry is out of date.
     pub(super) fn overrule(&mut self, core: &Core, key: Key) {
-        if !core.store.is_replica && !self.is_on(&key.kind) && self.table.get(&key).is_some() {
+        if !core.store.is_replica && !self.is_on(&key.kind) && self.table.get(&key).is_some() && !is_lock(&key) {
             self.overruled.insert(key);
         }
     }

@@ -1,0 +1,43 @@
+//! The lock of an unfinished restore is a fact about the data, so it has an entry even without `replicate-config`.
+//!
+//! The entry takes the lock to the replicas and into the files. It exists only while the lock does, and it has no version,
+//! because the restore locks each shard itself.
+
+use super::{Sharing, too_large};
+use crate::engine::core::Core;
+use crate::error::Result;
+use options::Config;
+use options::values::MigrationLock;
+use shared::{Entry, Key, Kind, Reach, Record};
+
+/// Whether this is the key of the option `migration-lock`.
+pub(super) fn is_lock(key: &Key) -> bool {
+    key.kind == Kind::Option && *key.name == *MigrationLock::OPTION.as_bytes()
+}
+
+fn lock_key() -> Key {
+    Key::new(Kind::Option, MigrationLock::OPTION.as_bytes())
+}
+
+impl Sharing {
+    /// The entries by which a primary that shares no options gives its group the lock of `next`.
+    pub(super) fn lock_entries(&self, core: &Core, next: &Config) -> Result<Vec<Entry>> {
+        if core.store.is_replica || self.is_on(&Kind::Option) || !self.follows(&lock_key()) {
+            return Ok(Vec::new());
+        }
+
+        match next.migration_lock {
+            MigrationLock::Restore => {
+                let change = (lock_key(), Some(b"restore".as_slice().into()));
+                Ok(self.table.change(core.store.now_ms, Reach::Group, [change]).map_err(too_large)?.entries)
+            }
+            MigrationLock::No | MigrationLock::Yes => Ok(self.lock_removal().entries),
+        }
+    }
+
+    /// The record that removes the lock's entry. It is empty if the table has no such entry.
+    pub(super) fn lock_removal(&self) -> Record {
+        let entries = self.table.get(&lock_key()).map(|entry| Entry::removal(entry.key.clone()));
+        Record { is_whole: false, entries: entries.into_iter().collect() }
+    }
+}
