@@ -14,7 +14,7 @@
 //! | part | owns |
 //! |---|---|
 //! | `mutants.rs` | the planted faults |
-//! | `format/` | names, objects, cuts, the ends of commands in a stream, the trait [`Store`], and the errors |
+//! | `format/` | names, objects, cuts, skipped time, the ends of commands in a stream, the trait [`Store`], and the errors |
 //! | `catalog/` | what a listing shows: routes, holes, the moments on offer, the ends of chains |
 //! | `restore/` | the plan of a restore, the reading of its objects, and the reasons for a warning |
 //! | `upkeep/` | merges, retention, and the notes by which archivers tell each other what to keep |
@@ -34,6 +34,7 @@ pub mod upkeep;
 
 pub use catalog::{moments, tips};
 pub use format::name::{Name, Position, Scope};
+pub use format::skips::Skips;
 pub use format::store::Store;
 pub use format::{cut, error, name, object, store};
 pub use recording::archiver::{Archiver, Ask, Break, Origin};

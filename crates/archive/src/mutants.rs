@@ -91,6 +91,8 @@ pub enum Mutant {
     TwoMovesAreOne,
     /// A share runs up to a write, although the cuts only repeat a sample from before that write.
     OldSampleProvesSlots,
+    /// A restarted archiver takes the time that earlier runs have skipped for elapsed time.
+    SkipsAreForgotten,
 }
 
 impl Mutant {

@@ -77,8 +77,8 @@ archive:
   # A Secret whose keys become the archiver's environment: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and if needed AWS_REGION and
   # AWS_ENDPOINT_URL. For the role of a service account, give --cloud-credentials below instead.
   existingSecret: ""
-  # How long moments stay restorable.
-  keep: 7d
+  # How long moments stay restorable, such as 30d. Without it the archive keeps its period, which is 7d for a new one.
+  keep: ""
   # Further options of `rekindle archive run`.
   extraArgs: []
   # The archiver's volume. Up to 1 GB waits there while the store is away.

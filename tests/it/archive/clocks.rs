@@ -1,10 +1,11 @@
-//! Time zones, and an archiver whose clock is set while it runs.
+//! Time zones, an archiver whose clock is set, and the period of retention across its runs.
 
 use super::{Archive, address, now_ms};
 use crate::support::archive::join_an_earlier_save;
 use crate::support::data::assert_same;
 use crate::support::system::System;
-use crate::support::{PATIENCE, ours, wait_until};
+use crate::support::{PATIENCE, Server, ours, wait_until};
+use std::path::Path;
 
 #[test]
 fn an_unknown_time_zone_is_refused_and_utc_and_durations_need_none() {
@@ -95,4 +96,88 @@ fn a_clock_that_is_a_month_ahead_deletes_no_moment_also_at_a_start() {
     set_clock(&archive, 30 * 86_400);
     archive.restart();
     add_bases(&archive);
+}
+
+/// Writes until there are later bases, and retention has had several rounds. The base must stay.
+#[track_caller]
+fn assert_base_stays(archive: &Archive, server: &Server, base: &Path) {
+    archive.expect_log("Following");
+    wait_until(PATIENCE, || {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        server.int(&["RPUSH", "list", "x"]);
+        assert!(base.exists(), "{}", archive.log());
+        archive.log().matches("Stored a base").count() >= 3
+    });
+}
+
+#[test]
+fn restarts_under_a_clock_that_is_a_month_ahead_delete_no_moment() {
+    let (system, server) = (System::new(), ours(&[]));
+    let mut archive = with_clock(&system);
+    archive.start(&address(&server), &["--base-every", "1s", "--merge-every", "1s"]);
+    archive.expect_log("Following");
+    let first_base = archive.objects("base").remove(0);
+    assert_base_stays(&archive, &server, &first_base);
+    archive.stop();
+
+    set_clock(&archive, 30 * 86_400);
+    for _ in 0..2 {
+        archive.restart();
+        assert_base_stays(&archive, &server, &first_base);
+    }
+}
+
+#[test]
+fn a_run_without_keep_has_the_period_of_the_earlier_runs() {
+    let server = ours(&[]);
+    let mut archive = Archive::of(&server, &["--keep", "90d"]);
+    archive.stop();
+
+    // The second run without the option has only the first one's note. The third has another spool, as on another machine.
+    let spool = archive.folder.file("other-spool");
+    for options in [&[][..], &[], &["--spool", &spool]] {
+        archive.start(&address(&server), options);
+        archive.expect_log("restorable for 90 days");
+        archive.expect_log("Following");
+        archive.stop();
+    }
+
+    archive.start(&address(&server), &["--keep", "30d"]);
+    archive.expect_log("--keep shortens the archive's period of 90 days");
+}
+
+#[test]
+fn a_run_without_keep_deletes_nothing_that_the_earlier_period_keeps() {
+    let (system, server) = (System::new(), ours(&[]));
+    let often = ["--base-every", "1s", "--merge-every", "1s"];
+    let mut archive = with_clock(&system);
+    set_clock(&archive, -20 * 86_400);
+    archive.start(&address(&server), &[&often[..], &["--keep", "90d"]].concat());
+    archive.expect_log("Following");
+    let first_base = archive.objects("base").remove(0);
+    assert_base_stays(&archive, &server, &first_base);
+    archive.stop();
+
+    // This makes the note that of an archiver which has run for the twenty days.
+    let note = archive.objects("archivers").remove(0);
+    let renew = |line: &str| match line.split_once(' ') {
+        Some((key @ ("written" | "until"), _)) => format!("{key} {}\n", now_ms()),
+        _ => format!("{line}\n"),
+    };
+    std::fs::write(&note, String::from_iter(std::fs::read_to_string(&note).unwrap().lines().map(renew))).unwrap();
+
+    set_clock(&archive, 0);
+    archive.start(&address(&server), &often);
+    assert_base_stays(&archive, &server, &first_base);
+    archive.stop();
+
+    // Without a note, the period is unknown.
+    archive.objects("archivers").iter().for_each(|note| std::fs::remove_file(note).unwrap());
+    archive.start(&address(&server), &often);
+    archive.expect_log("restorable for 21 days");
+    archive.expect_log("Following");
+    archive.stop();
+
+    archive.start(&address(&server), &[&often[..], &["--keep", "7d"]].concat());
+    wait_until(PATIENCE, || server.int(&["RPUSH", "list", "x"]) > 0 && !first_base.exists());
 }

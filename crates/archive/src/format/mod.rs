@@ -5,6 +5,7 @@ pub mod error;
 pub(crate) mod framer;
 pub mod name;
 pub mod object;
+pub(crate) mod skips;
 pub mod store;
 
 /// The version in the header of each object.

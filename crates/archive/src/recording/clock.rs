@@ -7,9 +7,13 @@
 //! |---|---|
 //! | jumps back | runs at a tenth of its speed until the system's clock has caught up |
 //! | jumps ahead | follows when the jump has lasted for a tenth of its size, or for a day |
+//!
+//! A jump that was followed, and the time between two runs, are *skips*: no steady clock has measured them. They age no
+//! moment at first. The archiver's note has them, so that a restart does not turn them into elapsed time.
 
 use crate::SLACK_MS;
 use crate::format::name::TIME_MAX_MS;
+use crate::format::skips::Skips;
 use crate::mutants::{Mutant, breaks};
 
 /// A difference up to this size is not a jump. The archive's time follows it at once if it is forward, and pauses otherwise.
@@ -40,20 +44,30 @@ struct Jump {
 pub struct Clock {
     now: Now,
     jump: Option<Jump>,
-    /// The stretches of time that no steady clock has measured: when each ended on the steady clock, and its length.
-    skips: Vec<(i64, i64)>,
+    skips: Skips,
 }
 
 impl Clock {
     /// Begins at the system's time.
     pub fn new(system_ms: i64, steady_ms: i64) -> Self {
         let now = Now { ms: system_ms.clamp(0, TIME_MAX_MS), steady_ms, agrees_with_system: true };
-        Self { now, jump: None, skips: Vec::new() }
+        Self { now, jump: None, skips: Skips::default() }
     }
 
-    /// Records that an earlier run was last active at `last_ms`. The time since then counts as skipped, because it may be a clock jump.
-    pub fn resume_from(&mut self, last_ms: i64) {
-        self.skips.push((self.now.steady_ms, (self.now.ms - last_ms).max(0)));
+    /// Continues after earlier runs, which have noted the `skips`. The time since their last activity counts as skipped too,
+    /// because it may be a clock jump.
+    pub fn resume_from(&mut self, last_ms: Option<i64>, skips: Skips) {
+        if !breaks(Mutant::SkipsAreForgotten) {
+            self.skips = skips;
+        }
+        if let Some(last_ms) = last_ms {
+            self.skips.add(last_ms, self.now.ms);
+        }
+    }
+
+    /// The skips that the next run must know of.
+    pub fn skips(&self) -> &Skips {
+        &self.skips
     }
 
     /// Takes a reading of both clocks.
@@ -69,7 +83,7 @@ impl Clock {
         {
             (last.ms.max(system_ms), true)
         } else if is_ahead && lasted_ms >= (lead_ms / SLOWDOWN).min(WAIT_MAX_MS) {
-            self.skips.push((steady_ms, lead_ms));
+            self.skips.add(expected_ms, system_ms);
             (system_ms, true)
         } else if is_ahead || last.steady_ms - jump.since_ms <= SLACK_MS {
             // Run at normal speed, so that the moments which became restorable before the jump pass in real time.
@@ -87,12 +101,16 @@ impl Clock {
 
     /// The time before which moments have expired, as of the last reading.
     ///
-    /// Nothing expires while the clocks disagree. Skipped time counts toward a moment's age only once `keep_ms` has passed on the steady
-    /// clock since the skip.
+    /// Nothing expires while the clocks disagree. Skipped time counts toward a moment's age only once archivers have run for
+    /// `keep_ms` since the skip.
     pub fn horizon_ms(&mut self, keep_ms: i64) -> i64 {
-        self.skips.retain(|(ended_ms, _)| self.now.steady_ms - ended_ms < keep_ms);
-        let skipped_ms: i64 = self.skips.iter().map(|(_, length_ms)| length_ms).sum();
-        if self.now.agrees_with_system { (self.now.ms - skipped_ms).saturating_sub(keep_ms).max(0) } else { 0 }
+        if !self.now.agrees_with_system {
+            return 0;
+        }
+
+        let horizon_ms = self.skips.count_back(self.now.ms, keep_ms);
+        self.skips.forget_until(horizon_ms);
+        horizon_ms
     }
 }
 
@@ -136,7 +154,7 @@ mod tests {
     #[test]
     fn the_time_between_two_runs_ages_no_moment_at_first() {
         let mut clock = Clock::new(START_MS, 0);
-        clock.resume_from(START_MS - 720 * HOUR_MS);
+        clock.resume_from(Some(START_MS - 720 * HOUR_MS), Skips::default());
         assert_eq!(clock.horizon_ms(HOUR_MS), START_MS - 721 * HOUR_MS);
     }
 }

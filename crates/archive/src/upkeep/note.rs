@@ -2,8 +2,10 @@
 //!
 //! A note is text, one fact a line, and is overwritten in place where the store allows that. No restore needs it.
 
+use crate::catalog::Catalog;
 use crate::format::error::StoreError;
 use crate::format::name::{NoteName, Position, TIME_MAX_MS};
+use crate::format::skips::Skips;
 use crate::format::store::Store;
 use crate::mutants::{Mutant, breaks};
 use crate::upkeep::needs::{Policy, RetentionNeeds};
@@ -58,8 +60,10 @@ pub struct Note {
     pub written_ms: i64,
     /// When the archiver stopped, or the time after which it is presumed dead.
     pub until_ms: i64,
-    /// The archiver's `--keep`.
+    /// The archiver's `--keep`, or the period that it has taken over from other notes.
     pub keep_ms: i64,
+    /// The stretches of time that have not aged any moment yet.
+    pub skips: Skips,
     /// The positions that the archiver's future objects depend on, one for each history.
     pub anchors: Vec<Position>,
     /// The histories that the archiver followed before, oldest first, each with the time at which the next history began.
@@ -91,7 +95,7 @@ impl Note {
         let mut note = Self { run, ..Self::default() };
         for line in std::str::from_utf8(bytes).ok()?.strip_prefix(HEAD)?.strip_suffix(END)?.lines() {
             let (key, value) = line.split_once(' ')?;
-            let time = || value.parse().ok().filter(|ms| (0..=TIME_MAX_MS).contains(ms));
+            let time = || parse_time(value);
             match key {
                 "place" => note.place = u64::from_str_radix(value, 16).ok()?,
                 "replaces" => {
@@ -107,6 +111,10 @@ impl Note {
                 "written" => note.written_ms = time()?,
                 "until" => note.until_ms = time()?,
                 "keep" => note.keep_ms = time()?,
+                "skip" => {
+                    let (from_ms, to_ms) = value.split_once(' ')?;
+                    note.skips.add(parse_time(from_ms)?, parse_time(to_ms)?);
+                }
                 "anchor" => note.anchors.push(parse_position(value)?),
                 "left" => {
                     let (id, at_ms) = value.split_once(' ')?;
@@ -188,6 +196,10 @@ impl Note {
     }
 }
 
+fn parse_time(text: &str) -> Option<i64> {
+    text.parse().ok().filter(|ms| (0..=TIME_MAX_MS).contains(ms))
+}
+
 fn parse_position(text: &str) -> Option<Position> {
     let (id, offset) = text.split_once(' ')?;
     Some(Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? })
@@ -206,6 +218,9 @@ impl fmt::Display for Note {
         }
         for (run, written_ms) in &self.replaces {
             writeln!(f, "replaces {run:08x} {written_ms}")?;
+        }
+        for (from_ms, to_ms) in self.skips.iter() {
+            writeln!(f, "skip {from_ms} {to_ms}")?;
         }
         for id in &self.servers {
             writeln!(f, "server {id}")?;
@@ -273,6 +288,28 @@ impl Notes {
     pub fn of_owner(&self) -> impl Iterator<Item = &Note> {
         let since_ms = self.intact.iter().map(|note| note.owner_since_ms).max();
         self.intact.iter().rev().filter(move |note| Some(note.owner_since_ms) == since_ms)
+    }
+
+    /// The archive's period of retention, for an archiver that is given none: the longest one in any note.
+    pub fn keep_ms(&self) -> Option<i64> {
+        self.intact.iter().map(|note| note.keep_ms).filter(|keep_ms| *keep_ms > 0).max()
+    }
+
+    /// The time that any archiver has skipped.
+    pub fn skips(&self) -> Skips {
+        let mut skips = Skips::default();
+        for (from_ms, to_ms) in self.intact.iter().flat_map(|note| note.skips.iter()) {
+            skips.add(from_ms, to_ms);
+        }
+        skips
+    }
+
+    /// The latest time up to which [`Notes::skips`] is complete. Objects count only if no note tells, because a run may have
+    /// stored objects and no note. A time after `now_ms` is from another clock, and hides no jump.
+    pub fn last_active_ms(&self, catalog: &Catalog, now_ms: i64) -> Option<i64> {
+        let is_past = |at_ms: &i64| *at_ms <= now_ms + crate::SLACK_MS;
+        let noted_ms = self.intact.iter().map(|note| note.written_ms).filter(is_past).max();
+        noted_ms.or_else(|| catalog.entries().iter().map(|entry| entry.name.period().last_ms).filter(is_past).max())
     }
 
     /// The archivers that have stored different histories at the same time.

@@ -8,6 +8,7 @@ mod format;
 mod locks;
 mod lost_shards;
 mod moves;
+mod skips;
 
 use archive::mutants::{self, Mutant};
 use sim::archives::{Broken, Seen, World};

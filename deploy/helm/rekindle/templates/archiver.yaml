@@ -67,7 +67,9 @@ spec:
             - sh
             - {{ $archive.destination | default "/data/archive" | quote }}
             - --spool=/data/spool
-            - --keep={{ $archive.keep | default "7d" }}
+            {{- with $archive.keep }}
+            - --keep={{ . }}
+            {{- end }}
             {{- if .Values.tls.existingSecret }}
             - --tls
             - --cacert=/etc/rekindle-tls/ca.crt

@@ -3,7 +3,9 @@
 use super::hub::{lock, say};
 use crate::archive::now_ms;
 use crate::archive::words::duration;
-use archive::{Clock, Now};
+use archive::catalog::Catalog;
+use archive::note::Notes;
+use archive::{Clock, Now, Skips};
 use std::sync::{LazyLock, Mutex};
 use std::time::Instant;
 
@@ -32,9 +34,15 @@ pub fn now() -> Now {
     now
 }
 
-/// An earlier run was last active at this time.
-pub fn resume_from(last_ms: i64) {
-    lock(&STATE).clock.resume_from(last_ms);
+/// Continues the time of the earlier runs.
+pub fn resume_from(notes: &Notes, catalog: &Catalog) {
+    let last_ms = notes.last_active_ms(catalog, now().ms);
+    lock(&STATE).clock.resume_from(last_ms, notes.skips());
+}
+
+/// The stretches of time that have not aged any moment yet.
+pub fn skips() -> Skips {
+    lock(&STATE).clock.skips().clone()
 }
 
 /// The time before which moments have expired.

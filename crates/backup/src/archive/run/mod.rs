@@ -11,6 +11,7 @@
 mod base;
 mod clock;
 mod hub;
+mod keep;
 mod link;
 mod noting;
 mod owner;
@@ -24,7 +25,7 @@ use super::Place;
 use super::error::ArchiveError;
 use super::rebuild::is_command;
 use super::store::Destination;
-use super::words::{count, parse_duration, spelled, time};
+use super::words::{count, parse_duration, time};
 use ::base::rights::Role;
 use archive::catalog::Catalog;
 use archive::error::StoreError;
@@ -34,6 +35,7 @@ use archive::{Archiver, Settings};
 use client::KnownGroup;
 use client::access::{GroupAccess, is_in_group, is_like_address};
 use hub::{Complaint, Hub, say};
+use keep::Keep;
 use owner::{Admitted, Start};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use spool::Spool;
@@ -59,9 +61,10 @@ pub struct Options {
     source: GroupAccess,
     #[command(flatten)]
     place: Place,
-    /// How long moments stay restorable. The last one always does.
-    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
-    keep: i64,
+    /// How long moments stay restorable. The last one always does. The default is the period that the archive has had so
+    /// far, and 7d for a new archive.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    keep: Option<i64>,
     /// Take a new base at least this often, if there were writes.
     #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = parse_duration)]
     base_every: i64,
@@ -177,11 +180,9 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
         store.identity(),
         spool.path().display()
     ));
-    say(format_args!("Moments stay restorable for {} (--keep)", spelled(options.keep)));
+    let keep = Keep::choose(options.keep, &notes, &catalog, clock::now().ms);
+    clock::resume_from(&notes, &catalog);
     let newest_ms = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max();
-    if let Some(last_ms) = newest_ms.max(notes.intact.last().map(|note| note.written_ms)) {
-        clock::resume_from(last_ms);
-    }
     if let Some(newest_ms) = newest_ms.filter(|newest_ms| *newest_ms > clock::now().ms + archive::SLACK_MS) {
         say(format_args!("Check the clock: the archive has data from {}, which is in the future", time(newest_ms)));
     }
@@ -202,8 +203,8 @@ pub fn run(options: &Options, args: &[String]) -> Result<(), ArchiveError> {
     for _ in 0..UPLOADERS {
         hub.spawn("rk-upload", storing::upload);
     }
-    let policy = Policy { merge_ms: options.merge_every, keep_ms: options.keep };
-    hub.spawn("rk-upkeep", move |hub| storing::keep_up(hub, policy, &own_runs));
+    let policy = Policy { merge_ms: options.merge_every, keep_ms: keep.at_start_ms() };
+    hub.spawn("rk-upkeep", move |hub| storing::keep_up(hub, policy, keep, &own_runs));
     hub.spawn("rk-note", move |hub| noting::keep_note(hub, policy, writer));
     hub.spawn("rk-source", move |hub| source.watch(hub, catalog));
     tick(&hub, &is_stopped)?;

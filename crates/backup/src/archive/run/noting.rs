@@ -1,5 +1,6 @@
 //! The thread that keeps the archiver's note in the store up to date.
 
+use super::clock;
 use super::hub::{Complaint, Hub, lock, say};
 use crate::archive::words::unknown_command;
 use archive::claim::RENEWAL_MS;
@@ -24,6 +25,9 @@ fn renew(hub: &Hub, policy: Policy) -> Option<(Note, bool)> {
         say(format_args!("Warning: {}", unknown_command(&unknown)));
         note.add_unknown(unknown);
     }
+    // A round of retention may have taken over a longer period from another archiver.
+    let policy = Policy { keep_ms: policy.keep_ms.max(note.keep_ms), ..policy };
+    note.skips = clock::skips();
     // A stop ends the chains, which leaves only some of the anchors.
     note.renew(now.ms, policy, if is_stopping { Vec::new() } else { anchors });
     if is_stopping {

@@ -2,6 +2,7 @@
 
 use super::clock;
 use super::hub::{Hub, lock, say};
+use super::keep::Keep;
 use super::spool::object_path;
 use crate::archive::error::ArchiveError;
 use crate::archive::rebuild::has_no_keys;
@@ -78,11 +79,13 @@ pub fn upload(hub: &Arc<Hub>) {
 }
 
 /// One round. `own_runs` are the runs that this one replaces, and then this one. `damaged` are the objects that earlier rounds could not read.
-fn round(hub: &Hub, policy: Policy, own_runs: &[u32], damaged: &mut Vec<Name>) -> Result<(), Fault> {
+fn round(hub: &Hub, mut policy: Policy, keep: Keep, own_runs: &[u32], damaged: &mut Vec<Name>) -> Result<(), Fault> {
     let Some((stored, anchors)) = hub.with(|core, _| (core.stored(), core.anchors())) else { return Ok(()) };
     let catalog = Catalog::new(hub.store.list()?);
     // An archiver's note comes before its objects, so the notes are read after the listing.
-    let (notes, horizon_ms) = (Notes::load(&*hub.store)?, clock::horizon_ms(policy.keep_ms));
+    let notes = Notes::load(&*hub.store)?;
+    policy.keep_ms = keep.adopt(&notes, &mut lock(&hub.note));
+    let horizon_ms = clock::horizon_ms(policy.keep_ms);
     let mut needs = RetentionNeeds { horizon_ms, anchors, has_no_keys: Some(has_no_keys), ..RetentionNeeds::default() };
     notes.add_needs(&mut needs, policy.keep_ms, &lock(&hub.note), own_runs);
     if needs.horizon_ms < horizon_ms {
@@ -130,12 +133,12 @@ fn round(hub: &Hub, policy: Policy, own_runs: &[u32], damaged: &mut Vec<Name>) -
     report.merge_failure.clone().map_or(Ok(()), |error| Err(error.into()))
 }
 
-pub fn keep_up(hub: &Arc<Hub>, policy: Policy, own_runs: &[u32]) {
+pub fn keep_up(hub: &Arc<Hub>, policy: Policy, keep: Keep, own_runs: &[u32]) {
     // The first round comes soon, or an archiver that is often restarted would never have one.
     let (mut damaged, mut pause_ms) = (Vec::new(), RETRY_MS.min(policy.merge_ms));
     loop {
         std::thread::sleep(Duration::from_millis(pause_ms as u64));
-        let outcome = round(hub, policy, own_runs, &mut damaged);
+        let outcome = round(hub, policy, keep, own_runs, &mut damaged);
         pause_ms = policy.merge_ms - clock::now().ms % policy.merge_ms + SETTLE_MS.min(policy.merge_ms / 10);
         match outcome {
             // Another archiver is doing the same work.

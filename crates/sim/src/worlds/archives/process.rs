@@ -91,9 +91,9 @@ impl Process {
         let watch = Watch::start(now_ms, place, source, &catalog, &Notes::load(store).ok()?)?;
         let mut clock = Clock::new(now_ms + clock_error_ms, now_ms);
         let now = clock.read(now_ms + clock_error_ms, now_ms);
-        if let Some(newest_ms) = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max() {
-            clock.resume_from(newest_ms);
-        }
+        // Without the skips of earlier runs, retention deletes the most that it ever may.
+        let newest_ms = catalog.entries().iter().map(|entry| entry.name.period().last_ms).max();
+        clock.resume_from(newest_ms, archive::Skips::default());
         let core = Archiver::new(Settings { scope: source.scope(), ..settings }, now, &left);
         let files = left.iter().map(|(file, _)| (*file, files[file].clone())).collect();
         let mut process = Self {
