@@ -89,13 +89,15 @@ pub fn main(args: &[String]) -> ExitCode {
             RealDisk.create_dir(&path).map_err(file_error(&options.destination))?;
             path.push("dump.rdb");
         }
-        if path.exists() && !options.force {
-            return Err(ToolError::Exists(path));
-        }
-        let (keys, summary) = download(&path, || connect(options), options.rate)?;
+        refuse_existing(&path, options.force)?;
+        let (keys, summary) = download(&path, || connect(options), options.rate, options.force)?;
         println!("{}", outcome(keys, &path.to_string_lossy(), summary));
         Ok(true)
     })
+}
+
+fn refuse_existing(path: &Path, may_replace: bool) -> Result<(), ToolError> {
+    if path.exists() && !may_replace { Err(ToolError::Exists(path.to_owned())) } else { Ok(()) }
 }
 
 fn outcome(keys: u64, place: &str, summary: Summary) -> String {
@@ -152,7 +154,7 @@ fn pass_on(options: &Options) -> Result<(u64, Summary), ToolError> {
 
 /// Saves the data of the server at the other end of `connection`, for `cli --cluster backup`.
 pub fn save(connection: Connection, path: &Path) -> Result<(), String> {
-    download(path, || Ok(connection), None).map(drop).map_err(|error| error.to_string())
+    download(path, || Ok(connection), None, true).map(drop).map_err(|error| error.to_string())
 }
 
 /// Saves the data of a server that `connect` has logged in to. Returns the number of keys, and what the check has found.
@@ -160,6 +162,7 @@ fn download(
     path: &Path,
     connect: impl FnOnce() -> Result<Connection, ToolError>,
     bytes_per_s: Option<u64>,
+    may_replace: bool,
 ) -> Result<(u64, Summary), ToolError> {
     write_whole(path, |file| {
         receive(connect()?, Appender::new(file.clone(), true), bytes_per_s)?;
@@ -167,6 +170,8 @@ fn download(
         let report =
             check_rdb(Counted(Cursor::new(file), &|bytes| bar.inc(bytes)), Default::default(), crate::tool::now_ms());
         let summary = report.outcome.expect("the check sets its outcome").map_err(ToolError::Received)?;
+        // A download takes long, and another backup or a server may have written the file meanwhile.
+        refuse_existing(path, may_replace)?;
         // A server in that folder loads this name by default. A backup under another name must not cost it its identity.
         if path.ends_with("dump.rdb") {
             crate::tool::remove_voter_files(persist::disk::parent(path))?;

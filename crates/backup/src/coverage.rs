@@ -47,6 +47,6 @@ impl Coverage {
         let ranges = slots.as_ref().map_or("RANGES".to_owned(), ToString::to_string);
 
         eprintln!("Warning: the server is a node of a cluster, so this backup has only one shard. {CLUSTER_ADVICE}");
-        eprintln!("Restore it with --slots {ranges}, or --replace deletes the keys of the other shards too.");
+        eprintln!("Restore it with --slots {ranges}.");
     }
 }

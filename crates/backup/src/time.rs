@@ -45,9 +45,16 @@ pub enum BadTime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Time {
     pub unix_ms: i64,
+    /// How long ago the moment is, if the text says that. The same text then names a later moment in each run.
+    pub ago_ms: Option<i64>,
 }
 
 impl Time {
+    /// A moment that does not depend on the present.
+    pub fn at(unix_ms: i64) -> Self {
+        Self { unix_ms, ago_ms: None }
+    }
+
     /// Reads Unix seconds, a time with an offset or a zone, a local time, or a duration and `ago`. Each may have a fraction of a second.
     pub fn parse(text: &str) -> Result<Self, BadTime> {
         let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
@@ -56,12 +63,13 @@ impl Time {
         if !unsigned.is_empty() && is_digits(unsigned) && is_digits(fraction) {
             return if unsigned == seconds { parse_unix(seconds, fraction) } else { Err(BadTime::Signed) };
         }
-        let time = if text.ends_with(" ago") {
-            parse_ago(text, Timestamp::now()).ok_or(BadTime::Unreadable)?
-        } else {
-            parse_date(text)?
-        };
-        Ok(Self { unix_ms: time.as_millisecond() })
+        if !text.ends_with(" ago") {
+            return Ok(Self::at(parse_date(text)?.as_millisecond()));
+        }
+
+        let now = Timestamp::now();
+        let time = parse_ago(text, now).ok_or(BadTime::Unreadable)?;
+        Ok(Self { unix_ms: time.as_millisecond(), ago_ms: Some(now.duration_since(time).as_millis() as i64) })
     }
 
     /// The Unix second that it lies in.
@@ -122,7 +130,7 @@ fn parse_unix(seconds: &str, fraction: &str) -> Result<Time, BadTime> {
         return Err(BadTime::DateAsNumber);
     }
     let unix_ms = format!("{seconds}{fraction:0<3.3}").parse().map_err(|_| BadTime::TooManyDigits)?;
-    Some(Time { unix_ms }).filter(|time| time.second() < 10 * MILLISECONDS_MIN).ok_or(BadTime::TooManyDigits)
+    Some(Time::at(unix_ms)).filter(|time| time.second() < 10 * MILLISECONDS_MIN).ok_or(BadTime::TooManyDigits)
 }
 
 /// Whether digits spell a day of this century, perhaps with minutes or seconds. As Unix seconds they would be in 1970 or after 8000.
@@ -149,7 +157,7 @@ mod tests {
             ("1970-01-02 01:00:00+01:00", 86_400_000),
             ("1970-01-02 00:00:00.25 UTC", 86_400_250),
         ] {
-            assert_eq!(Time::parse(text).unwrap(), Time { unix_ms }, "{text}");
+            assert_eq!(Time::parse(text).unwrap(), Time::at(unix_ms), "{text}");
         }
         for bad in ["", "yesterday", "1.-5", "1.2.3", ".5", "long ago", "1970-01-02 01:00:00+01:00 UTC"] {
             assert!(Time::parse(bad).is_err(), "{bad}");
@@ -161,7 +169,7 @@ mod tests {
 
     #[test]
     fn each_offset_and_zone_counts_or_is_refused() {
-        let hours = |hours: i64| Ok(Time { unix_ms: NOON_MS - hours * 3_600_000 });
+        let hours = |hours: i64| Ok(Time::at(NOON_MS - hours * 3_600_000));
         let mut table = vec![
             ("[+09:00]", hours(9)),
             ("[!-03:00]", hours(-3)),
@@ -188,7 +196,7 @@ mod tests {
                 assert_eq!(Time::parse(&format!("{time}{suffix}")), *expected, "{time}{suffix}");
             }
         }
-        assert_eq!(Time::parse("2026-03-01[+09:00]"), Ok(Time { unix_ms: NOON_MS - (43_203 + 9 * 3600) * 1000 }));
+        assert_eq!(Time::parse("2026-03-01[+09:00]"), Ok(Time::at(NOON_MS - (43_203 + 9 * 3600) * 1000)));
     }
 
     #[test]
@@ -205,7 +213,7 @@ mod tests {
         ] {
             assert_eq!(Time::parse(text), Err(cause), "{text}");
         }
-        assert_eq!(Time::parse("2026030112"), Ok(Time { unix_ms: 2_026_030_112_000 }), "that is a second of 2034");
+        assert_eq!(Time::parse("2026030112"), Ok(Time::at(2_026_030_112_000)), "that is a second of 2034");
         assert!(Time::parse("1772366403250").unwrap().looks_like_milliseconds());
     }
 

@@ -77,7 +77,7 @@ pub fn run<O: clap::Parser>(args: &[String], tool: impl FnOnce(&O) -> Result<boo
 }
 
 /// The options of the server that matter for loading its files.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 pub struct ServerOptions {
     /// The server's option `databases`.
     #[arg(long, default_value_t = 16, value_parser = 1..=65536)]

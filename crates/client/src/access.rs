@@ -30,7 +30,7 @@ pub struct Access {
 }
 
 /// The login on sentinels, and the group to ask them about.
-#[derive(clap::Args, Debug)]
+#[derive(clap::Args, Clone, Debug)]
 pub struct SentinelAccess {
     /// The ACL user on the sentinels.
     #[arg(long)]

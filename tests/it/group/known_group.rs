@@ -40,7 +40,8 @@ fn every_tool_reaches_the_group_without_options_while_its_first_machine_is_down(
     shop.run(&["archive", "verify"]).expect(0, &[]);
     shop.run(&["cli", "set", "order", "lost"]).expect(0, &["OK"]);
     shop.run(&["restore", "--replace"]).expect(1, &["--into-group"]);
-    shop.run(&["restore", "--into-group", "--replace"]).expect(0, &[]);
+    shop.run(&["restore", "--into-group", "--replace"]).expect(1, &["may have later writes", "--latest"]);
+    shop.run(&["restore", "--into-group", "--replace", "--latest"]).expect(0, &[]);
     shop.run(&["cli", "get", "order"]).expect(0, &["paid"]);
 }
 

@@ -1,8 +1,9 @@
 //! An archive as the source. `tests/it/archive` checks its moments against a ledger.
 
 use super::gate::Gate;
-use super::{Backup, Run, populate, run, uri};
-use crate::support::client::texts;
+use super::{Backup, Run, await_disconnection, behind_lock, populate, run, uri};
+use crate::support::archive::{Archive, now_ms};
+use crate::support::client::{text, texts};
 use crate::support::{Folder, PATIENCE, Server, ours, wait_until};
 
 /// Waits until the archive has all that the server has now.
@@ -56,9 +57,10 @@ fn a_repeated_replacement_from_the_target_s_own_archive_keeps_its_moment() {
         let interrupted = archive.start(&uri(gate.port), flags);
         gate.wait();
         drop((interrupted, gate));
-        run(&server, &["SET since 1"]);
+        await_disconnection(&server);
+        behind_lock(&server, &["SET", "since", "1"]);
         await_archive(&server);
-        assert!(server.int(&["DBSIZE"]) < 1000);
+        assert!(behind_lock(&server, &["DBSIZE"]).as_int().unwrap() < 1000);
         archive.is_refused(server.port, &flags[1..], "Repeat it with --replace");
         let printed = archive.restore(server.port, flags, "Restored 1000 keys");
         assert!(printed.contains("takes the same moment: --") && printed.contains("name its moment: --"), "{printed}");
@@ -88,15 +90,11 @@ fn a_repeated_restore_of_the_latest_data_ends_at_the_position_in_its_marker() {
     await_archive(&source);
     let end = format!("{} {}", source.info("master_replid"), source.number("master_repl_offset"));
 
-    let gate = Gate::before(target.port, 50_000);
-    let interrupted = archive.start(&uri(gate.port), &[]);
-    gate.wait();
-    drop((interrupted, gate));
-    wait_until(PATIENCE, || target.number("connected_clients") == 1);
-    let marker = texts(&target.call(&["KEYS", "rekindle-restore:*"])).remove(0);
-    let value = target.text(&["GET", &marker]);
+    archive.interrupt(&target, &[], 50_000);
+    let marker = texts(&behind_lock(&target, &["KEYS", "rekindle-restore:*"])).remove(0);
+    let value = text(&behind_lock(&target, &["GET", &marker]));
     let (_, at_ms) = value.rsplit_once(" at ").unwrap();
-    target.ok(&["SET", &marker, &format!("before {end} at {at_ms}")]);
+    behind_lock(&target, &["SET", &marker, &format!("before {end} at {at_ms}")]);
 
     run(&source, &["SET key:1 newer", "SET other since"]);
     await_archive(&source);
@@ -113,11 +111,7 @@ fn the_mark_of_an_abandoned_restore_chooses_no_moment_and_allows_no_overwriting(
     let _archiver =
         Run::start(&["archive", "run", &uri(source.port), &archive.path, "--spool", &archive.folder.file("spool")]);
     await_archive(&source);
-    let gate = Gate::before(target.port, 50_000);
-    let interrupted = archive.start(&uri(gate.port), &[]);
-    gate.wait();
-    drop((interrupted, gate));
-    wait_until(PATIENCE, || target.number("connected_clients") == 1);
+    archive.interrupt(&target, &["--no-lock"], 50_000);
     run(&source, &["SET key:1 newer"]);
     await_archive(&source);
     run(&target, &["SET key:1 precious"]);
@@ -137,4 +131,44 @@ fn the_mark_of_an_abandoned_restore_chooses_no_moment_and_allows_no_overwriting(
     target.call(&["DEL", &marker]);
     archive.restore(target.port, &["--replace"], "Restored 1000 keys");
     assert_eq!(target.text(&["GET", "key:1"]), "newer");
+}
+
+#[test]
+fn a_repeated_restore_to_a_time_that_counts_from_now_keeps_its_moment() {
+    let (source, target) = (ours(&[]), ours(&[]));
+    populate(&source, 1000, 100);
+    let mut archive = Archive::of(&source, &[]);
+    let backup = Backup { path: archive.dest.clone(), folder: Folder::new() };
+
+    for more in [&[][..], &["--keys", "key:*"]] {
+        source.ok(&["SET", "key:1", "good"]);
+        await_archive(&source);
+        let good_ms = now_ms();
+        wait_until(PATIENCE, || now_ms() > good_ms + 1000);
+        // An idle time is offered only once a later write is stored.
+        source.ok(&["SET", "other", "1"]);
+        await_archive(&source);
+
+        let ago = format!("{} milliseconds ago", now_ms() - good_ms);
+        let flags = [&["--replace", "--to", &ago], more].concat();
+        let keep_writing = |until: &dyn Fn() -> bool| {
+            wait_until(PATIENCE, || source.int(&["INCR", "clock"]) > 0 && until());
+        };
+        std::thread::scope(|scope| {
+            let interrupted = scope.spawn(|| backup.interrupt(&target, &flags, 70_000));
+            keep_writing(&|| interrupted.is_finished());
+        });
+
+        source.ok(&["SET", "key:1", "bad"]);
+        let bad_ms = now_ms();
+        keep_writing(&|| now_ms() - bad_ms > bad_ms - good_ms + 100);
+        await_archive(&source);
+        backup.restore(target.port, &flags, "takes the same moment");
+        assert_eq!(target.text(&["GET", "key:1"]), "good", "{more:?}");
+    }
+
+    // Another wording has no marker, so its moment could only be a later one.
+    archive.stop();
+    backup.interrupt(&target, &["--replace"], 70_000);
+    backup.is_refused(target.port, &["--replace", "--to", "2 seconds ago"], "would take a later one");
 }

@@ -1,7 +1,7 @@
 //! A restore that is interrupted, and groups whose primary changes in the middle of one.
 
 use super::gate::Gate;
-use super::{Backup, populate, run, uri};
+use super::{Backup, behind_lock, populate, run, uri};
 use crate::support::data::contents;
 use crate::support::groups::voters::Voters;
 use crate::support::sentinel::{Group, NAME, Sentinel};
@@ -34,8 +34,8 @@ fn an_interrupted_restore_is_repeated_without_replace_and_deletes_nothing_then()
     gate.wait();
     drop((restore, gate));
     wait_until(PATIENCE, || target.number("connected_clients") == 1);
-    run(&target, &["SET written-since 1"]);
-    backup.is_refused(target.port, &["--keys", "key:*"], "has keys that match");
+    behind_lock(&target, &["SET", "written-since", "1"]);
+    backup.is_refused(target.port, &["--keys", "key:*"], "has an unfinished restore of all data");
 
     let whole = std::fs::read(&backup.path).unwrap();
     std::fs::copy(&Backup::of(&ours(&[])).path, &backup.path).unwrap();
@@ -54,7 +54,7 @@ fn a_restore_fails_if_a_client_has_flushed_the_target_meanwhile() {
         let gate = Gate::before(target.port, IN_SECOND_BATCH);
         let restore = backup.start(&uri(gate.port), &[]);
         gate.wait();
-        target.ok(&["FLUSHALL"]);
+        behind_lock(&target, &["FLUSHALL"]);
         gate.open();
         restore.expect(false, "was flushed meanwhile");
     }

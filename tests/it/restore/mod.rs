@@ -2,13 +2,16 @@
 
 mod archives;
 mod clusters;
+mod doubts;
 mod faults;
 mod gate;
+mod interruptions;
+mod locks;
 mod servers;
 mod slots;
 
 use crate::support::waiting::Ending;
-use crate::support::{Folder, Killed, Server, program};
+use crate::support::{Folder, Killed, PATIENCE, Server, program, wait_until};
 use std::fs::{File, read_to_string};
 use std::process::{Command, Stdio};
 
@@ -63,6 +66,16 @@ impl Backup {
         Run::start(&[&["restore", &self.path, "--into", into], more].concat())
     }
 
+    /// Kills a restore when it has sent so many bytes.
+    #[track_caller]
+    fn interrupt(&self, target: &Server, more: &[&str], bytes: usize) {
+        let gate = gate::Gate::before(target.port, bytes);
+        let restore = self.start(&uri(gate.port), more);
+        gate.wait();
+        drop((restore, gate));
+        await_disconnection(target);
+    }
+
     #[track_caller]
     fn restore(&self, port: u16, more: &[&str], part: &str) -> String {
         self.start(&uri(port), more).expect(true, part)
@@ -82,6 +95,18 @@ fn run(server: &Server, lines: &[&str]) {
         let reply = client.call(&line.split(' ').collect::<Vec<_>>());
         assert!(!matches!(reply, resp::Value::Error(_)), "{line}: {reply:?}");
     }
+}
+
+/// Calls a server as the restore does, which its lock lets through.
+fn behind_lock(server: &Server, words: &[&str]) -> resp::Value {
+    let mut client = server.client();
+    client.ok(&["CLIENT", "SETNAME", "rekindle-restore"]);
+    client.call(words)
+}
+
+/// Waits until a server has run the last request of a restore that was killed.
+fn await_disconnection(server: &Server) {
+    wait_until(PATIENCE, || !server.text(&["CLIENT", "LIST"]).contains("name=rekindle-restore"));
 }
 
 const LIBRARY: &str = "#!lua name=mine\nredis.register_function('one', function() return 1 end)";

@@ -28,7 +28,7 @@ fn all_types_databases_functions_and_big_values_reach_each_product() {
         // No single payload could hold one of the big values.
         let target = Server::start(product, &["--proto-max-bulk-len", "1mb"]);
         // These are the rights that the manual lists.
-        run(&target, &["ACL SETUSER operator on >secret ~* +@write +@connection +get +scan +info"]);
+        run(&target, &["ACL SETUSER operator on >secret ~* +@write +@connection +get +scan +info +config|set"]);
         backup.restore(target.port, &["--replace", "--user", "operator", "--pass", "secret"], "Restored");
         let mut found = lasting(&target);
         // Products describe a library in their own words.
@@ -212,7 +212,7 @@ fn a_target_is_replaced_without_flushall_and_within_the_memory_that_its_old_keys
     for product in crate::support::products() {
         let hidden = ["--rename-command", "flushall", "", "--rename-command", "config", "", "--maxmemory", "14mb"];
         let target = Server::start(product, &hidden);
-        for flags in [&["--replace", "--keys", "key:*"][..], &["--replace"]] {
+        for flags in [&["--replace", "--keys", "key:*", "--db", "all"][..], &["--replace", "--no-lock"]] {
             populate(&target, 8000, 1000);
             run(&target, &["SET other 1", "SELECT 3", "SET key:elsewhere 1"]);
             backup.restore(target.port, flags, "Restored 3001 keys");

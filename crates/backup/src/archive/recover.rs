@@ -10,6 +10,7 @@ use archive::lost_shard::{LostShard, lost_shards};
 use archive::name::short;
 use archive::note::Notes;
 use archive::restore::{Goal, Refusal, View};
+use archive::tips::Tip;
 use archive::{Position, ReplicationId, SLACK_MS, Scope};
 use base::slots::SlotSet;
 use client::tool::size;
@@ -22,6 +23,9 @@ use std::path::Path;
 
 pub use super::error::{ArchiveError, Loss};
 pub use super::store::StoreOptions;
+
+/// How many chains a message names. `archive list` shows all.
+const CHAINS_NAMED_MAX: usize = 5;
 
 /// Whether this is an `s3://` URL, or a folder that holds an archive.
 pub fn is_archive(source: &str) -> bool {
@@ -66,6 +70,11 @@ impl Choice {
     pub fn is_given(&self) -> bool {
         self.before.is_some() || self.chain.is_some()
     }
+
+    /// Whether `--before` is given.
+    pub fn names_write(&self) -> bool {
+        self.before.is_some()
+    }
 }
 
 /// The beginning of a replication ID, which may be empty, and an offset.
@@ -106,6 +115,9 @@ pub struct Part {
 pub struct Plan {
     store: Box<dyn Destination>,
     catalog: Catalog,
+    notes: Notes,
+    /// When the notes were read, Unix milliseconds.
+    made_ms: i64,
     plan: archive::restore::Plan,
     goal: Goal,
     pin: Pin,
@@ -171,6 +183,7 @@ fn plan_goal(
     let chain = choice.chain.as_ref().map(|prefix| find_id(catalog.ids(), prefix)).transpose()?;
     let mut goal = goal(&catalog)?;
     let notes = Notes::load(&*store)?;
+    let made_ms = crate::tool::now_ms();
     let is_shard = |id: &ReplicationId| catalog.last_scope(*id) == Some(Scope::Shard);
     let has_rivals = notes.rivals().next().is_some();
     let cluster = match goal {
@@ -227,7 +240,7 @@ fn plan_goal(
             "the write is in a gap, and was made between {start} and {end}. Times to live count from {start}"
         ));
     }
-    Ok(Plan { store, catalog, plan, goal, pin, gap_start_ms, warnings, has_warned: Cell::new(false) })
+    Ok(Plan { store, catalog, notes, made_ms, plan, goal, pin, gap_start_ms, warnings, has_warned: Cell::new(false) })
 }
 
 fn refuse_earlier_flush(
@@ -422,6 +435,48 @@ impl Plan {
     /// The slots of each part. `None` stands for all slots.
     pub fn slots(&self) -> impl Iterator<Item = Option<&SlotSet>> {
         self.plan.parts.iter().map(|part| part.slots.as_ref())
+    }
+
+    /// The position at which each part ends.
+    pub fn ends(&self) -> Vec<Position> {
+        self.plan.ends()
+    }
+
+    /// Whether the archive has objects with this replication ID.
+    pub fn has_history(&self, id: &str) -> bool {
+        self.catalog.ids().any(|own| own.as_str() == id)
+    }
+
+    /// The notes of the archivers, as they were when the plan was made.
+    pub fn notes(&self) -> &Notes {
+        &self.notes
+    }
+
+    /// When the plan was made, Unix milliseconds.
+    pub fn made_ms(&self) -> i64 {
+        self.made_ms
+    }
+
+    /// Names the latest chains that end without a continuation and are not the plan's, each with the option that restores it.
+    pub fn ended_chains(&self) -> Option<String> {
+        let ends = self.ends();
+        let is_planned =
+            |tip: &Tip| ends.iter().any(|end| end.id == tip.position.id || self.catalog.leads(*end, tip.position));
+        let mut tips = self.catalog.tips();
+        tips.retain(|tip| !is_planned(tip));
+        tips.sort_by_key(|tip| std::cmp::Reverse(tip.last_ms));
+
+        let describe = |tip: &Tip| {
+            let chain = short(&tip.position.id);
+            let option = match tip.scope {
+                Scope::Server => Some(format!("--chain {chain}")),
+                Scope::Shard => self.catalog.neighbours(tip.last_ms).0.map(|at_ms| Pin::Time(at_ms).to_string()),
+            };
+            let cure = option.map_or(String::new(), |option| format!(", and {option} restores it"));
+            format!("The chain {chain} ended at {}{cure}", time(tip.last_ms))
+        };
+        let sentences: Vec<String> = tips.iter().take(CHAINS_NAMED_MAX).map(describe).collect();
+        (!sentences.is_empty()).then(|| sentences.join(". "))
     }
 
     /// How many bytes it reads from the store. [`Plan::replay`] reports as many.

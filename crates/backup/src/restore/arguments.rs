@@ -1,5 +1,6 @@
 //! The arguments of `rekindle restore`.
 
+use super::databases::Databases;
 use super::slots::Slots;
 use crate::archive::recover::{Choice, StoreOptions};
 use crate::time::Time;
@@ -7,7 +8,7 @@ use crate::tool::ServerOptions;
 use client::access::{Access, SentinelAccess};
 
 /// Brings back the data of an archive, a backup or an append-only file, into a directory or into running servers.
-#[derive(clap::Parser, Debug)]
+#[derive(clap::Parser, Clone, Debug)]
 #[command(name = "rekindle restore", version)]
 pub struct Options {
     /// An archive (a directory or s3://BUCKET/PREFIX), an RDB or AOF file, a data directory, an appendonlydir, a manifest, or the directory of a
@@ -20,18 +21,26 @@ pub struct Options {
     /// seconds. An archive stops at exactly that time, and an append-only file at the end of that second. The default is the latest moment.
     #[arg(long, value_name = "TIME", value_parser = Time::parse)]
     pub(super) to: Option<Time>,
+    /// Take an archive's latest data although it may be the wrong one: it is empty or half-restored, or it lacks writes that
+    /// --replace deletes.
+    #[arg(long, conflicts_with_all = ["to", "before"])]
+    pub(super) latest: bool,
     /// The directory to write dump.rdb into, or the redis:// or rediss:// URI of a server, a sentinel or a node of a cluster.
     #[arg(long, value_name = "DIR|URI", default_value = "restored")]
     pub(super) into: String,
     /// Restore into the running group of REKINDLE_GROUP.
     #[arg(long, conflicts_with = "into")]
     pub(super) into_group: bool,
-    /// Delete what the running target has first: all keys and functions, or only the keys of --keys and --slots.
+    /// Delete what the running target has first: all keys and functions, or only the keys of --keys, --db and --slots.
     #[arg(long)]
     pub(super) replace: bool,
     /// Bring back only the keys that match this glob-style pattern, and no functions.
     #[arg(long, value_name = "PATTERN")]
     pub(super) keys: Option<String>,
+    /// Bring back only the keys of these databases, such as 0 or 0,3, and no functions. A running target needs this if --keys
+    /// matches in several databases, where `all` chooses them all.
+    #[arg(long, value_name = "NUMBERS", value_parser = Databases::parse)]
+    pub(super) db: Option<Databases>,
     /// Bring back only the keys of these hash slots, such as 0-5460,6000. No other slot is touched, and only a shard
     /// without functions gets the source's.
     #[arg(long, value_name = "RANGES", value_parser = Slots::parse)]
@@ -49,7 +58,7 @@ pub struct Options {
     /// Leave those users and options out. For a running target this is the default.
     #[arg(long, conflicts_with = "with_shared")]
     pub(super) without_shared: bool,
-    /// Restore a cluster's backup or archive although it lacks some slots.
+    /// Restore a source although it lacks some of a cluster's slots. With --replace, the target loses its keys in those slots.
     #[arg(long, conflicts_with = "slots")]
     pub(super) allow_missing_slots: bool,
     #[command(flatten)]
@@ -62,19 +71,35 @@ pub struct Options {
     pub(super) access: Access,
     #[command(flatten)]
     pub(super) sentinels: SentinelAccess,
+    /// Let applications use a Rekindle target while all its data is restored. They see the keys arrive one by one.
+    #[arg(long)]
+    pub(super) no_lock: bool,
     /// Give up when the target takes no writes for this many seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86400))]
     pub(super) timeout: u64,
 }
 
 impl Options {
-    /// The pattern of the keys that the restore covers within its slots. `None` if it covers all keys and functions.
+    /// The pattern of the keys that the restore covers within its slots and databases. `None` if it covers all keys and
+    /// functions.
     pub(super) fn pattern(&self) -> Option<&str> {
-        match (&self.keys, &self.slots) {
-            (Some(pattern), _) => Some(pattern),
-            (None, Some(_)) => Some("*"),
-            (None, None) => None,
-        }
+        let is_confined = self.slots.is_some() || self.some_databases().is_some();
+        self.keys.as_deref().or(is_confined.then_some("*"))
+    }
+
+    /// The choice of `--db`, unless that is all databases.
+    pub(super) fn some_databases(&self) -> Option<&Databases> {
+        self.db.as_ref().filter(|chosen| **chosen != Databases::All)
+    }
+
+    /// Whether keys are deleted in all slots, on the assumption that the source has them all.
+    pub(super) fn replaces_all_slots(&self) -> bool {
+        self.replace && self.slots.is_none() && !self.allow_missing_slots
+    }
+
+    /// Whether the command line says which moment it wants, and does not just leave that to the default.
+    pub(super) fn names_moment(&self) -> bool {
+        self.to.is_some() || self.choice.names_write() || self.latest
     }
 }
 
@@ -84,6 +109,11 @@ pub fn complete(options: &mut Options) -> Result<(), String> {
             "--into-group needs REKINDLE_GROUP: set it to the directory NAME/admin that rekindle init has written"
                 .into(),
         );
+    }
+    if let Some(Databases::Only(numbers)) = &options.db
+        && let Some(last) = numbers.last().filter(|last| **last >= options.server.databases as usize)
+    {
+        return Err(format!("--db names the database {last}. If the source has so many, say that with --databases"));
     }
     options.source = client::KnownGroup::archive_or(options.given_source.as_deref())?;
     Ok(())

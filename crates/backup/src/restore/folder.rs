@@ -4,6 +4,7 @@
 //! users and options go back in time too, so they are kept only if the operator says so.
 
 use super::arguments::{Options, warn_of_no_keys};
+use super::databases::KeyCounts;
 use super::error::RestoreError;
 use super::part::{Extras, LoadedPart, report_expired};
 use super::source::Source;
@@ -33,10 +34,11 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     }
     let path = folder.join("dump.rdb");
     // A server would load an append-only file there instead of the restored data.
-    let taken = [path.clone(), folder.join("appendonlydir"), folder.join("appendonly.aof")];
-    if let Some(taken) = taken.into_iter().find(|path| path.exists()) {
-        return Err(ToolError::Exists(taken).into());
-    }
+    let refuse_data = || {
+        let taken = [path.clone(), folder.join("appendonlydir"), folder.join("appendonly.aof")];
+        taken.into_iter().find(|path| path.exists()).map_or(Ok(()), |taken| Err(ToolError::Exists(taken)))
+    };
+    refuse_data()?;
     let source = Source::open(options)?;
     if options.dry_run {
         source.print_plan(options)?;
@@ -50,6 +52,8 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
     }
     let (data, expired) = read(&source, options)?;
     let (keys, keeps_shared) = (data.keys(), keeps_shared(&data.extras, options)?);
+    let mut counts = KeyCounts::default();
+    counts.extend(data.counts());
     let server = serve(data, options)?;
     let mut base = Base::new(server.engine(), true, None);
     base.options.is_aof_base = false;
@@ -59,21 +63,29 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
         base.options.shared = None;
     }
     RealDisk.create_dir(folder).map_err(file_error(folder))?;
-    remove_voter_files(folder)?;
     let bar = ProgressBar::new_spinner().with_message(format!("Writing {}", path.display()));
     bar.enable_steady_tick(Duration::from_millis(200));
-    let written = write_whole(&path, |file| base.write(file).map_err(io::Error::other).map_err(file_error(&path)));
+    let written = write_whole(&path, |file| {
+        base.write(file).map_err(io::Error::other).map_err(file_error(&path))?;
+        // A server or another restore may have written there since this one began.
+        refuse_data()?;
+        bar.suspend(|| remove_voter_files(folder))
+    });
     bar.finish_and_clear();
     written?;
     // The process is about to end, which is quicker than freeing each key.
     std::mem::forget(server);
     let (file, dir) = (shell_word(&path.to_string_lossy()), shell_word(&folder.to_string_lossy()));
+    println!("Written: {counts}");
     println!("Restored {} to {}. To serve them: rekindle server --dir {dir}", counted(keys, "key"), path.display());
     report_expired(expired);
     let target = if client::has_group() { "--into-group" } else { "--into redis://HOST:PORT" };
     let mut command = format!("rekindle restore {file} {target} --replace");
     if let Some(slots) = &options.slots {
         command += &format!(" --slots {slots}");
+    }
+    if let Some(databases) = &options.db {
+        command += &format!(" --db {databases}");
     }
     match &options.keys {
         _ if keys == 0 => warn_of_no_keys(options),
@@ -82,6 +94,9 @@ pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
             println!("To replace these keys in a running group or cluster: {command} --keys={}", shell_word(pattern));
         }
         None if options.slots.is_some() => println!("To replace these slots in a running cluster: {command}"),
+        None if options.some_databases().is_some() => {
+            println!("To replace these databases in a running group: {command}")
+        }
         None => println!("To replace the data of a running group or cluster: {command}"),
     }
     Ok(())

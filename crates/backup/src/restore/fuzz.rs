@@ -1,7 +1,8 @@
-//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, `--slots`, the record in a base, the target's replies,
+//! Fuzzes what a restore parses itself: `nodes.json`, `--to`, `--slots`, `--db`, the record in a base, the target's replies,
 //! a store's errors, and the framing of a snapshot. The target `doctor` has the discovery.
 
 use super::cluster_backup;
+use super::databases::Databases;
 use super::live::marker;
 use super::live::position::StreamEnd;
 use super::slots::Slots;
@@ -22,6 +23,9 @@ pub fn fuzz_restore(data: &[u8]) {
     }
     if let Ok(slots) = Slots::parse(&text) {
         assert_eq!(Slots::parse(&slots.to_string()), Ok(slots));
+    }
+    if let Ok(databases) = Databases::parse(&text) {
+        assert_eq!(Databases::parse(&databases.to_string()), Ok(databases));
     }
     _ = crate::archive::warnings::forks_in(&text);
     crate::archive::fuzz_failure(&text);

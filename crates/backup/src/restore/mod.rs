@@ -12,6 +12,7 @@
 //! | part | owns |
 //! |---|---|
 //! | `slots.rs` | the slots that `--slots` chooses |
+//! | `databases.rs` | the databases that `--db` chooses, and their counts of keys |
 //! | `arguments.rs` | the command's arguments |
 //! | `cluster_backup.rs` | the folder of a cluster's backup, and its `nodes.json` |
 //! | `error/` | why a restore fails, and why a running target does not take the data |
@@ -24,6 +25,7 @@
 
 mod arguments;
 mod cluster_backup;
+mod databases;
 mod error;
 mod files;
 mod folder;

@@ -1,5 +1,6 @@
 //! The data of one shard in memory, and what a restore does to it: choosing keys, moving expiries, and joining shards.
 
+use super::databases::Databases;
 use super::error::RestoreError;
 use base::glob::glob_matches;
 use base::slots::{SLOTS, SlotSet, slot_of};
@@ -8,7 +9,8 @@ use engine::rdb::Loaded;
 use engine::scripts::LoadedLibraries;
 use keyspace::hash::FIELD_EXPIRY_MAX;
 use keyspace::{Db, Entry, EntryRef, Keyspace, ValueRef};
-use shared::{Kind, Table};
+use options::values::MigrationLock;
+use shared::{Key, Kind, Table};
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 
@@ -22,6 +24,8 @@ pub struct LoadedPart {
     pub extras: Extras,
     /// The slots that this part covers.
     pub slots: SlotSet,
+    /// The slots in which the shard had keys, before any were left out.
+    pub occupied: SlotSet,
     /// When a server had this data, Unix milliseconds. The expiries are relative to it.
     moment_ms: i64,
 }
@@ -45,6 +49,20 @@ fn edit<T>(db: &mut Db, mut choose: impl FnMut(EntryRef<'_>) -> Option<T>, mut a
             return;
         }
     }
+}
+
+fn occupied_slots(keyspace: &Keyspace) -> SlotSet {
+    let mut occupied = SlotSet::EMPTY;
+    for db in keyspace.iter() {
+        let mut cursor = 0;
+        while occupied.len() < SLOTS {
+            cursor = db.scan(cursor, PAGE_KEYS, |entry| _ = occupied.insert(slot_of(entry.key())));
+            if cursor == 0 {
+                break;
+            }
+        }
+    }
+    occupied
 }
 
 /// When the key is gone by itself: at its own expiry, or with the last field of a hash in which all fields expire.
@@ -85,7 +103,10 @@ fn postponed(entry: EntryRef<'_>, shift_ms: i64) -> Option<Entry> {
 impl LoadedPart {
     /// Takes the keys of these slots that match the pattern. With a pattern it takes no functions.
     pub fn select(data: Loaded, slots: &SlotSet, pattern: Option<&str>, moment_ms: i64) -> Self {
-        let Loaded { mut keyspace, functions, shared, .. } = data;
+        let Loaded { mut keyspace, functions, mut shared, .. } = data;
+        let occupied = occupied_slots(&keyspace);
+        // The lock describes the target's data, so the source has no say in it.
+        shared.forget(&Key::new(Kind::Option, MigrationLock::OPTION.as_bytes()));
         if slots.len() < SLOTS || pattern.is_some() {
             let is_wanted =
                 |key: &[u8]| slots.contains(slot_of(key)) && pattern.is_none_or(|pattern| matches(pattern, key));
@@ -99,7 +120,15 @@ impl LoadedPart {
         }
         let texts = if pattern.is_none() { functions.texts() } else { Vec::new() };
         let libraries = texts.into_iter().map(|text| (library_name(&text).to_vec(), text)).collect();
-        Self { keyspace, extras: Extras { libraries, shared }, slots: slots.clone(), moment_ms }
+        Self { keyspace, extras: Extras { libraries, shared }, slots: slots.clone(), occupied, moment_ms }
+    }
+
+    /// Leaves out the keys of all other databases, and the functions.
+    pub fn confine(&mut self, chosen: &Databases) {
+        for (_, db) in self.keyspace.iter_mut().enumerate().filter(|(number, _)| !chosen.contains(*number)) {
+            edit(db, |entry| Some(entry.key().to_vec()), |db, key| _ = db.remove(&key));
+        }
+        self.extras.libraries.clear();
     }
 
     /// Removes the markers of unfinished restores, and returns whether there was one. A restored marker would tie later
@@ -113,6 +142,11 @@ impl LoadedPart {
 
     pub fn keys(&self) -> u64 {
         self.keyspace.iter().map(|db| db.len() as u64).sum()
+    }
+
+    /// Each database with its number of keys.
+    pub fn counts(&self) -> impl Iterator<Item = (usize, u64)> {
+        self.keyspace.iter().map(|db| db.len() as u64).enumerate()
     }
 
     /// Whether a key or a field may have an expiry.

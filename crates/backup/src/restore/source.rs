@@ -90,7 +90,7 @@ impl Source {
         if is_in_ms {
             eprintln!("Warning: --to: {}", BadTime::Milliseconds);
         }
-        if options.choice.is_given() {
+        if options.choice.is_given() || options.latest {
             return Err(RestoreError::Usage("the source is no archive, so only --to can choose the moment".into()));
         }
         let source = Path::new(&options.source);
@@ -148,7 +148,18 @@ impl Source {
         if let Some(pattern) = &options.keys {
             println!("Would take only the keys that match {}", base::text::quoted(pattern.as_bytes()));
         }
+        if let Some(databases) = options.some_databases() {
+            println!("Would take only the keys of the databases {databases}");
+        }
         Ok(())
+    }
+
+    /// The options that restore an archive's other chains, if the command line has left the choice to the default.
+    pub fn other_chains(&self, options: &Options) -> Option<String> {
+        match self {
+            Self::Archive(plan) if !options.names_moment() && !options.choice.is_given() => plan.ended_chains(),
+            Self::Archive(_) | Self::Files(_) | Self::ClusterBackup(..) => None,
+        }
     }
 
     /// Reads each shard, and passes the keys that the options choose to `take`. If two shards have a key, the later
@@ -158,13 +169,22 @@ impl Source {
         options: &Options,
         take: &mut dyn FnMut(LoadedPart) -> Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
+        let replaces_by_default = options.replace && !options.names_moment() && matches!(self, Self::Archive(_));
+        let mut has_keys = false;
         let mut give = |replayer: Replayer, slots: Option<&SlotSet>, moment_ms| {
             let mut slots = slots.cloned().unwrap_or_else(|| (0..SLOTS as Slot).collect());
             if let Some(chosen) = &options.slots {
                 slots = chosen.among(&slots);
             }
             let mut part = LoadedPart::select(replayer.finish(), &slots, options.keys.as_deref(), moment_ms);
+            has_keys |= !part.occupied.is_empty();
+            if let Some(databases) = options.some_databases() {
+                part.confine(databases);
+            }
             if part.remove_markers() {
+                if replaces_by_default {
+                    return Err(RestoreError::UnfinishedLatest);
+                }
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));
             }
@@ -173,6 +193,7 @@ impl Source {
         match self {
             Self::Files(path) => {
                 let (replayer, moment_ms) = files::load(path, options)?;
+                refuse_one_shard(&replayer, options)?;
                 give(replayer, None, moment_ms)
             }
             Self::ClusterBackup(folder, shards) => shards.iter().try_for_each(|shard| {
@@ -190,10 +211,20 @@ impl Source {
                     });
                     if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
                 })?;
-                outcome
+                outcome?;
+
+                let other_chains = if has_keys { None } else { self.other_chains(options) };
+                other_chains.map_or(Ok(()), |chains| Err(RestoreError::EmptyLatest(chains)))
             }
         }
     }
+}
+
+/// Refuses to replace all slots by a file whose commit quorum has had only some of them.
+fn refuse_one_shard(replayer: &Replayer, options: &Options) -> Result<(), RestoreError> {
+    let Some(own) = partial_slots(replayer).filter(|_| options.replaces_all_slots()) else { return Ok(()) };
+    let others = (0..SLOTS as Slot).filter(|slot| !own.contains(*slot)).collect();
+    Err(RestoreError::PartOfCluster(slot_ranges(&others)))
 }
 
 fn chosen_slots(options: &Options) -> Option<&SlotSet> {

@@ -41,6 +41,37 @@ pub enum LiveError {
     /// An interrupted restore with `--replace` may not have deleted all that it had to.
     #[error("the target has an unfinished restore with --replace. Repeat it with --replace")]
     ReplaceUnfinished,
+    /// The lock of an interrupted restore has been lifted.
+    #[error(
+        "the target has an unfinished restore, but is not locked, so clients may have written since. Nothing was changed. \
+         --replace deletes their writes, and restores all data"
+    )]
+    Unguarded,
+    /// The target is locked by a restore whose moment is unknown. The relative time of `--to` now means this moment.
+    #[error(
+        "the target has an unfinished restore that does not tell its moment to this command, and a time that counts from now \
+         would take a later one. Nothing was changed. Give --to the date and time that the first run has printed. Now it means {0}"
+    )]
+    UnknownMoment(String),
+    /// This server is locked by `rekindle migrate`.
+    #[error(
+        "{0} has an unfinished copy by rekindle migrate. Finish the move, or give it up with CONFIG SET migration-lock no"
+    )]
+    Migrating(Address),
+    /// This server is locked by a whole restore, and this one is partial.
+    #[error(
+        "{0} has an unfinished restore of all data. Repeat that one, or give it up with CONFIG SET migration-lock no"
+    )]
+    Restoring(Address),
+    /// This server refuses a command that the lock needs.
+    #[error(
+        "{0} cannot be locked against applications: {1}. The lock needs CLIENT SETNAME and CONFIG SET migration-lock restore. \
+         To restore without it, stop the applications and add --no-lock"
+    )]
+    CannotLock(Address, Failure),
+    /// Somebody has lifted the lock of this server during the restore.
+    #[error("{0} was unlocked meanwhile, so the restore may have overwritten the writes of clients")]
+    Unlocked(Address),
     /// The marker with this name is abandoned. For an archive, the pin is the moment that was being restored.
     #[error(
         "the target has the mark of a restore that stopped more than {ABANDONED_AFTER_MINUTES} minutes ago, \

@@ -6,6 +6,7 @@ use super::cluster_backup::BackupError;
 use crate::archive::recover::ArchiveError;
 use crate::tool::ToolError;
 use aof::AofError;
+use client::listing::Address;
 use live::LiveError;
 use std::path::PathBuf;
 
@@ -31,6 +32,41 @@ pub enum RestoreError {
          or from after the loss: --to chooses an earlier moment. To restore anyway, add --keys '*'"
     )]
     EmptySlots(String),
+    /// An archive's latest data has no keys. The text names the chains that have ended, and their options.
+    #[error(
+        "the archive's latest data has no keys, as after the loss of a volume, so nothing was changed. {0}. \
+         To restore the empty data anyway, add --latest"
+    )]
+    EmptyLatest(String),
+    /// An archive's latest data would replace more keys than it has. The text is that of `EmptyLatest`.
+    #[error(
+        "the archive's latest data has fewer keys than it would replace, and may be from after the loss of a volume, so \
+         nothing was changed. {0}. To restore the latest data anyway, add --latest"
+    )]
+    SmallerLatest(String),
+    /// An archive's latest data has the marker of a restore.
+    #[error(
+        "the archive's latest data is that of an unfinished restore, so nothing was changed. Choose an earlier moment with \
+         --to or --before. To restore the latest data anyway, add --latest"
+    )]
+    UnfinishedLatest,
+    /// The target is the archive's source, and its stream goes beyond the archive's end.
+    #[error(
+        "the archive ends at {end}, and {server} may have later writes, which --replace would delete for good. Nothing was \
+         changed. Let the archiver store them first, or add --latest to give them up"
+    )]
+    Unarchived { server: Address, end: String },
+    /// A single file seems to lack these ranges of slots.
+    #[error(
+        "the source seems to be only a part of a cluster, since it has no key in the slots {0}. Nothing was changed. Name \
+         its slots with --slots, or add --allow-missing-slots if --replace may delete the keys of the other slots too"
+    )]
+    PartOfCluster(String),
+    /// `--keys` matches in several databases, and `--db` is not given.
+    #[error(
+        "keys match in several databases, so nothing was changed. {counts}. Choose with --db {first}, for example, or with --db all"
+    )]
+    SeveralDatabases { counts: String, first: usize },
     /// The arguments do not fit together, for this reason.
     #[error("{0}")]
     Usage(String),

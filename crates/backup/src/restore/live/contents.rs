@@ -3,7 +3,9 @@
 use super::batch::Write;
 use super::marker::{Marker, Unfinished};
 use super::target::Target;
+use crate::restore::databases::KeyCounts;
 use crate::restore::error::live::LiveError;
+use crate::restore::part::MARKER_PREFIX;
 use base::text::quoted;
 use client::group::Primary;
 use client::listing::Address;
@@ -11,18 +13,13 @@ use client::waiting;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-/// The databases in which a primary may have keys.
-pub fn databases(primary: &Primary) -> BTreeSet<usize> {
-    primary.report.info.numbered("db").map(|(db, _)| db as usize).chain([0]).collect()
-}
-
 /// What is done with a page of keys of a database.
 pub type Visit<'a> = &'a mut dyn FnMut(&mut Target, &Address, usize, BTreeSet<Vec<u8>>) -> Result<(), LiveError>;
 
-/// Visits the keys that match, in the slots that the restore covers.
+/// Visits the keys that match, in the slots and databases that the restore covers.
 pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), LiveError> {
     for primary in target.primaries() {
-        for db in databases(&primary) {
+        for db in target.databases(&primary) {
             let mut cursor = Some(b"0".to_vec());
             while let Some(current) = cursor {
                 let keys;
@@ -37,6 +34,28 @@ pub fn scan(target: &mut Target, pattern: &str, visit: Visit) -> Result<(), Live
         }
     }
     Ok(())
+}
+
+/// How many keys match, or without a pattern how many there are.
+pub fn count(target: &mut Target, pattern: Option<&str>) -> Result<KeyCounts, LiveError> {
+    target.retry_unmoved(|target| {
+        let mut counts = KeyCounts::default();
+        let Some(pattern) = pattern else {
+            for primary in target.primaries() {
+                let info = &primary.report.info;
+                counts.extend(
+                    info.numbered("db").map(|(db, field)| (db as usize, info.part(field, "keys").parse().unwrap_or(0))),
+                );
+            }
+            return Ok(counts);
+        };
+
+        scan(target, pattern, &mut |_, _, db, keys| {
+            counts.add(db, keys.iter().filter(|key| !key.starts_with(MARKER_PREFIX.as_bytes())).count() as u64);
+            Ok(())
+        })?;
+        Ok(counts)
+    })
 }
 
 /// Fails if the target has a key that matches, or without a pattern any key or function.

@@ -2,6 +2,7 @@
 
 use super::batch::Write;
 use client::{Endpoint, Failure, Patience, Pipeline, Refusal, Session};
+use options::values::MigrationLock;
 use resp::Value;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,6 +34,8 @@ impl TargetLink {
         let run_id = session.info(&["server"])?.get("run_id").into();
         let number = |reply: Value| reply.as_int().ok_or_else(|| Refusal::new("client|id", b"the reply is no number"));
         let client_id = session.try_run("client|id", &[])?.and_then(number);
+        // Only a locked server needs the name, and the restore checks that right before it locks one.
+        _ = session.try_run("client|setname", &[MigrationLock::RESTORE_CLIENT.as_bytes()])?;
         Ok(Self { session, identity: ConnectionId { run_id, client_id } })
     }
 

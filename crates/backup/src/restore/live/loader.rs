@@ -4,6 +4,7 @@ use super::batch::Write;
 use super::marker::MarkerRenewal;
 use super::needs::DataNeeds;
 use super::target::Target;
+use crate::restore::databases::KeyCounts;
 use crate::restore::error::live::LiveError;
 use crate::restore::part::{LoadedPart, end_of};
 use crate::tool::now_ms;
@@ -25,7 +26,7 @@ pub struct Loader<'a> {
     renewal: Option<MarkerRenewal<'a>>,
     /// The slots of the shards so far.
     slots: SlotSet,
-    written: u64,
+    written: KeyCounts,
     expired: u64,
 }
 
@@ -36,13 +37,22 @@ impl<'a> Loader<'a> {
         resumes_ttl: bool,
         renewal: Option<MarkerRenewal<'a>>,
     ) -> Self {
-        let bar = client::tool::progress_bar("{wide_bar} {human_pos}/{human_len} keys {eta}", needs.keys);
+        let bar = client::tool::progress_bar("{wide_bar} {human_pos}/{human_len} keys {eta}", needs.keys.total());
         let stream_bytes_max = needs.stream_bytes_max;
-        Self { target, bar, resumes_ttl, stream_bytes_max, renewal, slots: SlotSet::EMPTY, written: 0, expired: 0 }
+        Self {
+            target,
+            bar,
+            resumes_ttl,
+            stream_bytes_max,
+            renewal,
+            slots: SlotSet::EMPTY,
+            written: KeyCounts::default(),
+            expired: 0,
+        }
     }
 
     /// How many keys it has written, and how many it has left out because they have expired since their moment.
-    pub fn finish(self) -> (u64, u64) {
+    pub fn finish(self) -> (KeyCounts, u64) {
         (self.written, self.expired)
     }
 
@@ -73,7 +83,7 @@ impl<'a> Loader<'a> {
                 let write = Write::of(entry, self.target.dialect(slot), self.stream_bytes_max);
                 bytes += write.bytes();
                 batch.push(write);
-                self.written += 1;
+                self.written.add(db, 1);
             } else {
                 self.expired += u64::from(part.has_expired_since(entry, now_ms));
                 // The key may have been moving, and then an earlier shard has written an older value.

@@ -36,6 +36,10 @@ pub struct Unfinished {
     pub version: Version,
     /// It deletes the target's data first.
     pub replaces: bool,
+    /// What a `--to` that counts from now has meant in the first run, Unix milliseconds.
+    pub to_ms: Option<i64>,
+    /// All data is written, and only the lock may be left.
+    pub is_written: bool,
 }
 
 /// A marker that was found in the target.
@@ -76,23 +80,32 @@ impl<'a> MarkerRenewal<'a> {
     }
 }
 
-fn encode(Unfinished { version, replaces }: Unfinished) -> String {
-    let mode = if replaces { "replace " } else { "" };
+fn encode(Unfinished { version, replaces, to_ms, is_written }: Unfinished) -> String {
+    let mode = [if is_written { "written " } else { "" }, if replaces { "replace " } else { "" }].concat();
+    let to = to_ms.map_or(String::new(), |to_ms| format!(" to {to_ms}"));
     let restore = match version {
         Version::Bytes(bytes) => format!("{mode}bytes {bytes}"),
         Version::Moment(Pin::Time(unix_ms)) => format!("{mode}moment {unix_ms}"),
         Version::Moment(Pin::Cut(unix_ms)) => format!("{mode}cut {unix_ms}"),
         Version::Moment(Pin::Before(write)) => format!("{mode}before {} {}", write.id, write.offset),
     };
-    format!("{restore} at {}", now_ms())
+    format!("{restore}{to} at {}", now_ms())
+}
+
+/// Splits off the time that follows `word` at the end of the text, if the text has that word.
+fn split_time<'a>(text: &'a str, word: &str) -> Option<(&'a str, Option<i64>)> {
+    match text.rsplit_once(word) {
+        Some((text, unix_ms)) => Some((text, Some(unix_ms.parse().ok()?))),
+        None => Some((text, None)),
+    }
 }
 
 pub fn decode(value: &[u8]) -> Option<FoundMarker> {
     let text = std::str::from_utf8(value).ok()?;
-    let (text, active_ms) = match text.rsplit_once(" at ") {
-        Some((text, unix_ms)) => (text, Some(unix_ms.parse().ok()?)),
-        None => (text, None),
-    };
+    let (text, active_ms) = split_time(text, " at ")?;
+    let (text, to_ms) = split_time(text, " to ")?;
+    let is_written = text.starts_with("written ");
+    let text = text.trim_start_matches("written ");
     let rest = text.strip_prefix("replace ");
     let version = match rest.unwrap_or(text).split_once(' ')? {
         ("bytes", bytes) => Version::Bytes(bytes.parse().ok()?),
@@ -105,16 +118,19 @@ pub fn decode(value: &[u8]) -> Option<FoundMarker> {
         }
         _ => return None,
     };
-    Some(FoundMarker { restore: Unfinished { version, replaces: rest.is_some() }, active_ms })
+    Some(FoundMarker { restore: Unfinished { version, replaces: rest.is_some(), to_ms, is_written }, active_ms })
 }
 
 impl Marker {
     pub fn of(options: &Options) -> Self {
         let source = std::fs::canonicalize(&options.source).unwrap_or_else(|_| options.source.as_str().into());
-        let request = (source, options.to.map(|to| to.unix_ms), &options.choice, &options.keys);
+        // A time that counts from now is the same request in each run, although it names a later moment.
+        let to = options.to.map(|to| to.ago_ms.map_or(to.unix_ms, i64::saturating_neg));
+        let request = (source, to, &options.choice, &options.keys);
+        let databases = options.some_databases().map(|chosen| format!(" {chosen}")).unwrap_or_default();
         let slots = options.slots.as_ref().map(Slots::to_string).unwrap_or_default();
         let tag = options.slots.as_ref().map(Slots::tag).unwrap_or_default();
-        let digest = Sha256::digest(format!("{request:?}{slots}"));
+        let digest = Sha256::digest(format!("{request:?}{slots}{databases}"));
         let hex: String = digest[..8].iter().map(|byte| format!("{byte:02x}")).collect();
         Self { key: format!("{MARKER_PREFIX}{hex}{tag}").into_bytes() }
     }
@@ -173,19 +189,21 @@ impl Marker {
         Ok(())
     }
 
-    /// Deletes the marker. Fails if the marker is gone, because whoever has deleted it has most likely deleted restored
-    /// keys too.
-    pub fn remove(&self, target: &mut Target) -> Result<(), LiveError> {
+    /// Fails if the marker is gone, because whoever has deleted it has most likely deleted restored keys too.
+    pub fn require(&self, target: &mut Target) -> Result<(), LiveError> {
         // Renaming a key to itself changes nothing, is an error if it is missing, and follows a moving slot as every
         // write does.
         match target.write(0, vec![Write::command("RENAME", &self.key, &[&self.key])]) {
             Err(LiveError::KeyRefused(server, .., refusal)) if refusal.text.contains("no such key") => {
-                return Err(LiveError::Flushed(server));
+                Err(LiveError::Flushed(server))
             }
             // A service may forbid `RENAME`.
-            Err(LiveError::KeyRefused(..)) => {}
-            outcome => outcome?,
+            Err(LiveError::KeyRefused(..)) => Ok(()),
+            outcome => outcome,
         }
+    }
+
+    pub fn remove(&self, target: &mut Target) -> Result<(), LiveError> {
         target.write(0, vec![Write::deletion(&self.key)])
     }
 }

@@ -2,9 +2,9 @@
 //! any other.
 //!
 //! ```text
-//!   find the primaries ─► read the source ─► check the target ─► delete ─► write ─► wait for the replicas
-//!                                                                  ▲                   │ a failover has lost writes
-//!                                                                  └───────────────────┘
+//!   find the primaries ─► read the source ─► check the target ─► lock ─► delete ─► write ─► wait for the replicas ─► unlock
+//!                                                                 ▲                            │ a failover has lost writes
+//!                                                                 └────────────────────────────┘
 //! ```
 //! Nothing is deleted before the whole source has proved readable. Several shards need not fit into memory together, so
 //! they are read twice.
@@ -21,19 +21,25 @@
 //! | `target.rs` | the primaries, and writing through redirections and failovers |
 //! | `marker.rs` | the key that marks an unfinished restore |
 //! | `contents.rs` | finding and deleting what the target has |
+//! | `lock.rs` | keeping applications away from a Rekindle target |
+//! | `beginning.rs` | continuing an interrupted restore |
 //! | `lengths.rs` | the target's limits on a request |
 //! | `rights.rs` | whether the user may run each command on each key |
 //! | `room.rs` | whether the data fits into `maxmemory` |
 //! | `needs.rs` | what the data needs of a target |
+//! | `doubts.rs` | whether the command line means all that would be deleted |
 //! | `sharing.rs` | shared users and options |
 //! | `loader.rs` | writing the keys in batches |
 
 mod batch;
+mod beginning;
 pub(super) mod contents;
+mod doubts;
 mod evictions;
 mod lengths;
 mod link;
 mod loader;
+mod lock;
 pub(super) mod marker;
 mod needs;
 pub(super) mod position;
@@ -44,6 +50,7 @@ mod target;
 mod versions;
 
 use super::arguments::{Options, warn_of_no_keys};
+use super::databases::KeyCounts;
 use super::error::RestoreError;
 use super::error::live::LiveError;
 use super::part::{LoadedPart, report_expired};
@@ -51,11 +58,12 @@ use super::source::{Source, Version};
 use crate::archive::recover::Pin;
 use base::rights::Role;
 use base::slots::SLOTS;
+use beginning::{Beginning, Mode};
 use client::group::Primary;
 use client::tool::counted;
 use contents::Deletion;
 use loader::Loader;
-use marker::{FoundMarker, Marker, MarkerRenewal, Unfinished};
+use marker::{Marker, MarkerRenewal, Unfinished};
 use needs::DataNeeds;
 use sharing::SharedChanges;
 use std::time::Duration;
@@ -67,95 +75,128 @@ const ATTEMPTS_MAX: usize = 5;
 const DISCOVERY_WAIT: Duration = Duration::from_secs(5);
 
 pub fn restore(options: &Options) -> Result<(), RestoreError> {
-    let mut source = Source::open(options)?;
-    let (mut target, marker) = (connect(options)?, Marker::of(options));
-    let found = marker.read(&mut target)?;
-    if let Some(found) = found {
-        refuse_abandoned(found, &marker, &source, options)?;
-    }
-    let unfinished = found.map(|found| found.restore);
-    let mode = match unfinished {
-        _ if options.replace => Mode::Replace,
-        Some(_) => Mode::Repeat,
-        None => Mode::Fill,
+    let mut options = options.clone();
+    let mut target = connect(&options)?;
+    let locks = lock::is_wanted(&target, &options)?;
+    let marker = Marker::of(&options);
+    let beginning = beginning::decide(&mut target, &marker, &mut options)?;
+    let options = &options;
+
+    let (source, mode) = match beginning {
+        Beginning::Write(source, mode) => (source, mode),
+        Beginning::Release => return release(&mut target, &marker, options),
     };
-    match (mode, unfinished) {
-        (Mode::Fill, _) => contents::require_none(&mut target, options.pattern())?,
-        (Mode::Repeat, Some(Unfinished { replaces: true, .. })) => return Err(LiveError::ReplaceUnfinished.into()),
-        (Mode::Repeat | Mode::Replace, Some(Unfinished { version: Version::Moment(pin), .. })) => {
-            println!("The target has an unfinished restore, so this one takes the same moment: {pin}");
-            // The archive has grown since. If it is the target's own, its latest moment has the unfinished restore.
-            if source.version()? != Version::Moment(pin) {
-                source = Source::archive_at(pin, options).inspect_err(|_| {
-                    eprintln!(
-                        "That moment cannot be restored now. To begin anew, delete the key {} and use --replace.",
-                        marker.name()
-                    );
-                })?;
-            }
-        }
-        (Mode::Repeat, Some(earlier)) if earlier.version == source.version()? => {}
-        (Mode::Repeat, _) => return Err(LiveError::SourceChanged.into()),
-        (Mode::Replace, _) => {}
-    }
     if options.dry_run {
-        source.print_plan(options)?;
-        println!("Would {}", intent(mode, &target, options));
-        return Ok(());
+        return print_plan(&source, mode, &mut target, options);
     }
+
     let version = source.version()?;
     let (needs, only_part) = survey(&source, &mut target, options)?;
+    let doomed = count_doomed(&mut target, options)?;
+    if let Some(database) = doubts::implied_database(Some(&needs.keys), &doomed, options)? {
+        target.confine(database);
+    }
+    doubts::check_replacement(&source, &needs, &doomed, &target, options)?;
+
     target.forget_writes();
     let deletion = target.retry(|target| check(target, &needs, mode, options))?;
     let shared = plan_shared(&needs, &mut target, options)?;
-    if mode == Mode::Fill {
-        // Clients may have written while the source was read.
-        contents::require_none(&mut target, options.pattern())?;
+
+    println!("Going to {}", intent(mode, &doomed, &target, options));
+    if mode == Mode::Replace {
+        println!("To delete: {doomed}");
     }
-    println!("Going to {}", intent(mode, &target, options));
-    if let Version::Moment(pin @ (Pin::Time(_) | Pin::Before(_))) = version {
+    println!("To write: {}", needs.keys);
+    if let Some(pin) = repeatable_moment(version, options) {
         println!("To repeat exactly this restore later, name its moment: {pin}");
     }
+
+    begin(&mut target, mode, locks, options)?;
     target.forget_evictions();
-    let mut run = Run { options, deletion, source, version, only_part, needs, shared, marker, target };
-    run.repeat().inspect_err(|error| {
-        let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
-            "Raise its maxmemory with CONFIG SET maxmemory SIZE and run the same command again, \
-             or restore fewer keys with --keys"
-        } else if matches!(error, RestoreError::Live(LiveError::Flushed(_))) {
-            "Stop whatever has flushed it, and run the command again with --replace"
-        } else {
-            "Run the same command again"
-        };
-        eprintln!("The target may hold a part of the data. {advice}.");
-    })
+    let mut run = Run { options, deletion, locks, source, version, only_part, needs, shared, marker, target };
+    run.repeat().inspect_err(|error| advise(error, locks))
 }
 
-/// An old marker must not decide which data replaces what clients have written since.
-fn refuse_abandoned(
-    found: FoundMarker,
-    marker: &Marker,
-    source: &Source,
-    options: &Options,
-) -> Result<(), RestoreError> {
-    let pin = match found.restore.version {
-        Version::Moment(pin) => Some(pin),
-        Version::Bytes(_) => None,
+/// The keys that the restore would delete.
+fn count_doomed(target: &mut Target, options: &Options) -> Result<KeyCounts, LiveError> {
+    if options.replace { contents::count(target, options.pattern()) } else { Ok(KeyCounts::default()) }
+}
+
+fn print_plan(source: &Source, mode: Mode, target: &mut Target, options: &Options) -> Result<(), RestoreError> {
+    let doomed = count_doomed(target, options)?;
+    source.print_plan(options)?;
+    println!("Would {}", intent(mode, &doomed, target, options));
+    if mode == Mode::Replace {
+        println!("To delete: {doomed}");
+    }
+
+    // The plan shows how to settle this doubt, so it is no reason to fail.
+    if let Err(doubt) = doubts::check_archived(source, &doomed, target, options) {
+        eprintln!("Warning: the restore would be refused: {doubt}");
+    }
+    doubts::implied_database(None, &doomed, options).map(drop)
+}
+
+/// The option that names the moment, if there is one.
+fn repeatable_moment(version: Version, options: &Options) -> Option<Pin> {
+    match version {
+        Version::Moment(pin @ (Pin::Time(_) | Pin::Before(_))) => Some(pin),
+        Version::Moment(Pin::Cut(_)) | Version::Bytes(_) => options.to.map(|to| Pin::Time(to.unix_ms)),
+    }
+}
+
+/// Locks the target, and makes the last check. If either fails, the target is as it was.
+fn begin(target: &mut Target, mode: Mode, locks: bool, options: &Options) -> Result<(), LiveError> {
+    let was_locked = lock::is_found(target);
+    let mut outcome = if locks { lock::take(target) } else { Ok(()) };
+    if outcome.is_ok() && mode == Mode::Fill {
+        // Clients may have written while the source was read.
+        outcome = contents::require_none(target, options.pattern());
+    }
+
+    if outcome.is_err() && locks && !was_locked {
+        target.forget_writes();
+        // The server that has refused the lock refuses this too, and then the others must be open.
+        let is_open = lock::lift(target).is_ok() || target.refresh().is_ok_and(|()| !lock::is_found(target));
+        if !is_open {
+            eprintln!(
+                "The data is unchanged, but the target may be locked. Open it with CONFIG SET migration-lock no."
+            );
+        }
+    }
+    outcome
+}
+
+/// Takes the last steps of a run that was interrupted after it had written all data.
+fn release(target: &mut Target, marker: &Marker, options: &Options) -> Result<(), RestoreError> {
+    if options.dry_run {
+        println!("Would only unlock the target, since an interrupted run of this command has written all data");
+        return Ok(());
+    }
+
+    lock::lift(target)?;
+    marker.remove(target)?;
+    target.await_replicas()?;
+    println!("Restored all keys in the interrupted run of this command. The target is unlocked now.");
+    if options.with_shared {
+        eprintln!("Warning: that run has not changed its own user, {}", target.user());
+    }
+    Ok(())
+}
+
+fn advise(error: &RestoreError, locks: bool) {
+    let advice = if matches!(error, RestoreError::Live(error) if error.is_lack_of_memory()) {
+        "Raise its maxmemory with CONFIG SET maxmemory SIZE and run the same command again, \
+         or restore fewer keys with --keys"
+    } else if matches!(error, RestoreError::Live(LiveError::Flushed(_))) {
+        "Stop whatever has flushed it, and run the command again with --replace"
+    } else {
+        "Run the same command again"
     };
-    // With `--replace` the marker only chooses the moment of an archive.
-    let has_no_effect = options.replace && (pin.is_none() || source.version()? == found.restore.version);
-    if found.is_abandoned() && !has_no_effect { Err(LiveError::Abandoned(marker.name(), pin).into()) } else { Ok(()) }
-}
-
-/// What happens to the data that the target has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Mode {
-    /// The target has no data that the restore covers.
-    Fill,
-    /// An interrupted run has written the target's data, which is overwritten.
-    Repeat,
-    /// The target's data is deleted.
-    Replace,
+    eprintln!("The target may hold a part of the data. {advice}.");
+    if locks && !matches!(error, RestoreError::Live(LiveError::Unlocked(_))) {
+        eprintln!("It refuses applications until then. To give the restore up, run CONFIG SET migration-lock no.");
+    }
 }
 
 fn connect(options: &Options) -> Result<Target, RestoreError> {
@@ -166,7 +207,12 @@ fn connect(options: &Options) -> Result<Target, RestoreError> {
     if let Some(uri) = uri {
         check_uri(uri).map_err(|why| RestoreError::Usage(why.into()))?;
     }
-    Ok(Target::open(discovery, options.slots.clone(), patience)?)
+
+    let mut target = Target::open(discovery, options.slots.clone(), patience)?;
+    if let Some(databases) = &options.db {
+        target.confine(databases.clone());
+    }
+    Ok(target)
 }
 
 fn check_uri(uri: &str) -> Result<(), &'static str> {
@@ -185,21 +231,23 @@ fn check_uri(uri: &str) -> Result<(), &'static str> {
 }
 
 /// What is about to be done to the target, in words.
-fn intent(mode: Mode, target: &Target, options: &Options) -> String {
+fn intent(mode: Mode, doomed: &KeyCounts, target: &Target, options: &Options) -> String {
     let primaries = target.primaries();
     let mut place = primaries.iter().map(|primary| primary.address.bracketed()).collect::<Vec<_>>().join(", ");
     if let Some(slots) = &options.slots {
         place += &format!(" (only the slots {slots})");
+    }
+    if let Some(databases) = options.some_databases() {
+        place += &format!(" (only the databases {databases})");
     }
 
     match mode {
         Mode::Fill => format!("write to {place}"),
         Mode::Repeat => format!("repeat the unfinished restore to {place}"),
         Mode::Replace if options.keys.is_some() => format!("delete the keys that match on {place}, and write there"),
-        Mode::Replace if options.slots.is_some() => format!("delete the keys on {place}, and write there"),
+        Mode::Replace if options.pattern().is_some() => format!("delete the keys on {place}, and write there"),
         Mode::Replace => {
-            let keys = primaries.iter().map(|primary| primary.report.keys()).fold(0, u64::saturating_add);
-            format!("delete {} and all functions on {place}, and write there", counted(keys, "key"))
+            format!("delete {} and all functions on {place}, and write there", counted(doomed.total(), "key"))
         }
     }
 }
@@ -230,7 +278,7 @@ fn survey(
     })?;
     needs.extras.compile()?;
     require_keys_for_slots(source, &needs, target, options)?;
-    if needs.keys == 0 {
+    if needs.keys.total() == 0 {
         warn_of_no_keys(options);
     }
     Ok((needs, only_part))
@@ -337,6 +385,8 @@ struct Run<'a> {
     options: &'a Options,
     /// `None` without `--replace`.
     deletion: Option<Deletion<'a>>,
+    /// Whether the target is locked against applications.
+    locks: bool,
     source: Source,
     version: Version,
     only_part: Option<LoadedPart>,
@@ -346,20 +396,41 @@ struct Run<'a> {
     target: Target,
 }
 
+/// The outcome of an attempt that has written all data.
+struct Written {
+    keys: KeyCounts,
+    /// How many keys have expired since their moment.
+    expired: u64,
+    /// How many replicas lack some of the data.
+    lagging: usize,
+    has_marker: bool,
+}
+
 impl Run<'_> {
     fn repeat(&mut self) -> Result<(), RestoreError> {
+        let mut outcome = self.write();
         for _ in 1..ATTEMPTS_MAX {
-            match self.attempt() {
-                Err(RestoreError::Live(lost @ LiveError::LostWrites(_))) => eprintln!("Beginning again: {lost}"),
-                outcome => return outcome,
-            }
+            let Err(RestoreError::Live(lost @ LiveError::LostWrites(_))) = &outcome else { break };
+            eprintln!("Beginning again: {lost}");
             self.target.forget_writes();
+            outcome = self.lock_again().and_then(|()| self.write());
         }
-        self.attempt()
+
+        // Applications may write from here on, so no failure begins the restore again.
+        Ok(self.finish(outcome?)?)
+    }
+
+    /// A server that has lost its data has lost the lock too.
+    fn lock_again(&mut self) -> Result<(), RestoreError> {
+        if self.locks {
+            lock::take(&mut self.target)?;
+        }
+        Ok(())
     }
 
     fn unfinished(&self) -> Unfinished {
-        Unfinished { version: self.version, replaces: self.deletion.is_some() }
+        let to_ms = self.options.to.filter(|to| to.ago_ms.is_some()).map(|to| to.unix_ms);
+        Unfinished { version: self.version, replaces: self.deletion.is_some(), to_ms, is_written: false }
     }
 
     /// Places the marker, and deletes what is to be replaced. Returns whether the target has the marker.
@@ -382,7 +453,8 @@ impl Run<'_> {
         marker.place(target, restore)
     }
 
-    fn attempt(&mut self) -> Result<(), RestoreError> {
+    /// One attempt to give the primaries and their replicas all data.
+    fn write(&mut self) -> Result<Written, RestoreError> {
         let has_marker = self.prepare()?;
         if !has_marker {
             eprintln!(
@@ -397,21 +469,44 @@ impl Run<'_> {
             Some(part) => loader.load(part)?,
             None => self.source.read(options, &mut |mut part| Ok(loader.load(&mut part)?))?,
         }
-        let (written, expired) = loader.finish();
+        let (keys, expired) = loader.finish();
         self.shared.apply(target)?;
         // The marker may be on another shard than the last keys, so it goes only when those are safe.
         let lagging = target.await_replicas()?;
         target.check_evictions()?;
         if has_marker {
-            self.marker.remove(&mut self.target)?;
-            if lagging == 0 {
-                self.target.await_replicas()?;
-            }
+            self.marker.require(&mut self.target)?;
         }
+        if self.locks {
+            lock::require(&self.target)?;
+        }
+        Ok(Written { keys, expired, lagging, has_marker })
+    }
+
+    /// Opens the target to applications.
+    fn finish(&mut self, Written { keys, expired, lagging, has_marker }: Written) -> Result<(), LiveError> {
+        if self.locks {
+            // The shards open one after another. A later run must not write to those that are open.
+            let written = Unfinished { is_written: true, ..self.unfinished() };
+            match self.marker.place(&mut self.target, written) {
+                // The last key may have filled the target, which is no reason to keep it locked.
+                Err(error) if error.is_lack_of_memory() => {}
+                outcome => _ = outcome?,
+            }
+            lock::lift(&mut self.target)?;
+        }
+        if has_marker {
+            self.marker.remove(&mut self.target)?;
+        }
+        if lagging == 0 {
+            self.target.await_replicas()?;
+        }
+
         self.shared.apply_own_user(&mut self.target)?;
-        println!("Restored {}.", counted(written, "key"));
+        println!("Written: {keys}");
+        println!("Restored {}.", counted(keys.total(), "key"));
         report_expired(expired);
-        if options.slots.is_some() {
+        if self.options.slots.is_some() {
             warn_of_missing_functions(&self.target);
         }
         if lagging > 0 {

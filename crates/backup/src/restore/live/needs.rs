@@ -6,6 +6,7 @@ use super::rights::Commands;
 use super::room::Weights;
 use super::target::Target;
 use super::versions::is_at_least;
+use crate::restore::databases::KeyCounts;
 use crate::restore::error::RestoreError;
 use crate::restore::error::live::LiveError;
 use crate::restore::part::{Extras, LoadedPart, end_of};
@@ -16,14 +17,15 @@ use client::Failure;
 use keyspace::{EntryRef, StrRef};
 use options::values::RdbDialect;
 use resp::Value;
-use std::collections::BTreeSet;
 
 /// What the first reading of the shards has found, for the checks of the target.
 #[derive(Debug, Default)]
 pub struct DataNeeds {
-    pub keys: u64,
+    pub keys: KeyCounts,
     /// The slots that have any of those keys.
     pub slots: SlotSet,
+    /// The slots in which the source has keys, whether they are chosen or not.
+    pub occupied: SlotSet,
     pub extras: Extras,
     /// A larger stream is written in commands.
     pub stream_bytes_max: usize,
@@ -31,7 +33,6 @@ pub struct DataNeeds {
     pub commands: Commands,
     pub longest: Lengths,
     pub weights: Weights,
-    databases: BTreeSet<usize>,
     has_expiring_fields: bool,
     has_newer_streams: bool,
 }
@@ -44,10 +45,10 @@ impl DataNeeds {
 
     /// With `resumes_ttl`, keys that have expired since their moment are written too.
     pub fn add(&mut self, part: &LoadedPart, resumes_ttl: bool) -> Result<(), RestoreError> {
-        self.keys += part.keys();
+        self.keys.extend(part.counts());
+        self.occupied.extend(part.occupied.iter());
         let now_ms = now_ms();
-        for (number, db) in part.keyspace.iter().enumerate().filter(|(_, db)| !db.is_empty()) {
-            self.databases.insert(number);
+        for db in part.keyspace.iter() {
             db.scan(0, usize::MAX, |entry| {
                 self.slots.insert(slot_of(entry.key()));
                 if resumes_ttl || end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
@@ -101,8 +102,8 @@ impl DataNeeds {
                     return Err(lacks(format!("support for {what}")));
                 }
             }
-            for db in &self.databases {
-                match target.ask(&primary.address, |link| link.session.select(*db)) {
+            for db in self.keys.databases() {
+                match target.ask(&primary.address, |link| link.session.select(db)) {
                     Err(LiveError::Refused(_, Failure::Refused(refusal))) if refusal.missing_rule().is_none() => {
                         return Err(lacks(format!("database {db}, in which the source has keys")));
                     }

@@ -84,7 +84,7 @@ pub fn check_commands(target: &mut Target, commands: &Commands, deletion: Option
     if scans {
         require(target, "scan", &[FILLER])?;
         for primary in target.primaries() {
-            for db in contents::databases(&primary) {
+            for db in target.databases(&primary) {
                 target.ask(&primary.address, |link| link.session.select(db))?;
             }
         }

@@ -5,17 +5,18 @@ use super::evictions::Evictions;
 use super::link::{ConnectionId, TargetLink};
 use super::position::StreamEnd;
 use super::versions::dialect_of;
+use crate::restore::databases::Databases;
 use crate::restore::error::live::LiveError;
 use crate::restore::slots::Slots;
 use base::slots::Slot;
 use client::group::{Layout, Primary};
 use client::listing::Address;
 use client::reply::Redirection;
-use client::topology::{Discovery, Role, Standing, Topology};
+use client::topology::{Discovery, Node, Role, Standing, Topology};
 use client::waiting::Pause;
 use client::{Admission, Failure, Info, Refusal, waiting};
 use options::values::RdbDialect;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 /// The time between two looks at the target.
@@ -40,6 +41,8 @@ pub struct Target {
     layout: Layout,
     /// The slots that the restore is confined to.
     slots: Option<Slots>,
+    /// The databases that the restore is confined to.
+    databases: Databases,
     /// The form of payloads that each primary of the layout reads.
     dialects: Vec<RdbDialect>,
     /// Something suggests that the layout has changed.
@@ -122,6 +125,7 @@ impl Target {
             topology,
             layout,
             slots,
+            databases: Databases::All,
             dialects,
             is_stale: false,
             links,
@@ -161,6 +165,22 @@ impl Target {
 
     pub fn slots(&self) -> Option<&Slots> {
         self.slots.as_ref()
+    }
+
+    /// The databases that the restore covers, and in which a primary may have keys.
+    pub fn databases(&self, primary: &Primary) -> BTreeSet<usize> {
+        let used = primary.report.info.numbered("db").map(|(db, _)| db as usize).chain([0]);
+        used.filter(|db| self.databases.contains(*db)).collect()
+    }
+
+    /// From now on, no key of another database is looked at or deleted.
+    pub fn confine(&mut self, databases: Databases) {
+        self.databases = databases;
+    }
+
+    /// All servers and sentinels.
+    pub fn nodes(&self) -> &[Node] {
+        &self.topology.nodes
     }
 
     /// Whether the primary at this position of the layout has a slot that the restore covers.
