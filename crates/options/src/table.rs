@@ -705,8 +705,8 @@ options! {
     /// Whether the group should have an archiver, so that its health and its alerts report a missing one. `rekindle group found` sets it
     /// for a group with `--archive`.
     archive_expected: bool = false, "archive-expected", Live, Works(Replication), marks [Own, Shared];
-    /// Whether only `rekindle migrate` may write. That tool sets it while it copies into a group, since it would undo other writes.
-    /// With `restore`, only `rekindle restore` may read or write keys. That value always reaches the replicas and the data files.
+    /// Which tool keeps other clients away from data that it has only partly written. With `yes` only `rekindle migrate` may write,
+    /// and with `restore`, which always reaches the replicas and the data files, only `rekindle restore` may use keys.
     migration_lock: MigrationLock = MigrationLock::No, "migration-lock", Live, Works(Replication), marks [Own, Shared];
     /// How many servers vote in a commit quorum, where the primary replies only once a majority of them has the data; 0 replicates
     /// asynchronously. Once a group exists, only `CONFIG SET` on its primary changes the number.

@@ -109,6 +109,24 @@ fn the_latest_data_does_not_replace_writes_that_a_stopped_archiver_has_missed() 
 }
 
 #[test]
+fn a_cluster_takes_its_own_latest_data_only_while_it_is_archived() {
+    let nodes = Nodes::form(Product::Ours, &[], &[]);
+    for (at, key) in KEYS.iter().enumerate() {
+        ok(&nodes[at], &format!("SET {key} 1"));
+    }
+    let mut archive = Archive::of(&nodes[0], &[]);
+    let backup = source_of(&archive);
+    wait_until(PATIENCE, || backup.start(&backup.folder.file("all"), &["--dry-run"]).finish().0.success());
+    nodes.all.iter().for_each(await_archive);
+    backup.restore(nodes[0].port, &["--replace"], "Restored 3 keys");
+
+    archive.stop();
+    ok(&nodes[2], &format!("SET {} missed", KEYS[2]));
+    backup.is_refused(nodes[0].port, &["--replace"], "add --latest");
+    assert_eq!(nodes[2].text(&["GET", KEYS[2]]), "missed");
+}
+
+#[test]
 fn the_latest_data_replaces_nothing_while_it_is_that_of_an_unfinished_restore() {
     let (server, target) = (ours(&[]), ours(&[]));
     populate(&server, 1000, 100);

@@ -1,8 +1,9 @@
 //! Decides how a run begins: anew, or where an interrupted run of the same command has stopped.
 
+use super::contents;
+use super::lock;
 use super::marker::{FoundMarker, Marker, Unfinished};
 use super::target::Target;
-use super::{contents, lock};
 use crate::archive::recover::Pin;
 use crate::restore::arguments::Options;
 use crate::restore::error::RestoreError;

@@ -45,9 +45,7 @@ impl Core {
             MigrationLock::No => None,
             MigrationLock::Yes => flags.has(Flags::WRITE).then_some((COPYING, spec::MIGRATE_CLIENT)),
             // A restore follows slots that move, and waits for their moves to end.
-            MigrationLock::Restore
-                if self.is_cluster() && matches!(command.spec.name, "migrate" | "restore-asking") =>
-            {
+            MigrationLock::Restore if self.is_cluster() && command.flags.any(Flags::MIGRATES_KEYS | Flags::ASKING) => {
                 None
             }
             MigrationLock::Restore => {
