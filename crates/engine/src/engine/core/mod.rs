@@ -11,7 +11,7 @@ mod interface;
 mod lasting_rights;
 mod log;
 pub mod memory;
-pub(crate) mod migration_lock;
+mod migration_lock;
 mod monitor;
 mod notes;
 mod pause;
