@@ -13,7 +13,7 @@ use options::values::MigrationLock;
 use spec::Flags;
 
 const COPYING: Error = Error::fixed(
-    "ERR rekindle migrate is copying data into this group, and would undo this write. Finish the move, or give it \
+    "ERR rekindle migrate is copying data into this server, and would undo this write. Finish the move, or give it \
      up with CONFIG SET migration-lock no",
 );
 const RESTORING: Error = Error::fixed(
