@@ -5,6 +5,7 @@ mod ancestry;
 mod archives;
 mod continued;
 mod init;
+mod interruptions;
 mod messages;
 mod names;
 mod notes;

@@ -363,6 +363,17 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_released_note_keeps_its_period_and_the_time_between_two_runs() {
+        let text = include_str!("../../../../tests/fixtures/released/5c414e4a/skipped.note");
+        let note = Note::parse(1, text.as_bytes()).unwrap();
+        assert_eq!(note.keep_ms, 90 * 86_400_000);
+
+        let read: Vec<_> = note.skips.iter().map(|(from_ms, to_ms)| format!("skip {from_ms} {to_ms}")).collect();
+        let written: Vec<_> = text.lines().filter(|line| line.starts_with("skip ")).collect();
+        assert!(!written.is_empty() && read == written, "{read:?}");
+    }
+
+    #[test]
     fn a_stopped_archiver_keeps_its_retention_against_one_that_stores_another_history() {
         let note = |run, history, keep_ms| {
             let anchor = Position { id: ReplicationId::from_random([history; 20]), offset: 0 };
