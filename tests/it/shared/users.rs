@@ -98,8 +98,12 @@ fn a_local_user_loses_what_the_acl_file_gives_it_only_through_that_file_or_by_fo
             let refusal = admin.text(&crate::support::client::words(line));
             assert!(refusal.starts_with("ERR") && refusal.contains(&file), "{line}: {refusal}");
         }
-        // The files do not have this password, so no start brings it back.
+        // The files do not have this password, so no start brings it back. But other servers may have been given it too.
         admin.ok(&["ACL", "SETUSER", "app", ">brief"]);
+        if shares == "yes" {
+            assert!(admin.text(&["ACL", "SETUSER", "app", "<brief"]).contains("would not reach the other servers"));
+            admin.ok(&["SHARED", "FORCE"]);
+        }
         admin.ok(&["ACL", "SETUSER", "app", "<brief"]);
 
         write("new");

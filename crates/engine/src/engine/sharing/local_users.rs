@@ -1,7 +1,8 @@
 //! Refuses to take something from a local user that the server's files give it.
 //!
 //! Each server reads its local users from its own files. Such a change would answer OK, while the old password or right still
-//! worked on the other servers, and on this one too after its next start.
+//! worked on the other servers, and on this one too after its next start. Where other users are shared, operators expect a change
+//! to reach all servers. So there it is also refused to take what only a command has given, such as half of a password's rotation.
 
 use super::Sharing;
 use super::users::UserChange;
@@ -9,6 +10,9 @@ use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use acl::{Right, User};
 use options::UserSource;
+
+const ONLY_HERE: &str = "' is local, so this change would not reach the other servers. Its files do not grant what it would lose, so a restart \
+    of all servers removes that. Or send each server SHARED FORCE and then this command, on the same connection";
 
 impl Sharing {
     /// Fails with the first change that the files would undo, unless the client has sent `SHARED FORCE`.
@@ -19,9 +23,13 @@ impl Sharing {
 
         for (name, new) in changes.iter().filter(|(name, _)| self.is_local(name)) {
             let (Some(live), Some(written)) = (core.acl.users.find(name), self.files.user(name)) else { continue };
-            let lost = withdrawn(core.acl.users.get(live), written, new.as_ref());
+            let live = core.acl.users.get(live);
+            let lost = withdrawn(live, written, new.as_ref());
             if !lost.is_empty() {
                 return Err(refusal(name, core.config.source_of_user(name), &lost));
+            }
+            if self.shares_users() && new.as_ref().is_some_and(|new| !live.lost_in(new).is_empty()) {
+                return Err(Error::quoting("ERR The user '", name, ONLY_HERE));
             }
         }
         Ok(())
@@ -43,7 +51,8 @@ fn refusal(name: &[u8], source: UserSource, lost: &[Right]) -> Error {
     let cure = match source {
         UserSource::PasswordFile(path) if loses_only_passwords => {
             format!(
-                "Edit {path} on each machine and the user's password file in the admin directory, and then run `rekindle group restart`"
+                "First add the new password on each machine, without resetpass. Then change {path} on each machine, and the user's password \
+                 file in the admin directory, and run `rekindle group restart`. A .sha256 file takes the output of `printf %s NEW | sha256sum`"
             )
         }
         UserSource::PasswordFile(_) => {
