@@ -68,10 +68,14 @@ pub fn describe(address: &Address, stage: &Stage) -> String {
 /// Why a machine does not answer, and what to do about it.
 pub fn cause(address: &Address, failure: &Failure) -> String {
     let (machine, Address { host, port }) = (name(address), address);
-    let other_init = "Is its directory from another run of rekindle init?";
+    let other_init = "Its directory may be from another run of rekindle init";
     let why = match failure {
         Failure::Unreachable(why) => why,
-        Failure::LoginRefused => return format!("{machine} refuses the user or the password. {other_init}"),
+        Failure::LoginRefused => {
+            return format!(
+                "{machine} refuses the user or the password. {other_init}, or it has not been given a new password yet"
+            );
+        }
         Failure::NeedsLogin => return format!("{machine} demands a password. Give --user and --pass"),
         Failure::Refused(refusal) if refusal.is_for_script() => {
             return format!("{machine} is running a script. {}", client::health::script_cure(address));
