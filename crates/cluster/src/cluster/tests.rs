@@ -249,7 +249,7 @@ fn the_routes_change_before_the_keys_of_a_lost_slot_are_deleted() {
     let claim = Header { slots: (99..200).collect(), ..header('b') };
     let mut actions = bench.receive(link, &claim, &Body::Pong(Rumors::default()));
     actions.retain(|action| matches!(action, Action::Changed | Action::DropSlots(_)));
-    let lost = crate::LostSlots { all: SlotSet::from_iter([99]), unmoved: SlotSet::from_iter([99]) };
+    let lost = crate::api::LostSlots { all: SlotSet::from_iter([99]), unmoved: SlotSet::from_iter([99]) };
     assert_eq!(actions, [Action::Changed, Action::DropSlots(lost.into())]);
 }
 
