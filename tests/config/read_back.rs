@@ -88,6 +88,10 @@ fn options_and_users_survive_a_rewrite_and_a_restart() {
             for option in OPTIONS.iter().filter(|option| !is_disruptive(option.name) && !option.mutability.is_hidden())
             {
                 let value = if rng.below(3) == 0 { random_text(rng) } else { random_value(rng, option) };
+                // That lock is stored with the data, which this server loses. `it::restore::locks` has its tests.
+                if option.name == "migration-lock" && value.eq_ignore_ascii_case("restore") {
+                    continue;
+                }
                 accepted += usize::from(server.text(&["CONFIG", "SET", option.name, &value]) == "OK");
             }
             assert!(accepted > 40 && change_users(rng, &server) > 20, "seed {seed}");

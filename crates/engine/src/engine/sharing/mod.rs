@@ -232,9 +232,10 @@ impl Sharing {
             Shares::FirstUser => is_shared_user(&args[2]),
             Shares::Users => args.iter_from(2).any(is_shared_user),
             Shares::AllUsers => self.switches.users,
-            Shares::Options => {
-                args.iter_from(2).step_by(2).filter_map(options::find).any(|option| self.key_of(option).is_some())
-            }
+            Shares::Options => args.iter_from(2).step_by(2).zip(args.iter_from(3).step_by(2)).any(|(name, value)| {
+                let key = options::find(name).and_then(|option| self.key_of(option));
+                key.is_some_and(|key| self.is_on(&key.kind) || self.changes_lock_entry(value))
+            }),
             Shares::Entries => self.is_on(&Kind::Sharing),
         }
     }

@@ -15,6 +15,9 @@ pub(super) fn is_lock(key: &Key) -> bool {
     key.kind == Kind::Option && *key.name == *MigrationLock::OPTION.as_bytes()
 }
 
+/// The value of the lock's entry.
+const RESTORE: &[u8] = b"restore";
+
 fn lock_key() -> Key {
     Key::new(Kind::Option, MigrationLock::OPTION.as_bytes())
 }
@@ -28,11 +31,16 @@ impl Sharing {
 
         match next.migration_lock {
             MigrationLock::Restore => {
-                let change = (lock_key(), Some(b"restore".as_slice().into()));
+                let change = (lock_key(), Some(RESTORE.into()));
                 Ok(self.table.change(core.store.now_ms, Reach::Group, [change]).map_err(too_large)?.entries)
             }
             MigrationLock::No | MigrationLock::Yes => Ok(self.lock_removal().entries),
         }
+    }
+
+    /// Whether giving `migration-lock` this value makes or removes the lock's entry.
+    pub(super) fn changes_lock_entry(&self, value: &[u8]) -> bool {
+        value.eq_ignore_ascii_case(RESTORE) || self.table.get(&lock_key()).is_some()
     }
 
     /// The record that removes the lock's entry. It is empty if the table has no such entry.
