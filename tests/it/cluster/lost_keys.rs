@@ -19,13 +19,16 @@ fn keys_in_slot(server: &Server) -> i64 {
 
 /// Waits until a node has deleted its keys of the slot, and restores its copy of them into the cluster.
 #[track_caller]
-fn restore_from(nodes: &Nodes, at: usize, pattern: &str) {
+fn restore_from(nodes: &Nodes, at: usize) {
     nodes[at].expect_log("lost slots are saved as");
     assert_eq!(copies(&nodes[at]), ["dump.rdb.dropped-1"]);
     nodes.settle();
 
     let file = nodes[at].folder.file("dump.rdb.dropped-1");
-    expect(&format!("restore {file} --into redis://{} --keys {pattern}", nodes.address(at)), true, "");
+    let restore = format!("restore {file} --into redis://{}", nodes.address(at));
+    ok(&nodes[2], "SET {a}unrelated 1");
+    expect(&format!("{restore} --replace --slots 0-16383"), false, "Use --only-missing");
+    expect(&format!("{restore} --only-missing"), true, "Added");
 }
 
 /// Leaves the only copy of `{b}1` on node 1, which neither owns nor imports its slot.
@@ -52,7 +55,7 @@ fn a_start_saves_the_keys_of_an_abandoned_move_before_it_deletes_them() {
 
     nodes.all[1].shutdown(&["SAVE"]);
     nodes.all[1].restart();
-    restore_from(&nodes, 1, "{b}1");
+    restore_from(&nodes, 1);
     wait_until(PATIENCE, || keys_in_slot(&nodes[1]) == 0);
     assert_eq!(run(&nodes[0], "GET {b}1"), "only");
 }
@@ -69,7 +72,7 @@ fn an_atomic_move_saves_stray_keys_at_its_target_and_none_at_its_source() {
     assert_eq!(copies(&nodes[0]), [""; 0]);
 
     assert_eq!(keys_in_slot(&nodes[1]), 1);
-    restore_from(&nodes, 1, "{b}1");
+    restore_from(&nodes, 1);
     assert_eq!(run(&nodes[1], "GET {b}1"), "only");
 }
 
@@ -86,7 +89,7 @@ fn the_keys_of_a_claimed_slot_stay_until_their_copy_can_be_written() {
     assert_eq!(keys_in_slot(&nodes[0]), 2);
 
     fs::remove_dir(&obstacle).unwrap();
-    restore_from(&nodes, 0, "{b}*");
+    restore_from(&nodes, 0);
     wait_until(PATIENCE, || keys_in_slot(&nodes[0]) == 0);
     assert_eq!((run(&nodes[1], "GET {b}1"), nodes[1].int(&["HLEN", "{b}hash"])), ("only".into(), 300));
 }

@@ -174,3 +174,17 @@ fn a_file_that_appears_during_a_backup_is_not_overwritten() {
     backup.expect(false, "exists");
     assert_eq!(std::fs::read_to_string(&path).unwrap(), "precious");
 }
+
+#[test]
+fn only_missing_adds_keys_of_any_size_and_changes_none_that_the_target_has() {
+    let (source, target) = (ours(&[]), ours(&[]));
+    run(&source, &["SET lost old EX 1000", "SET kept old", "SETRANGE big 1000000 x", "SETRANGE kept-big 1000000 x"]);
+    run(&target, &["SET kept new", "SET kept-big new", "SET own 1"]);
+    let backup = Backup::of(&source);
+
+    backup.is_refused(target.port, &[], "--only-missing");
+    backup.restore(target.port, &["--only-missing"], "Added 2 keys, and left 2 as they were");
+    assert_eq!(["lost", "kept", "kept-big", "own"].map(|key| target.text(&["GET", key])), ["old", "new", "new", "1"]);
+    assert_eq!((target.int(&["STRLEN", "big"]), target.int(&["DBSIZE"])), (1_000_001, 5));
+    assert!(target.int(&["TTL", "lost"]) > 0);
+}

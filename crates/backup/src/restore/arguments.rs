@@ -34,6 +34,9 @@ pub struct Options {
     /// Delete what the running target has first: all keys and functions, or only the keys of --keys, --db and --slots.
     #[arg(long)]
     pub(super) replace: bool,
+    /// Add only the keys that the running target lacks, and no functions. Nothing is deleted or overwritten.
+    #[arg(long, conflicts_with_all = ["replace", "with_shared"])]
+    pub(super) only_missing: bool,
     /// Bring back only the keys that match this glob-style pattern, and no functions.
     #[arg(long, value_name = "PATTERN")]
     pub(super) keys: Option<String>,
@@ -83,7 +86,7 @@ impl Options {
     /// The pattern of the keys that the restore covers within its slots and databases. `None` if it covers all keys and
     /// functions.
     pub(super) fn pattern(&self) -> Option<&str> {
-        let is_confined = self.slots.is_some() || self.some_databases().is_some();
+        let is_confined = self.only_missing || self.slots.is_some() || self.some_databases().is_some();
         self.keys.as_deref().or(is_confined.then_some("*"))
     }
 

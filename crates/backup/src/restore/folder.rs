@@ -22,9 +22,12 @@ use std::path::Path;
 use std::time::Duration;
 
 pub fn restore(folder: &Path, options: &Options) -> Result<(), RestoreError> {
-    if options.replace {
+    if options.replace || options.only_missing {
         let target = if client::has_group() { "--into-group" } else { "--into redis://HOST:PORT" };
-        return Err(RestoreError::Usage(format!("--replace is for a running target: {target}")));
+        return Err(RestoreError::Usage(format!(
+            "{} is for a running target: {target}",
+            if options.replace { "--replace" } else { "--only-missing" }
+        )));
     }
     if is_like_address(&options.into) && !folder.exists() {
         return Err(RestoreError::Usage(

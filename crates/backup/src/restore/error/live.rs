@@ -33,8 +33,11 @@ pub enum LiveError {
     #[error("the target is a replica of {0}. Name that primary, if its data is to be replaced")]
     IsReplica(Address),
     /// This server has data that the restore would overwrite. The text describes that data.
-    #[error("{0} has {1}. --replace deletes what the restore covers first")]
+    #[error("{0} has {1}. --only-missing adds the keys that it lacks. --replace deletes what the restore covers first")]
     HasData(Address, String),
+    /// `--only-missing` needs one command for each key, and the target's format has no place for this key's value.
+    #[error("the target cannot take the key {:.200} in one command. Restore it with --keys, and leave out --only-missing", quoted(.0))]
+    NoPayload(Vec<u8>),
     /// The source has changed since a restore of it was interrupted.
     #[error("the target has an unfinished restore of this source, which has changed since. --replace begins anew")]
     SourceChanged,

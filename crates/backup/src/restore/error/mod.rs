@@ -44,6 +44,12 @@ pub enum RestoreError {
          nothing was changed. {0}. To restore the latest data anyway, add --latest"
     )]
     SmallerLatest(String),
+    /// `--replace` would delete far more than a node's file of dropped keys can bring back.
+    #[error(
+        "this file has only the keys that a cluster node has dropped, so nothing was changed. Use --only-missing in place of \
+         --replace, or name the keys to replace with --keys"
+    )]
+    DroppedKeys,
     /// An archive's latest data has the marker of a restore.
     #[error(
         "the archive's latest data is that of an unfinished restore, so nothing was changed. Choose an earlier moment with \

@@ -1,5 +1,5 @@
-//! Keys as the commands that write them. Each write replaces its key as a whole, so it can be sent again after any
-//! error.
+//! Keys as the commands that write them. Each write replaces its key as a whole or leaves it alone, so it can be sent again
+//! after any error.
 
 use base::slots::{Slot, slot_of};
 use client::reply::Redirection;
@@ -55,6 +55,13 @@ impl Write {
             end += command.expect("the engine writes whole commands").1;
         }
         write
+    }
+
+    /// Creates the key, unless it exists. That takes one command whatever the size, since a client may create the key at any time.
+    pub fn addition(entry: EntryRef<'_>, dialect: RdbDialect) -> Option<Self> {
+        let payload = engine::commands::dump::payload(entry, dialect).ok()?;
+        let at_ms = entry.expire_at().unwrap_or(0).to_string();
+        Some(Self::command("RESTORE", entry.key(), &[at_ms.as_bytes(), &payload, b"ABSTTL"]))
     }
 
     pub fn key(&self) -> &[u8] {

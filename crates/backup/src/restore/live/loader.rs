@@ -4,6 +4,7 @@ use super::batch::Write;
 use super::marker::MarkerRenewal;
 use super::needs::DataNeeds;
 use super::target::Target;
+use crate::restore::arguments::Options;
 use crate::restore::databases::KeyCounts;
 use crate::restore::error::live::LiveError;
 use crate::restore::part::{LoadedPart, end_of};
@@ -21,6 +22,8 @@ pub struct Loader<'a> {
     target: &'a mut Target,
     bar: ProgressBar,
     resumes_ttl: bool,
+    /// Keys that the target has stay as they are.
+    only_adds: bool,
     stream_bytes_max: usize,
     /// `None` if the target has no marker.
     renewal: Option<MarkerRenewal<'a>>,
@@ -34,7 +37,7 @@ impl<'a> Loader<'a> {
     pub fn new(
         target: &'a mut Target,
         needs: &DataNeeds,
-        resumes_ttl: bool,
+        options: &Options,
         renewal: Option<MarkerRenewal<'a>>,
     ) -> Self {
         let bar = client::tool::progress_bar("{wide_bar} {human_pos}/{human_len} keys {eta}", needs.keys.total());
@@ -42,7 +45,8 @@ impl<'a> Loader<'a> {
         Self {
             target,
             bar,
-            resumes_ttl,
+            resumes_ttl: options.resume_ttl,
+            only_adds: options.only_missing,
             stream_bytes_max,
             renewal,
             slots: SlotSet::EMPTY,
@@ -80,14 +84,19 @@ impl<'a> Loader<'a> {
         for entry in page.iter().map(Entry::view) {
             let slot = slot_of(entry.key());
             if end_of(entry).is_none_or(|at_ms| at_ms > now_ms) {
-                let write = Write::of(entry, self.target.dialect(slot), self.stream_bytes_max);
+                let dialect = self.target.dialect(slot);
+                let write = if self.only_adds {
+                    Write::addition(entry, dialect).ok_or_else(|| LiveError::NoPayload(entry.key().into()))?
+                } else {
+                    Write::of(entry, dialect, self.stream_bytes_max)
+                };
                 bytes += write.bytes();
                 batch.push(write);
                 self.written.add(db, 1);
             } else {
                 self.expired += u64::from(part.has_expired_since(entry, now_ms));
                 // The key may have been moving, and then an earlier shard has written an older value.
-                batch.extend(self.slots.contains(slot).then(|| Write::deletion(entry.key())));
+                batch.extend((self.slots.contains(slot) && !self.only_adds).then(|| Write::deletion(entry.key())));
             }
             if bytes >= BATCH_BYTES {
                 self.write(db, std::mem::take(&mut batch))?;

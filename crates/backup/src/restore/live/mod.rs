@@ -78,6 +78,10 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     let mut options = options.clone();
     let mut target = connect(&options)?;
     let locks = lock::is_wanted(&target, &options)?;
+    if options.only_missing {
+        return add_missing(&mut target, &options);
+    }
+
     let marker = Marker::of(&options);
     let beginning = beginning::decide(&mut target, &marker, &mut options)?;
     let options = &options;
@@ -115,6 +119,46 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
     target.forget_evictions();
     let mut run = Run { options, deletion, locks, source, version, only_part, needs, shared, marker, target };
     run.repeat().inspect_err(|error| advise(error, locks))
+}
+
+/// This destroys nothing and can be repeated at any time, so it needs neither a marker nor a lock.
+fn add_missing(target: &mut Target, options: &Options) -> Result<(), RestoreError> {
+    let source = Source::open(options)?;
+    if options.dry_run {
+        source.print_plan(options)?;
+        println!("Would add only the keys that the target lacks");
+        return Ok(());
+    }
+
+    let (needs, only_part) = survey(&source, target, options)?;
+    target.forget_writes();
+    target.retry(|target| check(target, &needs, Mode::Fill, options))?;
+    println!("To add unless they exist: {}", needs.keys);
+
+    target.forget_evictions();
+    let mut loader = Loader::new(target, &needs, options, None);
+    match only_part {
+        Some(mut part) => loader.load(&mut part)?,
+        None => source.read(options, &mut |mut part| Ok(loader.load(&mut part)?))?,
+    }
+    let (keys, expired) = loader.finish();
+    let lagging = target.await_replicas()?;
+    target.check_evictions()?;
+
+    let existing = target.existing_keys();
+    println!("Added {}, and left {existing} as they were.", counted(keys.total().saturating_sub(existing), "key"));
+    report_expired(expired);
+    warn_of_lagging(lagging);
+    Ok(())
+}
+
+fn warn_of_lagging(replicas: usize) {
+    if replicas > 0 {
+        eprintln!(
+            "Warning: the data has not reached {} yet. A failover now would lose some of it.",
+            counted(replicas as u64, "replica")
+        );
+    }
 }
 
 /// The keys that the restore would delete.
@@ -464,7 +508,7 @@ impl Run<'_> {
         self.write_functions()?;
         let renewal = if has_marker { Some(MarkerRenewal::new(&self.marker, self.unfinished())) } else { None };
         let (options, target) = (self.options, &mut self.target);
-        let mut loader = Loader::new(target, &self.needs, options.resume_ttl, renewal);
+        let mut loader = Loader::new(target, &self.needs, options, renewal);
         match &mut self.only_part {
             Some(part) => loader.load(part)?,
             None => self.source.read(options, &mut |mut part| Ok(loader.load(&mut part)?))?,
@@ -509,12 +553,7 @@ impl Run<'_> {
         if self.options.slots.is_some() {
             warn_of_missing_functions(&self.target);
         }
-        if lagging > 0 {
-            eprintln!(
-                "Warning: the data has not reached {} yet. A failover now would lose some of it.",
-                counted(lagging as u64, "replica")
-            );
-        }
+        warn_of_lagging(lagging);
         Ok(())
     }
 

@@ -53,6 +53,8 @@ pub struct Target {
     /// Where the stream of each primary ended after the last write that it has acknowledged.
     written: BTreeMap<Address, StreamEnd>,
     evictions: Evictions,
+    /// How many additions have found that their key exists.
+    existing_keys: u64,
     /// How long the target may take no writes.
     patience: Duration,
 }
@@ -132,6 +134,7 @@ impl Target {
             abandoned: Vec::new(),
             written,
             evictions,
+            existing_keys: 0,
             patience,
         };
         target.note_evictions();
@@ -358,6 +361,11 @@ impl Target {
         Ok(())
     }
 
+    /// How many keys [`Write::addition`] has left as they were.
+    pub fn existing_keys(&self) -> u64 {
+        self.existing_keys
+    }
+
     /// Makes these writes in one database. No two are for the same key.
     pub fn write(&mut self, db: usize, mut writes: Vec<Write>) -> Result<()> {
         self.retry(|target| target.try_write(db, &mut writes))
@@ -425,6 +433,10 @@ impl Target {
                 Some(redirection) => {
                     self.is_stale |= !redirection.is_asking;
                     write.redirection = Some(redirection);
+                }
+                None if refusal.text.starts_with("BUSYKEY") => {
+                    self.existing_keys += 1;
+                    continue;
                 }
                 None if refusal.is_transient() => {
                     outcome = Err(LiveError::Passing(format!("{address}: {}", refusal.text)))

@@ -61,7 +61,7 @@ impl LostKeys {
             Ok(path) => log!(
                 Warning,
                 "The keys of {} lost slots are saved as {path}, since no other node may have them. \
-                 To get keys back, run rekindle restore {path} --into redis://HOST:PORT --keys PATTERN",
+                 To get them back, run rekindle restore {path} --into redis://HOST:PORT --only-missing",
                 slots.len(),
                 path = path.display()
             ),
@@ -102,6 +102,12 @@ impl LostKeys {
                 handle.send(Copied(number, copy.write().map_err(|error| error.to_string())));
             };
             worker::start("rk-lost-keys", self.threads.clone(), work, move |why| vec![Copied(number, Err(why.into()))]);
+        } else if !slots.is_empty() {
+            log!(
+                Warning,
+                "No copy of the keys of {} lost slots is kept. To keep one in such a case, set repl-keep-replaced to yes",
+                slots.len()
+            );
         }
         self.hold_deletions(engine);
     }
