@@ -127,7 +127,7 @@ fn a_cluster_takes_its_own_latest_data_only_while_it_is_archived() {
 }
 
 #[test]
-fn the_latest_data_replaces_nothing_while_it_is_that_of_an_unfinished_restore() {
+fn the_data_of_an_unfinished_restore_replaces_nothing_however_it_is_named() {
     let (server, target) = (ours(&[]), ours(&[]));
     populate(&server, 1000, 100);
     let archive = Archive::of(&server, &[]);
@@ -135,8 +135,12 @@ fn the_latest_data_replaces_nothing_while_it_is_that_of_an_unfinished_restore() 
     await_archive(&server);
 
     run(&target, &["SET precious 1"]);
-    source_of(&archive).is_refused(target.port, &["--replace"], "that of an unfinished restore");
+    for flags in [&["--replace"][..], &["--replace", "--latest"]] {
+        source_of(&archive).is_refused(target.port, flags, "that of an unfinished restore");
+    }
+    Backup::of(&server).is_refused(target.port, &["--replace"], "that of an unfinished restore");
     assert_eq!(target.int(&["DBSIZE"]), 1);
+    source_of(&archive).restore(target.port, &["--replace", "--allow-unfinished"], "another restore was under way");
 }
 
 #[test]

@@ -21,10 +21,13 @@ pub struct Options {
     /// seconds. An archive stops at exactly that time, and an append-only file at the end of that second. The default is the latest moment.
     #[arg(long, value_name = "TIME", value_parser = Time::parse)]
     pub(super) to: Option<Time>,
-    /// Take an archive's latest data although it may be the wrong one: it is empty or half-restored, or it lacks writes that
+    /// Take an archive's latest data although it may be the wrong one: it is empty, or it lacks writes that
     /// --replace deletes.
     #[arg(long, conflicts_with_all = ["to", "before"])]
     pub(super) latest: bool,
+    /// Replace the target's data although the source's data is that of an unfinished restore.
+    #[arg(long)]
+    pub(super) allow_unfinished: bool,
     /// The directory to write dump.rdb into, or the redis:// or rediss:// URI of a server, a sentinel or a node of a cluster.
     #[arg(long, value_name = "DIR|URI", default_value = "restored")]
     pub(super) into: String,

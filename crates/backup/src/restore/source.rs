@@ -169,7 +169,6 @@ impl Source {
         options: &Options,
         take: &mut dyn FnMut(LoadedPart) -> Result<(), RestoreError>,
     ) -> Result<(), RestoreError> {
-        let replaces_by_default = options.replace && !options.names_moment() && matches!(self, Self::Archive(_));
         let mut has_keys = false;
         let mut give = |replayer: Replayer, slots: Option<&SlotSet>, moment_ms| {
             let mut slots = slots.cloned().unwrap_or_else(|| (0..SLOTS as Slot).collect());
@@ -182,8 +181,8 @@ impl Source {
                 part.confine(databases);
             }
             if part.remove_markers() {
-                if replaces_by_default {
-                    return Err(RestoreError::UnfinishedLatest);
+                if options.replace && !options.allow_unfinished {
+                    return Err(RestoreError::UnfinishedSource);
                 }
                 static WARNING: Once = Once::new();
                 WARNING.call_once(|| eprintln!("Warning: another restore was under way at that moment, and may have left only a part of the data"));

@@ -53,7 +53,8 @@ pub enum LiveError {
     /// The target is locked by a restore whose moment is unknown. The relative time of `--to` now means this moment.
     #[error(
         "the target has an unfinished restore that does not tell its moment to this command, and a time that counts from now \
-         would take a later one. Nothing was changed. Give --to the date and time that the first run has printed. Now it means {0}"
+         would take a later one. Nothing was changed. Repeat the first command unchanged, or give --to the date and time that it has printed. \
+         If you do mean a later moment, give its date and time. Your time now means {0}"
     )]
     UnknownMoment(String),
     /// This server is locked by `rekindle migrate`.
@@ -77,7 +78,7 @@ pub enum LiveError {
     Unlocked(Address),
     /// The marker with this name is abandoned. For an archive, the pin is the moment that was being restored.
     #[error(
-        "the target has the mark of a restore that stopped more than {ABANDONED_AFTER_MINUTES} minutes ago, \
+        "the target has the mark of a restore that was given up or stopped more than {ABANDONED_AFTER_MINUTES} minutes ago, \
          so clients may have written since. Nothing was changed. {}To begin anew, delete the key {} and use --replace",
         way_back(.1.as_ref()), .0
     )]

@@ -50,12 +50,12 @@ pub enum RestoreError {
          --replace, or name the keys to replace with --keys"
     )]
     DroppedKeys,
-    /// An archive's latest data has the marker of a restore.
+    /// The source's data has the marker of a restore.
     #[error(
-        "the archive's latest data is that of an unfinished restore, so nothing was changed. Choose an earlier moment with \
-         --to or --before. To restore the latest data anyway, add --latest"
+        "the source's data is that of an unfinished restore, so it may lack keys, and nothing was changed. Choose another backup, \
+         or another moment with --to or --before. To restore this data anyway, add --allow-unfinished"
     )]
-    UnfinishedLatest,
+    UnfinishedSource,
     /// The target is the archive's source, and its stream goes beyond the archive's end.
     #[error(
         "the archive ends at {end}, and {server} may have later writes, which --replace would delete for good. Nothing was \

@@ -39,14 +39,16 @@ pub fn decide(target: &mut Target, marker: &Marker, options: &mut Options) -> Re
     if earlier.is_written && (lock::is_found(target) || !is_abandoned) {
         return Ok(Beginning::Release);
     }
-    if is_abandoned {
+    // Whoever has lifted the lock has let applications write, and the old moment must not undo that unasked.
+    let is_given_up = options.pattern().is_none() && !options.no_lock && lock::is_lacking(target);
+    if is_abandoned || (is_given_up && options.replace) {
         refuse_abandoned(found, marker, options)?;
     }
 
     if !options.replace && earlier.replaces {
         return Err(LiveError::ReplaceUnfinished.into());
     }
-    if !options.replace && options.pattern().is_none() && !options.no_lock && lock::is_lacking(target) {
+    if !options.replace && is_given_up {
         return Err(LiveError::Unguarded.into());
     }
 
