@@ -203,7 +203,8 @@ fn a_server_with_a_password_moves_after_an_earlier_copy_while_a_machine_is_down(
     assert_eq!(admin.call(&cure.split(' ').collect::<Vec<_>>()), Value::Int(1));
 
     move_in(&shop, &old, client, &SWAPS, &["-a", "old-password"]);
-    shop.run(&["migrate", &from, "--yes", "-a", "old-password"]).expect(1, &["TO holds data"]);
+    shop.run(&["migrate", &from, "--yes", "-a", "old-password"])
+        .expect(1, &["TO holds data", "that is your live data"]);
 }
 
 #[test]

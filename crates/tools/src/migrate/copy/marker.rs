@@ -58,7 +58,8 @@ impl Marker {
                 "TO holds an unfinished copy of {other:.200}. Name that as FROM, or empty TO"
             ))),
             None if target_has_data => {
-                let advice = "Give an empty one, without keys and functions";
+                let advice = "If an earlier run has printed \"Switched\" or \"Verified\", the move is finished, and that is your live data: keep it, \
+                    and stop FROM. Otherwise name a server without keys and functions";
                 Err(Halt::Refused(format!("TO holds data, which the copy would delete. {advice}")))
             }
             known => Ok(Self { is_resumed: known.is_some(), source, fields }),

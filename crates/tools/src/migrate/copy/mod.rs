@@ -187,6 +187,7 @@ fn compare_settings(pair: &mut Pair, is_into_group: bool) -> Result<(), Halt> {
         changes.announce();
         say("Note: Users are neither copied nor compared.");
     } else {
+        settings::name_differences(&mut pair.from, &mut pair.to)?;
         say("Note: Users and other settings are neither copied nor compared.");
     }
     Ok(())

@@ -147,7 +147,7 @@ pub fn refuse(to: &mut Store) -> Result<(), Halt> {
 
     Err(Halt::Refused(format!(
         "{finding} during the move, and finishing it would undo their writes. Stop them, and save what you need. \
-         Then run rekindle cli hdel {} {FIELD} on TO, and repeat this command",
+         Then send TO the command hdel {} {FIELD}, and repeat this command",
         marker::KEY
     )))
 }

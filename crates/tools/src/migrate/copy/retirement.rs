@@ -64,7 +64,7 @@ pub fn close(from: &mut Node, unfence: &str) -> Result<(), Halt> {
     let has_acl_file = !from.setting("aclfile")?.is_empty();
 
     say(&format!(
-        "Closing: the users of {from} lose their keys and channels. No data is deleted. To reverse the switch there, send it:"
+        "Closing: the users of {from} lose their keys and channels. No data is deleted. To reverse the switch there, type this into redis-cli:"
     ));
     let saving = has_acl_file.then_some("ACL SAVE").into_iter().chain(["CONFIG REWRITE"]);
     for command in closures.iter().map(Closure::reversal).chain([unfence].into_iter().chain(saving).map(String::from)) {

@@ -101,6 +101,20 @@ impl Changes {
     }
 }
 
+/// A target that is no group may be a managed service, whose options the tool cannot keep. So its operator has to set them.
+pub fn name_differences(from: &mut Store, to: &mut Store) -> Result<(), Halt> {
+    let Some((old, new)) = read(from)?.zip(read(to)?) else { return Ok(()) };
+    for name in VISIBLE {
+        let Some((old, new)) = old.get(name).zip(new.get(name)) else { continue };
+        if normalized(name, Some(old)) != normalized(name, Some(new)) {
+            say(&format!(
+                "Note: {name} is \"{old:.100}\" on FROM and \"{new:.100}\" on TO. Applications may notice that."
+            ));
+        }
+    }
+    Ok(())
+}
+
 /// Sets the source's options in the group, which shares them among its servers.
 pub fn carry_over(from: &mut Store, to: &mut Store) -> Result<(), Halt> {
     for (name, value) in Changes::find(from, to)?.unwrap_or_default().0 {
