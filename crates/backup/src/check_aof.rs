@@ -235,6 +235,15 @@ fn judge_bytes(part: &Part, scan: Result<aof::Scan, AofError>, options: &Options
         );
         return Ok(None);
     }
+    if end == End::Torn {
+        let later = count_later_commands(part.file, intact).map_err(file_error(part.path))?;
+        if later > 0 {
+            println!(
+                "The cut also removes about {later} later commands, which may be intact but can depend on the damaged one. \
+                 If a replica or an archive has the data, take it from there instead."
+            );
+        }
+    }
     if end == End::Torn
         && !confirm(&format!(
             "This will shrink the AOF {name} from {size} bytes, with {} bytes, to {intact} bytes",
@@ -275,6 +284,20 @@ fn count_lines(file: &Handle, len: u64) -> io::Result<usize> {
         reader.consume(reader.buffer().len());
     }
     Ok(lines)
+}
+
+/// How many commands seem to begin after the one at `offset`. Behind damage, only the look of a line can tell that.
+fn count_later_commands(file: &Handle, offset: u64) -> io::Result<usize> {
+    let mut reader = BufReader::with_capacity(1 << 20, Cursor::new(file.clone()));
+    io::copy(&mut reader.by_ref().take(offset), &mut io::sink())?;
+    reader.skip_until(b'\n')?;
+
+    let mut count = 0;
+    while let Some(&first) = reader.fill_buf()?.first() {
+        count += usize::from(first == b'*');
+        reader.skip_until(b'\n')?;
+    }
+    Ok(count)
 }
 
 fn confirm(question: &str) -> bool {

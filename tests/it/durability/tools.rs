@@ -271,6 +271,17 @@ fn fix_cuts_no_whole_command_that_cannot_run_here() {
 }
 
 #[test]
+fn fix_says_how_many_commands_follow_the_damage() {
+    let mut server = appending(&[]);
+    server.ok(&["SET", "k", "v"]);
+    server.shutdown(&[]);
+    let (path, good) = (last_file(&server), fs::read(last_file(&server)).unwrap());
+
+    fs::write(&path, [&good[..], b"*3\r\nX3\r\n", &resp(&["SET a 1", "SET b 2", "SET c 3"])].concat()).unwrap();
+    says(&server, &["check-aof", "--fix", "appendonlydir"], true, "also removes about 3 later commands");
+}
+
+#[test]
 fn fix_cuts_a_command_whose_name_fails_the_checksum() {
     let mut server = appending(&[]);
     let _replica = replica_of(&server, &[]);
