@@ -5,7 +5,7 @@
 //! to reach all servers. So there it is also refused to take what only a command has given, such as half of a password's rotation.
 
 use super::Sharing;
-use super::users::UserChange;
+use super::users::{Manner, UserChange};
 use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use acl::{Right, User};
@@ -16,7 +16,7 @@ const ONLY_HERE: &str = "' is local, so this change would not reach the other se
 
 impl Sharing {
     /// Fails with the first change that the files would undo, unless the client has sent `SHARED FORCE`.
-    pub(super) fn check_local_users(&self, core: &Core, changes: &[UserChange]) -> Result {
+    pub(super) fn check_local_users(&self, core: &Core, changes: &[UserChange], manner: Manner) -> Result {
         if core.clients.caller().is_some_and(|client| client.forces_change) {
             return Ok(());
         }
@@ -28,7 +28,10 @@ impl Sharing {
             if !lost.is_empty() {
                 return Err(refusal(name, core.config.source_of_user(name), &lost));
             }
-            if self.shares_users() && new.as_ref().is_some_and(|new| !live.lost_in(new).is_empty()) {
+            if self.shares_users()
+                && manner == Manner::Edit
+                && new.as_ref().is_some_and(|new| !live.lost_in(new).is_empty())
+            {
                 return Err(Error::quoting("ERR The user '", name, ONLY_HERE));
             }
         }

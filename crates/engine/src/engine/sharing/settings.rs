@@ -116,7 +116,7 @@ impl Sharing {
                 return Err(UNCONFIRMED);
             }
             if option.hook == Hook::Password {
-                self.check_local_users(core, &[change_of_password(core, next)])?;
+                self.check_local_users(core, &[change_of_password(core, next)], Manner::Edit)?;
             }
             if next.replicate_config_local.0.contains(&option.name) {
                 continue;

@@ -70,7 +70,7 @@ impl Sharing {
         changes: Vec<UserChange>,
         manner: Manner,
     ) -> Result {
-        self.check_local_users(core, &changes)?;
+        self.check_local_users(core, &changes, manner)?;
         if !self.shares_users() {
             take_force(core);
             for (name, _) in &changes {
