@@ -159,6 +159,13 @@ fn a_repeated_restore_to_a_time_that_counts_from_now_keeps_its_moment() {
             keep_writing(&|| interrupted.is_finished());
         });
 
+        if more.is_empty() {
+            // Once the restore is given up, applications write again, and the same words no longer mean its moment.
+            target.ok(&["CONFIG", "SET", "migration-lock", "no"]);
+            backup.is_refused(target.port, &flags, "was given up");
+            target.ok(&["CONFIG", "SET", "migration-lock", "restore"]);
+        }
+
         source.ok(&["SET", "key:1", "bad"]);
         let bad_ms = now_ms();
         keep_writing(&|| now_ms() - bad_ms > bad_ms - good_ms + 100);
@@ -166,15 +173,6 @@ fn a_repeated_restore_to_a_time_that_counts_from_now_keeps_its_moment() {
         backup.restore(target.port, &flags, "takes the same moment");
         assert_eq!(target.text(&["GET", "key:1"]), "good", "{more:?}");
     }
-
-    // Once the restore is given up, applications write again, and its moment is no longer what the same words mean.
-    let flags = ["--replace", "--to", "100 milliseconds ago"];
-    std::thread::scope(|scope| {
-        let interrupted = scope.spawn(|| backup.interrupt(&target, &flags, 70_000));
-        wait_until(PATIENCE, || source.int(&["INCR", "clock"]) > 0 && interrupted.is_finished());
-    });
-    target.ok(&["CONFIG", "SET", "migration-lock", "no"]);
-    backup.is_refused(target.port, &flags, "was given up");
 
     // Another wording has no marker, so its moment could only be a later one.
     archive.stop();

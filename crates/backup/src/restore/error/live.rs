@@ -33,7 +33,7 @@ pub enum LiveError {
     #[error("the target is a replica of {0}. Name that primary, if its data is to be replaced")]
     IsReplica(Address),
     /// This server has data that the restore would overwrite. The text describes that data.
-    #[error("{0} has {1}. --only-missing adds the keys that it lacks. --replace deletes what the restore covers first")]
+    #[error("{0} has {1}. --replace deletes what the restore covers first. To delete nothing, use --only-missing")]
     HasData(Address, String),
     /// `--only-missing` needs one command for each key, and the target's format has no place for this key's value.
     #[error("the target cannot take the key {:.200} in one command. Restore it with --keys, and leave out --only-missing", quoted(.0))]

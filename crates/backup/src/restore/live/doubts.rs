@@ -52,10 +52,6 @@ pub fn check_replacement(
     target: &Target,
     options: &Options,
 ) -> Result<(), RestoreError> {
-    if doomed.total() > 0 && options.pattern().is_none_or(|pattern| pattern == "*") && holds_dropped_keys(source) {
-        return Err(RestoreError::DroppedKeys);
-    }
-
     if doomed.total() > needs.keys.total()
         && let Some(chains) = source.other_chains(options)
     {
@@ -72,10 +68,12 @@ pub fn check_replacement(
     check_archived(source, doomed, target, options)
 }
 
-/// Whether the source has the name that a cluster node gives to the keys of lost slots.
-fn holds_dropped_keys(source: &Source) -> bool {
-    let Source::Files(path) = source else { return false };
-    path.extension().is_some_and(|extension| extension.as_encoded_bytes().starts_with(b"dropped-"))
+/// Checks that a file with the name that a cluster node gives to the keys of lost slots replaces only keys that are named.
+pub fn check_dropped_keys(source: &Source, options: &Options) -> Result<(), RestoreError> {
+    let Source::Files(path) = source else { return Ok(()) };
+    let is_dropped = path.extension().is_some_and(|extension| extension.as_encoded_bytes().starts_with(b"dropped-"));
+    let names_keys = options.keys.as_deref().is_some_and(|pattern| pattern != "*");
+    if is_dropped && options.replace && !names_keys { Err(RestoreError::DroppedKeys) } else { Ok(()) }
 }
 
 /// The slots of the target's shards that have keys, and would get none. A single file does not say which slots it is from.

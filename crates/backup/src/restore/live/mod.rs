@@ -90,6 +90,7 @@ pub fn restore(options: &Options) -> Result<(), RestoreError> {
         Beginning::Write(source, mode) => (source, mode),
         Beginning::Release => return release(&mut target, &marker, options),
     };
+    doubts::check_dropped_keys(&source, options)?;
     if options.dry_run {
         return print_plan(&source, mode, &mut target, options);
     }
