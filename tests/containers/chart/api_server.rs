@@ -232,7 +232,11 @@ fn a_new_dependency_gets_the_users_of_init_and_existing_ones_keep_their_names_an
     for values in ["jobs.enabled=true", "jobs.auth.existingSecret=shop-jobs"] {
         deploy("shop", values);
         assert_eq!(sets(), "shop-jobs shop-rekindle");
-        assert_eq!(secret("shop-rekindle"), before);
+
+        // The earlier chart had no token for the admin port.
+        let mut after: Value = serde_json::from_str(&secret("shop-rekindle")).unwrap();
+        assert!(after.as_object_mut().unwrap().remove("admin.token").is_some());
+        assert_eq!(after, serde_json::from_str::<Value>(&before).unwrap());
     }
 
     api.tools.write_parent(CHART, &["rekindle"]);

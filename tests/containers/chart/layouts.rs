@@ -322,7 +322,7 @@ fn a_cluster_forms_by_itself_and_takes_back_a_pod_that_has_lost_its_volume() {
     let id = pods.engine.run(&pods.cli(2, "cluster myid"));
     [5, 2].into_iter().for_each(|ordinal| pods.lose_volume(ordinal));
     [5, 2].into_iter().for_each(|ordinal| pods.start(ordinal));
-    pods.engine.expect("docker logs server-2 | grep -c 'has no place'", "1");
+    pods.engine.expect("docker logs server-2 2>&1 | grep -c 'has no place'", "1");
     pods.expect(0, "get a", "CLUSTERDOWN...");
     assert!(!pods.is_ready(2));
     pods.expect(0, &format!("cluster forget {id}"), "OK");
