@@ -17,9 +17,11 @@ fn failed(why: String) -> Failure {
 }
 
 pub fn backup(group: &mut Group, folder: &Path, save: SaveData) -> Result {
-    if folder.join(LIST).exists() {
+    if folder.join(LIST).is_file() {
         // The earlier backup stays whole until the new one is.
         let unfinished = folder.join(UNFINISHED);
+        // The list of a failed attempt must not describe this one's files.
+        let _ = std::fs::remove_file(unfinished.join(LIST));
         let names = write(group, &unfinished, save)?;
         replace(folder, &unfinished, &names).map_err(|error| failed(format!("{}: {error}", folder.display())))?;
     } else {
@@ -47,8 +49,6 @@ fn write(group: &mut Group, folder: &Path, save: SaveData) -> Result<Vec<String>
     let found = check::examine(group, true)?;
     let problems = found.count() + group.unreachable_primaries;
     std::fs::create_dir_all(folder).map_err(|error| failed(format!("{}: {error}", folder.display())))?;
-    // The list of a failed attempt must not describe this one's files.
-    let _ = std::fs::remove_file(folder.join(LIST));
 
     let mut names = Vec::new();
     for node in group.nodes.iter().filter(|node| node.own.is_primary()) {
