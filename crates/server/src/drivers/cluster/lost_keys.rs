@@ -29,7 +29,7 @@ const RETRY_MS: i64 = 5000;
 static TEMPORARY_FILE: Mutex<()> = Mutex::new(());
 
 /// The copy with this number has ended. The error is its text for the log.
-pub struct Copied(u64, Result<PathBuf, String>);
+pub struct Copied(u64, io::Result<PathBuf>);
 
 /// The copies that hold the deletion of their keys back.
 pub struct LostKeys {
@@ -99,9 +99,11 @@ impl LostKeys {
             let copy = SlotCopy::of(engine, slots);
             let work = move |handle: &LoopHandle<Copied>| {
                 let _registered = keyspace::memory::register_snapshot_reader();
-                handle.send(Copied(number, copy.write().map_err(|error| error.to_string())));
+                handle.send(Copied(number, copy.write()));
             };
-            worker::start("rk-lost-keys", self.threads.clone(), work, move |why| vec![Copied(number, Err(why.into()))]);
+            worker::start("rk-lost-keys", self.threads.clone(), work, move |why| {
+                vec![Copied(number, Err(io::Error::other(why)))]
+            });
         } else if !slots.is_empty() {
             log!(
                 Warning,
