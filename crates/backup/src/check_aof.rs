@@ -113,7 +113,8 @@ impl Replay for FormatOnly<'_> {
 pub fn main(args: &[String]) -> ExitCode {
     crate::tool::run(args, |options: &Options| {
         let found = Files::open(options)?;
-        let (files, bases) = (found.checked(), found.bases);
+        let files = found.checked();
+        let bases = found.bases;
         let bar = progress_of(files.iter().map(|(_, file)| file));
         let progress = |bytes| bar.inc(bytes);
         let mut rebuild = Rebuild::new(&options.server.config(), crate::tool::now_ms(), &progress);

@@ -221,7 +221,10 @@ impl Source {
 
 /// Refuses to replace all slots by a file whose commit quorum has had only some of them.
 fn refuse_one_shard(replayer: &Replayer, options: &Options) -> Result<(), RestoreError> {
-    let Some(own) = partial_slots(replayer).filter(|_| options.replaces_all_slots()) else { return Ok(()) };
+    if !options.replaces_all_slots() {
+        return Ok(());
+    }
+    let Some(own) = partial_slots(replayer) else { return Ok(()) };
     let others = (0..SLOTS as Slot).filter(|slot| !own.contains(*slot)).collect();
     Err(RestoreError::PartOfCluster(slot_ranges(&others)))
 }

@@ -324,7 +324,9 @@ impl Store {
     #[inline(always)]
     pub fn hash(&self, key: &[u8]) -> u64 {
         #[cfg(debug_assertions)]
-        self.checked_keys.iter().for_each(|checked| checked.assert_used(key));
+        if let Some(checked) = &self.checked_keys {
+            checked.assert_used(key);
+        }
         self.hint.hash(&self.keyspace, key)
     }
 
@@ -516,7 +518,9 @@ impl Store {
     /// The type of what a live key of any database holds. Looking does not remove it if its time has come.
     pub fn kind_of(&self, db: usize, key: &[u8]) -> Option<KeyKind> {
         #[cfg(debug_assertions)]
-        self.checked_keys.iter().for_each(|checked| checked.assert_used(key));
+        if let Some(checked) = &self.checked_keys {
+            checked.assert_used(key);
+        }
         self.keyspace.db(db).get(key).filter(|entry| !self.is_expired(*entry)).map(|entry| entry.value().kind())
     }
 
@@ -607,7 +611,9 @@ impl Store {
 
     fn insert_with_access(&mut self, entry: Entry, access: u32) {
         #[cfg(debug_assertions)]
-        self.checked_keys.iter().for_each(|checked| checked.assert_written(entry.key()));
+        if let Some(checked) = &self.checked_keys {
+            checked.assert_written(entry.key());
+        }
         entry.set_access(access);
         if self.wait_count > 0 {
             self.signal(self.db, entry.key());
@@ -665,7 +671,9 @@ impl Store {
     #[inline]
     pub fn changed(&mut self, class: Classes, event: &'static str, key: &[u8], n: u64) {
         #[cfg(debug_assertions)]
-        self.checked_keys.iter().for_each(|checked| checked.assert_written(key));
+        if let Some(checked) = &self.checked_keys {
+            checked.assert_written(key);
+        }
         self.fx.changed(n);
         self.touch(key);
         self.notify(class, event, key);

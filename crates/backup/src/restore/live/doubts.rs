@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 const LAG_MS_MAX: u64 = 5000;
 /// An archiver that has not renewed its note for this long is not running.
 const SILENCE_MS_MAX: u64 = 3 * RENEWAL_MS as u64;
-/// Keys in this many slots hardly ever miss a quarter of all slots by chance: less than once in a million times.
+/// Keys in this many slots miss a quarter of all slots less than once in a million times, if their slots are random.
 const SPREAD_SLOTS_MIN: usize = 64;
 
 /// The one database in which `--keys` matches, if `--db` has not chosen. `restored` are the source's keys, and `doomed` those
@@ -34,9 +34,10 @@ pub fn implied_database(
     }
 
     let matching: BTreeSet<usize> = restored.into_iter().chain([doomed]).flat_map(KeyCounts::databases).collect();
-    let Some(&first) = matching.first().filter(|_| matching.len() > 1) else {
+    if matching.len() <= 1 {
         return Ok(Some(Databases::Only(matching)));
-    };
+    }
+    let first = *matching.first().expect("several databases match");
 
     let in_source = restored.map(|counts| format!("The source has {counts}"));
     let in_target = options.replace.then(|| format!("The target has {doomed}"));

@@ -410,8 +410,12 @@ impl Core {
         self.acl.removals += u64::from(!deleted.is_empty());
         let theirs = self.clients_of(|user| deleted.contains(&user));
         // No client may keep the number of a deleted user while another one is closed.
-        theirs.iter().for_each(|key| self.orphan(*key));
-        theirs.into_iter().for_each(|key| self.cut_off(key));
+        for key in &theirs {
+            self.orphan(*key);
+        }
+        for key in theirs {
+            self.cut_off(key);
+        }
         deleted.len()
     }
 

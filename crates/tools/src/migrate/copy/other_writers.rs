@@ -3,7 +3,7 @@
 //! Rekindle refuses them under the option `migration-lock`. A group shares that option, so there it outlasts a failover and a restart.
 //! If another target has lost it, the copy does not continue.
 //!
-//! Redis, Valkey and earlier releases have no such lock. The marker then has a count of the writes that the tool has not sent, and the
+//! Redis and Valkey have no such lock. The marker then has a count of the writes that the tool has not sent, and the
 //! copy does not continue if that count has changed or is lost. The count misses another client's `RESTORE` and `UNLINK`.
 
 use super::keys::Pair;
