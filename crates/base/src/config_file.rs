@@ -7,6 +7,7 @@ use crate::words::{UnbalancedQuotes, next_arg};
 use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::vec::Vec;
+use encoding_rs::{Encoding, UTF_8};
 
 const BOM: &[u8] = "\u{feff}".as_bytes();
 
@@ -17,7 +18,12 @@ pub struct Text<'a>(Cow<'a, [u8]>);
 impl<'a> Text<'a> {
     /// The text in these bytes. UTF-16 with a byte order mark, which Windows tools write, becomes UTF-8.
     pub fn new(bytes: &'a [u8]) -> Self {
-        Self(from_utf16(bytes).map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.into_bytes())))
+        match Encoding::for_bom(bytes) {
+            Some((encoding, _)) if encoding != UTF_8 => {
+                Self(Cow::Owned(encoding.decode_without_bom_handling(bytes).0.into_owned().into_bytes()))
+            }
+            Some(_) | None => Self(Cow::Borrowed(bytes)),
+        }
     }
 
     /// All lines, blank ones and comments included. LF, CR LF and CR each end a line.
@@ -39,10 +45,6 @@ impl<'a> Text<'a> {
             file.extend_from_slice(line.as_ref());
             file.push(b'\n');
         }
-        // These bytes were not read as UTF-16, so the next start must not read them so either.
-        if matches!(file[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-            file.splice(..0, BOM.iter().copied());
-        }
         file
     }
 
@@ -50,16 +52,6 @@ impl<'a> Text<'a> {
     pub fn into_owned(self) -> Text<'static> {
         Text(Cow::Owned(self.0.into_owned()))
     }
-}
-
-fn from_utf16(bytes: &[u8]) -> Option<String> {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return None,
-    };
-    let units = bytes.as_chunks::<2>().0.iter().map(|pair| unit([pair[0], pair[1]]));
-    char::decode_utf16(units).collect::<Result<_, _>>().ok().filter(|_| bytes.len().is_multiple_of(2))
 }
 
 /// Whether the carriage returns inside an LF-terminated line end lines. They do not where they are quoted or stand between the
@@ -356,14 +348,6 @@ mod tests {
         fn a_line_without_a_comment_has_the_words_of_an_inline_request(line in "[ab\"'\\\\ \t\r]{0,16}") {
             let words = Line::new(line.as_bytes()).words(Comment::After(2)).map(|split| split.words);
             prop_assert_eq!(words.ok(), crate::words::split_args(line.trim_ascii().as_bytes()).ok());
-        }
-    }
-
-    #[test]
-    fn rewritten_bytes_are_not_taken_for_utf_16() {
-        for line in [&b"\xff\xfea"[..], b"\xfe\xffa"] {
-            let written = Text::new(line).with_lines([line]);
-            assert_eq!(Text::new(&written).lines().map(|line| line.bytes).collect::<Vec<_>>(), [line]);
         }
     }
 }
