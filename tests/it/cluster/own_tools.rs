@@ -85,13 +85,13 @@ fn a_server_is_imported_and_the_cluster_is_backed_up() {
         let line = format!("-a {PASSWORD} --cluster backup {entry} {}", folder.path().display());
         assert!(outcome(Command::new("redis-cli").args(line.split(' '))).0);
         // The order of the nodes is arbitrary.
-        let lines = |name| {
-            let text = std::fs::read_to_string(folder.file(name)).unwrap();
-            let mut lines: Vec<String> = text.lines().map(String::from).collect();
-            lines.sort();
-            lines
+        let nodes = |name| {
+            let mut nodes: Vec<serde_json::Value> =
+                serde_json::from_slice(&std::fs::read(folder.file(name)).unwrap()).unwrap();
+            nodes.sort_by_key(|node| node["port"].as_u64());
+            nodes
         };
-        assert_eq!(lines("ours/nodes.json"), lines("nodes.json"));
+        assert_eq!(nodes("ours/nodes.json"), nodes("nodes.json"));
     }
 }
 

@@ -4,8 +4,8 @@ use super::group::Group;
 use super::node::{Link, Node};
 use super::{Failure, Result, check, joined};
 use crate::cli::SaveData;
-use base::slots::{Slot, SlotSet};
-use std::collections::BTreeMap;
+use base::slots::SlotSet;
+use serde_json::{Value, json};
 use std::path::Path;
 
 const LIST: &str = "nodes.json";
@@ -63,8 +63,8 @@ fn write(group: &mut Group, folder: &Path, save: SaveData) -> Result<Vec<String>
     }
     let path = folder.join(LIST);
     println!("Saving cluster configuration to: {}", path.display());
-    let nodes: Vec<String> = group.nodes.iter().map(|node| json(node, problems)).collect();
-    std::fs::write(&path, format!("[\n{}\n]", nodes.join(",\n")))
+    let nodes: Value = group.nodes.iter().map(|node| entry(node, problems)).collect();
+    std::fs::write(&path, format!("{nodes:#}\n"))
         .map_err(|error| failed(format!("Could not save nodes to: {}: {error}", path.display())))?;
     if problems > 0 {
         println!(
@@ -101,27 +101,31 @@ fn require_same_owners(group: &Group, uncovered: &SlotSet, folder: &Path) -> Res
 }
 
 /// A node's entry, with the fields that `redis-cli` writes.
-fn json(node: &Node, problems: usize) -> String {
-    let (own, address) = (&node.own, node.address());
-    let slots = joined(own.slots.ranges().map(|range| match range.into_inner() {
-        (first, last) if first == last => format!("[{first}]"),
-        (first, last) => format!("[{first},{last}]"),
-    }));
-    let mut fields = vec![
-        ("name", format!("{:?}", own.id)),
-        ("host", format!("{:?}", address.host)),
-        ("port", address.port.to_string()),
-        ("replicate", own.primary.as_ref().map_or("null".into(), |id| format!("{id:?}"))),
-        ("slots", format!("[{slots}]")),
-        ("slots_count", own.slots.len().to_string()),
-        ("flags", format!("{:?}", joined(own.flags().filter(|flag| *flag != "myself")))),
-        ("current_epoch", own.epoch.to_string()),
-    ];
-    fields.extend((problems > 0).then(|| ("cluster_errors", problems.to_string())));
-    let object = |open: &BTreeMap<Slot, String>| joined(open.iter().map(|(slot, id)| format!("\"{slot}\": {id:?}")));
-    for (name, open) in [("migrating", &own.migrating), ("importing", &own.importing)] {
-        fields.extend((!open.is_empty()).then(|| (name, format!("{{{}}}", object(open)))));
+fn entry(node: &Node, problems: usize) -> Value {
+    let own = &node.own;
+    let address = node.address();
+    let slots = own.slots.ranges().map(|range| match range.into_inner() {
+        (first, last) if first == last => json!([first]),
+        (first, last) => json!([first, last]),
+    });
+
+    let mut entry = json!({
+        "name": own.id,
+        "host": address.host,
+        "port": address.port,
+        "replicate": own.primary,
+        "slots": Value::from_iter(slots),
+        "slots_count": own.slots.len(),
+        "flags": joined(own.flags().filter(|flag| *flag != "myself")),
+        "current_epoch": own.epoch,
+    });
+    if problems > 0 {
+        entry["cluster_errors"] = json!(problems);
     }
-    let lines: Vec<String> = fields.iter().map(|(name, value)| format!("    \"{name}\": {value}")).collect();
-    format!("  {{\n{}\n  }}", lines.join(",\n"))
+    for (name, open_slots) in [("migrating", &own.migrating), ("importing", &own.importing)] {
+        if !open_slots.is_empty() {
+            entry[name] = json!(open_slots);
+        }
+    }
+    entry
 }
