@@ -190,8 +190,21 @@ fn the_shares_of_a_part_run_each_test_once() {
     let tree = Stubbed::new();
     assert!(tree.run(".ci/nightly cut-streams").0);
     let calls = tree.calls();
-    let shares: Vec<_> = calls.lines().filter_map(|line| Some(line.split_once(" --exact ")?.1)).collect();
-    assert_eq!(shares, ["a d", "b", "c"]);
+    let shares: Vec<_> = calls.lines().filter_map(|line| Some(line.split_once(" --partition ")?.1)).collect();
+    assert_eq!(shares, ["slice:1/3", "slice:2/3", "slice:3/3"]);
+}
+
+/// The part `others` runs the ignored tests that are in no group, so only a group without a part could hide a test.
+#[test]
+fn each_group_of_ignored_tests_has_a_part() {
+    let read = |name: &str| fs::read_to_string(format!("{ROOT}/{name}")).unwrap();
+    let config = read(".config/nextest.toml");
+    let scripts = read(".ci/nightly") + &read(".ci/arm64");
+
+    let groups = config.lines().filter_map(|line| Some(line.split_once(".max-threads")?.0)).chain(["@global"]);
+    let without_part: Vec<_> = groups.filter(|group| !scripts.contains(&format!("'group({group})'"))).collect();
+    // .ci/packages runs all container tests on the release builds, and the recorders of fixtures are no checks.
+    assert_eq!(without_part, ["packages", "recorders"]);
 }
 
 #[test]
@@ -209,7 +222,7 @@ fn the_fixed_worlds_all_run_and_any_of_them_fails_the_part() {
     let tree = Stubbed::new();
     assert!(tree.run(".ci/nightly fixed-worlds").0);
 
-    for failing in ["quorums", "crashes", "--exact"] {
+    for failing in ["quorums", "crashes", "news_reaches"] {
         let tree = Stubbed::new();
         let (has_passed, printed) = tree.run(&format!("FAILING={failing} .ci/nightly fixed-worlds"));
         assert!(!has_passed && tree.calls().contains("news_reaches"), "{printed}");

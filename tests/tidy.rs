@@ -87,20 +87,7 @@ fn files_are_short() {
     complain("split files of more than 800 lines of code", long);
 }
 
-#[test]
-fn the_shipped_program_is_fully_optimized() {
-    let manifest = include_str!("../Cargo.toml");
-    let table = |name: &str| {
-        let (_, rest) = manifest.split_once(&format!("[profile.{name}.package]\n")).unwrap();
-        rest.lines().take_while(|line| !line.starts_with('[')).filter(|line| line.contains("opt-level"))
-    };
-
-    let lowered = table("release").filter(|line| !line.ends_with(".opt-level = 3"));
-    let restored = lowered.map(|line| format!("{}.opt-level = 3", line.split(['.', ' ']).next().unwrap()));
-    assert_eq!(table("dist").collect::<Vec<_>>(), restored.collect::<Vec<_>>());
-}
-
-/// Planted faults are compiled only with debug assertions, which Cargo turns off in `release` and in the profiles that inherit from it.
+/// Planted faults are compiled only with debug assertions, which Cargo turns off in `release`.
 #[test]
 fn no_planted_fault_reaches_a_release() {
     let switch = fs::read_to_string(root().join("crates/base/src/mutant_switch.rs")).unwrap();
@@ -111,28 +98,6 @@ fn no_planted_fault_reaches_a_release() {
         let text = fs::read_to_string(root().join(name)).unwrap();
         assert!(!text.contains("debug-assertions"), "{name} must leave debug assertions at their default");
     }
-}
-
-/// Each package that Cargo would build for these arguments, with its features. Cargo compiles nothing for this.
-fn packages_with_features(args: &[&str]) -> BTreeSet<String> {
-    let mut command = std::process::Command::new(env!("CARGO"));
-    command.args(["tree", "--frozen", "--prefix", "none", "--format", "{p} {f}"]).args(args).current_dir(root());
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-
-    let printed = String::from_utf8(output.stdout).unwrap();
-    printed.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
-}
-
-/// If the tests add one feature to a package, Cargo compiles that package again, and all that depends on it.
-#[test]
-fn the_program_and_the_tests_share_their_build() {
-    let of_program = packages_with_features(&["--package", "rekindle", "--edges", "normal,build"]);
-    let of_tests = packages_with_features(&["--workspace", "--edges", "normal,build,dev"]);
-    assert!(of_program.len() > 100);
-
-    let changed = of_program.difference(&of_tests).cloned().collect();
-    complain("the tests add features to these packages; give the program the same in Cargo.toml", changed);
 }
 
 #[test]

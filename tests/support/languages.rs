@@ -78,6 +78,9 @@ impl Language {
             let suffix = if self == Self::PythonRedis5 { "-redis5" } else { "" };
             let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("ecosystem-{}{suffix}", self.program()));
             std::fs::create_dir_all(&folder).unwrap();
+            // With nextest each test is a process, and only one may install at a time.
+            let lock = std::fs::File::create(folder.with_extension("lock")).unwrap();
+            lock.lock().unwrap();
             let (list, mut install) = self.installation(&folder);
             let (wanted, done) = (std::fs::read(list).unwrap(), folder.join("installed"));
             if std::fs::read(&done).is_ok_and(|installed| installed == wanted) {

@@ -2,7 +2,7 @@
 
 /// Defines `breaks`, `is_any_broken` and `with` for an enum of planted faults.
 ///
-/// Only a build with debug assertions has the switch, and only tests call `with`. In `release` and `dist` the first two are the constant
+/// Only a build with debug assertions has the switch, and only tests call `with`. In `release` the first two are the constant
 /// `false`, so no planted fault is compiled, and `with` does not exist. A feature would make `cargo test` compile the program again.
 #[macro_export]
 macro_rules! mutant_switch {
