@@ -1,4 +1,5 @@
-//! Files that are mounted by themselves, as containers do it: a rename over them is refused, and they are saved all the same.
+//! Files that are mounted by themselves, as containers do it: a rename over them is refused, so they are written in place.
+//! Only a server's configuration file is not, since several containers may share it.
 //!
 //! The mounts are made in a namespace of the process; the file is mounted over itself, so that the test sees from outside what it holds.
 
@@ -85,7 +86,7 @@ fn a_sentinel_saves_a_file_that_cannot_be_replaced() {
 }
 
 #[test]
-fn a_server_saves_its_settings_and_data_in_files_that_cannot_be_replaced() {
+fn a_server_saves_its_data_in_a_file_that_cannot_be_replaced_but_not_its_settings() {
     let (folder, port) = (Folder::new(), free_port());
     let file = folder.file("a.conf");
     std::fs::write(&file, format!("port {port}\nsave ''\n")).unwrap();
@@ -93,8 +94,9 @@ fn a_server_saves_its_settings_and_data_in_files_that_cannot_be_replaced() {
     let Some(running) = Running::start(&file, &["server", &file], port, &folder) else { return };
     let mut client = running.client();
     client.ok(&["CONFIG", "SET", "masterauth", "secret", "maxmemory", "1gb"]);
-    client.ok(&["CONFIG", "REWRITE"]);
-    assert!(std::fs::read_to_string(&file).unwrap().contains("masterauth secret\n"));
+    let refusal = client.text(&["CONFIG", "REWRITE"]);
+    assert!(refusal.starts_with("ERR Rewriting config file: Device or resource busy"), "{refusal}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), format!("port {port}\nsave ''\n"));
     assert_eq!((names(&folder), mode(&file)), (vec!["a.conf".into(), "log".into()], 0o600));
     client.ok(&["SAVE"]);
     drop(running);

@@ -86,21 +86,24 @@ impl Replacement {
     /// # Errors
     /// The old file is unchanged, unless writing it in place failed halfway: then the error names the copy.
     pub fn finish(mut self) -> io::Result<()> {
+        match self.rename() {
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => self.write_in_place(),
+            outcome => outcome,
+        }
+    }
+
+    fn rename(&mut self) -> io::Result<()> {
         self.file.sync()?;
         // Servers in containers have the same process ID, and so the same temporary names in a folder that they share.
         if RealDisk.stat(&self.temporary)?.identity != self.file.stat()?.identity {
             self.done = true;
             return Err(io::Error::other("another process has replaced it: give each server its own dir"));
         }
-        match rename_over(&self.temporary, &self.path, self.contents) {
-            Ok(()) => {
-                self.done = true;
-                // The new name must survive a crash too.
-                RealDisk.sync_dir(parent(&self.path))
-            }
-            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => self.write_in_place(),
-            Err(error) => Err(error),
-        }
+
+        rename_over(&self.temporary, &self.path, self.contents)?;
+        self.done = true;
+        // The new name must survive a crash too.
+        RealDisk.sync_dir(parent(&self.path))
     }
 
     fn write_in_place(mut self) -> io::Result<()> {
@@ -184,6 +187,15 @@ pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
 /// See [`Replacement::finish`].
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     prepare(path, bytes, parent(path))?.finish()
+}
+
+/// Like [`replace`], but never writes in place. Several containers may mount one configuration file, and each would get the role of the
+/// last one that wrote it.
+///
+/// # Errors
+/// The operating system's error, which is `ResourceBusy` for a file that is mounted by itself.
+pub fn replace_by_rename(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    prepare(path, bytes, parent(path))?.rename()
 }
 
 /// Like [`replace`], for a small file that others may not read, as they may not read the data.

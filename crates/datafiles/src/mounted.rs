@@ -1,6 +1,6 @@
-//! A configuration file that several containers mount.
+//! A sentinel's configuration file that several containers mount.
 //!
-//! Such a file cannot be replaced, so it would be written in place, and each process would get the role or the ID of
+//! Such a file cannot be replaced, so it would be written in place, and each process would get the ID of
 //! the last writer. So each process holds a shared lock on the file, and one that has seen another's lock never writes.
 
 use persist::disk::parent;
@@ -45,11 +45,6 @@ fn is_replaceable(path: &Path) -> bool {
     };
 
     !is_mount_point && rustix::fs::access(parent(path), Access::WRITE_OK).is_ok()
-}
-
-/// Whether no rename can replace the configuration file.
-pub fn is_mounted() -> bool {
-    MOUNTED.get().is_some()
 }
 
 /// Looks for other processes that use the file. Call it each second.

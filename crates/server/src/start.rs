@@ -1,6 +1,7 @@
 //! The start: settings from file and command line, sockets, the first lines of the log.
 
 use crate::admin::AdminPort;
+use crate::config::handover_file::HandoverFile;
 use crate::config::next_start::NextStart;
 use crate::dispatch::{self, Membership};
 use crate::drivers::discovery::Discovery;
@@ -137,11 +138,7 @@ fn run(args: &[String], sentinel: bool) -> ExitCode {
         }
     }
     let settings = crate::config::read::read(args, if sentinel { Config::of_sentinel() } else { Config::default() });
-    let settings = settings.and_then(|mut config| {
-        if let Some(file) = &config.file {
-            datafiles::mounted::announce(file.as_ref());
-        }
-        crate::config::first_role::restore(&mut config)?;
+    let settings = settings.and_then(|config| {
         let driver = if sentinel { Some(crate::drivers::sentinel::read_setup(&config)?) } else { None };
         Ok((config, driver))
     });
@@ -265,6 +262,7 @@ fn start(
     process::bind_to_processors(config.server_cpulist.get());
     keyspace::memory::free_in_background(config.jemalloc_bg_thread);
     log_start(&config);
+    let handover = HandoverFile::apply(&mut config).map_err(|error| error.to_string())?;
     crate::config::read::warn(&config);
     // Skip this on a sentinel: it has no data, and its scripts would inherit the huge page setting.
     if !config.has_no_data() {
@@ -324,7 +322,7 @@ fn start(
         stranger_logged_ms: None,
         mode: sentinel.map_or(Mode::Standalone, |driver| Mode::Sentinel(driver, threads.map(WorkerEvent::Sentinel))),
         membership: Membership::new(entropy, engine.config()),
-        replication: Replication::new(&engine, threads.map(WorkerEvent::Replication), freer.clone()),
+        replication: Replication::new(&engine, handover, threads.map(WorkerEvent::Replication), freer.clone()),
         quorum: Quorum::new(engine.config(), threads.map(WorkerEvent::Quorum)),
         relay: crate::drivers::relay::Relay::new(threads.map(WorkerEvent::Relay), run_id.clone()),
         persistence: Persistence::new(&engine, &threads.map(WorkerEvent::Persistence), &freer),

@@ -4,6 +4,7 @@ use crate::support::admission::admit;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{Folder, PATIENCE, Product, Server, have, holds_within, missing, ours, wait_until};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::Command;
 
 /// A file that is mounted over itself, so that no rename replaces it.
@@ -100,75 +101,76 @@ fn redis_sentinels_that_mount_one_file_do_so_too() {
     }
 }
 
-#[test]
-fn no_server_rewrites_a_mounted_file_that_it_has_shared() {
-    let Some(file) = MountedFile::with("save ''\n") else { return };
-    let first = file.start_server(Product::Ours);
-    first.ok(&["CONFIG", "SET", "maxmemory", "1gb"]);
-    first.ok(&["CONFIG", "REWRITE"]);
-    let own_text = file.text();
-    assert!(own_text.contains("maxmemory 1gb"), "{own_text}");
-
-    let mut second = file.start_server(Product::Ours);
-    let refuses = |server: &Server| {
-        server.ok(&["CONFIG", "SET", "maxmemory", "2gb"]);
-        server.text(&["CONFIG", "REWRITE"]).contains("another process has used it too")
-    };
-    assert!(refuses(&first) && refuses(&second));
-
-    // The other container may return at any time.
-    second.kill();
-    assert!(refuses(&first));
-    assert_eq!(file.text(), own_text);
-}
-
-#[test]
-fn a_second_container_does_not_take_the_promotion_of_the_first_from_their_file() {
+/// A primary and its replica, each with a mounted file, after the primary has handed over.
+fn pair_after_handover() -> Option<([Server; 2], [MountedFile; 2])> {
     admit(3);
-    let primary = ours(&[]);
-    let lines = format!("save ''\nreplicaof 127.0.0.1 {}\n", primary.port);
-    let Some(file) = MountedFile::with(&lines) else { return };
+    let primary_file = MountedFile::with("save ''\n")?;
+    let primary = primary_file.start_server(Product::Ours);
+    let replica_file = MountedFile::with(&format!("save ''\nreplicaof 127.0.0.1 {}\n", primary.port))?;
+    let replica = replica_file.start_server(Product::Ours);
+    replica.wait_for_link();
 
-    // Alone with the file, the replica keeps its promotion through a restart.
-    let mut first = file.start_server(Product::Ours);
-    first.ok(&["REPLICAOF", "NO", "ONE"]);
-    first.ok(&["CONFIG", "REWRITE"]);
-    first.kill();
-    first.restart();
-    assert_eq!(first.info("role"), "master");
-    first.ok(&["CONFIG", "REWRITE"]);
-
-    let mut second = file.start_server(Product::Ours);
-    assert_eq!(second.info("master_port"), primary.port.to_string());
-    assert!(second.text(&["SET", "k", "v"]).starts_with("READONLY"));
-
-    // That holds even if it is the first to start after a stop of both.
-    first.kill();
-    second.kill();
-    second.restart();
-    assert_eq!(second.info("master_port"), primary.port.to_string());
-}
-
-#[test]
-fn a_container_that_overlaps_with_the_one_that_it_replaces_stays_the_primary() {
-    admit(3);
-    let other = ours(&[]);
-    let Some(file) = MountedFile::with("save ''\n") else { return };
-
-    let old = file.start_server(Product::Ours);
-    for [host, port] in [["127.0.0.1", &other.port.to_string()], ["NO", "ONE"]] {
-        old.ok(&["REPLICAOF", host, port]);
-        old.ok(&["CONFIG", "REWRITE"]);
+    primary.ok(&["FAILOVER"]);
+    for server in [&primary, &replica] {
+        server.expect_log(".role keeps it");
     }
-    assert_eq!(file.start_server(Product::Ours).info("role"), "master");
+    assert_eq!(primary_file.text(), "save ''\n");
+    Some(([primary, replica], [primary_file, replica_file]))
+}
+
+fn role_file(server: &Server) -> String {
+    server.folder.file(&format!("dump.rdb.{}.role", server.port))
+}
+
+fn restart_all(servers: &mut [Server]) {
+    for server in servers.iter_mut() {
+        server.kill();
+    }
+    for server in servers {
+        server.restart();
+    }
 }
 
 #[test]
-fn a_released_file_keeps_its_first_role() {
+fn a_handover_outlasts_restarts_although_the_files_are_mounted() {
+    let Some((mut servers, _files)) = pair_after_handover() else { return };
+    restart_all(&mut servers);
+    assert!(servers[0].text(&["SET", "k", "v"]).starts_with("READONLY"));
+    wait_until(PATIENCE, || sole_primary(&servers).is_some_and(|primary| primary.port == servers[1].port));
+
+    // The way back leaves nothing that the configuration does not say.
+    servers[1].ok(&["FAILOVER"]);
+    wait_until(PATIENCE, || servers.iter().all(|server| !Path::new(&role_file(server)).exists()));
+    restart_all(&mut servers);
+    wait_until(PATIENCE, || sole_primary(&servers).is_some_and(|primary| primary.port == servers[0].port));
+}
+
+#[test]
+fn a_role_that_the_operator_chooses_after_a_handover_wins() {
+    let Some((mut servers, files)) = pair_after_handover() else { return };
+    std::fs::write(&files[0].path, "save ''\nreplicaof 127.0.0.1 1\n").unwrap();
+    servers[1].ok(&["REPLICAOF", "127.0.0.1", "2"]);
+    assert!(servers[1].text(&["CONFIG", "REWRITE"]).contains("mounted by itself"));
+
+    restart_all(&mut servers);
+    assert_eq!(servers.each_ref().map(|server| server.info("master_port")), ["1", "2"]);
+}
+
+#[test]
+fn a_damaged_record_of_a_handover_stops_the_start() {
+    let Some(([mut former, _successor], _files)) = pair_after_handover() else { return };
+    former.kill();
+    std::fs::write(role_file(&former), "replicaof no one\n").unwrap();
+
+    let output = former.command().output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && printed.contains("Can't read this server's role"), "{printed}");
+}
+
+#[test]
+fn a_released_file_that_has_recorded_a_promotion_starts_a_primary() {
     let Some(file) = MountedFile::with(include_str!("../../fixtures/released/3313a9ba/promoted.conf")) else { return };
-    let first = file.start_server(Product::Ours);
-    let second = file.start_server(Product::Ours);
-    assert_eq!([first.info("role"), second.info("master_port")], ["master", "1"]);
+    assert_eq!(file.start_server(Product::Ours).info("role"), "master");
 }
 
 /// The one server that leads, if the others have a link to it.
@@ -180,8 +182,16 @@ fn sole_primary(servers: &[Server]) -> Option<&Server> {
     servers.iter().all(|server| server.port == primary.port || follows(server)).then_some(primary)
 }
 
-/// The primary has a mounted file of its own, which records the failover. The replicas' file cannot.
-fn assert_group_returns_after_down_and_up(sentinels_share: bool) {
+/// What the sentinels' files hold when the containers are made again.
+#[derive(Clone, Copy, PartialEq)]
+enum SentinelFiles {
+    Fresh,
+    Kept,
+    Shared,
+}
+
+/// The primary has a mounted file of its own, and the replicas share one.
+fn assert_group_returns_after_down_and_up(kind: SentinelFiles) {
     admit(6);
     let Some(primary_file) = MountedFile::with("save ''\n") else { return };
     let mut servers = vec![primary_file.start_server(Product::Ours)];
@@ -191,19 +201,24 @@ fn assert_group_returns_after_down_and_up(sentinels_share: bool) {
     wait_until(PATIENCE, || sole_primary(&servers).is_some());
 
     let sentinel_files = [(); 3].map(|()| MountedFile::with(&sentinel_lines(&servers[0])).unwrap());
-    let file_of = |number: usize| &sentinel_files[if sentinels_share { 0 } else { number }];
+    let file_of = |number: usize| &sentinel_files[if kind == SentinelFiles::Shared { 0 } else { number }];
     let mut sentinels = [0, 1, 2].map(|number| file_of(number).start_sentinel(Product::Ours));
     sentinels.iter().for_each(|sentinel| sentinel.wait_to_know(2, 2));
 
     servers[0].kill();
     sentinels.iter().for_each(|sentinel| _ = sentinel.wait_for_switch_from(servers[0].port));
     servers[0].restart();
-    wait_until(PATIENCE, || sole_primary(&servers).is_some() && primary_file.text().contains("replicaof"));
-    assert_eq!(replica_file.text(), replica_lines);
+    wait_until(PATIENCE, || sole_primary(&servers).is_some());
+    assert_eq!([primary_file.text(), replica_file.text()], ["save ''\n", &replica_lines]);
 
     // Without volumes, only the mounted files outlast the containers.
     for sentinel in &mut sentinels {
         sentinel.kill();
+    }
+    if kind == SentinelFiles::Fresh {
+        for file in &sentinel_files {
+            std::fs::write(&file.path, sentinel_lines(&servers[0])).unwrap();
+        }
     }
     for server in &mut servers {
         server.kill();
@@ -229,10 +244,15 @@ fn assert_group_returns_after_down_and_up(sentinels_share: bool) {
 
 #[test]
 fn replicas_that_mount_one_file_find_a_primary_after_a_failover_and_new_containers() {
-    assert_group_returns_after_down_and_up(false);
+    assert_group_returns_after_down_and_up(SentinelFiles::Kept);
 }
 
 #[test]
 fn replicas_and_sentinels_that_mount_one_file_each_find_a_primary_in_new_containers() {
-    assert_group_returns_after_down_and_up(true);
+    assert_group_returns_after_down_and_up(SentinelFiles::Shared);
+}
+
+#[test]
+fn servers_with_mounted_files_find_a_primary_in_new_containers_under_fresh_sentinels() {
+    assert_group_returns_after_down_and_up(SentinelFiles::Fresh);
 }

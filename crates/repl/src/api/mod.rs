@@ -205,6 +205,9 @@ pub enum Action {
     /// The server's role has changed by a failover. Write the current role into the configuration file, so that a
     /// restart does not undo the change.
     SaveRole,
+    /// Like [`Action::SaveRole`], after a handover. No sentinel may exist to correct a server that restarts in its old role, so store the
+    /// role with the data if the configuration file cannot be written.
+    SaveHandover,
     /// Send `CLUSTER FAILOVER` to the replica at this address. Report [`Event::SuccessorRefused`] unless it agrees.
     AskToTakeOver(String, u16),
     /// Send an empty line to a replica that waits for its full sync, so that the replica does not time out.

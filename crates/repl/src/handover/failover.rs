@@ -496,7 +496,7 @@ impl Failover {
         let was_in_progress = self.stage == Stage::InProgress;
         *self = Self::default();
         if was_in_progress {
-            cx.actions.push_back(Action::SaveRole);
+            cx.actions.push_back(Action::SaveHandover);
         }
         was_in_progress
     }

@@ -587,7 +587,7 @@ impl Node {
         takeover::check(&self.cx, self.link(), id)?;
 
         self.promote(now_ms);
-        self.cx.actions.push_back(Action::SaveRole);
+        self.cx.actions.push_back(Action::SaveHandover);
         Ok(())
     }
 

@@ -185,7 +185,7 @@ fn apply_outside(services: &mut Services, hook: Hook, next: &mut options::Config
 }
 
 /// CONFIG REWRITE. With `all`, options at their default values are written too.
-pub fn rewrite(services: &Services, e: &mut Engine, all: bool) -> Result {
+pub fn rewrite(services: &mut Services, e: &mut Engine, all: bool) -> Result {
     use crate::config::Rewrite;
     let purpose = if all {
         Rewrite::AllOptions
@@ -194,7 +194,7 @@ pub fn rewrite(services: &Services, e: &mut Engine, all: bool) -> Result {
     } else {
         Rewrite::Options
     };
-    crate::config::rewrite_file(e, purpose)?;
+    crate::config::rewrite_file(e, &mut services.replication.handover, purpose)?;
 
     // The value stays out of the log, since it may be a password.
     for (option, file) in services.facts.next_start.iter().flat_map(|start| start.overridden(e)) {

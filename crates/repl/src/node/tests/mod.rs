@@ -721,7 +721,7 @@ fn a_stop_hands_over_first_where_it_is_asked_to() {
     node.advance_failover(0);
     assert_eq!(node.advance_stop(0), StopAdvice::Wait);
     answer_psync(&mut node, 0, &format!("+CONTINUE {HISTORY}"));
-    assert!(actions(&mut node).contains(&Action::SaveRole));
+    assert!(actions(&mut node).contains(&Action::SaveHandover));
     assert_eq!(node.advance_stop(0), StopAdvice::HandedOver);
     assert_eq!(node.advance_stop(0), StopAdvice::Go);
 }

@@ -27,6 +27,8 @@ mod successor;
 mod tee;
 mod transfers;
 
+use crate::config::handover_file::{HandoverFile, keeps_role_in_configuration};
+use crate::config::{Rewrite, rewrite_file, save_handover};
 use crate::dispatch::membership::{client_of, replica_id};
 use crate::dispatch::{self, Context};
 use crate::io::Peer;
@@ -106,17 +108,20 @@ pub struct Replication {
     pub transfers: Transfers,
     /// The copies of data that full syncs have replaced.
     pub kept: KeptFiles,
+    /// Keeps the role after a handover, if the configuration file cannot.
+    pub handover: HandoverFile,
     spill: Spill,
     threads: LoopHandle<WorkerEvent>,
 }
 
 impl Replication {
     /// No link and no replicas yet.
-    pub fn new(engine: &Engine, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
+    pub fn new(engine: &Engine, handover: HandoverFile, threads: LoopHandle<WorkerEvent>, freer: Freer) -> Self {
         Self {
             link: PrimaryLink::new(threads.clone(), freer, dispatch::dataset::data_path(engine)),
             kept: KeptFiles::find(engine),
             transfers: Transfers::new(threads.clone()),
+            handover,
             spill: Spill::default(),
             threads,
         }
@@ -159,17 +164,13 @@ impl Replication {
                 cx.membership.catch_up(cx.engine);
             }
             Action::Append(_) => {}
-            // With the old configuration file, a restarted server would take back the primary role that it handed over, or replicate from
-            // the server that handed the role to it.
+            Action::SaveRole | Action::SaveHandover if !keeps_role_in_configuration(cx.engine.config()) => {}
             Action::SaveRole => {
-                if cx.engine.config().file.is_some()
-                    && !cx.engine.core.is_cluster()
-                    && !cx.engine.config().group.is_set()
-                    && let Err(error) = crate::config::rewrite_file(cx.engine, crate::config::Rewrite::Role)
-                {
+                if let Err(error) = rewrite_file(cx.engine, &mut self.handover, Rewrite::Role) {
                     log!(Warning, "The configuration file still has the role from before the fail-over: {error}");
                 }
             }
+            Action::SaveHandover => save_handover(cx.engine, &mut self.handover),
             Action::AskToTakeOver(host, port) => successor::ask(cx, &self.threads, host, port),
             Action::KeepAlive(replica) => {
                 let (Some(key), Some(id)) = (client_of(cx.engine, replica), conn_of(cx, replica)) else { return };

@@ -22,6 +22,7 @@ pub fn read(config: &Config) -> Result<Box<Driver>, String> {
             .into());
     };
     let shown = file.display();
+    mounted::announce(file);
     let mut text = RealDisk.read(file).map_err(|e| format!("Can't read the config file {shown}: {e}"))?;
     if mounted::is_shared() {
         text = without_id(&text);

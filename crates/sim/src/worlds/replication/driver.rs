@@ -278,7 +278,7 @@ impl World {
             Action::ReportArrival(_) => unreachable!("no server of this world is in a commit quorum"),
             Action::AskToTakeOver(..) => unreachable!("no server of this world is in a cluster"),
             Action::ReleaseTransfer(_) => unreachable!("this world has no archiver"),
-            Action::SaveRole => self.save_role(server),
+            Action::SaveRole | Action::SaveHandover => self.save_role(server),
             Action::KeepAlive(id) => self.send(id.number as ConnId, 1, Parcel::Bytes(b"\n".to_vec())),
         }
     }

@@ -99,7 +99,7 @@ impl Driver<'_> {
             Action::Transfer => self.begin_transfers(),
             Action::Append(signal) => self.record(&signal.encode(UNIX_ORIGIN_MS + self.wire.now as i64)),
             Action::AskToTakeOver(host, _) => self.ask_successor(&host),
-            Action::SaveRole => self.rewrite_configuration(),
+            Action::SaveRole | Action::SaveHandover => self.rewrite_configuration(),
             Action::ReleaseTransfer(id) => self.release_transfer(id),
             Action::KeepAlive(id) => self.keep_alive(id),
         }
