@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn the_released_file_opens_also_after_an_editor_has_saved_it() {
-        let released = include_str!("../../../../tests/fixtures/released/HANDOVER/handover.role");
+        let released = include_str!("../../../../tests/fixtures/released/a3d22533/handover.role");
         for text in [released.to_owned(), format!("\u{feff}{}", released.replace('\n', "\r\n\r\n"))] {
             assert_eq!(parse(text.as_bytes()), Some([ReplicaOf(None), ReplicaOf(Some(("127.0.0.1".into(), 6380)))]));
         }
