@@ -349,13 +349,14 @@ fn remembered_sentinels_are_asked() {
 
 #[test]
 fn every_released_name_is_still_there() {
-    let texts: Vec<_> = fixtures("names.txt").iter().map(|path| fs::read_to_string(path).unwrap()).collect();
-    let (offered, mut lost) = (names::Offered::start(), Vec::new());
+    let released = include_str!("../fixtures/released/b235ea67/names.txt");
+    let offered = names::Offered::start();
+    let mut lost = Vec::new();
     // Some fields appear only with a replica's first acknowledgement.
     holds_within(PATIENCE, || {
         let names = offered.names();
-        lost = texts.iter().flat_map(|text| text.lines()).filter(|name| !names.contains(*name)).collect();
+        lost = released.lines().filter(|name| !names.contains(*name)).collect();
         lost.is_empty()
     });
-    assert!(lost.is_empty() && texts.iter().all(|text| text.lines().count() > 1000), "{lost:#?}");
+    assert!(lost.is_empty() && released.lines().count() > 1000, "{lost:#?}");
 }

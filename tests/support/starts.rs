@@ -6,10 +6,11 @@ use std::process::Command;
 pub fn start_earlier_release(server: &mut Server) {
     // The program acts by the name that it is called by.
     let link = server.folder.path().join("redis-server");
-    std::os::unix::fs::symlink(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM"), &link).unwrap();
+    let released = std::fs::canonicalize(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM")).unwrap();
+    std::os::unix::fs::symlink(&released, &link).unwrap();
     server.program = Some(link);
     server.restart();
-    assert_ne!(server.info("rekindle_version"), env!("CARGO_PKG_VERSION"), "it runs the earlier release");
+    assert_eq!(server.info("executable"), released.to_str().unwrap(), "it runs the earlier release");
 }
 
 /// Starts a prepared server after a shell command, which `before` runs.

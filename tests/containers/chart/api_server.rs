@@ -222,7 +222,7 @@ fn a_new_dependency_gets_the_users_of_init_and_existing_ones_keep_their_names_an
     let sets = || api.kubectl("get statefulsets -o jsonpath={.items[*].metadata.name}");
 
     // The earlier chart gives an alias the plain name, and a late dependency the user `default`.
-    api.tools.write_parent(&api.tools.earlier_chart(), &["cache"]);
+    api.tools.write_parent(&api.tools.chart_of("884a0ff6"), &["cache"]);
     deploy("shop", "cache.enabled=false");
     deploy("shop", "cache.enabled=true");
     let before = secret("shop-rekindle");

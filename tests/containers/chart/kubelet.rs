@@ -1,8 +1,8 @@
 //! The layout `quorum` in a real cluster, with the chart's default timers, under a writer that goes through the Service.
 
+use super::CHART;
 use super::cluster::Cluster;
 use super::writer::{connect, start_counter};
-use super::{CHART, EARLIER};
 use crate::support::client::{text, texts};
 use crate::support::load::Counter;
 use crate::support::{missing, ours};
@@ -165,12 +165,10 @@ fn a_new_release_loses_no_write_to_deletions_updates_evictions_or_lost_volumes()
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_upgrade() {
-    let Ok(released) = std::env::var("RELEASED_PROGRAM") else {
-        return missing(&format!("RELEASED_PROGRAM, of {EARLIER}"));
-    };
+fn installations_of_the_last_release_keep_their_users_ports_and_writes_through_an_upgrade() {
+    let Ok(released) = std::env::var("RELEASED_PROGRAM") else { return missing("RELEASED_PROGRAM") };
     let Some(cluster) = &Cluster::start(Some(&released)) else { return };
-    let earlier = cluster.tools.earlier_chart();
+    let earlier = cluster.tools.chart_of("b235ea67");
     let users = "--from-literal=users.acl=user reader on >reader ~* +scard";
     cluster.tools.run("kubectl", &["create", "secret", "generic", "users", users]);
     for (name, values) in [("rekindle", "auth.aclSecret=users,failoverAfterMs=4000"), ("one-rekindle", "layout=single")]
@@ -199,9 +197,9 @@ fn releases_of_the_earlier_chart_keep_their_users_ports_and_writes_through_an_up
     release.step("an upgrade from the earlier chart", 3, || release.upgrade("image=rekindle"));
     assert_eq!(set_up(), before);
 
-    // The earlier chart had no proxy.
+    // The earlier chart had no token for the admin port.
     let mut secret_after = secret();
-    assert!(secret_after.remove("proxy.url").is_some() && secret_after.remove("admin.token").is_some());
+    assert!(secret_after.remove("admin.token").is_some());
     assert_eq!(secret_after, secret_before);
 
     release.step("two of three volumes lost", 3, || {

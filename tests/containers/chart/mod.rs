@@ -21,8 +21,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm/rekindle");
-/// The release from whose chart the tests upgrade.
-const EARLIER: &str = "884a0ff6";
 const LAYOUTS: [&str; 4] = ["quorum", "single", "sentinel", "cluster"];
 /// Values that switch on all that is optional.
 const EVERYTHING: &str = "auth.existingSecret=login,auth.aclSecret=users,tls.existingSecret=certificate,tls.authClients=true,\
@@ -91,9 +89,9 @@ impl Tools {
         self.parse(&self.helm(&["template", "rekindle"], values).unwrap())
     }
 
-    /// Unpacks the chart of [`EARLIER`], and returns its path.
-    fn earlier_chart(&self) -> String {
-        let unpack = format!("git -C '{ROOT}' archive {EARLIER} deploy | tar -x");
+    /// Unpacks the chart of this commit, and returns its path.
+    fn chart_of(&self, commit: &str) -> String {
+        let unpack = format!("git -C '{ROOT}' archive {commit} deploy | tar -x");
         let status =
             Command::new("bash").args(["-o", "pipefail", "-c", &unpack]).current_dir(self.folder.path()).status();
         assert!(status.unwrap().success());

@@ -1,4 +1,4 @@
-//! Servers and sentinels of an earlier release, upgraded and given a `group-name` while they run.
+//! Servers and sentinels of the last release, upgraded while they run.
 
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::starts::start_earlier_release;
@@ -21,11 +21,11 @@ fn fail_over(group: &Group, sentinels: &[Sentinel], leader: usize) -> usize {
     group.number_of(port)
 }
 
-/// `RELEASED_PROGRAM` names a build of an earlier release, which need not know `group-name`.
+/// `RELEASED_PROGRAM` names a build of the last release.
 #[test]
-#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
-fn a_sentinel_group_of_an_earlier_release_fails_over_at_each_step_of_a_rolling_upgrade() {
-    let mut group = Group((0..3).map(|_| Server::prepare(Product::Ours, &[])).collect());
+#[ignore = "needs the build of the last release, which .ci/nightly makes"]
+fn a_sentinel_group_of_the_last_release_fails_over_at_each_step_of_a_rolling_upgrade() {
+    let mut group = Group((0..3).map(|_| Server::prepare(Product::Ours, &NAMED)).collect());
     for server in &mut group.0 {
         start_earlier_release(server);
     }
@@ -33,7 +33,7 @@ fn a_sentinel_group_of_an_earlier_release_fails_over_at_each_step_of_a_rolling_u
         replica.follow(&group.0[0]);
     }
     group.wait_for_replicas(0);
-    let lines = group.watched(2, 5000, &format!("sentinel failover-timeout {NAME} 3000\n"));
+    let lines = group.watched(2, 5000, &format!("sentinel failover-timeout {NAME} 3000\ngroup-name shop\n"));
     let mut sentinels = [(); 3].map(|()| Sentinel::prepare(Product::Ours, &lines));
     for sentinel in &mut sentinels {
         start_earlier_release(sentinel);
@@ -43,8 +43,6 @@ fn a_sentinel_group_of_an_earlier_release_fails_over_at_each_step_of_a_rolling_u
     let (first_ids, mut primary, mut count) = (ids(&sentinels), fail_over(&group, &sentinels, 0), 0);
     for number in 0..3 {
         sentinels[number].shutdown(&[]);
-        let file = format!("group-name shop\n{}", sentinels[number].file());
-        std::fs::write(sentinels[number].folder.file("sentinel.conf"), file).unwrap();
         sentinels[number].program = None;
         sentinels[number].restart();
         sentinels[number].hurry();

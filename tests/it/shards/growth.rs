@@ -3,7 +3,7 @@
 use super::load::{self, OUTAGE_MAX, Programs};
 use crate::support::groups::shards::Shards;
 use crate::support::groups::shop::Running;
-use crate::support::{PATIENCE, free_port, program, wait_until};
+use crate::support::{PATIENCE, free_port, wait_until};
 use std::fs;
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ fn slots_move_only_to_a_shard_that_has_the_users_the_functions_an_archiver_and_r
     shop.run_until("group", 0, &["shop is healthy"]);
 }
 
-/// A group of an earlier release on its way to three shards and back to two.
+/// A group on its way to three shards and back to two.
 struct Journey {
     balancer: Running,
     shop: Shards,
@@ -140,13 +140,10 @@ fn grow_and_shrink(has_kills: bool) {
 
     let mut shop = Shards::new();
     shop.use_default_timers();
-    shop.program = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM names a build of c9429e4c").into();
     shop.init(3, &format!("--address 127.0.0.1:{} --archive backups", free_port())).expect(0, &[]);
     shop.found();
     load::fill(&shop, KEYS);
 
-    shop.program = program().into();
-    shop.run("group restart").expect(0, &[]);
     let _archiver = shop.archiver();
     shop.run_until("group", 0, &["shop is healthy"]);
 
@@ -174,13 +171,13 @@ fn grow_and_shrink(has_kills: bool) {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn a_released_group_grows_and_shrinks_with_short_pauses() {
+fn a_group_grows_and_shrinks_with_short_pauses() {
     grow_and_shrink(false);
 }
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn a_released_group_grows_and_shrinks_although_the_tool_and_primaries_are_killed() {
+fn a_group_grows_and_shrinks_although_the_tool_and_primaries_are_killed() {
     grow_and_shrink(true);
 }
 
