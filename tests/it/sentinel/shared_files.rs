@@ -162,9 +162,8 @@ fn a_damaged_record_of_a_handover_stops_the_start() {
     former.kill();
     std::fs::write(role_file(&former), "replicaof no one\n").unwrap();
 
-    let output = former.command().output().unwrap();
-    let printed = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && printed.contains("Can't read this server's role"), "{printed}");
+    assert!(!former.command().status().unwrap().success());
+    former.expect_log("Can't read this server's role");
 }
 
 #[test]
