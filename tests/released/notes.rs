@@ -1,4 +1,4 @@
-//! The files of a voter have its group's scripts, and say that all members know small cursors.
+//! The files of a voter have its group's scripts. Older ones also have a note on cursors, which is skipped.
 
 use super::ancestry::{FILES, copy_each_kind_of_file, start_from};
 use super::{FIXTURES, fixtures};
@@ -24,7 +24,6 @@ fn record() {
     group.settle(3);
 
     let server = &group.0[0];
-    group.wait(|| snapshot(server).contains("cursors small"));
     server.call(&["SCRIPT", "LOAD", "return 'flushed'"]);
     server.ok(&["SCRIPT", "FLUSH"]);
     server.call(&["SCRIPT", "LOAD", "return 'loaded'"]);
@@ -44,6 +43,6 @@ fn each_kind_of_file_still_has_the_notes() {
         let snapshot = snapshot(&server);
         let counts = ["cursors small", "load return 'loaded'", "eval return(", "return(0)", "flushed"]
             .map(|text| snapshot.matches(text).count());
-        assert_eq!(counts, [1, 1, 500, 0, 0], "{path:?}");
+        assert_eq!(counts, [0, 1, 500, 0, 0], "{path:?}");
     }
 }

@@ -1,10 +1,10 @@
 //! The *notes* of a commit quorum: what its next primary must know besides the data, such as the cached scripts.
 //!
 //! ```text
-//!   rekindle-note load TEXT | eval TEXT | forget SHA | flush | cursors small|wide
+//!   rekindle-note load TEXT | eval TEXT | forget SHA | flush
 //! ```
-//! A note is the argument of a `PING` in the stream, or the value of an aux field in a snapshot. Other products and
-//! earlier releases skip both. A note that cannot be read is skipped too, since no data depends on one.
+//! A note is the argument of a `PING` in the stream, or the value of an aux field in a snapshot. Other products skip
+//! both. No data depends on a note, so an unknown one is skipped too, such as `cursors small` in older files.
 
 use crate::scripts::{EVALS_MAX, Sha, parse_sha, sha_of, sha_text};
 use relay::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX};
@@ -23,8 +23,6 @@ pub(crate) enum Note<'a> {
     Forget(Sha),
     /// `SCRIPT FLUSH`.
     Flush,
-    /// Whether all members know small cursors.
-    SmallCursors(bool),
 }
 
 impl<'a> Note<'a> {
@@ -35,7 +33,6 @@ impl<'a> Note<'a> {
             (b"eval", Some(text)) => Some(Self::Script { text, is_kept: false }),
             (b"forget", Some(sha)) => parse_sha(sha).map(Self::Forget),
             (b"flush", None) => Some(Self::Flush),
-            (b"cursors", Some(form)) => Some(Self::SmallCursors(form == b"small")),
             _ => None,
         }
     }
@@ -46,8 +43,6 @@ impl<'a> Note<'a> {
             Self::Script { text, is_kept: false } => [NAME, b" eval ", text].concat(),
             Self::Forget(sha) => [NAME, b" forget ", sha_text(&sha).as_bytes()].concat(),
             Self::Flush => [NAME, b" flush"].concat(),
-            Self::SmallCursors(true) => [NAME, b" cursors small"].concat(),
-            Self::SmallCursors(false) => [NAME, b" cursors wide"].concat(),
         }
     }
 }
@@ -65,7 +60,6 @@ pub struct Notes {
     scripts: BTreeMap<Sha, GroupScript>,
     /// The total length of their texts.
     bytes: usize,
-    has_small_cursors: bool,
 }
 
 impl Notes {
@@ -79,21 +73,15 @@ impl Notes {
         !self.scripts.is_empty()
     }
 
-    pub(crate) fn has_small_cursors(&self) -> bool {
-        self.has_small_cursors
-    }
-
     /// The notes that make this state.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Note<'_>> {
-        let scripts = self.scripts.values().map(|script| Note::Script { text: &script.text, is_kept: script.is_kept });
-        scripts.chain(self.has_small_cursors.then_some(Note::SmallCursors(true)))
+        self.scripts.values().map(|script| Note::Script { text: &script.text, is_kept: script.is_kept })
     }
 
     pub(crate) fn apply(&mut self, note: Note) {
         match note {
             Note::Script { text, is_kept } => self.add(text, is_kept),
             Note::Forget(sha) => self.forget(&sha),
-            Note::SmallCursors(are_known) => self.has_small_cursors = are_known,
             Note::Flush => {
                 self.scripts.clear();
                 self.bytes = 0;
@@ -109,7 +97,7 @@ impl Notes {
         let sha = sha_of(text);
         self.forget(&sha);
 
-        // The primary has made room, unless it has missed some notes while it ran an earlier release.
+        // A primary makes room first, but the bounds must hold whatever a file or a stream contains.
         while !fits(self.scripts.len() + 1, self.bytes + text.len()) {
             let first = *self.scripts.keys().next().expect("one script fits");
             self.forget(&first);

@@ -26,12 +26,12 @@ pub fn fuzz_relay(data: &[u8]) {
     }
     // A tie contains spaces.
     for separator in *b" |" {
-        if let Some(introduction) = Introduction::parse(&data.split(|byte| *byte == separator).collect::<Vec<_>>()) {
+        if let Ok(introduction) = Introduction::parse(&data.split(|byte| *byte == separator).collect::<Vec<_>>()) {
             let mut request = Vec::new();
             introduction.encode(|_| true, &mut request);
             let (words, _) = resp::parse_value(&request).expect("it is RESP").expect("it is whole");
             let words: Vec<&[u8]> = words.elements().iter().filter_map(resp::Value::as_bytes).collect();
-            assert_eq!(Introduction::parse(&words[1..]), Some(introduction));
+            assert_eq!(Introduction::parse(&words[1..]), Ok(introduction));
         }
     }
 
@@ -169,7 +169,11 @@ fn fuzz_local_reads(piece: usize, data: &[u8]) {
         0,
         Arrival { address, is_local: false, connected_ms: 0, origin, token, requests: Vec::new(), replies: Vec::new() },
     );
-    relay.handle(0, 0, Event::FromPrimary(alloc::format!("+PONG\r\n*0\r\n+RELAYING run {HISTORY}\r\n").as_bytes()));
+    relay.handle(
+        0,
+        0,
+        Event::FromPrimary(alloc::format!("+PONG\r\n*0\r\n+RELAYING run {HISTORY} - carried version 3\r\n").as_bytes()),
+    );
     let (mut forwarded, mut now_ms) = (Vec::new(), 0);
     loop {
         let (request, answer) = (pieces.next(), answers.next());

@@ -70,7 +70,7 @@ pub use wire::codes::Code;
 pub use wire::contact::{BEAT, BEAT_MS, BUSY_OPTION, CONTACT_OPTION, LAPSE_MS, Tie};
 pub use wire::doubt::{Items, LinkDoubt, RESOLUTION_BYTES_MAX, RequestKind, Resolution, Unproven};
 pub use wire::frames::{Progress, REPLAY_BYTES_MAX};
-pub use wire::introduction::{Answer, Introduction, Support};
+pub use wire::introduction::{Answer, BadIntroduction, Introduction, Supervision};
 pub use wire::restore_error::RestoreError;
 pub use wire::scripts::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, SCRIPTS_MAX, Script, Sha};
 pub use wire::state::{Login, NO_EVICT_SWITCH, STATE_BYTES_MAX, State, Transaction};

@@ -341,8 +341,6 @@ impl EventLoop {
         }
         relayed::tick_subscribers(&mut self.engine.core);
         self.engine.core.propagate_deferred_messages();
-        let Services { membership, sockets, .. } = &self.services;
-        dispatch::sessions::choose_cursors(&mut self.engine, membership, sockets.has_primary_port());
 
         let has_sentinel_subscriber = self.engine.pubsub().channels.contains_key(relay::HELLO_CHANNEL);
         round::tick(self, has_sentinel_subscriber);

@@ -6,7 +6,7 @@ use crate::support::groups::replicas::start_following;
 use crate::support::groups::voters::{Voters, state};
 use crate::support::load::{Load, Pace};
 use crate::support::sentinel::{NAME, Sentinel};
-use crate::support::{Client, PATIENCE, Product, free_port, have, ours, wait_until};
+use crate::support::{Client, PATIENCE, Product, Server, free_port, have, ours, wait_until};
 use resp::Value;
 use std::collections::BTreeSet;
 
@@ -77,6 +77,14 @@ pub(super) fn voters_with(reads: &str, more: &[&str]) -> (Voters, [u16; 3]) {
     }));
     voters.settle(3);
     (voters, ones)
+}
+
+/// Makes this one of three voters the primary, by `FAILOVER`.
+pub(super) fn hand_over(group: &Voters, successor: &Server) {
+    let primary = &group.0[group.settle(3)];
+    group.wait(|| primary.number("quorum_voters_up") == 3);
+    _ = primary.client().try_call(&["FAILOVER", "TO", "127.0.0.1", &successor.port.to_string()]);
+    group.wait(|| state(successor) == "leading");
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! `quorum-commit-messages`: a proxy's subscribers and publishers continue through a crash.
 
 use super::assert_cut;
+use super::failovers::hand_over;
 use super::proxy::{Proxy, group};
-use super::upgrades::hand_over;
 use crate::support::client::{text, texts};
 use crate::support::groups::voters::{Voters, state};
 use crate::support::{Client, PATIENCE, Server, signals, wait_until};

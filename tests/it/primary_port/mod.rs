@@ -10,6 +10,7 @@ mod impatience;
 mod io_threads;
 mod local_reads;
 mod messages;
+mod outdated_peers;
 mod proxy;
 mod proxy_claims;
 mod proxy_limits;

@@ -1,7 +1,7 @@
 //! `rekindle proxy` before a commit quorum. What it does in a crash is in `receipts.rs`.
 
+use super::failovers::hand_over;
 use super::receipts::RECEIPTS;
-use super::upgrades::hand_over;
 use super::{Node, assert_cut, runs_on};
 use crate::support::client::{encoded, text, texts};
 use crate::support::groups::nodes;
@@ -386,7 +386,7 @@ fn a_primary_refuses_a_session_that_names_a_later_epoch_and_corrects_an_earlier_
     for (named, answer) in [(epoch + 1, refusal), (epoch, "RELAYING "), (epoch - 1, "RELAYING ")] {
         let pairs =
             ["state", "*0\r\n", "written", "0", "group", &id, "group-name", "shop", "epoch", &named.to_string()];
-        let reply = primary.client().text(&[&["CLIENT", "RELAY", "session"], &pairs[..]].concat());
+        let reply = primary.client().text(&[&["CLIENT", "RELAY", "session", "version", "3"], &pairs[..]].concat());
         assert!(reply.starts_with(answer), "{reply}");
         assert_eq!(reply.ends_with(&format!(" epoch {epoch}")), named < epoch, "{reply}");
     }

@@ -59,7 +59,7 @@ impl Proxy {
         let usual = [
             pair("state", request(state)),
             pair("written", "0"),
-            pair("version", "2"),
+            pair("version", "3"),
             pair("once", "1"),
             pair("group", quorum),
         ];
@@ -329,7 +329,7 @@ fn where_and_trunk_need_a_login_and_a_plain_connection_and_disturb_nobody() {
     let mut few = logged_in(primary.port, "few");
     for (line, expected) in [
         ("CLIENT RELAY trunk 2", "NOTRUNK"),
-        ("CLIENT RELAY 192.0.2.1:1 state x written 0", "ERR syntax"),
+        ("CLIENT RELAY 192.0.2.1:1 state x written 0 version 3", "ERR syntax"),
         ("CLIENT RELAY contact 1", "ERR syntax"),
         ("REPLCONF relay session state x written 0", "NOPERM"),
     ] {
@@ -390,7 +390,19 @@ fn only_the_tag_and_its_user_get_a_reply_and_neither_the_stream_nor_a_log_has_th
 
     // A server's introduction has a tag too.
     let doubt = String::from_utf8(owner.doubt(owner.tag()).1).unwrap();
-    primary.client().call(&["REPLCONF", "relay", "127.0.0.1:1", "doubt", &doubt, "state", "*0\r\n", "written", "0"]);
+    primary.client().call(&[
+        "REPLCONF",
+        "relay",
+        "127.0.0.1:1",
+        "doubt",
+        &doubt,
+        "state",
+        "*0\r\n",
+        "written",
+        "0",
+        "version",
+        "3",
+    ]);
 
     primary.ok(&["SET", "last", "1"]);
     for (server, monitor) in group.0.iter().zip(&mut monitors) {

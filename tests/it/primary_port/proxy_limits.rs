@@ -1,7 +1,7 @@
 //! A proxy at each of its limits loses no client in a failover.
 
+use super::failovers::hand_over;
 use super::proxy::{Proxy, group};
-use super::upgrades::hand_over;
 use crate::support::client::{is_closing, text};
 use crate::support::groups::voters::Voters;
 use crate::support::{Client, PATIENCE, wait_until};

@@ -357,7 +357,7 @@ fn a_session_in_doubt_is_closed_and_counted_by_its_reason() {
 }
 
 /// Makes each kind of receipt through this `primary-port` of a replica.
-pub(super) fn write_with_receipts(port: u16) {
+fn write_with_receipts(port: u16) {
     let mut session = Client::tcp(port).unwrap();
     session.ok(&["SET", "long", &"x".repeat(200_000)]);
 
@@ -385,7 +385,7 @@ pub(super) fn write_with_receipts(port: u16) {
 }
 
 /// The number of receipts in a server's append-only files.
-pub(super) fn receipts_in_files(server: &Server) -> usize {
+fn receipts_in_files(server: &Server) -> usize {
     let mut count = 0;
     for entry in std::fs::read_dir(server.folder.path().join("appendonlydir")).unwrap() {
         let bytes = std::fs::read(entry.unwrap().path()).unwrap_or_default();

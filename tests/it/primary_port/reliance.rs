@@ -171,38 +171,6 @@ fn a_connection_whose_scripts_cannot_move_is_closed() {
     }
 }
 
-/// The test speaks as a relay that knows only the frames `R`, `I`, `S` and `M`.
-#[test]
-fn the_relay_of_an_earlier_release_gets_no_session_back_that_has_scripts_or_subscriptions() {
-    let nodes = group(1, &[]);
-    let requests: [(&[&str], bool); 3] =
-        [(&["GET", "k"], true), (&["EVAL", "return 1", "0"], false), (&["SUBSCRIBE", "news"], false)];
-    let links = requests.map(|(words, moves)| {
-        let mut link = nodes[0].client();
-        let answer = link.text(&["REPLCONF", "relay", "127.0.0.1:1", "state", "*0\r\n", "written", "0"]);
-        assert_eq!((answer.split(' ').next(), answer.split(' ').count()), (Some("RELAYING"), 3));
-        link.send(words);
-        (link, moves)
-    });
-    wait_until(PATIENCE, || {
-        ["get", "eval", "subscribe"]
-            .iter()
-            .all(|name| nodes[0].text(&["INFO", "commandstats"]).contains(&format!("cmdstat_{name}:")))
-    });
-    nodes[0].hand_over(&nodes[1]);
-    for (link, moves) in links {
-        link.writer().shutdown(std::net::Shutdown::Write).unwrap();
-        let bytes = link.remaining_bytes();
-        let (mut rest, mut letters) = (&bytes[..], String::new());
-        while let Some(header) = rest.first_chunk::<25>() {
-            letters.push(header[0].into());
-            rest = &rest[25 + u64::from_le_bytes(header[1..9].try_into().unwrap()) as usize..];
-        }
-        assert!(!letters.is_empty() && letters.chars().all(|letter| "RISM".contains(letter)), "{letters}");
-        assert_eq!(letters.ends_with('M'), moves, "{letters}");
-    }
-}
-
 #[test]
 fn a_client_id_names_the_same_connection_on_the_next_primary() {
     for change in CHANGES {
@@ -231,7 +199,7 @@ fn of_two_links_of_one_session_the_later_stays_in_whichever_order_they_arrive() 
         let links = numbers.map(|number| {
             let mut link = nodes[0].client();
             link.call(&[
-                "REPLCONF", "relay", &address, "state", &state, "written", "0", "version", "2", "link", number,
+                "REPLCONF", "relay", &address, "state", &state, "written", "0", "version", "3", "link", number,
             ]);
             (number, link)
         });

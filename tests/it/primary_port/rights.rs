@@ -56,7 +56,7 @@ fn a_login_moves_only_while_it_is_valid_and_is_not_logged() {
 #[test]
 fn only_a_user_who_may_replicate_can_name_another_address() {
     let server = ours(&["--user", "watcher", "on", "nopass", "+replconf", "--user", "app", "on", "nopass", "+get"]);
-    let words = |address| ["REPLCONF", "relay", address, "state", "*0\r\n", "written", "0"];
+    let words = |address| ["REPLCONF", "relay", address, "state", "*0\r\n", "written", "0", "version", "3"];
     for user in ["watcher", "app"] {
         let mut client = server.client();
         client.ok(&["AUTH", user, ""]);

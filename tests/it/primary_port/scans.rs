@@ -2,7 +2,6 @@
 
 use crate::support::client::{text, texts};
 use crate::support::groups::shop::Shop;
-use crate::support::{PATIENCE, wait_until};
 use std::collections::BTreeSet;
 
 fn scan(shop: &Shop, cursor: u64) -> (u64, Vec<String>) {
@@ -14,7 +13,7 @@ fn scan(shop: &Shop, cursor: u64) -> (u64, Vec<String>) {
 fn the_primaries_of_a_quorum_tag_their_cursors_in_turn_so_a_pool_misses_no_key() {
     let shop = Shop::founded(3, &["--no-tls"]);
     shop.app(0).call(&["EVAL", "for i = 1, 1000 do redis.call('SET', i, '') end", "0"]);
-    wait_until(PATIENCE, || scan(&shop, 0).0 < 1 << 31);
+    assert!(scan(&shop, 0).0 < 1 << 31);
 
     for _ in 0..2 {
         let (mut cursor, keys) = scan(&shop, 0);

@@ -1,9 +1,8 @@
 //! In a commit quorum, a moved `WATCH` fails its `EXEC` only if a key may have changed.
 
-use super::failovers::voters_with;
+use super::failovers::{hand_over, voters_with};
 use super::messages::{DEBUGS, crash_behind, session_after, start};
 use super::receipts::RECEIPTS;
-use super::upgrades::hand_over;
 use crate::support::{Client, PATIENCE, Server, wait_until};
 use resp::Value;
 

@@ -3,7 +3,7 @@
 use crate::support::client::{bulk, text};
 use crate::support::groups::shop::Running;
 use crate::support::hosts::site::{Site, wait_for};
-use crate::support::{Client, program, time_bounds};
+use crate::support::{Client, time_bounds};
 use base::machine::PROXY_PORT;
 use resp::Value;
 use std::io::{self, Read, Write};
@@ -19,17 +19,12 @@ pub struct Proxy<'a> {
 
 impl<'a> Proxy<'a> {
     pub fn start(site: &'a Site, host: usize) -> Self {
-        Self::start_program(site, host, program())
-    }
-
-    /// Starts the proxy of another build.
-    pub fn start_program(site: &'a Site, host: usize, program: &str) -> Self {
         let data = site.data_of(host);
         std::fs::create_dir_all(&data).unwrap();
 
         // At this level the log says why a session was closed.
         let words = ["proxy", "shop/app", "--dir", &data, "--loglevel", "verbose"];
-        let process = Running::start(&mut site.command_of(program, host, &words), site.folder());
+        let process = Running::start(&mut site.command(host, &words), site.folder());
 
         let proxy = Self { site, process, host };
         wait_for("a ready proxy", || proxy.get("/readyz"));

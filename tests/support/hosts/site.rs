@@ -164,13 +164,8 @@ impl Site {
     // Programs.
 
     pub fn command(&self, host: usize, words: &[&str]) -> Command {
-        self.command_of(program(), host, words)
-    }
-
-    /// A command of another build.
-    pub fn command_of(&self, program: &str, host: usize, words: &[&str]) -> Command {
         let mut command = Command::new("ip");
-        command.args(["netns", "exec", &self.net.namespace(host), program]).args(words);
+        command.args(["netns", "exec", &self.net.namespace(host), program()]).args(words);
         command.current_dir(self.folder.path()).stdin(Stdio::null());
         command
     }

@@ -74,8 +74,6 @@ pub struct Sessions {
     pub failed_watches: u64,
     /// Tells this server's cursors from those of the primary before it, whose order of keys is another.
     cursor_mark: u8,
-    /// Any next primary can tell a small cursor of this server from its own.
-    pub(crate) has_small_cursors: bool,
     /// The operator has been told of a sentinel on `primary-port`.
     has_warned: bool,
     /// The last client ID that a new session has got.
@@ -100,7 +98,6 @@ impl Sessions {
             commit_offset: None,
             failed_watches: 0,
             cursor_mark: rng.below(CURSOR_MARKS.into()) as u8 + 1,
-            has_small_cursors: true,
             has_warned: false,
             last_id: (rng.below(ID_RANGES) + 1) << 32,
             subscribers: MovingSubscribers::default(),
@@ -160,8 +157,6 @@ pub struct Session {
     framer: Option<Framer>,
     /// See [`SessionToken::link_number`].
     link_number: u64,
-    /// Whoever takes the session to the next primary carries scripts and subscriptions. A relay of an earlier release does not.
-    is_carried: bool,
     scripts: ReliedScripts,
     /// The subscriptions that it had when it began to move.
     subscriptions: Vec<Subscription>,
@@ -187,12 +182,8 @@ pub struct Session {
 /// What a relay's link is, besides its session.
 #[derive(Clone, Copy, Debug)]
 pub struct LinkTerms {
-    /// The relay carries scripts and subscriptions.
-    pub carries: bool,
     /// The relay is `rekindle proxy`. The texts of scripts are none of its business, and the group keeps them anyway.
     pub is_proxy: bool,
-    /// See [`Introduction::is_exact`](relay::Introduction::is_exact).
-    pub is_exact: bool,
     /// The link's messages get receipts, and a proxy is told of its subscriptions.
     pub has_messages: bool,
     /// The link's tag, and whether its writes get receipts.
@@ -224,7 +215,6 @@ impl Session {
             replay: Vec::new(),
             framer: None,
             link_number: 0,
-            is_carried: true,
             scripts: ReliedScripts::default(),
             subscriptions: Vec::new(),
             is_pinned: false,
@@ -367,7 +357,7 @@ pub(crate) fn is_bound(client: &Client) -> bool {
 /// Whether a client is a subscriber that a planned failover can move.
 pub(crate) fn is_movable_subscriber(client: &Client) -> bool {
     client.flags.any(ClientFlags::PUBSUB)
-        && client.session.as_ref().is_some_and(|session| session.is_carried)
+        && client.session.is_some()
         && !is_bound_besides_subscriptions(client)
         && client.subscriptions.can_move()
 }
@@ -439,7 +429,7 @@ impl Client {
     }
 
     /// Rule 37: a planned failover has announced this subscriber, so it needs no replay. If it asked for one, a successor
-    /// with keyspace events or of an earlier release would refuse a subscription that can match them.
+    /// with keyspace events would refuse a subscription that can match them.
     pub(crate) fn note_announced(&mut self) {
         if let Some(framer) = self.framer_mut() {
             framer.note_events(true);
@@ -725,14 +715,8 @@ impl Clients {
     #[inline]
     pub(crate) fn note_script(&mut self, sha: &Sha, scripts: &Scripts) {
         let Some(session) = self.caller_mut().and_then(|client| client.session.as_mut()) else { return };
-        if session.is_proxy {
-            return;
-        }
-
-        if session.is_carried {
+        if !session.is_proxy {
             session.scripts.add(sha, scripts);
-        } else {
-            session.is_pinned |= scripts.get(sha).is_some();
         }
     }
 
@@ -822,18 +806,16 @@ impl Clients {
 
     /// The running client is about to get a cursor of the returned form. A session remembers that for its next primary.
     pub(crate) fn mark_cursors(&mut self) -> CursorForm {
-        let Sessions { cursor_mark, has_small_cursors, .. } = self.sessions;
+        let mark = self.sessions.cursor_mark;
         let Some(session) = self.caller_mut().and_then(|client| client.session.as_mut()) else {
-            return CursorForm::Small(0);
+            return CursorForm::Marked(0);
         };
 
-        let state = &mut session.state;
-        if state.cursor_mark != cursor_mark || has_small_cursors && !state.has_small_cursors {
-            state.cursor_mark = cursor_mark;
-            state.has_small_cursors |= has_small_cursors;
+        if session.state.cursor_mark != mark {
+            session.state.cursor_mark = mark;
             session.encoded = None;
         }
-        if has_small_cursors { CursorForm::Small(cursor_mark) } else { CursorForm::Wide(cursor_mark) }
+        CursorForm::Marked(mark)
     }
 
     /// The running client is a session whose relay has just been answered. All output after `answer_end` is framed.
@@ -859,12 +841,9 @@ impl Clients {
         }
 
         session.has_messages = terms.has_messages;
-        session.rests_in_transactions = terms.is_exact && framer.has_receipts();
+        session.rests_in_transactions = framer.has_receipts();
         session.is_proxy = terms.is_proxy;
-        session.is_carried = terms.carries;
-        if terms.carries {
-            session.scripts.begin_reports();
-        }
+        session.scripts.begin_reports();
     }
 
     /// Ends a moving session here, and returns what continues it. A session that cannot move is closed instead.

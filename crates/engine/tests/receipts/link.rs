@@ -6,7 +6,7 @@ use engine::clients::{ClientFlags, ClientKey};
 use engine::engine::relayed;
 use engine::engine::{Engine, Flow};
 use relay::{
-    Answer, Backlog, Grant, Index, Inquiry, Introduction, LinkDoubt, Resolution, State, Support, Tag, Unproven,
+    Answer, Backlog, Grant, Index, Inquiry, Introduction, LinkDoubt, Resolution, State, Supervision, Tag, Unproven,
 };
 use relay::{Horizon, Messages, Missed, SessionToken, Transaction};
 use resp::{Args, Limits, Protocol, RequestParser, Status, Value};
@@ -103,7 +103,7 @@ impl Primary {
     pub fn admit(&mut self, handshake: &[u8], number: u8) {
         let request = values(handshake).pop().expect("a handshake ends with the introduction");
         let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
-        let Introduction { token, doubt, is_exact, .. } = Introduction::parse(&words[1..]).unwrap();
+        let Introduction { token, doubt, .. } = Introduction::parse(&words[1..]).unwrap();
         let mut state = State::decode(&token.state).unwrap();
 
         self.stream.extend(self.server.take_stream());
@@ -126,18 +126,14 @@ impl Primary {
                     run_id: number.to_string(),
                     history: number.to_string(),
                     group: None,
-                    support: Support::Carried,
-                    is_exact,
+                    supervision: Supervision::None,
                     has_messages,
                     later_epoch: None,
                     grant,
                     resolution: resolution.map(Box::new),
                 };
                 answer.encode(engine.core.out());
-                engine.relayed.begin_frames(
-                    &mut engine.core,
-                    LinkTerms { carries: true, is_proxy: true, is_exact, has_messages, grant },
-                );
+                engine.relayed.begin_frames(&mut engine.core, LinkTerms { is_proxy: true, has_messages, grant });
                 relayed::deliver_replay(&mut engine.core, &replay);
             }
             Err(unproven) => Answer::Gone(unproven.to_string()).encode(engine.core.out()),

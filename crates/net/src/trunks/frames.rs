@@ -15,7 +15,7 @@ pub struct Name {
     pub generation: u32,
 }
 
-/// The name in a heartbeat. No channel has it, and a release without heartbeats skips the frame as that of a closed one.
+/// The name in a heartbeat. No channel has it.
 pub const HEARTBEAT: Name = Name { slot: 0, generation: 0 };
 
 /// What a header says about its channel.

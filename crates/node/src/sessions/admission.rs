@@ -8,7 +8,7 @@ use super::replays::Replays;
 use super::server::{Bringer, Engine, LoginFailure};
 use super::watches::{MovedWatches, hides_changes};
 use relay::mutants::{Mutant, breaks};
-use relay::{Answer, Code, Grant, Introduction, LinkDoubt, Resolution, Script, SessionToken, State, Support, Tie};
+use relay::{Answer, Code, Grant, Introduction, LinkDoubt, Resolution, Script, SessionToken, State, Supervision, Tie};
 use relay::{Heard, NoReplay, RestoreError, Transaction, Unproven};
 use resp::Protocol;
 
@@ -89,8 +89,7 @@ impl<E: Engine> Admission<'_, E> {
         let is_later = |own: &u64| introduction.epoch.is_some_and(|named| *own > named);
         let later_epoch = self.engine.member().quorum_epoch().filter(is_later);
 
-        let Introduction { address, mut token, lost, group, carries, is_exact, wants_receipts, doubt, earlier, .. } =
-            introduction;
+        let Introduction { address, mut token, lost, group, wants_receipts, doubt, earlier, .. } = introduction;
         let history = self.engine.member().history().id.to_string();
 
         // A primary that steps down closes links too, and may win the next election.
@@ -153,33 +152,23 @@ impl<E: Engine> Admission<'_, E> {
             Some(_) | None => resume((state, &token), address, bringer, self.engine).map_err(refusal_of)?,
         }
 
-        let grant = if wants_receipts && carries { self.grant() } else { None };
-        let support = match (&tie, bringer, grant) {
+        let grant = if wants_receipts { self.grant() } else { None };
+        let supervision = match (&tie, bringer, grant) {
             (Some(tie), ..) => {
                 self.liveness.tie_caller(tie, Purpose::Session, self.engine);
-                Support::Tied
+                Supervision::Tied
             }
             (None, Bringer::Proxy(_), Some(grant)) => {
                 self.liveness.watch(grant.tag);
-                Support::Heard
+                Supervision::Heard
             }
-            (None, ..) if carries => Support::Carried,
-            (None, ..) => Support::Basic,
+            (None, ..) => Supervision::None,
         };
 
         let run_id = self.run_id.into();
         let resolution = grant.and(resolution);
-        let answer = Answer::Relaying {
-            run_id,
-            history,
-            group,
-            support,
-            is_exact,
-            has_messages,
-            later_epoch,
-            resolution,
-            grant,
-        };
+        let answer =
+            Answer::Relaying { run_id, history, group, supervision, has_messages, later_epoch, resolution, grant };
         Ok(Response { answer, replay })
     }
 
@@ -188,7 +177,7 @@ impl<E: Engine> Admission<'_, E> {
         let gets_receipts = introduction.wants_receipts
             && self.engine.options().writes_receipts
             && self.engine.member().commit_offset().is_some();
-        introduction.wants_messages && introduction.is_exact && gets_receipts && self.engine.commits_messages()
+        gets_receipts && self.engine.commits_messages()
     }
 
     /// Rule 40: the messages that a proxy's subscriber has missed.
@@ -222,7 +211,7 @@ impl<E: Engine> Admission<'_, E> {
 
     /// The tie of the link, if it gets one. A primary logs in at a tie's address, so a proxy gets none.
     fn admit_tie(&mut self, introduction: &Introduction) -> Result<Option<Tie>, Answer> {
-        if !introduction.carries || introduction.is_of_proxy() {
+        if introduction.is_of_proxy() {
             return Ok(None);
         }
 

@@ -12,7 +12,7 @@ use crate::api::{Settings, View};
 use crate::links::greeting::{Greeting, Rejection, greet, line_of, shown};
 use crate::mutants::{Mutant, breaks};
 use crate::wire::frames::{Frame, FrameReader};
-use crate::wire::introduction::{Answer, Introduction};
+use crate::wire::introduction::{Answer, Introduction, Supervision};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;
@@ -41,14 +41,17 @@ impl Outcome {
         }
         let Some(own) = &view.group else { return false };
         match self {
-            Self::Answered(Answer::Relaying { group: Some(group), .. }) => group != own,
-            // A primary of an earlier release names no quorum. Compare its replication ID, which the replication link has checked.
-            Self::Answered(Answer::Relaying { group: None, history, .. }) => *history != view.history,
+            Self::Answered(Answer::Relaying { group, .. }) => group.as_ref() != Some(own),
             Self::Plain { .. } => true,
             Self::Full
             | Self::Answered(Answer::Follows(_) | Answer::Later(_) | Answer::Denied(_) | Answer::Gone(_))
             | Self::Answered(Answer::NeedsScripts(_) | Answer::Lapsed) => false,
         }
+    }
+
+    /// Whether a primary has taken the session, but will send no heartbeats for its link.
+    pub fn lacks_heartbeats(&self) -> bool {
+        matches!(self, Self::Answered(Answer::Relaying { supervision, .. }) if *supervision != Supervision::Heard)
     }
 }
 

@@ -25,22 +25,10 @@ const SEARCH_MS: i64 = 25;
 const HURRY_MS: i64 = 10_000;
 /// The links to the other machines stay open for this long after a search.
 const LINGER_MS: i64 = 5000;
-/// The links to a silent primary of an earlier release are given up after this time even if the other machines hear it. Until then it may be
-/// running a slow command.
-const VOUCHED_MS: i64 = 30_000;
 /// A starting proxy waits this long for the other machines after the first primary has answered. That one may have been replaced.
 const CHOICE_MS: i64 = 1000;
 /// How many machines an explanation names.
 const NAMED_MAX: usize = 3;
-
-/// What the relay has to act on.
-#[derive(Debug)]
-pub enum Finding {
-    /// There is a new primary.
-    View(View),
-    /// The primary has been silent for so long that the links without heartbeats are given up.
-    Lapse,
-}
 
 /// How a proxy's search stands, for its probes and metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +66,6 @@ struct Primary {
     /// When it last answered as the primary, and when another machine last said that it hears it.
     served_ms: i64,
     vouched_ms: i64,
-    has_lapsed: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -140,11 +127,6 @@ impl Finder {
 
     fn watch_of_primary(&self) -> Option<&Watch> {
         self.watch(self.primary.as_ref()?.index)
-    }
-
-    /// The address of the primary, if this watch leads to it.
-    pub fn primary_at(&self, index: usize) -> Option<&HostPort> {
-        if self.primary.as_ref()?.index == index { self.watch(index).map(Watch::address) } else { None }
     }
 
     /// When this machine last answered, if the proxy watches it.
@@ -274,14 +256,14 @@ impl Finder {
         self.all().filter(|watch| self.machines.is_active(watch.address()))
     }
 
-    /// Handles an event of a watch's link.
+    /// Handles an event of a watch's link. Returns the new view if the primary has changed.
     pub fn handle(
         &mut self,
         now_ms: i64,
         (index, event): (usize, Event),
         settings: &Settings,
         actions: &mut VecDeque<Action>,
-    ) -> Option<Finding> {
+    ) -> Option<View> {
         let has_answer = self.watch_mut(index)?.handle(now_ms, event, settings, actions);
         self.wake_ms = Some(now_ms);
         if !has_answer {
@@ -293,7 +275,7 @@ impl Finder {
         self.take_answer(now_ms, index, actions)
     }
 
-    fn take_answer(&mut self, now_ms: i64, index: usize, actions: &mut VecDeque<Action>) -> Option<Finding> {
+    fn take_answer(&mut self, now_ms: i64, index: usize, actions: &mut VecDeque<Action>) -> Option<View> {
         let watch = self.watch(index)?;
         let Word::Answer(answer) = watch.word() else { return None };
         let is_outdated = self.objection_to(watch).is_some();
@@ -310,10 +292,10 @@ impl Finder {
             self.add_watches(now_ms);
         }
 
-        // Old disks can bring an earlier epoch back at the very address. A server of 0.10 would take the sessions there.
+        // Old disks can bring an earlier epoch back at the very address.
         if is_outdated {
             let former = self.primary.take_if(|primary| primary.index == index)?;
-            return Some(Finding::View(View { group: Some(former.group), ..View::default() }));
+            return Some(View { group: Some(former.group), ..View::default() });
         }
         if !self.is_to_follow(now_ms, index, &answer) {
             return None;
@@ -335,14 +317,13 @@ impl Finder {
             is_linked: true,
             group: Some(group.clone()),
         };
-        self.primary =
-            Some(Primary { index, group, epoch, history, served_ms: now_ms, vouched_ms: now_ms, has_lapsed: false });
+        self.primary = Some(Primary { index, group, epoch, history, served_ms: now_ms, vouched_ms: now_ms });
         if is_known {
             return None;
         }
 
         actions.push_back(Action::Found(address, epoch));
-        Some(Finding::View(view))
+        Some(view)
     }
 
     /// Whether the machine with this answer is the primary from now on.
@@ -389,7 +370,7 @@ impl Finder {
     }
 
     /// Asks the machines that are due.
-    pub fn check(&mut self, now_ms: i64, settings: &Settings, actions: &mut VecDeque<Action>) -> Option<Finding> {
+    pub fn check(&mut self, now_ms: i64, settings: &Settings, actions: &mut VecDeque<Action>) {
         if now_ms - core::mem::replace(&mut self.checked_ms, now_ms) > 2 * CALM_MS {
             for watch in self.watches.iter_mut().flatten() {
                 watch.excuse(now_ms);
@@ -434,7 +415,7 @@ impl Finder {
         }
         self.wake_ms = Some(wake_ms);
 
-        self.judge(now_ms, actions)
+        self.warn_of_trouble(now_ms, actions);
     }
 
     /// Rule 29: finds the machines that the proxy cannot reach, although it reaches the primary.
@@ -448,7 +429,7 @@ impl Finder {
         self.news.unreachable = lost.map(|watch| watch.address().clone()).collect();
     }
 
-    fn judge(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) -> Option<Finding> {
+    fn warn_of_trouble(&mut self, now_ms: i64, actions: &mut VecDeque<Action>) {
         // A refusal is logged at once. Any other failure is logged only when it has lasted longer than a failover.
         let trouble = if self.is_refused() {
             Trouble::Refused
@@ -460,15 +441,5 @@ impl Finder {
         if core::mem::replace(&mut self.trouble, trouble) != trouble && trouble != Trouble::None {
             actions.extend(self.obstacle(now_ms).map(Action::Warn));
         }
-
-        // Sessions have logins of their own, so a primary that refuses only the proxy's may still serve them.
-        let watch = self.watch_of_primary().filter(|watch| !matches!(watch.word(), Word::Refusal(_)))?;
-        let silent_ms = now_ms - watch.heard_ms();
-        let limit_ms = if self.is_vouched(now_ms) { VOUCHED_MS } else { LAPSE_MS };
-        let primary = self.primary.as_mut()?;
-        if silent_ms < limit_ms || core::mem::replace(&mut primary.has_lapsed, true) {
-            return None;
-        }
-        Some(Finding::Lapse)
     }
 }

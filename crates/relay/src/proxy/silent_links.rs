@@ -49,9 +49,7 @@ pub enum Step {
 /// The silent links of a proxy, and its links that wait for fences.
 #[derive(Debug, Default)]
 pub struct SilentLinks {
-    /// The primary that has last accepted a session sends heartbeats, and accepts fences.
-    keeps_links: bool,
-    /// The run ID of that primary.
+    /// The run ID of the primary that has last accepted a session.
     primary: String,
     /// When all links are next checked. `None` while the proxy has no session.
     due_ms: Option<i64>,
@@ -67,10 +65,6 @@ pub struct SilentLinks {
 type Parts<'a> = (&'a mut SessionTable, &'a mut Finder, &'a mut VecDeque<Action>);
 
 impl SilentLinks {
-    pub fn keeps_links(&self) -> bool {
-        self.keeps_links
-    }
-
     #[inline]
     pub fn wake_ms(&self) -> Option<i64> {
         self.due_ms
@@ -94,9 +88,7 @@ impl SilentLinks {
     /// A primary has just taken this session.
     pub fn note_link(&mut self, now_ms: i64, (id, session): (SessionId, &mut Session), fences: &Fences) {
         let has_ended = session.client().has_ended;
-        let hearing = session.hearing();
-        self.keeps_links = hearing.is_some();
-        let Some(hearing) = hearing else { return };
+        let Some(hearing) = session.hearing() else { return };
         self.due_ms.get_or_insert(now_ms);
 
         if self.leavers.is_empty() && !fences.has_open_requests() || breaks(Mutant::RunsBeforeFence) {
@@ -111,15 +103,12 @@ impl SilentLinks {
 
     /// The client of a session with a link sends nothing more.
     pub fn note_end(&mut self, now_ms: i64, (id, session): (SessionId, &mut Session)) {
-        if self.keeps_links {
-            self.leavers.insert(id);
-        }
-
         // A client that merely half-closes its connection does so right after its last request. One that has waited
         // first has given up.
         let has_given_up = session.client().unanswered_ms(now_ms) >= GIVEN_UP_MS;
         if let Some(hearing) = session.hearing() {
             hearing.is_suspect |= has_given_up;
+            self.leavers.insert(id);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::api::epochs::{BadLine, Epochs};
 use crate::api::{Action, Event, LinkId, Settings};
-use crate::proxy::finder::{Finder, Finding, Memory, Search};
+use crate::proxy::finder::{Finder, Memory, Search};
 use crate::wire::contact::LAPSE_MS;
 use crate::wire::question::Question;
 use crate::wire::whereabouts::{MACHINES_MAX, Part, Whereabouts};
@@ -69,7 +69,6 @@ struct World {
     /// The closed sessions that the machines have been told of, and the machines of the last question to a primary.
     told: Question,
     warnings: Vec<String>,
-    lapses: usize,
 }
 
 impl World {
@@ -94,7 +93,6 @@ impl World {
             reach: Vec::new(),
             told: Question::default(),
             warnings: Vec::new(),
-            lapses: 0,
         }
     }
 
@@ -120,8 +118,7 @@ impl World {
             self.now_ms += 1;
             let mut actions = VecDeque::new();
             if self.finder.wake_ms().is_some_and(|at_ms| self.now_ms >= at_ms) {
-                let finding = self.finder.check(self.now_ms, &self.settings, &mut actions);
-                self.lapses += usize::from(matches!(finding, Some(Finding::Lapse)));
+                self.finder.check(self.now_ms, &self.settings, &mut actions);
             }
             self.act(actions);
 
@@ -150,7 +147,7 @@ impl World {
             self.questions[machine] += 1;
             let question = Question::parse(request.elements()[4..].iter().filter_map(Value::as_bytes)).unwrap();
             self.told.closed = core::array::from_fn(|at| self.told.closed[at] + question.closed[at]);
-            if self.finder.primary_at(index).is_some() {
+            if self.search().primary.is_some_and(|(primary, _)| primary == address(machine)) {
                 self.told.unreachable = question.unreachable;
             }
             for bytes in answer.chunks(50) {
@@ -220,7 +217,7 @@ fn a_calm_proxy_asks_its_primary_twice_a_second_and_the_others_twice_a_minute() 
         world.search(),
         Search { primary: Some((address(0), 5)), obstacle: None, is_ready: true, machines: 3, reach }
     );
-    assert_eq!((world.found.len(), world.learned.len(), world.warnings.len(), world.lapses), (1, 1, 0, 0));
+    assert_eq!((world.found.len(), world.learned.len(), world.warnings.len()), (1, 1, 0));
 }
 
 #[test]
@@ -243,7 +240,7 @@ fn a_successor_is_found_within_a_second_however_the_primary_goes() {
         assert_eq!(world.found[1..], [(address(2), 6)]);
 
         world.pass(10_000);
-        assert_eq!((world.found.len(), world.warnings.len(), world.lapses), (2, 0, 0));
+        assert_eq!((world.found.len(), world.warnings.len()), (2, 0));
     }
 }
 
@@ -438,18 +435,13 @@ fn a_primary_that_restarts_at_its_address_is_found_again() {
 }
 
 #[test]
-fn a_silent_primary_lapses_once_and_later_if_the_others_hear_it() {
-    for (others, limit_ms) in [(Part::Lost, LAPSE_MS), (Part::Follower, 30_000)] {
+fn a_silent_primary_is_reported_once_whether_or_not_the_others_hear_it() {
+    for others in [Part::Lost, Part::Follower] {
         let mut world = World::calm();
         world.machines = vec![Machine::Silent, says(others, 5), says(others, 5)];
-        world.pass(limit_ms - 600);
-        assert_eq!(world.lapses, 0);
-        assert!(world.now_ms - world.finder.heard_ms(&address(0)).unwrap() >= limit_ms - 600);
-
-        world.pass(1200);
-        assert_eq!(world.lapses, 1);
-        world.pass(10_000);
-        assert_eq!((world.lapses, world.warnings.len(), world.search().is_ready), (1, 1, false));
+        world.pass(15_000);
+        assert_eq!(world.finder.is_vouched(world.now_ms), others == Part::Follower);
+        assert_eq!((world.warnings.len(), world.search().is_ready), (1, false));
         assert!(world.warnings[0].contains("db0:6379: it does not answer"), "{:?}", world.warnings);
 
         world.machines[0] = says(Part::Primary, 5);
@@ -463,7 +455,7 @@ fn a_proxy_that_has_stalled_does_not_blame_its_primary() {
     let mut world = World::calm();
     world.now_ms += 60_000;
     world.pass(1000);
-    assert_eq!((world.lapses, world.warnings.len(), world.search().is_ready), (0, 0, true));
+    assert_eq!((world.warnings.len(), world.search().is_ready), (0, true));
 }
 
 #[test]
@@ -492,11 +484,11 @@ fn learned_machines_lead_to_the_primary_and_removed_ones_are_asked_no_more() {
 }
 
 #[test]
-fn a_stranger_or_an_earlier_release_is_never_followed_and_the_proxy_says_why() {
+fn a_stranger_or_an_outdated_server_is_never_followed_and_the_proxy_says_why() {
     let primary = whereabouts(Part::Primary, 5);
     let cases: [(Vec<u8>, bool, &str); 9] = [
         (encoded(&Whereabouts { group_name: "cart".into(), ..primary.clone() }), true, "whose name is 'cart'"),
-        (b"-ERR unknown subcommand 'RELAY'. Try CLIENT HELP.\r\n".into(), true, "upgrade the group first"),
+        (b"-ERR unknown subcommand 'RELAY'. Try CLIENT HELP.\r\n".into(), true, "Stop the old group and its proxies"),
         (b"-NOPROXY shards\r\n".into(), true, "use a cluster client"),
         (b"-WRONGPASS invalid username-password pair\r\n".into(), true, "refuses the password of the user app"),
         (b"-NOPERM no\r\n".into(), true, "the user app may not run CLIENT RELAY"),
@@ -523,11 +515,11 @@ fn a_stranger_or_an_earlier_release_is_never_followed_and_the_proxy_says_why() {
 }
 
 #[test]
-fn one_machine_of_an_earlier_release_refuses_no_client() {
-    let old = Machine::Says(b"-ERR unknown subcommand 'RELAY'\r\n".into());
-    let mut world = World::new(&[0, 1], &[], vec![says(Part::Follower, 5), old]);
+fn one_machine_that_refuses_the_proxy_makes_it_refuse_no_client() {
+    let refusing = Machine::Says(b"-NOPERM no\r\n".into());
+    let mut world = World::new(&[0, 1], &[], vec![says(Part::Follower, 5), refusing]);
     world.pass(100);
 
     assert!(!world.finder.is_refused());
-    assert!(world.search().obstacle.unwrap().starts_with("db1:6379: it runs a release without support"));
+    assert!(world.search().obstacle.unwrap().starts_with("db1:6379: the user app may not run"));
 }

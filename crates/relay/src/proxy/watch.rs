@@ -4,6 +4,7 @@ use crate::api::{Action, Event, LinkId, Settings};
 use crate::links::greeting::{ANSWER_BYTES_MAX, line_of, log_in, shown};
 use crate::proxy::news::News;
 use crate::proxy::reach::Reach;
+use crate::wire::introduction::OUTDATED_SERVER;
 use crate::wire::question::Question;
 use crate::wire::whereabouts::{NO_PROXY, Whereabouts};
 use alloc::collections::VecDeque;
@@ -288,7 +289,7 @@ fn refusal(error: &[u8], settings: &Settings) -> Word {
     } else if error.starts_with(b"NOPERM") {
         Word::Refusal(format!("the user {user} may not run CLIENT RELAY"))
     } else if error.starts_with(b"ERR unknown subcommand") {
-        Word::Refusal("it runs a release without support for proxies, so upgrade the group first".into())
+        Word::Refusal(OUTDATED_SERVER.into())
     } else if error.starts_with(NO_PROXY.as_bytes()) {
         Word::Refusal("its group has shards, which a proxy cannot serve: use a cluster client".into())
     } else {

@@ -16,7 +16,7 @@ use crate::links::api::Carrier;
 use crate::links::handshake::Outcome;
 use crate::links::route::Route;
 use crate::mutants::{Mutant, breaks};
-use crate::proxy::finder::{Finder, Finding, Memory, Search};
+use crate::proxy::finder::{Finder, Memory, Search};
 use crate::proxy::silent_links::{SilentLinks, Step};
 use crate::relay::abandoned_writes::AbandonedWrites;
 use crate::relay::counters::Counters;
@@ -245,14 +245,6 @@ impl Relay {
         self.finder.search(now_ms)
     }
 
-    fn act_on(&mut self, now_ms: i64, finding: Option<Finding>) {
-        match finding {
-            Some(Finding::View(view)) => self.set_view(now_ms, view),
-            Some(Finding::Lapse) => self.lapse(now_ms),
-            None => {}
-        }
-    }
-
     // Silent links.
 
     /// Acts on the links whose trunks or sockets are silent. The driver calls this in each round, after it has read the input.
@@ -294,14 +286,9 @@ impl Relay {
         self.contact.primary().map(|(target, _)| target)
     }
 
-    /// The primary whose heartbeats or answers come over this link. A trunk to that primary is reset if it stays silent
-    /// meanwhile.
+    /// The primary whose heartbeats come over this link. A trunk to that primary is reset if it stays silent meanwhile.
     pub fn primary_heard_over(&self, link: LinkId) -> Option<&HostPort> {
-        match link {
-            LinkId::Contact => self.contacted_primary(),
-            LinkId::Watch(index) if !self.silent_links.keeps_links() => self.finder.primary_at(index),
-            LinkId::Watch(_) | LinkId::Session(_) | LinkId::Questions => None,
-        }
+        if link == LinkId::Contact { self.contacted_primary() } else { None }
     }
 
     /// The server with this run ID has sent a busy notice.
@@ -334,11 +321,10 @@ impl Relay {
         }
     }
 
-    /// Drops all tied links, or a proxy's links to a primary of an earlier release.
-    /// The sessions that can move wait for a primary, and the others are closed.
+    /// Drops all tied links. The sessions that can move wait for a primary, and the others are closed.
     fn lapse(&mut self, now_ms: i64) {
         self.contact.end_term(now_ms, &mut self.actions);
-        let target = self.contacted_primary().cloned().or(self.finder.search(now_ms).primary.map(|(at, _)| at));
+        let target = self.contacted_primary().cloned();
         if let Some(route) = &mut self.route
             && let Some(target) = &target
         {
@@ -350,9 +336,7 @@ impl Relay {
         for id in self.sessions.ids() {
             let Some(session) = self.sessions.find_mut(id) else { continue };
             session.excuse_lost_link();
-            let is_of_proxy =
-                self.settings.is_proxy && matches!(session.phase(), Phase::Framed(link) if link.hearing.is_none());
-            if !session.is_tied() && !is_of_proxy {
+            if !session.is_tied() {
                 continue;
             }
 
@@ -401,8 +385,9 @@ impl Relay {
                 }
             }
             LinkId::Watch(index) => {
-                let finding = self.finder.handle(now_ms, (index, event), &self.settings, &mut self.actions);
-                self.act_on(now_ms, finding);
+                if let Some(view) = self.finder.handle(now_ms, (index, event), &self.settings, &mut self.actions) {
+                    self.set_view(now_ms, view);
+                }
             }
         }
 
@@ -568,8 +553,7 @@ impl Relay {
         if self.finder.wake_ms().is_some_and(|at_ms| now_ms >= at_ms) {
             self.finder.news.closed = self.counters.counts.closed;
             self.finder.news.left_in_doubt = self.abandoned_writes.count();
-            let finding = self.finder.check(now_ms, &self.settings, &mut self.actions);
-            self.act_on(now_ms, finding);
+            self.finder.check(now_ms, &self.settings, &mut self.actions);
         }
 
         for id in self.sessions.begin_tick() {
@@ -689,15 +673,6 @@ impl Relay {
     fn wait(&mut self, now_ms: i64, id: SessionId) {
         if self.sessions.get(id).client().has_ended {
             return self.close(now_ms, id, None);
-        }
-
-        if self.sessions.get(id).may_have_unreported_scripts() {
-            return self.cut(
-                now_ms,
-                id,
-                Closure::State,
-                "its former primary runs a release that cannot move its scripts",
-            );
         }
 
         self.sessions.get_mut(id).hold_requests(now_ms);

@@ -10,7 +10,7 @@ use crate::session::refusals::{CERTIFIED, FULL, PROTECTED};
 use crate::wire::closure::{Closure, Refusal};
 use crate::wire::codes::Code;
 use crate::wire::doubt::Resolution;
-use crate::wire::introduction::{Answer, Support};
+use crate::wire::introduction::{Answer, Supervision};
 use alloc::format;
 use base::HostPort;
 
@@ -38,6 +38,9 @@ impl Relay {
     pub(super) fn opened(&mut self, now_ms: i64, id: SessionId, mut outcome: Outcome) {
         if outcome.is_stranger(&self.view) {
             outcome = Outcome::Answered(Answer::Later(Code::Stranger.text().into()));
+        } else if self.settings.is_proxy && outcome.lacks_heartbeats() {
+            // Only the heartbeats would tell the proxy that this link is dead.
+            outcome = Outcome::Answered(Answer::Later("it does not lead a commit quorum now".into()));
         }
 
         let session = self.sessions.get_mut(id);
@@ -65,21 +68,20 @@ impl Relay {
 
         match outcome {
             // The term has ended since the introduction, so the primary is about to close this link.
-            Outcome::Answered(Answer::Relaying { support: Support::Tied, .. }) if !is_of_term => {
+            Outcome::Answered(Answer::Relaying { supervision: Supervision::Tied, .. }) if !is_of_term => {
                 self.enter(now_ms, id, Phase::Waiting(deadline_ms));
                 self.try_link(now_ms, id);
             }
             Outcome::Answered(Answer::Relaying {
                 run_id,
                 history,
-                support,
-                is_exact,
+                supervision,
                 has_messages,
                 grant,
                 resolution,
                 ..
             }) => {
-                let accepted = Accepted { target, run_id, history, support, is_exact, has_messages, grant };
+                let accepted = Accepted { target, run_id, history, supervision, has_messages, grant };
                 self.accept(now_ms, id, accepted, resolution.map(|resolution| *resolution), &rest);
             }
             Outcome::Answered(Answer::Lapsed) => {
@@ -135,18 +137,15 @@ impl Relay {
 
     /// A primary has taken the session. `frames` have come with its answer.
     fn accept(&mut self, now_ms: i64, id: SessionId, accepted: Accepted, found: Option<Resolution>, frames: &[u8]) {
-        let session = self.sessions.get(id);
-        if let Some(why) = session.resume().misfit(accepted.support, accepted.has_messages) {
+        if self.sessions.get(id).resume().needs_replay() && !accepted.has_messages {
+            let why = "the new primary does not replay the messages that it has missed";
             return self.cut(now_ms, id, Closure::State, why);
         }
-
-        // A primary of 0.10 would open the transaction again, although a receipt has ended it.
-        let found = found.filter(|found| accepted.is_exact || found.written == 0 || !session.is_in_transaction());
         if !self.resolve(now_ms, id, found) {
             return;
         }
 
-        if accepted.support == Support::Tied {
+        if accepted.supervision == Supervision::Tied {
             self.note_tie(now_ms, &accepted.target, &accepted.run_id);
         }
         if self.settings.is_proxy && self.silent_links.note_primary(&accepted.run_id) {

@@ -5,7 +5,7 @@ use crate::relay::Relay;
 use crate::session::Phase;
 use crate::wire::closure::Refusal;
 use crate::wire::doubt::{RequestKind, Resolution, Unproven};
-use crate::wire::introduction::{Answer, Support};
+use crate::wire::introduction::{Answer, Supervision};
 use crate::wire::state::State;
 use crate::wire::tag::{Grant, Tag};
 use crate::wire::token::SessionToken;
@@ -65,7 +65,11 @@ fn connecting(relay: &mut Relay) -> Vec<SessionId> {
 fn accept(relay: &mut Relay, now_ms: i64, id: SessionId) {
     relay.handle(now_ms, id, Event::Connected);
     relay.sessions_mut().take_requests(id, &mut Vec::new());
-    relay.handle(now_ms, id, Event::FromPrimary(b"$14\r\nrekindle-relay\r\n*0\r\n+RELAYING run history\r\n"));
+    relay.handle(
+        now_ms,
+        id,
+        Event::FromPrimary(b"$14\r\nrekindle-relay\r\n*0\r\n+RELAYING run history - carried version 3\r\n"),
+    );
     assert!(matches!(relay.sessions.get(id).phase(), Phase::Framed(_)), "{:?}", relay.sessions.get(id).phase());
 }
 
@@ -144,7 +148,7 @@ fn tied(is_linked: bool) -> Relay {
         replies: Vec::new(),
     };
     relay.add(0, 0, arrival);
-    introduce(&mut relay, 0, "+RELAYING first-run history ours tied");
+    introduce(&mut relay, 0, "+RELAYING first-run history ours tied version 3");
     assert!(relay.sessions.get(0).is_tied());
     relay
 }
@@ -170,7 +174,7 @@ fn a_lapse_excuses_a_lost_link_after_a_freeze_of_any_length() {
 
         // A primary refuses a session which says that this very process has closed its link.
         relay.tick(thaw_ms + 1000);
-        let requests = introduce(&mut relay, thaw_ms + 1000, "+RELAYING first-run history ours tied");
+        let requests = introduce(&mut relay, thaw_ms + 1000, "+RELAYING first-run history ours tied version 3");
         assert!(!requests.contains("first-run"), "{thaw_ms}: {requests}");
     }
 }
@@ -269,8 +273,7 @@ fn winner_in_doubt() -> Relay {
         run_id,
         history,
         group: None,
-        support: Support::Carried,
-        is_exact: false,
+        supervision: Supervision::None,
         has_messages: false,
         later_epoch: None,
         grant,

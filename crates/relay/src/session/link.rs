@@ -5,14 +5,12 @@ use crate::session::hearing::Hearing;
 use crate::session::listening::Listening;
 use crate::session::queued::Queued;
 use crate::session::report_wait::ReportWait;
-use crate::session::script_detector::ScriptDetector;
 use crate::session::survey::Survey;
 use crate::wire::closure::Closure;
 use crate::wire::doubt::{LinkDoubt, RequestKind};
 use crate::wire::frames::{FrameReader, Progress};
-use crate::wire::introduction::Support;
+use crate::wire::introduction::Supervision;
 use crate::wire::parser::Parser;
-use crate::wire::state::Transaction;
 use crate::wire::tag::Grant;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -27,24 +25,17 @@ pub struct Link {
     pub report_wait: Option<ReportWait>,
     /// The link lasts only as long as the contact with the primary.
     pub is_tied: bool,
-    /// Rules 23 and 26: set on a proxy's link if the primary sends heartbeats and takes fences.
+    /// Rules 23 and 26: set on a proxy's link.
     pub hearing: Option<Hearing>,
     pub(super) listening: Listening,
     /// Rule 35: a message gets a receipt.
     pub(super) has_messages: bool,
-    /// Only if the primary does not report the session's scripts.
-    pub(super) script_detector: Option<ScriptDetector>,
     pub(super) reader: FrameReader,
     pub(super) progress: Progress,
     pub(super) grant: Option<Grant>,
-    /// See [`Introduction::is_exact`](crate::wire::introduction::Introduction::is_exact).
-    pub(super) is_exact: bool,
     /// Rule 30: the state that counts once its frame of replies is whole.
     pub(super) next_state: Option<Vec<u8>>,
     pub(super) queued: Queued,
-    /// The session has brought a transaction to a link that is not exact. No frame has said yet that the transaction is
-    /// over.
-    pub(super) has_moved_transaction: bool,
     /// The last request that has run is `QUIT`.
     pub(super) has_quit: bool,
 }
@@ -55,22 +46,15 @@ pub struct Accepted {
     pub target: HostPort,
     pub run_id: String,
     pub history: String,
-    pub support: Support,
-    pub is_exact: bool,
+    pub supervision: Supervision,
     pub has_messages: bool,
     pub grant: Option<Grant>,
 }
 
 impl Link {
-    /// The link of a handshake that began at `began_ms`. `is_in_transaction` says that the session brings one along.
-    pub(super) fn new(
-        now_ms: i64,
-        began_ms: i64,
-        accepted: Accepted,
-        progress: Progress,
-        is_in_transaction: bool,
-    ) -> Self {
-        let Accepted { target, run_id, history, support, is_exact, has_messages, grant } = accepted;
+    /// The link of a handshake that began at `began_ms`.
+    pub(super) fn new(now_ms: i64, began_ms: i64, accepted: Accepted, progress: Progress) -> Self {
+        let Accepted { target, run_id, history, supervision, has_messages, grant } = accepted;
         let has_receipts = grant.is_some_and(|grant| grant.settled.is_some());
 
         Self {
@@ -78,18 +62,15 @@ impl Link {
             run_id,
             history,
             report_wait: None,
-            is_tied: support == Support::Tied,
-            hearing: (support == Support::Heard).then(|| Hearing::new(now_ms, began_ms)),
+            is_tied: supervision == Supervision::Tied,
+            hearing: (supervision == Supervision::Heard).then(|| Hearing::new(now_ms, began_ms)),
             listening: Listening::default(),
             has_messages,
-            script_detector: (support == Support::Basic).then(ScriptDetector::new),
             reader: if has_receipts { FrameReader::of_whole_frames() } else { FrameReader::default() },
             progress,
             grant,
-            is_exact,
             next_state: None,
             queued: Queued::default(),
-            has_moved_transaction: !is_exact && is_in_transaction,
             has_quit: false,
         }
     }
@@ -112,7 +93,7 @@ impl Link {
     pub(super) fn may_repeat(&self, settings: &Settings, requests: &[u8]) -> bool {
         let Some(is_repeatable) = settings.is_repeatable else { return false };
         let sets_up = |args: &resp::Args| settings.kind_of.is_some_and(|kind_of| kind_of(args) == RequestKind::SetUp);
-        Parser::default().are_all(requests, |args| is_repeatable(args) || self.is_exact && sets_up(args))
+        Parser::default().are_all(requests, |args| is_repeatable(args) || sets_up(args))
     }
 
     /// Rules 7, 8 and 14: the question about these unanswered requests.
@@ -120,7 +101,6 @@ impl Link {
         &self,
         settings: &Settings,
         unanswered: &[u8],
-        transaction: Transaction,
         is_repeating: bool,
     ) -> Result<LinkDoubt, Closure> {
         let (Some(Grant { tag, settled: Some(settled) }), Some(kind_of)) = (self.grant, settings.kind_of) else {
@@ -136,10 +116,6 @@ impl Link {
         if is_repeating && !survey.only_blocks {
             return Err(Closure::Repeated);
         }
-        // Only an exact link tells whether the transaction is still open.
-        if transaction.is_open() && !self.is_exact {
-            return Err(Closure::State);
-        }
 
         Ok(LinkDoubt {
             tag,
@@ -147,7 +123,7 @@ impl Link {
             settled,
             received: self.reader.delivered(),
             executed: self.progress.executed,
-            is_at_rest: self.ends_at_rest() && !self.has_moved_transaction,
+            is_at_rest: self.ends_at_rest(),
             requests: unanswered[..survey.reads_end].into(),
         })
     }

@@ -17,7 +17,6 @@ pub mod refusals;
 pub mod report_wait;
 pub mod requests;
 pub mod resume;
-pub mod script_detector;
 pub mod script_texts;
 pub mod survey;
 pub mod table;
@@ -372,7 +371,7 @@ impl Session {
 
     /// Whether the last state has watched keys or an open `MULTI`.
     #[inline]
-    pub fn is_in_transaction(&self) -> bool {
+    fn is_in_transaction(&self) -> bool {
         self.resume.standing.transaction.is_open()
     }
 
@@ -445,11 +444,8 @@ impl Session {
             group,
             group_name: settings.group_name.clone(),
             epoch,
-            carries: true,
-            is_exact: true,
             tie: if settings.is_proxy { None } else { tie },
             wants_receipts: settings.kind_of.is_some(),
-            wants_messages: settings.kind_of.is_some(),
             doubt: self.resume.doubt().cloned(),
             earlier: if settings.is_proxy { self.resume.tag } else { None },
         };
@@ -485,7 +481,7 @@ impl Session {
         // The subscriptions bind the session to the primary, until that reports them anew.
         let is_at_rest = core::mem::take(&mut self.resume.token.subscriptions).is_empty();
         let progress = Progress { executed: 0, written: self.resume.token.written, is_at_rest };
-        let link = Link::new(now_ms, began_ms, accepted, progress, self.is_in_transaction());
+        let link = Link::new(now_ms, began_ms, accepted, progress);
         self.resume.note_link(link.grant.map(|grant| grant.tag), link.hearing.is_some());
 
         self.phase = Phase::Framed(link);
@@ -496,11 +492,6 @@ impl Session {
     /// Whether the link has reported subscriptions.
     pub fn is_subscribed(&self) -> bool {
         matches!(&self.phase, Phase::Framed(link) if link.listening.is_subscribed())
-    }
-
-    /// Whether the session may rely on scripts that its primary, of an earlier release, has not reported.
-    pub fn may_have_unreported_scripts(&self) -> bool {
-        matches!(&self.phase, Phase::Framed(Link { script_detector: Some(watch), .. }) if watch.has_found())
     }
 
     /// Whether the session can wait behind others for its link. A subscriber cannot, since publishers wait for it. Nor
@@ -571,13 +562,9 @@ impl Session {
             _ if self.client.is_stopped => {}
             Phase::Opening { handshake, is_connected: true, .. } => out.append(&mut handshake.output),
             Phase::Framed(link) if link.is_held() => {}
-            Phase::Framed(Link { report_wait: None, script_detector, .. }) if self.reads.is_relaying() => {
+            Phase::Framed(Link { report_wait: None, .. }) if self.reads.is_relaying() => {
                 let kept_max = if self.resume.standing.is_logged_in { KEPT_BYTES_MAX } else { BUFFER_BYTES };
-                let start = out.len();
                 self.client.requests.forward(out, kept_max);
-                if let Some(watch) = script_detector {
-                    watch.read(&out[start..]);
-                }
             }
             Phase::Plain => self.client.requests.forward(out, 0),
             Phase::Fresh | Phase::Waiting(_) | Phase::Opening { .. } | Phase::Framed(_) | Phase::Closing => {}
@@ -672,7 +659,6 @@ impl Session {
                 {
                     hearing.note_answered();
                 }
-                link.has_moved_transaction &= !progress.is_at_rest;
                 link.has_quit = !progress.is_at_rest && self.client.requests.has_before(progress.executed, b"quit\r\n");
             }
             (link.progress, self.resume.token.written) = (progress, progress.written);
@@ -852,10 +838,9 @@ impl Session {
             self.resume.is_repeating = true;
         } else {
             // An `EXEC` writes if the queued requests do.
-            let is_queueing = link.is_exact && self.resume.standing.transaction.queued.is_some();
+            let is_queueing = self.resume.standing.transaction.queued.is_some();
             if !is_at_rest || is_queueing || !link.may_repeat(settings, unanswered) && !breaks(Mutant::RepeatsWrites) {
-                let doubt =
-                    link.doubt(settings, unanswered, self.resume.standing.transaction, self.resume.is_repeating)?;
+                let doubt = link.doubt(settings, unanswered, self.resume.is_repeating)?;
                 self.resume.open_doubt(OpenDoubt { doubt, queued_len: queued.len(), unanswered_len: unanswered.len() });
             } else if self.resume.is_repeating && !is_lone_stream_wait(unanswered) {
                 return Err(Closure::Repeated);

@@ -3,7 +3,6 @@
 use crate::session::script_texts::ScriptTexts;
 use crate::session::unfenced::Unfenced;
 use crate::wire::doubt::LinkDoubt;
-use crate::wire::introduction::Support;
 use crate::wire::scripts::{CARRIED_BYTES_MAX, SCRIPTS_MAX, Script};
 use crate::wire::state::{NO_EVICT_SWITCH, State, Transaction};
 use crate::wire::stream_ends::StreamEnds;
@@ -154,16 +153,9 @@ impl Resume {
         true
     }
 
-    /// Why the session cannot continue on a primary that has accepted it on these terms. `None` if it can.
-    pub fn misfit(&self, support: Support, has_messages: bool) -> Option<&'static str> {
-        let carries_something = !self.token.scripts.is_empty() || !self.token.subscriptions.is_empty();
-        if support == Support::Basic && carries_something {
-            Some("the new primary cannot restore its scripts or subscriptions")
-        } else if self.needs_replay && !has_messages {
-            Some("the new primary does not replay the messages that it has missed")
-        } else {
-            None
-        }
+    /// Whether the session can continue only on a primary that replays the messages that it has missed.
+    pub fn needs_replay(&self) -> bool {
+        self.needs_replay
     }
 
     /// Whether the relay may give a handshake up and begin another. The primary may have accepted a subscriber already,

@@ -16,7 +16,7 @@ use crate::primary::framer::Framer;
 use crate::relay::Relay;
 use crate::session::requests::KEPT_BYTES_MAX;
 use crate::wire::frames::Progress;
-use crate::wire::introduction::{Answer, Introduction, Support};
+use crate::wire::introduction::{Answer, Introduction, Supervision};
 use crate::wire::state::State;
 use crate::wire::subscriptions::{Heard, Subscription, SubscriptionKind};
 use crate::wire::token::SessionToken;
@@ -220,7 +220,7 @@ impl World {
         {
             link.input.drain(..len);
             let words: Vec<&[u8]> = request.elements().iter().filter_map(Value::as_bytes).collect();
-            let Some(Introduction { token, lost, .. }) = Introduction::parse(&words[1..]) else {
+            let Ok(Introduction { token, lost, .. }) = Introduction::parse(&words[1..]) else {
                 out.ok();
                 continue;
             };
@@ -233,8 +233,7 @@ impl World {
                         run_id,
                         history: self.epoch.to_string(),
                         group: None,
-                        support: Support::Carried,
-                        is_exact: true,
+                        supervision: Supervision::None,
                         has_messages: false,
                         later_epoch: None,
                         grant: None,
@@ -444,17 +443,15 @@ fn actions(relay: &mut Relay) -> Vec<Action> {
     core::iter::from_fn(|| relay.poll()).collect()
 }
 
-const ACCEPTED: &[u8] = b"+OK\r\n+OK\r\n*0\r\n+RELAYING run 0\r\n";
+const ACCEPTED: &[u8] = b"+OK\r\n+OK\r\n*0\r\n+RELAYING run 0 - carried version 3\r\n";
 
 #[test]
 fn in_a_commit_quorum_no_request_reaches_a_server_outside_it() {
     let plain = "-ERR Unrecognized REPLCONF option: relay\r\n+RESET\r\n-NOAUTH\r\n";
     for (answer, passes) in [
-        ("+RELAYING run 9 ours\r\n", true),
-        ("+RELAYING run 0 theirs\r\n", false),
-        // An earlier release, with the relay's replication ID and with another.
-        ("+RELAYING run 0\r\n", true),
-        ("+RELAYING run 9\r\n", false),
+        ("+RELAYING run 9 ours carried version 3\r\n", true),
+        ("+RELAYING run 0 theirs carried version 3\r\n", false),
+        ("+RELAYING run 0 - carried version 3\r\n", false),
         (plain, false),
     ] {
         let mut relay = Relay::default();
@@ -466,6 +463,24 @@ fn in_a_commit_quorum_no_request_reaches_a_server_outside_it() {
         relay.handle(0, 0, Event::FromPrimary(format!("+OK\r\n+OK\r\n*0\r\n{answer}").as_bytes()));
         assert_eq!(forwarded(&mut relay).ends_with(b"GET k\r\n"), passes, "{answer}");
         assert!(!relay.sessions().is_closing(0), "the session waits for the real primary");
+    }
+}
+
+#[test]
+fn a_proxy_forwards_no_request_over_a_link_without_heartbeats() {
+    let with_heartbeats = format!("carried once {} 10 version 3 heard", "01".repeat(16));
+    for (terms, passes) in [(with_heartbeats.as_str(), true), ("carried version 3", false)] {
+        let mut relay = Relay::default();
+        relay.configure(Settings { is_proxy: true, ..settings() });
+        relay.set_view(0, via(1, 0));
+        relay.add(0, 0, arrival(Origin::New, b"GET k\r\n"));
+        relay.handle(0, 0, Event::Connected);
+        forwarded(&mut relay);
+
+        let answers = format!("+OK\r\n+OK\r\n*0\r\n+RELAYING run 0 - {terms}\r\n");
+        relay.handle(0, 0, Event::FromPrimary(answers.as_bytes()));
+        assert_eq!(forwarded(&mut relay).ends_with(b"GET k\r\n"), passes, "{terms}");
+        assert!(!relay.sessions().is_closing(0), "the session waits for the next primary");
     }
 }
 
@@ -530,7 +545,7 @@ fn a_moved_subscriber_leaves_a_silent_handshake_only_for_a_replay() {
         if tries_again {
             relay.handle(2500, 0, Event::Connected);
         }
-        relay.handle(2500, 0, Event::FromPrimary(b"+OK\r\n+OK\r\n*0\r\n+RELAYING run 0 - carried\r\n"));
+        relay.handle(2500, 0, Event::FromPrimary(ACCEPTED));
         assert_eq!(relay.sessions().is_closing(0), can_replay);
     }
 }
@@ -677,37 +692,6 @@ fn a_session_with_more_waiting_than_is_kept_is_closed_and_not_resumed_in_the_mid
         Framer::new(0, 0).finish(&mut report, &SessionToken::default(), false, b"");
         relay.handle(0, 0, Event::FromPrimary(&report.buf));
         assert_eq!(relay.sessions().is_closing(0), !moves);
-    }
-}
-
-#[test]
-fn a_session_that_has_sent_a_script_to_an_earlier_release_is_closed_and_not_moved() {
-    for (request, moves) in [
-        ("*3\r\n$4\r\neval\r\n$8\r\nreturn 1\r\n$1\r\n0\r\n", false),
-        ("*3\r\n$10\r\nEVALSHA_RO\r\n$1\r\na\r\n$1\r\n0\r\n", false),
-        ("Script load 'return 1'\r\n", false),
-        ("*3\r\n$3\r\nSET\r\n$11\r\ndescription\r\n$9\r\nretrieval\r\n", true),
-    ] {
-        for (cut, is_planned) in (0..request.len()).flat_map(|cut| [(cut, true), (cut, false)]) {
-            let mut relay = answered(Origin::New, ACCEPTED);
-            let mut executed = forwarded(&mut relay).len();
-            for part in [&request[..cut], &request[cut..]] {
-                relay.handle(0, 0, Event::FromClient(part.as_bytes()));
-                executed += forwarded(&mut relay).len();
-            }
-            let (mut framer, mut report) = (Framer::new(0, 0), Out::default());
-            framer.note_executed(executed as u64);
-            if is_planned {
-                framer.finish(&mut report, &SessionToken::default(), false, b"");
-                relay.handle(0, 0, Event::FromPrimary(&report.buf));
-            } else {
-                report.ok();
-                framer.frame(report.parts_mut(), &[], 0, true);
-                relay.handle(0, 0, Event::FromPrimary(&report.buf));
-                relay.handle(0, 0, Event::LinkLost("reset"));
-            }
-            assert_eq!(relay.sessions().is_closing(0), !moves, "{request:?} cut at {cut}, planned: {is_planned}");
-        }
     }
 }
 

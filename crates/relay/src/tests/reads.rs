@@ -227,7 +227,7 @@ impl World {
                 (b"PING", _) => out.bulk(&args[1]),
                 (b"HELLO", _) => out.array(0),
                 (b"REPLCONF", b"relay") => {
-                    out.simple(&format!("RELAYING run {HISTORY}"));
+                    out.simple(&format!("RELAYING run {HISTORY} - carried version 3"));
                     link.down.append(&mut out.buf);
                     link.framer = Some(Framer::new(link.executed + len as u64, 0));
                 }

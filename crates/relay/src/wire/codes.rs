@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_refusals_of_release_0_10_keep_their_codes() {
+    fn the_released_refusals_keep_their_codes() {
         let released = [
             ("The primary's backlog does not show whether the session's last writes have run", Some(Code::Backlog)),
             ("The session's last writes have run, and one of its replies is lost", Some(Code::Reply)),

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   REPLCONF relay ADDRESS state STATE written OFFSET [lost RUN-ID] [group GROUP] [group-name NAME]
-//!            [version 2|3] [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
+//!            version 3 [link NUMBER] [contact TIE] [script SCRIPT …] [subscription NAME …]
 //!            [once 1] [doubt DOUBT] [earlier TAG] [epoch EPOCH] [messages 1] [heard HEARD]
 //! ```
 //! A [proxy](crate::proxy) sends `CLIENT RELAY session` and the same pairs.
@@ -22,9 +22,14 @@ use base::HostPort;
 use base::num::parse_i64;
 use core::net::SocketAddr;
 
-/// The words of an answer that confirm [`Introduction::is_exact`].
-const EXACT: &str = " version 3";
-/// The word after those that confirms [`Introduction::wants_messages`].
+/// The version of the protocol. Both ends name it, and refuse a peer that names none or a lower one.
+const VERSION: i64 = 3;
+/// The words of an answer that name the [`VERSION`].
+const VERSION_WORDS: &str = " version 3";
+/// Why a relay or a proxy gives no client to a server.
+pub(crate) const OUTDATED_SERVER: &str = "it runs a version of Rekindle that is too old. \
+    Stop the old group and its proxies, install the new version, and start them";
+/// The word after the version which says that the primary commits each message.
 const MESSAGES: &str = " messages";
 /// What precedes the epoch in an answer.
 const EPOCH: &str = " epoch ";
@@ -44,21 +49,24 @@ pub struct Introduction {
     pub group_name: Option<String>,
     /// The lowest epoch that the primary may have. Only a proxy names one.
     pub epoch: Option<u64>,
-    /// The relay carries scripts and subscriptions. One of an earlier release does not, and knows none of their frames.
-    pub carries: bool,
-    /// Rule 30: the relay keeps each state with its frame, so that it knows the state at each point from which requests
-    /// can run again. It then also continues after set-up requests, and in transactions. This implies `carries`.
-    pub is_exact: bool,
     /// The contact that the link is to belong to, in a commit quorum.
     pub tie: Option<Tie>,
-    /// The relay knows receipts.
+    /// The relay asks for the receipts of writes and of messages. A server with renamed commands does not, because it
+    /// cannot tell what a request does.
     pub wants_receipts: bool,
-    /// Rule 35: the relay also knows the receipts of messages. A proxy then knows the frames `U` and `H` too.
-    pub wants_messages: bool,
     /// The session's last link was lost with unanswered writes.
     pub doubt: Option<LinkDoubt>,
     /// The tag of the session's last link, by which a proxy proves that the session is its own.
     pub earlier: Option<Tag>,
+}
+
+/// Why a primary cannot use an introduction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BadIntroduction {
+    /// An argument is missing or unreadable.
+    Malformed,
+    /// The relay speaks a lower version of the protocol.
+    Outdated,
 }
 
 impl Introduction {
@@ -73,9 +81,9 @@ impl Introduction {
             ("relay", self.address.as_deref().unwrap_or(SESSION).into()),
             ("state", self.token.state.clone()),
             ("written", self.token.written.to_string().into()),
+            ("version", VERSION.to_string().into()),
         ];
         let optional = [
-            ("version", self.carries.then(|| if self.is_exact { "3" } else { "2" }.into())),
             ("link", (self.token.link_number > 0).then(|| self.token.link_number.to_string())),
             ("contact", self.tie.as_ref().map(Tie::encode)),
             ("lost", self.lost.clone()),
@@ -83,7 +91,7 @@ impl Introduction {
             ("group-name", self.group_name.clone()),
             ("epoch", self.epoch.map(|epoch| epoch.to_string())),
             ("once", self.wants_receipts.then(|| "1".into())),
-            ("messages", self.wants_messages.then(|| "1".into())),
+            ("messages", self.wants_receipts.then(|| "1".into())),
             ("heard", self.token.heard.as_ref().map(Heard::encode)),
             ("earlier", self.earlier.map(Tag::encode)),
         ];
@@ -105,15 +113,17 @@ impl Introduction {
     }
 
     /// Parses the arguments of `REPLCONF` or `CLIENT`. Unknown pairs are skipped.
-    pub fn parse(words: &[&[u8]]) -> Option<Self> {
-        let values = |name: &'static str| {
-            words
-                .as_chunks::<2>()
-                .0
-                .iter()
-                .filter(move |pair| pair[0].eq_ignore_ascii_case(name.as_bytes()))
-                .map(|pair| pair[1])
-        };
+    ///
+    /// # Errors
+    /// If the introduction is malformed, or its relay is too old.
+    pub fn parse(words: &[&[u8]]) -> Result<Self, BadIntroduction> {
+        let introduction = Self::parse_pairs(words).ok_or(BadIntroduction::Malformed)?;
+        let version = values_of(words, "version").next().and_then(parse_i64);
+        if version < Some(VERSION) { Err(BadIntroduction::Outdated) } else { Ok(introduction) }
+    }
+
+    fn parse_pairs(words: &[&[u8]]) -> Option<Self> {
+        let values = |name| values_of(words, name);
         let value = |name| values(name).next();
         let address = core::str::from_utf8(value("relay")?).ok()?;
         let is_proxy = address.eq_ignore_ascii_case(SESSION);
@@ -149,29 +159,30 @@ impl Introduction {
             group: text("group"),
             group_name: text("group-name"),
             epoch: text("epoch").and_then(|epoch: String| epoch.parse().ok()),
-            carries: value("version").and_then(parse_i64) >= Some(2),
-            is_exact: value("version").and_then(parse_i64) >= Some(3),
             // A link with an unreadable tie works, and stays untied.
             tie: value("contact").and_then(Tie::parse),
             wants_receipts: value("once") == Some(b"1"),
-            wants_messages: value("messages") == Some(b"1"),
             doubt,
             earlier: value("earlier").and_then(Tag::parse),
         })
     }
 }
 
-/// What a primary does for a link besides running its requests.
+/// The values of all pairs with this name.
+fn values_of<'a>(words: &[&'a [u8]], name: &str) -> impl Iterator<Item = &'a [u8]> {
+    let (pairs, _) = words.as_chunks::<2>();
+    pairs.iter().filter(move |pair| pair[0].eq_ignore_ascii_case(name.as_bytes())).map(|pair| pair[1])
+}
+
+/// How the two ends of a link notice that the other has fallen silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Support {
-    /// Nothing: the primary or the relay runs an earlier release.
-    Basic,
-    /// The primary has restored the session's scripts and subscriptions, and reports new ones.
-    Carried,
-    /// As with `Carried`, and the primary has tied the link to the contact with the relay.
+pub enum Supervision {
+    /// Only TCP tells them, as outside a commit quorum.
+    None,
+    /// The primary has tied the link to the contact with the relay.
     Tied,
-    /// As with `Carried`, for a proxy's link with a tag. The primary sends heartbeats, holds the link back while it
-    /// hears none, and takes fences.
+    /// The link is a proxy's, and has a tag. The primary sends heartbeats, holds the link back while it hears none, and
+    /// takes fences.
     Heard,
 }
 
@@ -184,17 +195,15 @@ pub enum Answer {
         run_id: String,
         /// The primary's replication ID.
         history: String,
-        /// The primary's commit quorum, if the introduction named one. Earlier releases omit it.
+        /// The primary's commit quorum, if the introduction named one.
         group: Option<String>,
-        /// What else the primary does.
-        support: Support,
-        /// Both ends follow [`Introduction::is_exact`].
-        is_exact: bool,
+        /// How a silent link is noticed.
+        supervision: Supervision,
         /// The primary commits each message. If the introduction had `heard`, the missed messages follow.
         has_messages: bool,
-        /// The primary's epoch, if it is later than [`Introduction::epoch`]. Earlier releases omit it.
+        /// The primary's epoch, if it is later than [`Introduction::epoch`].
         later_epoch: Option<u64>,
-        /// The link's tag, if the relay has asked for receipts and the primary knows them.
+        /// The link's tag, if the relay has asked for receipts and the primary leads a commit quorum.
         grant: Option<Grant>,
         /// The answer to the introduction's doubt. It follows the line as a frame.
         resolution: Option<Box<Resolution>>,
@@ -214,36 +223,32 @@ pub enum Answer {
 }
 
 impl Answer {
+    /// The answer to [`BadIntroduction::Outdated`]. The relay passes it on to its client.
+    pub fn for_outdated_relay() -> Self {
+        Self::Denied(
+            "The proxy or the relaying server runs a version of Rekindle that is too old for the primary. \
+             Stop the old group and its proxies, install the new version, and start them"
+                .into(),
+        )
+    }
+
     /// Writes the reply.
     pub fn encode(&self, out: &mut resp::Out) {
         let error = match self {
-            Self::Relaying {
-                run_id,
-                history,
-                group,
-                support,
-                is_exact,
-                has_messages,
-                later_epoch,
-                grant,
-                resolution,
-            } => {
-                let rest = match (support, group.as_deref()) {
-                    (Support::Basic, None) => String::new(),
-                    (Support::Basic, Some(group)) => format!(" {group}"),
-                    (Support::Carried | Support::Heard, group) => format!(" {} carried", group.unwrap_or("-")),
-                    (Support::Tied, group) => format!(" {} tied", group.unwrap_or("-")),
-                };
+            Self::Relaying { run_id, history, group, supervision, has_messages, later_epoch, grant, resolution } => {
+                let group = group.as_deref().unwrap_or("-");
+                let tie = if *supervision == Supervision::Tied { "tied" } else { "carried" };
                 let once = match grant {
                     Some(Grant { tag, settled: Some(offset) }) => format!(" once {} {offset}", tag.encode()),
                     Some(Grant { tag, settled: None }) => format!(" once {} -", tag.encode()),
                     None => String::new(),
                 };
-                let version = if *is_exact { EXACT } else { "" };
                 let messages = if *has_messages { MESSAGES } else { "" };
                 let epoch = later_epoch.map(|epoch| format!("{EPOCH}{epoch}")).unwrap_or_default();
-                let heard = if *support == Support::Heard { " heard" } else { "" };
-                out.simple(&format!("RELAYING {run_id} {history}{rest}{once}{version}{messages}{epoch}{heard}"));
+                let heard = if *supervision == Supervision::Heard { " heard" } else { "" };
+                out.simple(&format!(
+                    "RELAYING {run_id} {history} {group} {tie}{once}{VERSION_WORDS}{messages}{epoch}{heard}"
+                ));
                 if let Some(resolution) = resolution {
                     resolution.encode(&mut out.buf);
                 }
@@ -269,19 +274,22 @@ impl Answer {
         let (code, rest) = line.split_once(' ')?;
         Some(match code {
             "RELAYING" => {
+                // The session waits, because the next primary may be a newer one.
+                let Some((_, after_version)) = rest.split_once(VERSION_WORDS) else {
+                    return Some(Self::Later(OUTDATED_SERVER.into()));
+                };
+
                 let mut words = rest.split(' ');
                 Self::Relaying {
                     run_id: words.next()?.into(),
                     history: words.next()?.into(),
                     group: words.next().filter(|word| *word != "-").map(Into::into),
-                    support: match words.next() {
-                        Some("tied") => Support::Tied,
-                        Some(_) if rest.contains(" once ") && rest.ends_with(" heard") => Support::Heard,
-                        Some(_) => Support::Carried,
-                        None => Support::Basic,
+                    supervision: match words.next()? {
+                        "tied" => Supervision::Tied,
+                        _ if rest.contains(" once ") && rest.ends_with(" heard") => Supervision::Heard,
+                        _ => Supervision::None,
                     },
-                    is_exact: rest.contains(EXACT),
-                    has_messages: rest.split_once(EXACT).is_some_and(|(_, later)| later.starts_with(MESSAGES)),
+                    has_messages: after_version.starts_with(MESSAGES),
                     later_epoch: rest.split_once(EPOCH).and_then(|(_, later)| later.split(' ').next()?.parse().ok()),
                     grant: match words.next() {
                         Some("once") => Some(Grant {

@@ -13,8 +13,7 @@ pub const STATE_BYTES_MAX: usize = 16 << 10;
 /// The letter of `CLIENT NO-EVICT` in [`State::switches`].
 pub const NO_EVICT_SWITCH: u8 = b'e';
 
-/// The last word of a state that a primary must not restore in part. Earlier releases would skip its new names, but
-/// they refuse a name without a value.
+/// The last word of a state with a transaction or a cursor. It has no value, and changes nothing for the reader.
 const STRICT: &[u8] = b"strict";
 
 /// What a session has begun with `WATCH` or `MULTI`.
@@ -88,8 +87,6 @@ pub struct State {
     pub history: Vec<u8>,
     /// The mark in the `SCAN` cursors that the session has been given, or 0. The next primary must use a different mark.
     pub cursor_mark: u8,
-    /// The session has been given a small cursor, which an earlier release would take for its own.
-    pub has_small_cursors: bool,
     /// The session's `CLIENT ID`, or 0 if it has run on no primary that lets IDs move.
     pub id: u64,
     /// The transaction with which the session has left its last primary.
@@ -110,6 +107,7 @@ impl State {
         let queued_from = self.transaction.queued_from.map(|position| position.to_string()).unwrap_or_default();
         let stream_ends = self.stream_ends.as_ref().map(StreamEnds::encode).unwrap_or_default();
         let watches = self.watches.as_ref().map(Watches::encode).unwrap_or_default();
+        let has_cursors = self.cursor_mark != 0;
         let mut fields = Vec::<(&str, &[u8])>::new();
         match &self.login {
             Login::Anonymous => {}
@@ -126,7 +124,7 @@ impl State {
             ("switches", &self.switches),
             ("history", &self.history),
             ("cursor-mark", cursor_mark.as_bytes()),
-            ("small-cursors", if self.has_small_cursors { b"1" } else { b"" }),
+            ("small-cursors", if has_cursors { b"1" } else { b"" }),
             ("id", id.as_bytes()),
             ("watched", if self.transaction.has_watched { b"1" } else { b"" }),
             ("watches", &watches),
@@ -138,7 +136,7 @@ impl State {
         ];
         fields.extend(others.into_iter().filter(|(_, value)| !value.is_empty()));
         let mut words: Vec<&[u8]> = fields.into_iter().flat_map(|(name, value)| [name.as_bytes(), value]).collect();
-        if self.transaction.is_open() || self.has_small_cursors {
+        if self.transaction.is_open() || has_cursors {
             words.push(STRICT);
         }
 
@@ -173,7 +171,6 @@ impl State {
                 b"switches" => state.switches = value,
                 b"history" => state.history = value,
                 b"cursor-mark" => state.cursor_mark = parse_i64(&value)?.try_into().ok()?,
-                b"small-cursors" => state.has_small_cursors = value == b"1",
                 b"id" => state.id = parse_i64(&value)?.try_into().ok()?,
                 b"watched" => state.transaction.has_watched = value == b"1",
                 b"watches" => state.watches = Some(Watches::decode(&value)?),

@@ -3,7 +3,7 @@
 //! ```text
 //!   GROUP-ID  GROUP-NAME  EPOCH  primary|follower|lost  REPLICATION-ID  [HOST PORT …]  ["" standby  HOST PORT …]
 //! ```
-//! The answer is an array of strings. A proxy of 0.10 skips the pair without a host.
+//! The answer is an array of strings.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -47,8 +47,7 @@ pub struct Whereabouts {
     pub history: String,
     /// The members that could become the primary.
     pub machines: Vec<HostPort>,
-    /// The members that could lead only after a switch of sites, or a disaster. A server of 0.10 lists them among
-    /// `machines`.
+    /// The members that could lead only after a switch of sites, or a disaster.
     pub standbys: Vec<HostPort>,
 }
 

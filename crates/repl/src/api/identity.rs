@@ -50,8 +50,6 @@ pub struct Capabilities {
     pub lone_voter: bool,
     /// The source's former replication IDs in its answer to `REPLCONF quorum`.
     pub history: bool,
-    /// After a promotion, the small `SCAN` cursors that the old primary has handed out.
-    pub small_cursors: bool,
     /// The client is not a replica: it stores the stream in an archive.
     pub archiver: bool,
     /// A snapshot and a stream in zstd frames.

@@ -14,15 +14,14 @@ use engine::error::{self, Error, Result};
 use node::sessions::{Event, LoginFailure, NoContact, Response};
 use options::values::TlsAuthClientsUser;
 use relay::proxy;
-use relay::{Answer, Introduction, Support, Tie};
+use relay::{Answer, BadIntroduction, Introduction, Tie};
 use relay::{History, Position, ReadOffset, Reason, Terms};
 use resp::Args;
 
 /// `REPLCONF relay`: the connection becomes the introduced client's, unless this server is not the primary or refuses the client.
 pub fn introduce(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     admit_relay(e, "relay")?;
-    let introduction = parse_introduction(a).filter(|introduction| !introduction.is_of_proxy());
-    take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
+    take_session(services, e, a, Caller::Server)
 }
 
 /// `CLIENT RELAY where|trunk|session …`: what `rekindle proxy` asks, with the rights of an application.
@@ -47,8 +46,7 @@ pub fn serve_proxy(services: &mut Services, e: &mut Engine, a: &Args) -> Result 
     } else if is(&a[2], proxy::TRUNK) {
         promise_trunk(services, e, &a[3], a.get(5))
     } else {
-        let introduction = parse_introduction(a).filter(Introduction::is_of_proxy);
-        take_session(services, e, a, introduction.ok_or(error::SYNTAX)?)
+        take_session(services, e, a, Caller::Proxy)
     }
 }
 
@@ -66,15 +64,26 @@ fn take_news(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     Ok(())
 }
 
-fn parse_introduction(a: &Args) -> Option<Introduction> {
-    Introduction::parse(&a.iter_from(1).collect::<Vec<_>>())
+/// Whose command has brought an introduction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Caller {
+    Server,
+    Proxy,
 }
 
-fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction: Introduction) -> Result {
+fn take_session(services: &mut Services, e: &mut Engine, a: &Args, caller: Caller) -> Result {
+    let is_proxy = caller == Caller::Proxy;
+    let introduction = match Introduction::parse(&a.iter_from(1).collect::<Vec<_>>()) {
+        Ok(introduction) if introduction.is_of_proxy() == is_proxy => introduction,
+        Ok(_) | Err(BadIntroduction::Malformed) => return Err(error::SYNTAX),
+        Err(BadIntroduction::Outdated) => {
+            Answer::for_outdated_relay().encode(e.core.out());
+            return Ok(());
+        }
+    };
     refuse_reserve(services, e)?;
 
     let now_ms = e.core.steady_ms();
-    let is_proxy = introduction.is_of_proxy();
     let host = &mut SessionHost::introducing(e, &mut services.membership, a);
     let Response { answer, replay } = match services.relay.primary.sessions.introduce(now_ms, introduction, host) {
         Ok(response) => response,
@@ -83,9 +92,8 @@ fn take_session(services: &mut Services, e: &mut Engine, a: &Args, introduction:
     };
 
     answer.encode(e.core.out());
-    if let Answer::Relaying { support, is_exact, has_messages, grant, .. } = answer {
-        let link = LinkTerms { carries: support != Support::Basic, is_proxy, is_exact, has_messages, grant };
-        e.relayed.begin_frames(&mut e.core, link);
+    if let Answer::Relaying { has_messages, grant, .. } = answer {
+        e.relayed.begin_frames(&mut e.core, LinkTerms { is_proxy, has_messages, grant });
         relayed::deliver_replay(&mut e.core, &replay);
     }
     Ok(())

@@ -265,7 +265,6 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.replid2 |= is(value, "replid2");
                 capabilities.lone_voter |= is(value, "lone-voter");
                 capabilities.history |= is(value, "history");
-                capabilities.small_cursors |= is(value, "cursors");
                 capabilities.archiver |= is(value, "archiver");
                 capabilities.zstd |= is(value, "zstd");
                 capabilities.zstd_pieces |= is(value, "zstd-pieces");

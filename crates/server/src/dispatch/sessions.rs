@@ -1,4 +1,4 @@
-//! The engine as [`node::sessions`] sees it, and the form of the sessions' cursors.
+//! The engine as [`node::sessions`] sees it.
 
 use super::accept::{self, seen_ip};
 use super::context::key_of;
@@ -296,39 +296,4 @@ impl node::sessions::Engine for SessionHost<'_> {
         }
         restored
     }
-}
-
-/// Gives the sessions small cursors unless an earlier release could become their primary. Call it with each tick.
-///
-/// A commit quorum has to see all its members once, and remembers that while some are away. Any other group is judged by
-/// the replicas that are connected.
-pub fn choose_cursors(engine: &mut Engine, membership: &Membership, has_primary_port: bool) {
-    // A server can begin to lead between two ticks, so it counts as a member before the founding too.
-    let is_quorum = membership.group().is_some() || engine.config().quorum_voters.get() > 0;
-    let replicas = membership.replicas();
-    let mut contacts = replicas.iter().filter_map(|(id, _)| replicas.contact(id));
-    let has_earlier_release = contacts.any(|contact| {
-        let may_lead = if is_quorum { contact.is_member || contact.is_standby } else { contact.is_listening() };
-        may_lead && !contact.capabilities.small_cursors
-    });
-
-    let are_small = !has_earlier_release
-        && (!is_quorum
-            || engine.core.has_noted_small_cursors()
-            || has_primary_port && sees_all_members(engine, membership));
-    engine.core.set_small_cursors(are_small);
-
-    // The note cannot be written while writes are held.
-    if is_quorum && !engine.core.has_noted_small_cursors() {
-        engine.core.set_small_cursors(false);
-    }
-}
-
-fn sees_all_members(engine: &Engine, membership: &Membership) -> bool {
-    let report = membership.quorum_report(super::membership::now(engine));
-    let mut sites = report.sites.iter().flat_map(|sites| &sites.standbys);
-
-    report.state == member::quorum::State::Leading
-        && report.voters_up == report.voters.len()
-        && sites.all(|site| site.members_up == site.members)
 }

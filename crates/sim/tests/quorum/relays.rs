@@ -72,16 +72,6 @@ fn assert_found_in(
 }
 
 #[test]
-fn without_ties_dead_workers_are_served_clients_hang_and_old_writes_run() {
-    for (finding, first) in [(DEAD_RELAY_IS_SERVED, 21), (RELAY_HANGS, 4), (OLD_WRITE_RUNS, 244)] {
-        assert_found(finding, first, |mut plan| {
-            plan.relaying.as_mut().unwrap().has_ties = false;
-            run(&plan, false)
-        });
-    }
-}
-
-#[test]
 fn each_broken_rule_of_the_contact_is_found() {
     let faults = [
         (Mutant::PrimaryKeepsLapsedLinks, DEAD_RELAY_IS_SERVED, 21),

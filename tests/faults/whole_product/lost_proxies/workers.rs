@@ -114,23 +114,3 @@ fn a_worker_that_has_left_during_a_cut_ends_at_the_primary_although_its_trunk_st
     primary.call(&["LPUSH", "jobs", "job"]);
     assert_eq!(primary.call(&["LLEN", "jobs"]), Value::Int(1));
 }
-
-#[test]
-#[ignore = "needs the build of 22f73d74, which .ci/nightly makes"]
-fn the_workers_of_a_proxy_without_heartbeats_get_jobs_unless_it_is_cut_off() {
-    let released = std::env::var("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
-    let Some(site) = Site::found_patient() else { return };
-    let mut primary = site.admin(site.settle());
-    let proxy = Proxy::start_program(&site, HOST, &released);
-    let mut idle = proxy.worker("early");
-    let _cut_off = proxy.worker("jobs");
-
-    // That release sends nothing on an idle trunk.
-    outlast_promise();
-    primary.call(&["LPUSH", "early", "job"]);
-    assert_eq!(primary.call(&["LLEN", "early"]), Value::Int(0), "the worker of a healthy proxy gets no job");
-    assert_gets_job(&mut idle, "early");
-
-    site.isolate(HOST);
-    assert_no_worker_takes_jobs(&site, "jobs", 1);
-}

@@ -1,5 +1,4 @@
-//! How a primary writes and uses the [notes](crate::notes): its script cache belongs to the group, and so does
-//! the form of its cursors.
+//! How a primary writes and uses the [notes](crate::notes): its script cache belongs to the group.
 
 use super::{Conditions, Core};
 use crate::error::Result;
@@ -105,19 +104,6 @@ impl Core {
             self.write_note(Note::Script { text: &script.text, is_kept: script.is_kept });
         }
         Ok(())
-    }
-
-    /// Whether the commit quorum has found that all its members know small cursors.
-    pub fn has_noted_small_cursors(&self) -> bool {
-        self.notes.has_small_cursors()
-    }
-
-    /// Sets the form of the sessions' cursors. The primary of a commit quorum also tells its successors.
-    pub fn set_small_cursors(&mut self, are_small: bool) {
-        self.clients.sessions.has_small_cursors = are_small;
-        if are_small != self.notes.has_small_cursors() && self.may_write_notes() {
-            self.write_note(Note::SmallCursors(are_small));
-        }
     }
 
     /// `SCRIPT FLUSH`.

@@ -22,7 +22,6 @@ use relay::{
 };
 use resp::{Args, Protocol};
 use spec::Flags;
-use std::cmp::Ordering;
 
 /// A blocking request for the next primary, whose timeout has so much time left.
 pub(crate) fn with_time_left(command: &Command, args: &Args, left_ms: i64) -> Option<Vec<u8>> {
@@ -63,16 +62,13 @@ pub fn restore_session(
     }
     // A client with the session's ID and address is another link of the same session. The relay has given one of the two up.
     // A proxy may have claimed any free ID, so it gives way.
-    let mut earlier_link = core.clients.key_of(state.id).filter(|other| !core.clients[*other].is_proxy());
+    let earlier_link = core.clients.key_of(state.id).filter(|other| !core.clients[*other].is_proxy());
     if let Some(other) = earlier_link {
         if core.clients[other].addr != core.clients[key].addr {
             return Err(RestoreError::Id);
         }
-        match core.clients[other].link_number().cmp(&token.link_number) {
-            Ordering::Less => {}
-            Ordering::Greater => return Err(RestoreError::Superseded),
-            // A relay of an earlier release does not number its links, so either may be the one that it has kept.
-            Ordering::Equal => (state.id, earlier_link) = (0, None),
+        if core.clients[other].link_number() >= token.link_number {
+            return Err(RestoreError::Superseded);
         }
     }
     log_in_session(core, &state, may_vouch)?;

@@ -32,7 +32,7 @@ pub struct Load {
     pub has_room: bool,
     /// All bytes that the server has sent.
     pub received_bytes: u64,
-    /// The server has sent a heartbeat. An earlier release sends none.
+    /// The server has sent a heartbeat. It sends none before the trunk's first channel.
     pub has_heartbeats: bool,
 }
 
@@ -192,7 +192,7 @@ impl<D: PartialEq + Clone, C: PartialEq + Copy> Trunks<D, C> {
         self.all.retain(|trunk| trunk.conn != conn);
     }
 
-    /// The replication link has broken. So a trunk may be cut off too, and another release may run at an address.
+    /// The replication link has broken. So a trunk may be cut off too, and another product may run at an address.
     pub fn suspect(&mut self, now_ms: i64, load_of: impl Fn(C) -> Load) {
         self.unsupported.clear();
         for at in 0..self.all.len() {

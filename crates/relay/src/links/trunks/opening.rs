@@ -25,7 +25,7 @@ pub const NO_TRUNK: &str = "NOTRUNK";
 pub enum TrunkAnswer {
     /// Frames follow.
     Accepted,
-    /// It is another product or an earlier release, or it wants a socket for each link.
+    /// It is another product, or it wants a socket for each link.
     Unsupported,
     /// It has reached `maxclients`.
     Full,

@@ -7,7 +7,7 @@ use crate::links::trunks::Load;
 
 /// A trunk is dead after it has missed the heartbeats of this time.
 const MISSED_MS_MAX: i64 = 4000;
-/// The most time that one heartbeat covers. A proxy hears its primary at this period, and a server twice as often.
+/// The most time that one heartbeat covers. That is two periods of the heartbeats.
 const COVERED_MS_MAX: i64 = 500;
 /// Heartbeats that arrive closer together have waited somewhere, and count as one.
 const APART_MS: i64 = 200;

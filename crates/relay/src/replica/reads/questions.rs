@@ -197,7 +197,7 @@ fn parse_reply(line: &[u8]) -> Result<Reply, Broken> {
             .find(|known| known.word().as_bytes() == word)
             .unwrap_or(Reason::Primary)));
     }
-    // An earlier release does not know the question. Any other error closes the link, so that a new link logs in again.
+    // Redis and Valkey do not know the question. Any other error closes the link, so that a new link logs in again.
     if line.starts_with(b"-ERR Unrecognized REPLCONF option") {
         return Ok(Err(Reason::Primary));
     }

@@ -20,9 +20,9 @@ enum Server {
 impl Server {
     fn answer(self, epoch: u64) -> String {
         let rest = match self {
-            Self::Primary => format!("+RELAYING run {epoch} ours\r\n"),
-            Self::OtherQuorum => format!("+RELAYING run {epoch} theirs\r\n"),
-            Self::Standalone => "+RELAYING run other\r\n".into(),
+            Self::Primary => format!("+RELAYING run {epoch} ours carried version 3\r\n"),
+            Self::OtherQuorum => format!("+RELAYING run {epoch} theirs carried version 3\r\n"),
+            Self::Standalone => "+RELAYING run other - carried version 3\r\n".into(),
             Self::Redis => "-ERR Unrecognized REPLCONF option: relay\r\n+RESET\r\n-NOAUTH\r\n".into(),
         };
         format!("+OK\r\n+OK\r\n*2\r\n+role\r\n+master\r\n{rest}")

@@ -187,7 +187,7 @@ impl Engine for Host<'_, '_> {
     }
 
     fn may_replace_primary(&self) -> bool {
-        self.around.relaying().has_ties
+        true
     }
 
     fn may_change_users(&self) -> bool {

@@ -145,7 +145,6 @@ fn is_promised(around: &Surroundings, message: u32) -> bool {
 
     relaying.commits_messages
         && relaying.has_receipts
-        && relaying.keeps_links
         && counts.foundings == 1
         && later_calls.iter().all(|call| call.group.is_some() || !matches!(call.end, End::Answered(..)))
 }

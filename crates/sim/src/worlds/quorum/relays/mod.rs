@@ -41,7 +41,7 @@ pub use proxy::Proxy;
 use super::check::Checker;
 use super::plan::Plan;
 use super::store::{Store, Version};
-use super::wire::{PROXY, Parcel, Socket, Wire};
+use super::wire::{Parcel, Socket, Wire};
 use crate::Time;
 use member::{Member, Now};
 use node::sessions::Event;
@@ -135,8 +135,6 @@ const STALL_MS: i64 = 600;
 /// What a world with relays is like.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Relaying {
-    /// Primaries tie the links. A primary of an earlier release does not.
-    pub has_ties: bool,
     /// Until this time the plan has no fault but slow work.
     pub undisturbed_until: Time,
     /// `primary-port-receipts`.
@@ -145,8 +143,6 @@ pub struct Relaying {
     pub commits_messages: bool,
     /// A client whose connection is closed sends its unanswered calls again, as some libraries do.
     pub resends: bool,
-    /// The proxy sends heartbeats and keeps silent links. One of an earlier release does not.
-    pub keeps_links: bool,
     /// While the faults last, a router sometimes resets a trunk of the proxy.
     pub resets_trunks: bool,
     /// Each pipeline chooses another database between its calls.
@@ -159,14 +155,12 @@ pub struct Relaying {
 }
 
 impl Relaying {
-    /// The servers of this release, with clients that resend nothing.
+    /// The usual options, with clients that resend nothing.
     pub const USUAL: Self = Self {
-        has_ties: true,
         undisturbed_until: 0,
         has_receipts: true,
         commits_messages: true,
         resends: false,
-        keeps_links: true,
         resets_trunks: true,
         sets_up_between: false,
         has_big_reads: false,
@@ -331,11 +325,6 @@ impl<'a> Surroundings<'a> {
 
     /// This server has taken a relay for silent, or a relay its primary.
     fn judge_disturbance(&mut self) {
-        // Without heartbeats a proxy has only the answers to its questions, and gives up 3 s after the last one.
-        if self.s == PROXY && !self.relaying().keeps_links && self.plan.hides_primary() {
-            return;
-        }
-
         // Slow links can make sentinels fail over, and a former primary sends no beats.
         if self.wire.now < self.relaying().undisturbed_until && self.check.counts.elections == 0 {
             self.find(SLOW_WORK_LAPSES);

@@ -52,12 +52,10 @@ impl Plan {
         }
 
         let undisturbed_until = if is_undisturbed { self.heal_at } else { 0 };
-        let keeps_links = Rng::new(self.seed ^ 0x01D).below(8) > 0;
         // A reset would end a silence before it has lasted.
         let resets_trunks = !is_undisturbed && Rng::new(self.seed ^ 0x4E5E7).below(2) == 0;
         let commits_messages = Rng::new(self.seed ^ 0x3E55).below(8) > 0;
-        self.relaying =
-            Some(Relaying { undisturbed_until, keeps_links, resets_trunks, commits_messages, ..Relaying::USUAL });
+        self.relaying = Some(Relaying { undisturbed_until, resets_trunks, commits_messages, ..Relaying::USUAL });
         self
     }
 
@@ -141,19 +139,7 @@ impl Plan {
     }
 
     pub(super) fn delays_packets(&self) -> bool {
-        self.has_slow_link() || self.lost_per_mille > 0
-    }
-
-    fn has_slow_link(&self) -> bool {
-        self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SlowLink(_)))
-    }
-
-    /// Whether a slow link can delay the primary's answers while no other server is free to vouch for it.
-    pub(super) fn hides_primary(&self) -> bool {
-        let is_busy = |places| {
-            self.faults.iter().any(|fault| fault.kind == FaultKind::SlowRead && fault.target == Target::Other(places))
-        };
-        self.has_slow_link() && (1..self.servers.len()).all(is_busy)
+        self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SlowLink(_))) || self.lost_per_mille > 0
     }
 
     /// Whether nothing befalls this world but the loss of trunks.

@@ -12,7 +12,7 @@ use crate::quorum::plan::pick;
 use crate::quorum::store;
 use crate::quorum::wire::{Parcel, Socket};
 use node::sessions::{Action, CLOSED_ON_PURPOSE, Event, NoContact, Response, Sessions};
-use relay::{Answer, Framer, Introduction, LinkDoubt, Refusal, Resolution, SessionToken, Support, Tie};
+use relay::{Answer, Framer, Introduction, LinkDoubt, Refusal, Resolution, SessionToken, Tie};
 use resp::{Out, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -236,7 +236,7 @@ impl Primary {
                 [b"STAMP", number] => {
                     let number: Time = number_in(number).expect("it is a time");
                     around.wire.tell(|| format!("server {}: runs the stamp {number} of {socket:?}", around.s));
-                    if number < self.stamp && self.session(socket).is_covered && around.relaying().keeps_links {
+                    if number < self.stamp && self.session(socket).is_covered {
                         around.find(LATE_WRITE_RUNS);
                     }
                     self.stamp = self.stamp.max(number);
@@ -420,21 +420,13 @@ impl Primary {
         words: &[&[u8]],
         out: &mut Out,
     ) {
-        let mut introduction = Introduction::parse(words).expect("it is well-formed");
-        introduction.is_exact &= around.relaying().keeps_links;
+        let introduction = Introduction::parse(words).expect("it is well-formed");
         let Introduction { address, group, doubt, .. } = introduction.clone();
         let (response, restored) = self.call((around, hearing), Some(socket), |sessions, now_ms, host| {
             let response = sessions.introduce(now_ms, introduction, host).expect("these worlds have no passwords");
             (response, host.restored.take())
         });
-        let Response { mut answer, replay } = response;
-
-        // A proxy that is not told of the heartbeats behaves as one of the release before them.
-        if let Answer::Relaying { support: support @ Support::Heard, .. } = &mut answer
-            && !around.relaying().keeps_links
-        {
-            *support = Support::Carried;
-        }
+        let Response { answer, replay } = response;
         answer.encode(out);
 
         if let Some(doubt) = &doubt {
@@ -453,7 +445,7 @@ impl Primary {
             around.find(IDLE_CLIENT_IS_LOST);
         }
 
-        let Answer::Relaying { grant, is_exact, has_messages, .. } = answer else { return };
+        let Answer::Relaying { grant, has_messages, .. } = answer else { return };
         if let Some(session) = &dropped {
             around.check.counts.returned_sessions += u64::from(self.dropped.remove(session));
         }
@@ -461,8 +453,7 @@ impl Primary {
         let link = self.links.get_mut(&socket.number()).expect("the link is open");
         let framer = Framer::new(link.received, out.buf.len());
         let token = restored.expect("the link has become the session");
-        let session =
-            link.session.insert(Session::new(framer, token, (grant, is_exact), around.wire.now, link.received));
+        let session = link.session.insert(Session::new(framer, token, grant, around.wire.now, link.received));
         session.is_covered = group.is_some() && (address.is_some() || grant.is_some());
         session.address = address;
         if has_messages {

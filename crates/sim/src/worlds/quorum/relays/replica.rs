@@ -466,7 +466,7 @@ impl Replica {
             self.listener.receive(around, &replies);
         } else if let Some(stayers) = self.stayers.as_mut().filter(|_| id >= SUBSCRIBER) {
             if !replies.is_empty() {
-                stayers.receive(id, &replies, around.relaying().keeps_links);
+                stayers.receive(id, &replies);
             }
         } else if id >= FIRST_CALLER {
             self.callers[id - FIRST_CALLER].receive(around, &replies);

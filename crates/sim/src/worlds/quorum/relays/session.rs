@@ -71,13 +71,7 @@ pub struct Session {
 }
 
 impl Session {
-    pub fn new(
-        mut framer: Framer,
-        token: SessionToken,
-        (grant, is_exact): (Option<Grant>, bool),
-        began_at: Time,
-        executed: u64,
-    ) -> Self {
+    pub fn new(mut framer: Framer, token: SessionToken, grant: Option<Grant>, began_at: Time, executed: u64) -> Self {
         let mut state = State::decode(&token.state).expect("the primary has admitted it");
         state.transaction.queued_from = state.transaction.queued.map(|_| 0);
         state.stream_ends = None;
@@ -88,7 +82,7 @@ impl Session {
         }
 
         Self {
-            rests_in_transactions: is_exact && framer.has_receipts(),
+            rests_in_transactions: framer.has_receipts(),
             queued: state.transaction.queued.map(|_| 0),
             answered_requests: state.transaction.queued.unwrap_or(0),
             state,

@@ -167,7 +167,7 @@ impl Sockets {
     fn open_channel(&mut self, around: &mut Surroundings, link: LinkId, trunk: Socket) -> Socket {
         // This stands for the frame that opens the channel, which gets a reset if the trunk's server has restarted.
         around.wire.send(trunk, Parcel::Relay(Vec::new()));
-        if around.server.is_none() && around.relaying().keeps_links {
+        if around.server.is_none() {
             around.wire.send(trunk, Parcel::Relay(relay::BEAT.into()));
         }
         around.check.counts.relay_channels += 1;

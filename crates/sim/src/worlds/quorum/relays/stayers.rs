@@ -77,9 +77,9 @@ impl Stayers {
         }
     }
 
-    /// A client has got replies. `is_kept` says that the proxy and its primary both know how to keep links.
-    pub fn receive(&mut self, id: SessionId, replies: &[u8], is_kept: bool) {
-        let is_confirmed = replies == b"+OK\r\n" && is_kept;
+    /// A client has got replies.
+    pub fn receive(&mut self, id: SessionId, replies: &[u8]) {
+        let is_confirmed = replies == b"+OK\r\n";
         match id {
             SUBSCRIBER if self.is_checking => self.is_checking = false,
             SUBSCRIBER => self.is_subscribed = is_confirmed,
