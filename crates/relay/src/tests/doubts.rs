@@ -10,7 +10,7 @@ fn a_session_whose_first_write_is_in_doubt_needs_the_history_of_the_lost_primary
     relay.set_view(0, View { place: Place::Via(address(1)), ..View::default() });
     relay.add(0, 0, arrival(Origin::Moved, b"INCR n\r\n"));
 
-    let answer = format!("+PONG\r\n*0\r\n+RELAYING run lost - carried once {} 10\r\n", "0".repeat(32));
+    let answer = format!("+PONG\r\n*0\r\n+RELAYING run lost - carried once {} 10 version 3\r\n", "0".repeat(32));
     let mut sent = Vec::new();
     for event in [Event::Connected, Event::FromPrimary(answer.as_bytes()), Event::LinkLost("reset")] {
         while relay.poll().is_some() {}

@@ -88,9 +88,9 @@ fn each_broken_rule_of_the_contact_is_found() {
 #[test]
 fn each_broken_rule_of_silent_proxies_is_found() {
     let faults = [
-        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 85),
+        (Mutant::ServesSilentProxy, JOB_GOES_TO_DEAD_SESSION, 108),
         (Mutant::DropsSilentLinks, SUBSCRIBER_IS_LOST, 8),
-        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 1239),
+        (Mutant::RunsBeforeFence, LATE_WRITE_RUNS, 1290),
     ];
     for (fault, finding, first) in faults {
         assert_found(finding, first, |plan| with(fault, || run(&plan, false)));
@@ -108,7 +108,7 @@ fn a_client_that_resends_doubles_a_write_without_receipts() {
 #[test]
 fn each_broken_rule_of_the_receipts_is_found() {
     let faults = [
-        (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 8),
+        (Mutant::SettlesBeforeReplies, WRITE_RUNS_TWICE, 9),
         (Mutant::SettlesOnlyByBytes, BACKLOG_SUFFICES, 208),
         (Mutant::ResolvesWithoutFence, WRITE_RUNS_TWICE, 889),
         (Mutant::AnswersBeforeCommit, "with data that no majority has", 106),
