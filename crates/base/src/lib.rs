@@ -36,5 +36,8 @@ pub mod zone;
 /// A host and a port.
 pub type HostPort = (alloc::string::String, u16);
 
+/// What to do about a peer or a server whose release is too old to work with this one.
+pub const UPGRADE_CURE: &str = "Stop the old group and its proxies, install the new version, and start them";
+
 /// The version of Valkey that Rekindle reports: to a primary, and under Valkey's names.
 pub const VALKEY_VERSION: &str = "9.0.0";

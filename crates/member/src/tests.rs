@@ -220,6 +220,7 @@ fn a_founding_waits_for_a_replica_that_has_fallen_silent() {
             let state = state_of(client);
             let from = quorum::Introduction { state: state.as_bytes(), seen_ip, own_ip: "10.0.0.1", has_right: true };
             member.contact_mut(client, seen_ip).port = 6379;
+            member.contact_mut(client, seen_ip).capabilities.history = true;
             member.introduce(at(0), client, from).unwrap();
             member
                 .psync(at(0), SyncRequest { client, seen_ip, id: HISTORY, offset: 501, newest_feature: None })

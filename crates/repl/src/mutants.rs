@@ -420,7 +420,7 @@ pub enum Mutant {
     QuorumKeepsRefusingPrimary,
     /// A server whose large packets vanish counts as fit.
     QuorumTrustsDroppingLink,
-    /// A large check asks for a small answer.
+    /// A large check gets a small answer.
     QuorumChecksOneWay,
     /// A primary whose checks get no connection tries no other way.
     QuorumIgnoresSilentHandshakes,
@@ -454,7 +454,7 @@ pub enum Mutant {
     QuorumReturnsOverFullLink,
     /// Voters that have the awaited offset make no progress, although the commit waits for a record behind it.
     QuorumIgnoresWayToRecord,
-    /// A member without cluster mode leads a shard that has only some slots, as an earlier release does.
+    /// A member without cluster mode leads a shard that has only some slots.
     QuorumLeadsUnconverted,
     /// Such a member wins if it learns of the other shards only while it catches up.
     QuorumWinsUnconverted,

@@ -1,6 +1,5 @@
 //! Voters that find the primary's process gone do not wait for their timer.
 
-use crate::support::groups::replicas::start_following;
 use crate::support::groups::voters::Voters;
 use crate::support::logs::expect_log;
 use crate::support::{Product, Server};
@@ -45,31 +44,4 @@ fn a_voter_reports_a_crash_only_when_asked_and_only_with_the_option() {
     for voter in &group.0[1..] {
         assert_eq!(voter.number("quorum_promised_epoch"), 1, "one voter is no majority");
     }
-}
-
-/// `RELEASED_PROGRAM` names a build of a release that does not know the word `CRASH`.
-#[test]
-#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
-fn a_voter_of_a_release_without_crash_reports_counts_by_its_timer() {
-    let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
-    let mut group = Voters(start_following(3, |number, role| {
-        let priority = if number == 2 { "0" } else { "100" };
-        let options = Voters::options(&["--quorum-failover-after", "3000", "--replica-priority", priority]);
-        let mut server = Server::prepare(Product::Ours, &[&options, role].concat());
-        if number == 2 {
-            let link = server.folder.path().join("redis-server");
-            std::os::unix::fs::symlink(&old, &link).unwrap();
-            server.program = Some(link);
-        }
-        server.restart();
-        server
-    }));
-    group.settle(3);
-    kill_known_primary(&mut group);
-
-    assert_eq!(await_successor(&group).int(&["INCR", "n"]), 2);
-    let log = expect_log(|| group.0[1].log(), "no probe for ");
-    let silent_ms = log.split_once("no probe for ").unwrap().1.split_once(' ').unwrap().0;
-    assert!(silent_ms.parse::<u64>().unwrap() > 2500, "{log}");
-    assert_eq!(group.0[2].log().matches("QUORUM STATUS CRASH").count(), 1);
 }

@@ -104,11 +104,6 @@ fn the_only_survivor_says_what_it_lacks_serves_alone_and_grows_back() {
     group.wait(|| state(&group.0[0]) == "leading" && has(&group.0[0], "k", "alone"));
 
     assert_eq!(group.0[0].int(&["QUORUM", "FORGET"]), 2);
-    let mut earlier_release = group.0[0].client();
-    earlier_release.call(&["REPLCONF", "listening-port", "1"]);
-    assert!(
-        earlier_release.text(&["REPLCONF", "quorum", "- 0123456789abcdef 0 0 0 follower 1 100 0"]).contains("Upgrade")
-    );
     (0..2).for_each(|_| group.add(&DURABLE));
     let primary = group.settle(3);
     group.0.remove(primary);

@@ -24,6 +24,7 @@ fn a_malformed_foreign_or_unauthorized_message_changes_nothing_and_is_logged_onc
     for (user, words, reply, logged) in cases {
         let mut client = primary.client();
         client.ok(&["AUTH", user, ""]);
+        client.ok(&["REPLCONF", "capa", "history"]);
         for _ in 0..2 {
             assert!(client.text(words).starts_with(reply), "{words:?}: {}", client.text(words));
         }

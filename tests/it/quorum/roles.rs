@@ -246,46 +246,6 @@ fn switching_off_a_founding_that_waits_for_a_voter_releases_the_held_replies() {
     group.wait_for(0, "off");
 }
 
-/// `RELEASED_PROGRAM` names a build of a release without commit quorums.
-#[test]
-#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
-fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
-    let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
-    let start = || {
-        let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
-        // The program acts by the name that it is called by.
-        let link = server.folder.path().join("redis-server");
-        std::os::unix::fs::symlink(&old, &link).unwrap();
-        server.program = Some(link);
-        server.restart();
-        server
-    };
-    let mut group = Voters(Group::start_each(2, start).0);
-    let mut count = 0;
-    let mut upgrade = |group: &mut Voters, number: usize, primary: usize| {
-        count += 1;
-        assert_eq!(group.0[primary].int(&["INCR", "n"]), count);
-        assert_eq!(state(&group.0[number]), "", "it runs the earlier release");
-        group.0[number].shutdown(&[]);
-        group.0[number].program = None;
-        let port = group.0[primary].port.to_string();
-        group.0[number].restart_with(&["--appendonly", "yes", "--replicaof", "127.0.0.1", &port]);
-        group.0[number].wait_for_link();
-    };
-    upgrade(&mut group, 1, 0);
-    upgrade(&mut group, 2, 0);
-    let successor = group.0[1].port.to_string();
-    group.wait(|| group.0[0].text(&["FAILOVER", "TO", "127.0.0.1", &successor]) == "OK");
-    group.wait(|| group.0[1].info("role") == "master");
-    group.0[2].follow(&group.0[1]);
-    // The old release does not vote, so there is no group without it.
-    group.0[1].ok(&["CONFIG", "SET", "quorum-voters", "3"]);
-    group.0[0].wait_for_link();
-    assert_eq!((state(&group.0[1]).as_str(), group.0[1].number("quorum_epoch")), ("founding", 0));
-    upgrade(&mut group, 0, 1);
-    assert_eq!((group.settle(3), group.0[1].int(&["INCR", "n"])), (1, 4));
-}
-
 #[test]
 fn a_replica_that_has_taken_writes_of_its_own_copies_everything_before_it_counts() {
     let group = Voters(Group::start(Product::Ours, 2, &["--quorum-timeout", "60000"]).0);

@@ -155,7 +155,7 @@ pub(crate) struct Moves {
     /// The imports as the replicas know them. `None` until there has been one, so that other clusters' streams stay as they are.
     listed: Option<String>,
     owes_list: bool,
-    /// Only Valkey 9 knows `SYNCSLOTS` in its replication stream. Redis logs an error for it, and earlier builds of Rekindle sync in full.
+    /// Only Valkey 9 knows `SYNCSLOTS` in its replication stream. Redis logs an error for it.
     has_valkey_replica: bool,
     prevents_pause: bool,
     prevents_failover: bool,

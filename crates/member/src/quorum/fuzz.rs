@@ -195,7 +195,7 @@ fn compare_names(line: &[u8]) {
 fn read_check_reply(line: &[u8]) {
     let sender = super::formats::record::Voter { id: Id(2), address: ("db".into(), 1) };
     let survey = Request::Peers { group: Id(1), sender, asks_clock: true };
-    let check = Request::Check { group: Id(1), padding: super::formats::wire::Padding::Both };
+    let check = Request::Check { group: Id(1), is_padded: true };
     for request in [check, Request::History { group: Id(1) }, survey, Request::CrashStatus] {
         if let Some(reply) = request.parse_reply(line) {
             assert_eq!(request.parse_reply(format!("+{reply}").as_bytes()), Some(reply));
@@ -211,6 +211,7 @@ fn read_check_reply(line: &[u8]) {
 pub fn fuzz_messages(data: &[u8]) {
     let mut server = Server::start(None);
     let client = ReplicaId { number: 1, slot: 1 };
+    server.member.contact_mut(client, "c").capabilities.history = true;
     for (kind, line) in data.split(|byte| *byte == b'\n').take(64).filter_map(<[u8]>::split_first) {
         match kind {
             b'q' | b'n' => server.request(line, *kind == b'q'),

@@ -532,7 +532,7 @@ impl Quorum {
         if let Role::Follower(follower, _) = &mut self.role_state.role {
             follower.introduced(&state, cx);
         }
-        state.without_doubt().to_string()
+        state.to_string()
     }
 
     /// Judges the primary's answer to the introduction, if it has come.
@@ -576,11 +576,10 @@ impl Quorum {
         newcomer.admit(now, &mut self.role_state, &mut self.voters, &mut self.complaints, cx)?;
         self.call_spares(now.fresh(), cx);
 
-        let state = self.role_state.peer_state(now.fresh(), cx).without_doubt();
-        let reads_history = cx.node.replicas().contact(client).is_some_and(|contact| contact.capabilities.history);
+        let state = self.role_state.peer_state(now.fresh(), cx);
         Ok(match self.role_state.history(cx) {
-            Some(history) if reads_history => format!("{state} {history}"),
-            Some(_) | None => state.to_string(),
+            Some(history) => format!("{state} {history}"),
+            None => state.to_string(),
         })
     }
 

@@ -46,9 +46,7 @@ pub struct Capabilities {
     pub psync2: bool,
     /// `+FULLRESYNC` with the earlier replication IDs and their ends.
     pub replid2: bool,
-    /// A commit quorum's record that lists only one voter.
-    pub lone_voter: bool,
-    /// The source's former replication IDs in its answer to `REPLCONF quorum`.
+    /// The source's former replication IDs in its answer to `REPLCONF quorum`. A commit quorum refuses a member without it.
     pub history: bool,
     /// After a promotion, the small `SCAN` cursors that the old primary has handed out.
     pub small_cursors: bool,

@@ -1,7 +1,7 @@
 //! `group-name` in hellos: a sentinel that has one ignores the hellos of sentinels that have another.
 //!
 //! The sentinels of two groups can meet on the channel of a server without a name. Redis ignores a hello with a ninth
-//! field, so the name is a message of its own before each hello. Redis, Valkey and earlier releases ignore it:
+//! field, so the name is a message of its own before each hello. Redis and Valkey ignore it:
 //!
 //! ```text
 //! group-name,runid,name

@@ -263,7 +263,6 @@ pub fn replconf(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
                 capabilities.eof |= is(value, "eof");
                 capabilities.psync2 |= is(value, "psync2");
                 capabilities.replid2 |= is(value, "replid2");
-                capabilities.lone_voter |= is(value, "lone-voter");
                 capabilities.history |= is(value, "history");
                 capabilities.small_cursors |= is(value, "cursors");
                 capabilities.archiver |= is(value, "archiver");

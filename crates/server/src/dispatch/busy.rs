@@ -195,8 +195,8 @@ impl Delivery {
         }
     }
 
-    /// Sends the notice over this connection or a new one, and returns the connection. An error reply is no failure: an earlier release
-    /// does not know the notice, and the member's own links report a wrong login.
+    /// Sends the notice over this connection or a new one, and returns the connection. An error reply is no failure,
+    /// because the member's own links report a wrong login.
     fn send(&self, voter: &HostPort, open: Option<Connection>) -> io::Result<Connection> {
         let (mut connection, greeting) = match open {
             Some(connection) => (connection, &[][..]),

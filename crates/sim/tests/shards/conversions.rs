@@ -54,7 +54,7 @@ fn a_member_that_has_missed_the_conversion_neither_leads_nor_reads() {
 }
 
 #[test]
-fn converted_voters_elect_no_member_of_an_earlier_release() {
+fn converted_voters_elect_no_member_that_fails_to_stand_back() {
     mutants::with(Mutant::QuorumLeadsUnconverted, || lag(true, &[None, Some(Order::Promote)])).unwrap();
 }
 

@@ -260,7 +260,7 @@ impl Term {
     fn note_departed_slots(&mut self, cx: &mut Context) {
         let foreign = self.foreign_slots(cx);
 
-        // A primary of an earlier release records no former slots, but this node may have seen them go.
+        // A record from the files of an earlier release has no former slots, but this node may have seen them go.
         let held = union(&self.ownership.ever_held(), &cx.departed.take().unwrap_or_default());
         cx.departed = Some(intersection(&foreign, &held));
         self.unclaimed = Some(Box::new(difference(&held, &foreign)));

@@ -110,7 +110,7 @@ pub struct Header {
     pub forces_vote: bool,
     /// The sender reads extensions. [`encode()`] also sets this in any packet that has some.
     pub knows_extensions: bool,
-    /// The sender's process. Redis, Valkey and earlier releases tell none.
+    /// The sender's process. Redis and Valkey tell none.
     pub origin: Option<Origin>,
 }
 

@@ -30,7 +30,7 @@ const UNANNOUNCED_PERCENT: usize = 10;
 /// The share of `maxmemory` up to which an import into a shard may grow. It ends before the next write would evict.
 const SHARD_ACCEPTED_PERCENT: u64 = 98;
 
-/// Precedes the bytes in an argument of `CLUSTER SYNCSLOTS CAPA`, which Valkey and earlier releases ignore.
+/// Precedes the bytes in an argument of `CLUSTER SYNCSLOTS CAPA`, which Valkey ignores.
 const SIZE_PREFIX: &str = "memory=";
 /// The source tells the sum so far after this many keys, so that the stream is never silent for long.
 const KEYS_PER_ANNOUNCEMENT: usize = 100_000;

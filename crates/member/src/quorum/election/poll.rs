@@ -26,12 +26,8 @@ pub struct Poll {
 
 impl Poll {
     pub fn begin(now_ms: FreshTime, mut asked: Vec<HostPort>, local: &mut LocalVoter, cx: &mut Context) -> Self {
-        // An earlier release logs the word that it does not know, so only a poll that can use the answer has it.
-        let suspects_crash = local.suspects_crash();
-        asked.retain(|address| {
-            let asks_crash = suspects_crash && local.peers.knows_crashes(address);
-            local.peers.ask(now_ms, cx, address, if asks_crash { Request::CrashStatus } else { Request::Status })
-        });
+        let request = if local.suspects_crash() { Request::CrashStatus } else { Request::Status };
+        asked.retain(|address| local.peers.ask(now_ms, cx, address, request.clone()));
 
         Self {
             began_ms: now_ms,

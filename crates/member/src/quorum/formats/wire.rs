@@ -18,8 +18,6 @@
 //!   <state>  <group|-> <id> <promised> <epoch> <offset> <role> <votes> <priority> <ms since last probe> [<doubt>]
 //! ```
 //! A server whose data has no position names the epoch 0. The host `-` stands for the address that the request comes from.
-//!
-//! An earlier release cannot read a state with a doubt, and so never counts such a vote. A server leaves its doubt out where it asks for data.
 
 use super::ancestry::SourceHistory;
 use super::record::{Id, Position, VOTERS_MAX, Voter, parse_host_port, parse_number};
@@ -34,16 +32,6 @@ pub const STATE_FORM: &str =
 pub const SEEN_HOST: &str = "-";
 /// The padding of a large check. It fills a packet even on a network with jumbo frames.
 const PADDING_BYTES: usize = 10_000;
-
-/// Which messages of a check are padded to fill several packets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Padding {
-    None,
-    /// Only the request, whose padding consists of `-`. An earlier release sends this, and cannot read a padded answer.
-    Request,
-    /// The answer too. The padding consists of `=`, which an earlier release takes for any other.
-    Both,
-}
 
 /// What a voter has acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -105,11 +93,6 @@ impl PeerState {
         })
     }
 
-    /// The state for a handshake or a standby's report, which an earlier release must be able to read.
-    pub fn without_doubt(self) -> Self {
-        Self { doubt: FileDoubt::default(), ..self }
-    }
-
     /// Whether the server can promise: it has data, or knows the last mark of the data that it had.
     pub fn can_promise(&self) -> bool {
         self.position.is_some() || self.doubt.last_mark.is_some()
@@ -148,7 +131,7 @@ pub enum Request {
     Peers { group: Id, sender: Voter, asks_clock: bool },
     Busy { group: Id, epoch: u64, sender: Id, leads: bool },
     Leave { group: Id, sender: Id },
-    Check { group: Id, padding: Padding },
+    Check { group: Id, is_padded: bool },
     History { group: Id },
     Standby(StandbyReport),
 }
@@ -225,14 +208,7 @@ impl Request {
             has(&[5]).and(Some(Self::Busy { group: id(1)?, epoch: number(2)?, sender: id(3)?, leads }))
         };
         let leave = || has(&[3]).and(Some(Self::Leave { group: id(1)?, sender: id(2)? }));
-        let check = || {
-            let padding = match words.get(2) {
-                None => Padding::None,
-                Some(word) if word.starts_with(b"=") => Padding::Both,
-                Some(_) => Padding::Request,
-            };
-            has(&[2, 3]).and(Some(Self::Check { group: id(1)?, padding }))
-        };
+        let check = || has(&[2, 3]).and(Some(Self::Check { group: id(1)?, is_padded: words.len() == 3 }));
         let history = || has(&[2]).and(Some(Self::History { group: id(1)? }));
         let standby = || {
             Some(Self::Standby(StandbyReport {
@@ -289,17 +265,10 @@ impl Request {
             }
             Self::History { group } => format!("QUORUM HISTORY {group}"),
             Self::Leave { group, sender } => format!("QUORUM LEAVE {group} {sender}"),
-            Self::Check { group, padding } => match padding {
-                Padding::None => format!("QUORUM CHECK {group}"),
-                Padding::Request => format!("QUORUM CHECK {group} {}", "-".repeat(PADDING_BYTES)),
-                Padding::Both => format!("QUORUM CHECK {group} {}", "=".repeat(PADDING_BYTES)),
-            },
+            Self::Check { group, is_padded: false } => format!("QUORUM CHECK {group}"),
+            Self::Check { group, is_padded: true } => format!("QUORUM CHECK {group} {}", "=".repeat(PADDING_BYTES)),
             Self::Standby(StandbyReport { site, address: (host, port), complete_until_ms, state }) => {
-                format!(
-                    "QUORUM STANDBY {site} {host} {port} {} {}",
-                    complete_until_ms.unwrap_or(0),
-                    state.without_doubt()
-                )
+                format!("QUORUM STANDBY {site} {host} {port} {} {state}", complete_until_ms.unwrap_or(0))
             }
             Self::Busy { group, epoch, sender, leads } => {
                 format!("QUORUM BUSY {group} {epoch} {sender} {}", if *leads { "primary" } else { "follower" })
@@ -474,14 +443,14 @@ pub enum PeerError {
     #[error("LOADING Redis is loading the dataset in memory")]
     Loading,
     /// Another running server has the sender's voter ID.
-    // Members of all releases try again soon after an error that begins with BUSY.
+    // Members try again soon after an error that begins with BUSY.
     #[error(
         "BUSYID another running server has this voter ID. If this server's folder is a copy, stop it and delete its voter file"
     )]
     DuplicateId,
-    /// The sender's release cannot read the record of a lone voter, and would ask for one full sync after another.
-    #[error("NOQUORUM this group has one voter after FORCE ALONE. Upgrade this server to join it")]
-    EarlierRelease,
+    /// The sender's handshake lacks `capa history`, so its release does not speak the whole protocol.
+    #[error("NOQUORUM this replica's release is too old. {}", base::UPGRADE_CURE)]
+    TooOld,
     /// The operator has removed the sender from the group.
     #[error(
         "NOMEMBER this machine has been removed from the group, and may be switched off. `rekindle group add` lets it in again"

@@ -30,8 +30,7 @@ impl ForkSearch {
 
         for address in local.affiliation.addresses().into_iter().filter(|(host, _)| host != SEEN_HOST) {
             // The group's present password may be in the data that is still to be loaded.
-            let is_futile = local.peers.denies_right(&address) || !local.peers.knows_peers(&address);
-            if !is_futile && !local.peers.awaits(&address, |_| true) {
+            if !local.peers.denies_right(&address) && !local.peers.awaits(&address, |_| true) {
                 local.peers.ask(now_ms, cx, &address, Request::History { group });
             }
         }

@@ -37,6 +37,10 @@ impl Newcomer<'_> {
             // Rule 2: the replica then follows this server as it would follow the other product.
             return Err(PeerError::BehindStranger);
         }
+        if !cx.node.replicas().contact(client).is_some_and(|contact| contact.capabilities.history) {
+            complain(PeerError::TooOld, cx);
+            return Err(PeerError::TooOld);
+        }
         if Voters::is_outside_cluster(client, state.id, &role_state.local, &cx.node) {
             complain(PeerError::UnknownNode, cx);
             return Err(PeerError::UnknownNode);
@@ -108,9 +112,6 @@ impl Newcomer<'_> {
         }
         if !role_state.leads() {
             return None;
-        }
-        if record.voters.len() == 1 && !cx.node.replicas().contact(client)?.capabilities.lone_voter {
-            return Some(PeerError::EarlierRelease);
         }
         voters.check_duplicate(now, client, id, local, &cx.node).then_some(PeerError::DuplicateId)
     }

@@ -5,7 +5,7 @@ use crate::context::Context;
 use crate::quorum::api::PeerAnswer;
 use crate::quorum::election::campaign::Order;
 use crate::quorum::formats::record::{Id, Record, Voter, is_address};
-use crate::quorum::formats::wire::{Padding, PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
+use crate::quorum::formats::wire::{PeerError, Reply, Request, SEEN_HOST, Source, StandbyReport};
 use crate::quorum::membership::voters::Voters;
 use crate::quorum::role::{Intent, ProbeOutcome, Role, RoleState};
 use crate::quorum::sites::standby::Standby;
@@ -75,12 +75,13 @@ pub fn serve(
             check_group(group, role_state)?;
             Ok(line(answer_leave(now, sender, role_state, voters, cx)))
         }
-        Request::Check { group, padding } => {
+        Request::Check { group, is_padded } => {
             check_group(group, role_state)?;
             let local = &role_state.local;
             let syncs = if local.can_store() { local.disk.sync_times() } else { None };
             let sync_ms = syncs.map(|syncs| syncs.worst_ms);
-            Ok(line(Reply::Checked { id: local.id(), sync_ms, is_padded: padding == Padding::Both }))
+            let is_padded = is_padded && !breaks(Mutant::QuorumChecksOneWay);
+            Ok(line(Reply::Checked { id: local.id(), sync_ms, is_padded }))
         }
         Request::History { group } => {
             check_group(group, role_state)?;
@@ -176,7 +177,7 @@ fn hear_busy_notice(now: Now, sender: Id, leads: bool, role_state: &mut RoleStat
     }
 }
 
-/// Rule 63: a candidate of an earlier release would not stand back by itself.
+/// Rule 63: whether this voter refuses a candidate that runs without cluster mode.
 fn elects_only_converted(role_state: &RoleState, cx: &Context) -> bool {
     cx.settings.quorum.is_converted && role_state.local.affiliation.record().is_some_and(Record::is_split)
 }

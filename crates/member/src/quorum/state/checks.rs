@@ -12,9 +12,8 @@ use crate::clocks::FreshTime;
 use crate::context::Context;
 use crate::quorum::api::Action;
 use crate::quorum::formats::record::{Id, Voter};
-use crate::quorum::formats::wire::{Padding, Reply, Request};
+use crate::quorum::formats::wire::{Reply, Request};
 use crate::quorum::timers::Timer;
-use repl::mutants::{Mutant, breaks};
 use std::collections::BTreeMap;
 
 /// The links of [`Peers`](super::peers::Peers) count from 1, and never reach this number.
@@ -82,8 +81,7 @@ pub struct Checks {
 
 impl Check {
     pub fn request(self) -> Request {
-        let large = if breaks(Mutant::QuorumChecksOneWay) { Padding::Request } else { Padding::Both };
-        Request::Check { group: self.group, padding: if self.is_large { large } else { Padding::None } }
+        Request::Check { group: self.group, is_padded: self.is_large }
     }
 }
 
@@ -169,8 +167,7 @@ impl Checks {
             && sender == *id
         {
             checked.compared = sync_ms.map(|other_ms| (Comparison { own: check.own, other_ms }, checked.sent_ms));
-        } else if !line.starts_with(b"-ERR expected") {
-            // That error comes from an earlier release, which has read the whole check. No other line proves anything.
+        } else {
             return checked.close(cx);
         }
 

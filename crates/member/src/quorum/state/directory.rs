@@ -98,7 +98,7 @@ impl Directory {
         self.hints.values().map(|told| &told.what)
     }
 
-    /// Whether one member reaches another. A member of an earlier release does not report that, and is assumed to reach everybody.
+    /// Whether one member reaches another. A member that has not reported yet is assumed to reach everybody.
     fn reaches(&self, from: Id, to: Id) -> bool {
         self.reaches.get(&from).is_none_or(|told| told.what.iter().any(|voter| voter.id == to))
     }
@@ -155,7 +155,7 @@ impl Directory {
             let has_answered = matches!(peers.contact(&address), Contact::Answers(_));
             let period_ms = if has_answered { Timer::Survey.ms() } else { Timer::VoterSearch.ms() };
             let is_due = self.asked_ms.get(&address).is_none_or(|&at_ms| now_ms - at_ms >= period_ms);
-            let request = peers.survey_for(&address, &survey.request);
+            let request = survey.request.clone();
             if is_due && !peers.awaits(&address, |open| *open == request) && peers.ask(now_ms, cx, &address, request) {
                 self.asked_ms.insert(address, now_ms);
             }

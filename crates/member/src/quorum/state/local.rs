@@ -287,7 +287,8 @@ impl LocalVoter {
     /// Rule 60: whether this server has not judged its clock since its start, and the next survey will help.
     pub fn awaits_clocks(&self) -> bool {
         let mut others = self.affiliation.voters().iter().filter(|voter| voter.id != self.id());
-        others.any(|voter| self.time_of_day.awaits(voter.id) && self.peers.tells_clock(self.peers.locate(voter)))
+        let answers = |voter| matches!(self.peers.contact(self.peers.locate(voter)), Contact::Answers(_));
+        others.any(|voter| self.time_of_day.awaits(voter.id) && answers(voter))
     }
 
     /// Rule 58: whether another voter has last reported the priority 0, as an unfit one does.
@@ -334,7 +335,7 @@ impl LocalVoter {
             position,
             role: if closed.is_some() { PeerRole::Closed } else { role },
             votes: settings.votes && settings.is_exact,
-            // Rules 58 and 63. Earlier releases also let every other voter go first for this priority.
+            // Rules 58 and 63.
             priority: if self.fitness.ailment().is_some() || self.must_convert_to_lead(cx) {
                 0
             } else {

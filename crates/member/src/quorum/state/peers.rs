@@ -34,19 +34,6 @@ pub enum Call {
     Missed(Miss),
 }
 
-/// Which requests the release of a peer has refused. Each dialect also lacks what those before it lack.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Dialect {
-    #[default]
-    Full,
-    /// `STATUS` with `CRASH`.
-    WithoutCrash,
-    /// `PEERS` with `CLOCK`.
-    WithoutClock,
-    /// Any `PEERS`, or during a start `HISTORY`.
-    WithoutPeers,
-}
-
 #[derive(Debug, Default)]
 struct Peer {
     link: Option<u64>,
@@ -63,8 +50,6 @@ struct Peer {
     contact: Contact,
     /// When the request was sent that returned the peer's last state.
     asked_ms: FreshTime,
-    /// The dialect of the server on the present link.
-    dialect: Dialect,
     /// The peer has refused this server's credentials or permissions, and has not answered since.
     denies_right: bool,
     /// How the last request has failed, and when it was sent, unless the peer has answered since.
@@ -89,13 +74,6 @@ pub struct Peers {
 
 fn push(cx: &mut Context, action: Action) {
     cx.push(api::Action::Quorum(action));
-}
-
-fn without_clock(mut request: Request) -> Request {
-    if let Request::Peers { asks_clock, .. } = &mut request {
-        *asks_clock = false;
-    }
-    request
 }
 
 impl Peer {
@@ -129,7 +107,6 @@ impl Peers {
             self.links += 1;
             peer.opened_ms = Some(now_ms);
             peer.has_answered = false;
-            peer.dialect = Dialect::Full;
             push(cx, Action::Open { link: self.links, address: address.clone() });
             self.links
         });
@@ -183,31 +160,6 @@ impl Peers {
     pub fn denying_addresses(&self) -> Vec<HostPort> {
         let denying = self.all.iter().filter(|(_, peer)| peer.denies_right);
         denying.map(|(address, _)| address.clone()).filter(is_address).collect()
-    }
-
-    /// Whether the server at this address may know the request `PEERS`.
-    pub fn knows_peers(&self, address: &HostPort) -> bool {
-        self.all.get(address).is_none_or(|peer| peer.dialect != Dialect::WithoutPeers)
-    }
-
-    /// Whether the server at this address answers, and may be of a release that names its time of day.
-    pub fn tells_clock(&self, address: &HostPort) -> bool {
-        let Some(peer) = self.all.get(address) else { return false };
-        peer.dialect < Dialect::WithoutClock && matches!(peer.contact, Contact::Answers(_))
-    }
-
-    /// As much of a survey's request as the server at this address may know.
-    pub fn survey_for(&self, address: &HostPort, request: &Request) -> Request {
-        match self.all.get(address).map_or(Dialect::Full, |peer| peer.dialect) {
-            Dialect::Full | Dialect::WithoutCrash => request.clone(),
-            Dialect::WithoutClock => without_clock(request.clone()),
-            Dialect::WithoutPeers => Request::Status,
-        }
-    }
-
-    /// Whether the server at this address may know the request [`Request::CrashStatus`].
-    pub fn knows_crashes(&self, address: &HostPort) -> bool {
-        self.all.get(address).is_none_or(|peer| peer.dialect == Dialect::Full)
     }
 
     /// Whether a request that was sent at `time_ms` or later has found nobody listening, or the server loading.
@@ -305,34 +257,14 @@ impl Peers {
             if line.starts_with(b"-LOADING") {
                 peer.contact = Contact::Loading;
                 peer.turned_away_ms = Some(sent_ms);
-            } else if request == Request::CrashStatus && line.starts_with(b"-ERR expected") {
-                // An earlier release counts by its timer, and the poll needs its state.
-                peer.dialect = peer.dialect.max(Dialect::WithoutCrash);
-                push(cx, Action::Send { link, words: Request::Status.words() });
-                peer.open.push_back((Request::Status, peer.used_ms));
-            } else if matches!(request, Request::Peers { asks_clock: true, .. }) && line.starts_with(b"-ERR expected") {
-                // Ask again at once, or the peer would count as out of reach until the next survey.
-                let request = without_clock(request);
-                peer.dialect = Dialect::WithoutClock;
-                push(cx, Action::Send { link, words: request.words() });
-                peer.open.push_back((request, peer.used_ms));
-            } else if let Request::Elect { group, epoch, candidate, is_converted: true } = request
-                && line.starts_with(b"-ERR expected")
-            {
-                // An earlier release does not know the last word, and may still vote.
-                let request = Request::Elect { group, epoch, candidate, is_converted: false };
-                push(cx, Action::Send { link, words: request.words() });
-                peer.open.push_back((request, peer.used_ms));
-            } else if matches!(request, Request::Peers { .. } | Request::History { .. })
-                && line.starts_with(b"-ERR expected")
-            {
-                peer.dialect = Dialect::WithoutPeers;
-            } else if matches!(request, Request::Leave { .. }) && line.starts_with(b"-ERR expected") {
-                // An earlier release does not know `LEAVE`, and does not replace a voter before that voter stops.
-            } else if matches!(request, Request::Check { .. }) && line.starts_with(b"-ERR expected") {
-                // An earlier release does not know `CHECK`, which is no fault of the link.
             } else {
-                let hint = if lacks_right { " (check masterauth and masteruser)" } else { "" };
+                let hint = if lacks_right {
+                    " (check masterauth and masteruser)".to_owned()
+                } else if line.starts_with(b"-ERR expected") {
+                    format!(", so its release is too old. {}", base::UPGRADE_CURE)
+                } else {
+                    String::new()
+                };
                 let what = format!("was to answer QUORUM {}, and said '{}'{hint}", request.words()[1], shown());
                 peer.report(cx, address, (Miss::Refused, sent_ms), &what);
             }

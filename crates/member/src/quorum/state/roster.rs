@@ -30,7 +30,7 @@ pub struct Sibling {
 }
 
 impl Sibling {
-    /// An earlier release names no ID, so only its address is left to go by.
+    /// A replica without cluster mode names no ID, so only its address is left to go by.
     fn is(&self, replica: &Contact) -> bool {
         if let Some(id) = replica.node_id {
             return id == self.id;

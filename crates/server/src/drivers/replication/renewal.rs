@@ -23,7 +23,7 @@ const REPLY_BYTES_MAX: usize = 4096;
 pub enum ReloginMethod {
     /// The primary takes `AUTH` from a replica, and does not reply.
     OnLink,
-    /// The link must reconnect, because the primary is another product or an earlier release.
+    /// The link must reconnect, because the primary is another product.
     Reconnect,
 }
 

@@ -195,7 +195,6 @@ impl Driver<'_> {
                         ["site", site] => contact.site = Some((*site).into()),
                         ["capa", "eof"] => contact.capabilities.eof = true,
                         ["capa", "psync2"] => contact.capabilities.psync2 = true,
-                        ["capa", "lone-voter"] => contact.capabilities.lone_voter = true,
                         ["capa", "history"] => contact.capabilities.history = true,
                         ["capa", "replid2"] => contact.capabilities.replid2 = true,
                         _ => {}
