@@ -1,7 +1,6 @@
 //! Keeps a revocation final between the shards of a cluster, and forgets a deleted user once every shard has confirmed the deletion.
 //!
-//! The rules use *notes*: deleted entries of the kind `user` whose names begin with a space. No user has such a name, so earlier releases
-//! store and merge notes without acting on them.
+//! The rules use *notes*: deleted entries of the kind `user` whose names begin with a space. No user has such a name.
 //!
 //! | note | its version is |
 //! |---|---|
@@ -26,7 +25,7 @@ use std::sync::Arc;
 pub const ALL_RIGHTS: &[u8] = b"all";
 /// The user that every server has.
 const DEFAULT_USER: &[u8] = b"default";
-/// The name of the *seal*, the entry by which a sender announces that it supports notes. The seal's version is the sender's horizon, and
+/// The name of the *seal*, the entry that describes a record's sender. The seal's version is the sender's horizon, and
 /// its value is the sender's cluster digest. Its kind is `sharing`, which no release merges.
 const SEAL: &[u8] = b"notes";
 /// The name of the entry beside the seal by which a sender announces that it proposes each horizon first.
@@ -82,6 +81,12 @@ impl Entry {
 impl Record {
     fn seal(&self) -> Option<&Entry> {
         self.entries.iter().find(|entry| entry.key.kind == Kind::Sharing && *entry.key.name == *SEAL)
+    }
+
+    /// Whether the record has all that [`Table::sealed`] adds. Any other record must not be merged, since its sender may
+    /// forget deletions that this table has not applied.
+    pub fn is_sealed(&self) -> bool {
+        self.seal().is_some() && self.entries.iter().any(|entry| entry.key == Key::new(Kind::Sharing, PROPOSES))
     }
 
     /// The horizon of a sealed record's sender, or 0.
@@ -184,14 +189,6 @@ impl Table {
         Record { is_whole: false, entries }
     }
 
-    /// Whether the sender of this record may take this table's digest for a confirmation.
-    ///
-    /// Releases up to 0.11 forget in one step, up to their newest version. So that version must be the proposal.
-    pub fn lets_forget(&self, sender: &Record) -> bool {
-        let proposes = sender.entries.iter().any(|entry| entry.key == Key::new(Kind::Sharing, PROPOSES));
-        sender.seal().is_some() && (proposes || self.version_of(&Key::proposal()) == self.newest())
-    }
-
     /// Returns the record that merges another shard's record into this table. Unlike [`Table::newer`] alone, the merge never undoes a
     /// revocation of either side.
     ///
@@ -200,7 +197,7 @@ impl Table {
     /// # Errors
     /// The table would no longer fit into a record.
     pub fn merge(&self, record: Record, combine: impl Fn(Conflict) -> Arc<[u8]>) -> Result<Record, TooLarge> {
-        let sealed_horizon = record.seal().map(|seal| seal.version);
+        let sealed_horizon = record.senders_horizon();
         let mut theirs = Table::default();
         let users = record.entries.iter().filter(|entry| entry.key.kind == Kind::User).cloned().collect();
         theirs.apply(Record { is_whole: false, entries: users });
@@ -212,12 +209,6 @@ impl Table {
         let is_forgotten = |entry: &Entry| {
             entry.key.kind == Kind::User && entry.version <= horizon && self.version_of(&entry.key) == 0
         };
-        if sealed_horizon.is_none() && their_horizon >= horizon {
-            // An earlier release keeps a user that this table has forgotten until it gets a newer deletion, so create one.
-            for entry in changes.values_mut().filter(|entry| is_forgotten(entry)) {
-                (entry.version, entry.value) = (horizon.saturating_add(1).min(i64::MAX as u64), None);
-            }
-        }
         changes.retain(|_, entry| !is_forgotten(entry));
 
         if their_horizon > horizon {
@@ -225,17 +216,16 @@ impl Table {
             // Other versions prove nothing, since a change can arrive without an earlier deletion.
             let has_confirmed = self.version_of(&Key::proposal()) == their_horizon
                 || (breaks(Mutant::VersionConfirms) && self.newest() >= their_horizon);
-            let distrusts_own = sealed_horizon.is_some() && !has_confirmed;
             for Entry { key, version, .. } in self.iter().filter(|entry| entry.key.kind == Kind::User) {
-                let is_covered = if *version == 0 { distrusts_own } else { *version <= their_horizon };
+                let is_covered = if *version == 0 { !has_confirmed } else { *version <= their_horizon };
                 if is_covered && theirs.get(key).is_none() && *key.name != *DEFAULT_USER {
                     changes.insert(key.clone(), Entry::removal(key.clone()));
                 }
             }
         }
 
-        if let Some(their_horizon) = sealed_horizon.filter(|_| !breaks(Mutant::LaterEditWins)) {
-            let (own, other) = (Side { table: self, horizon }, Side { table: &theirs, horizon: their_horizon });
+        if !breaks(Mutant::LaterEditWins) {
+            let (own, other) = (Side { table: self, horizon }, Side { table: &theirs, horizon: sealed_horizon });
             for entry in theirs.iter().filter(|entry| entry.version > 0 && entry.key.is_user()) {
                 let Some(own_entry) = self.get(&entry.key).filter(|own| own.version > 0) else { continue };
                 let sides = [(own, own_entry), (other, entry)];
@@ -391,32 +381,5 @@ mod tests {
 
         forget(&mut table);
         assert_eq!((table.horizon(), table.forgettable_bytes()), (20, 0));
-    }
-
-    #[test]
-    fn a_release_that_forgets_in_one_step_may_do_so_only_at_the_proposal() {
-        let [mut table, _] = pair();
-        let sealed = table.sealed(Record::default());
-        let earlier = Record { is_whole: false, entries: sealed.seal().into_iter().cloned().collect() };
-        let verdicts = |table: &Table| [&sealed, &earlier, &Record::default()].map(|sender| table.lets_forget(sender));
-        assert_eq!(verdicts(&table), [true, false, false]);
-
-        table.apply(table.forgetting(true));
-        assert_eq!(verdicts(&table), [true, true, false]);
-
-        set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
-        assert_eq!(verdicts(&table), [true, false, false]);
-    }
-
-    #[test]
-    fn an_earlier_release_ends_with_the_same_table_after_the_others_have_forgotten() {
-        let [mut table, mut earlier] = pair();
-        set(&mut table, 20, "app", None, &[ALL_RIGHTS]);
-        forget(&mut table);
-        for _ in 0..2 {
-            merge(&mut table, earlier.for_cluster());
-            earlier.apply(earlier.newer(table.sealed(table.for_cluster())).unwrap());
-        }
-        assert_eq!((value(&earlier, "app"), &earlier), (None, &table));
     }
 }

@@ -34,15 +34,6 @@ const COLLECT_MS: i64 = 2000;
 /// Once the deletions reach this size, they are forgotten without waiting for `COLLECT_MS`, so that they cannot fill the table.
 const COLLECTED_BYTES_MAX: usize = crate::TABLE_BYTES_MAX / 16;
 
-/// A primary's answer to a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Answer {
-    /// The primary's cluster digest after the merge.
-    pub digest: u64,
-    /// The primary can forget deletions. An earlier release cannot, and would keep sending them.
-    pub forgets: bool,
-}
-
 /// Another primary, as the cluster's bus shows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Primary<Id> {
@@ -63,7 +54,7 @@ pub enum Trouble {
     Unready(String),
     /// The peer refuses until an operator acts, for example because the login fails or lacks permissions.
     Refused(String),
-    /// The peer shares nothing: it is another product or an earlier release, or has sharing turned off.
+    /// The peer shares nothing: it is another product, or has sharing turned off.
     Unsupported(String),
 }
 
@@ -107,8 +98,8 @@ pub enum Event<Id, Waiter> {
         from: Id,
         /// The number of the exchange.
         exchange: u64,
-        /// Its outcome.
-        answer: Result<Answer, Trouble>,
+        /// The primary's cluster digest after the merge, or why it has not merged the record.
+        answer: Result<u64, Trouble>,
     },
     /// Time has passed.
     Tick,
@@ -176,8 +167,6 @@ struct Peer {
     differs: bool,
     /// The digest in the peer's last answer.
     digest: Option<u64>,
-    /// See [`Answer::forgets`].
-    forgets: bool,
     /// The peer has no change that this node missed while it was away, or will never send one.
     is_caught_up: bool,
     /// What to send to the peer when no change waits for it, and the earliest time to send it.
@@ -200,7 +189,6 @@ impl Peer {
             trouble: None,
             differs: false,
             digest: None,
-            forgets: false,
             is_caught_up: false,
             repair: Some((Content::Nothing, now_ms)),
             exchange: None,
@@ -382,7 +370,7 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
             return None;
         }
         let due_ms = *self.forget_ms.get_or_insert(now_ms + COLLECT_MS);
-        let has_confirmed = |peer: &Peer| peer.forgets && peer.digest == Some(table.cluster_digest());
+        let has_confirmed = |peer: &Peer| peer.digest == Some(table.cluster_digest());
         if (now_ms < due_ms && table.forgettable_bytes() < COLLECTED_BYTES_MAX)
             || !(self.peers.values().filter(|peer| peer.must_confirm()).all(has_confirmed)
                 || breaks(Mutant::ForgetsUnconfirmed))
@@ -453,13 +441,13 @@ impl<Id: Copy + Ord, Waiter> Spreader<Id, Waiter> {
         table: &Table,
         from: Id,
         number: u64,
-        answer: Result<Answer, Trouble>,
+        answer: Result<u64, Trouble>,
     ) -> Option<Action<Id, Waiter>> {
         let peer = self.peers.get_mut(&from)?;
         let exchange = peer.exchange.take_if(|exchange| exchange.number == number)?;
         match answer {
-            Ok(Answer { digest, forgets }) => {
-                (peer.digest, peer.forgets) = (Some(digest), forgets);
+            Ok(digest) => {
+                peer.digest = Some(digest);
                 peer.merged(now_ms, exchange, digest != table.cluster_digest());
                 peer.reported.take().map(|_| Action::Report(from, None))
             }

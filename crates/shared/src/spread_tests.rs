@@ -1,6 +1,6 @@
 //! The rules of [`Spreader`]: directed cases, and a seeded world of shards with loss, delay, partitions, failovers and new nodes.
 
-use crate::spread::{Action, Answer, Event, Primary, Shortfall, Spreader, Standing, Trouble};
+use crate::spread::{Action, Event, Primary, Shortfall, Spreader, Standing, Trouble};
 use crate::{Entry, Key, Kind, Reach, Record, Table};
 use base::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +26,6 @@ fn merge(table: &mut Table, record: Record) {
 /// Whether a table has this entry, or one that wins against it.
 fn has(table: &Table, entry: &Entry) -> bool {
     table.newer(Record { is_whole: false, entries: vec![entry.clone()] }).unwrap().entries.is_empty()
-}
-
-/// These tests are about spreading, so their primaries keep all deletions. `crates/sim` has a world in which they forget.
-fn keeping(digest: u64) -> Answer {
-    Answer { digest, forgets: false }
 }
 
 /// The primary 0, whose only peer is 1.
@@ -73,7 +68,7 @@ impl Pair {
     fn answer(&mut self, entries: usize, answer: Result<u64, Trouble>) -> Vec<Action<u32, ()>> {
         let (exchange, sent) = self.sent.take().expect("an exchange runs");
         assert_eq!(sent, entries);
-        self.handle(Event::Answered { from: 1, exchange, answer: answer.map(keeping) })
+        self.handle(Event::Answered { from: 1, exchange, answer })
     }
 
     fn wait(&mut self, ms: i64) -> Vec<Action<u32, ()>> {
@@ -175,15 +170,15 @@ fn a_primary_that_steps_down_promises_nothing() {
 #[test]
 fn a_deletion_is_forgotten_by_confirmation_and_never_by_age() {
     let forget = [Action::Forget { has_other_shards: true }];
-    for (is_caught_up, forgets) in [(true, true), (true, false), (false, true)] {
+    for is_caught_up in [true, false] {
         let mut pair = Pair::with(primary(1));
         let keys = vec![change(&mut pair.table, 1, 1, None).key];
         pair.handle(Event::Changed { keys, waiter: (), patience_ms: i64::MAX });
         assert_eq!(pair.wait(1 << 40), []);
         let (exchange, _) = pair.sent.take().unwrap();
-        let answer = Ok(Answer { digest: pair.table.cluster_digest() + u64::from(!is_caught_up), forgets });
+        let answer = Ok(pair.table.cluster_digest() + u64::from(!is_caught_up));
         let actions = pair.handle(Event::Answered { from: 1, exchange, answer });
-        assert_eq!(actions.ends_with(&forget), is_caught_up && forgets);
+        assert_eq!(actions.ends_with(&forget), is_caught_up);
     }
 }
 
@@ -204,7 +199,7 @@ struct Shard {
 
 enum Packet {
     Request(Record),
-    Answer(Result<Answer, Trouble>),
+    Answer(Result<u64, Trouble>),
 }
 
 struct Flight {
@@ -298,7 +293,7 @@ impl World {
                 let table = &mut self.shards[at].table;
                 merge(table, record);
                 merge(self.merged.entry(flight.receiver).or_default(), table.for_cluster());
-                Ok(keeping(table.cluster_digest()))
+                Ok(table.cluster_digest())
             }
             (Packet::Answer(answer), Some(_)) => {
                 return self

@@ -1,6 +1,6 @@
 //! A revocation on one shard is final on all, and the cluster forgets it only when that is safe.
 
-use super::shared::{ON, agreed, cluster, has_user};
+use super::shared::{ON, SEAL, agreed, cluster, has_user};
 use crate::support::groups::nodes;
 use crate::support::groups::nodes::{Nodes, node, ok, run, wait_for};
 use crate::support::lookups::logs_in;
@@ -105,7 +105,8 @@ fn a_merge_does_not_get_around_renamed_commands() {
     let renamed = cluster(&[], &["--rename-command", "acl", "new-acl", "--rename-command", "config", "new-config"]);
     for nodes in [&disabled, &renamed] {
         for entry in ["user 7 3 9\nappon nopass\n", "option 7 7 1\ntimeout9\n"] {
-            let answer = nodes[0].text(&["SHARED", "MERGE", &nodes.ids[0], &format!("rekindle-shared some\n{entry}")]);
+            let answer =
+                nodes[0].text(&["SHARED", "MERGE", &nodes.ids[0], &format!("rekindle-shared some\n{entry}{SEAL}")]);
             assert!(answer.starts_with("NOPERM") && answer.contains("is renamed or disabled"), "{answer}");
         }
         assert!(!logs_in(&nodes[0], "app", ""));
@@ -126,64 +127,4 @@ fn a_local_option_neither_leaves_its_shard_nor_is_overwritten() {
     let limits = [0, 1, 2].map(|at| nodes[at].number("maxmemory") >> 20);
     assert_eq!(limits, [13, 200, 200]);
     assert!(run(&nodes[0], "SHARED LIST").contains("[option maxmemory ignored]"));
-}
-
-/// `.ci/nightly` skips modules of this name where it has no earlier release.
-mod upgrades {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
-    fn an_earlier_release_reads_the_notes_and_keeps_the_cluster_from_forgetting() {
-        let mut nodes = Nodes::apart(2, Product::Ours, &ON);
-        for _ in 0..2 {
-            let mut server = node(Product::Ours, &ON);
-            // The program acts by the name that it is called by.
-            let link = server.folder.path().join("redis-server");
-            std::os::unix::fs::symlink(std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM"), &link).unwrap();
-            server.program = Some(link);
-            server.restart();
-            assert!(!server.text(&["INFO"]).contains("shared_files_granting"), "it runs the earlier release");
-            nodes.ids.push(run(&server, "CLUSTER MYID"));
-            nodes.all.push(server);
-        }
-        // The earlier release has the third shard, and the replica of the first.
-        nodes.join(&[0], |server| server.port + BUS_OFFSET);
-        let wait_for_same_tables = |nodes: &Nodes| {
-            let digest = |server: &Server| server.info("shared_cluster_digest");
-            wait_until(PATIENCE, || nodes.all.iter().all(|server| digest(server) == digest(&nodes[0])));
-            assert!(nodes.all.iter().all(|server| server.number("shared_unapplied") == 0));
-        };
-        let name = long_name(0, 1 << 20);
-        for (creator, deleter) in [(0, 2), (2, 1), (2, 0)] {
-            nodes[creator].ok(&["ACL", "SETUSER", &name, "on", ">secret"]);
-            assert_eq!(nodes[deleter].int(&["ACL", "DELUSER", &name]), 1);
-        }
-        ok(&nodes[0], "ACL SETUSER app on >old");
-        ok(&nodes[1], "ACL SETUSER app <old >new");
-        ok(&nodes[2], "ACL SETUSER app +get");
-        wait_for_same_tables(&nodes);
-        assert!(nodes.all.iter().all(|server| server.number("shared_bytes") > 1 << 20));
-
-        nodes.all[2].shutdown(&["SAVE"]);
-        let earlier = nodes.all[2].program.take();
-        nodes.all[2].restart();
-        wait_to_forget(&nodes.all);
-        // It goes back to the earlier release: with its old snapshot, and then with one that has the horizon.
-        for is_saved_first in [false, true] {
-            if is_saved_first {
-                nodes.all[2].kill();
-                nodes.all[2].program = None;
-                nodes.all[2].restart();
-                wait_to_forget(&nodes.all);
-            }
-            nodes.all[2].shutdown(&[if is_saved_first { "SAVE" } else { "NOSAVE" }]);
-            nodes.all[2].program.clone_from(&earlier);
-            nodes.all[2].restart();
-            wait_until(PATIENCE, || nodes[2].info("loading") == "0");
-            wait_for_same_tables(&nodes);
-            assert_eq!(agreed(&nodes.all, "ACL USERS"), "[app default]");
-            assert!(nodes.all.iter().all(|server| logs_in(server, "app", "new") && !logs_in(server, "app", "old")));
-        }
-    }
 }

@@ -12,6 +12,8 @@ use std::thread;
 
 pub(super) const ON: [&str; 6] =
     ["--replicate-acl", "yes", "--replicate-config", "yes", "--replicate-functions", "yes"];
+/// The entries with which a primary ends each record for `SHARED MERGE`.
+pub const SEAL: &str = "sharing 0 5 0\nnotes\nsharing 0 8 0\nproposes\n";
 
 pub(super) fn cluster(primaries: &[usize], more: &[&str]) -> Nodes {
     Nodes::form(Product::Ours, primaries, &[&ON, more].concat())
@@ -225,13 +227,15 @@ fn a_primary_that_shares_nothing_is_skipped_and_logged_once() {
 #[test]
 fn a_merge_with_a_bad_record_or_for_another_node_changes_nothing() {
     let nodes = cluster(&[0], &[]);
-    let record = "rekindle-shared some\nuser 7 3 2\nappon\n";
+    let unsealed = "rekindle-shared some\nuser 7 3 2\nappon\n";
+    let record = &format!("{unsealed}{SEAL}")[..];
     let merge = |at: usize, id: usize, record| nodes[at].text(&["SHARED", "MERGE", &nodes.ids[id], record]);
     assert!(merge(0, 0, &record[..30]).contains("malformed at its byte 21"));
     assert!(merge(0, 1, record).starts_with("TRYAGAIN This is another node"));
     assert!(merge(3, 3, record).starts_with("TRYAGAIN This node is a replica"));
+    assert!(merge(0, 0, unsealed).contains("too old. Stop the old group and its proxies"));
     assert!(nodes.all.iter().all(|server| !has_user(server, "app")));
-    assert_eq!(merge(0, 0, record).len(), 16);
+    assert!(merge(0, 0, record).ends_with(" forgets"));
     assert_eq!(agreed(&nodes.all, "ACL USERS"), "[app default]");
 }
 
@@ -283,8 +287,8 @@ fn of_two_libraries_with_the_same_function_the_newer_one_wins_on_all_shards() {
     assert_eq!(nodes[0].text(&["FUNCTION", "LOAD", &library("older", "f", "older")]), "older");
     // The entry of a shard that did not have the first library yet.
     let code = library("newer", "f", "newer");
-    let record = format!("rekindle-shared some\nlibrary {} 5 {}\nnewer{code}\n", 1u64 << 60, code.len());
-    assert_eq!(nodes[1].text(&["SHARED", "MERGE", &nodes.ids[1], &record]).len(), 16);
+    let record = format!("rekindle-shared some\nlibrary {} 5 {}\nnewer{code}\n{SEAL}", 1u64 << 60, code.len());
+    assert!(nodes[1].text(&["SHARED", "MERGE", &nodes.ids[1], &record]).ends_with(" forgets"));
     nodes.running().for_each(|server| wait_for(server, "FCALL_RO f 0", "newer"));
     assert!(run(&nodes[0], "SHARED LIST").contains("[library older failed: ERR Function "));
     ok(&nodes[2], "FUNCTION DELETE newer");

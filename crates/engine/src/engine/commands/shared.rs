@@ -4,7 +4,6 @@ use crate::engine::handlers::Run;
 use crate::engine::sharing::{EntryState, FORGETS, Use};
 use crate::engine::{Core, Engine, sharing};
 use crate::error::Result;
-use ::shared::spread::Answer;
 use ::shared::{Kind, Record};
 use resp::{Args, Out};
 use std::collections::BTreeSet;
@@ -50,8 +49,8 @@ fn list(e: &mut Engine, _: &Args) -> Result {
 }
 
 fn merge(e: &mut Engine, a: &Args) -> Result {
-    let Answer { digest, forgets } = e.sharing.merge_entries(&mut e.core, &a[2], &a[3])?;
-    e.core.out.bulk(if forgets { format!("{digest:016x} {FORGETS}") } else { format!("{digest:016x}") }.as_bytes());
+    let digest = e.sharing.merge_entries(&mut e.core, &a[2], &a[3])?;
+    e.core.out.bulk(format!("{digest:016x} {FORGETS}").as_bytes());
     Ok(())
 }
 

@@ -313,7 +313,7 @@ impl Sharing {
     }
 
     fn send_and_follow(&mut self, core: &mut Core, record: Record) {
-        // Other products and earlier releases ignore the argument of `PING`.
+        // Other products ignore the argument of `PING`.
         core.tell_replicas(&[b"PING", &record.encode()]);
         self.has_changed_users |= record.entries.iter().any(|entry| entry.key.is_user());
         self.follow(core, record);
@@ -373,7 +373,7 @@ impl Sharing {
                 // A failover may come between an entry and the `FUNCTION` command that follows it.
                 self.libraries_may_differ = true;
                 core.stats.note_changes(1);
-                // An earlier release does not note when it changes users. Nor does a shard that only forgets deleted ones.
+                // A record in the file of an earlier release does not note when users changed. Nor does one of a shard that only forgets deleted ones.
                 let is_live = |key: &Key| self.table.get(key).is_some_and(|old| old.value.is_some());
                 let is_undated = time_of_user_change(&record) == Some(0)
                     && record.entries.iter().any(|new| new.key.is_user() && (new.value.is_some() || is_live(&new.key)));

@@ -9,12 +9,11 @@ use crate::engine::core::Core;
 use crate::error::{Error, Result};
 use resp::Args;
 use shared::mutants::{Mutant, breaks};
-use shared::spread::Answer;
 use shared::{Entry, Key, Kind, Reach, Record};
 
 /// The error code of `SHARED MERGE` on a server that shares nothing.
 pub const NOT_SHARING: &str = "NOTSHARING";
-/// The word after the digest in the reply to a sealed record: this node can forget deletions.
+/// The word after the digest in the reply to `SHARED MERGE`. A node that cannot forget deletions lacks it, and is refused.
 pub const FORGETS: &str = "forgets";
 
 /// What a node is to its cluster.
@@ -185,8 +184,8 @@ impl Sharing {
         std::mem::take(&mut self.shards.changes)
     }
 
-    /// `SHARED MERGE`: takes the entries of another shard that win against this one's.
-    pub(in crate::engine) fn merge_entries(&mut self, core: &mut Core, node: &[u8], record: &[u8]) -> Result<Answer> {
+    /// `SHARED MERGE`: takes the entries of another shard that win against this one's. Returns the new cluster digest.
+    pub(in crate::engine) fn merge_entries(&mut self, core: &mut Core, node: &[u8], record: &[u8]) -> Result<u64> {
         let Some((id, place)) = self.shards.node.as_ref() else {
             return Err(Error::fixed("ERR This instance has cluster support disabled"));
         };
@@ -203,6 +202,9 @@ impl Sharing {
             return Err(Error::fixed("TRYAGAIN This node is a replica, and gets shared entries from its primary"));
         }
         let theirs = Record::parse(record).map_err(|malformed| Error::new(format!("ERR {malformed}")))?;
+        if !theirs.is_sealed() {
+            return Err(Error::new(format!("ERR the sender's release is too old. {}", base::UPGRADE_CURE)));
+        }
         let about_sender = theirs.entries.iter().filter(|entry| entry.key.kind == Kind::Sharing).cloned().collect();
         let about_sender = Record { is_whole: false, entries: about_sender };
         self.announce(core)?;
@@ -225,8 +227,7 @@ impl Sharing {
         self.publish_in_shard(core, newer);
         self.follow_libraries(core);
 
-        let table = &self.table;
-        Ok(Answer { digest: table.cluster_digest(), forgets: table.lets_forget(&about_sender) })
+        Ok(self.table.cluster_digest())
     }
 
     /// A record of this node's entries, as another primary's `SHARED MERGE` needs it.

@@ -48,6 +48,6 @@ pub(super) fn cluster(Source { services, .. }: Source, out: &mut Snapshot) {
         "cluster_shared_primaries_refusing" => standing.refusing,
             Gauge "rekindle_cluster_shared_primaries_refusing": "Other primaries that refuse this one's shared entries, such as for its login.";
         "cluster_shared_primaries_skipped" => standing.skipped,
-            Gauge "rekindle_cluster_shared_primaries_skipped": "Other primaries that share nothing: other products, earlier releases, or with the options off.";
+            Gauge "rekindle_cluster_shared_primaries_skipped": "Other primaries that share nothing: other products, or with the options off.";
     );
 }

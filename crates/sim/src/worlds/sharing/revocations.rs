@@ -15,7 +15,7 @@
 
 use super::server::{Files, Server};
 use base::rng::Rng;
-use shared::spread::{Action, Answer, Event, Primary, Spreader, Trouble};
+use shared::spread::{Action, Event, Primary, Spreader, Trouble};
 use shared::{Kind, Record};
 use std::collections::BTreeSet;
 
@@ -545,7 +545,7 @@ impl World {
         self.nodes[own].server.engine.sharing.set_entries_current_until(until_ms);
     }
 
-    fn merge(&mut self, from: usize, to: usize, record: Record) -> Result<Answer, Trouble> {
+    fn merge(&mut self, from: usize, to: usize, record: Record) -> Result<u64, Trouble> {
         let record =
             self.nodes[from].server.engine.sharing.sealed(&self.nodes[from].server.engine.core, record).encode();
         let reply = self.nodes[to].server.run(&[b"SHARED", b"MERGE", to.to_string().as_bytes(), &record]);
@@ -556,6 +556,6 @@ impl World {
             self.nodes[from].knows.now.clone_from(&both);
             self.nodes[to].knows.now = both;
         }
-        Ok(Answer { digest, forgets: true })
+        Ok(digest)
     }
 }

@@ -8,7 +8,7 @@ use cluster::wire::NodeId;
 use engine::engine::sharing::{FORGETS, NOT_SHARING};
 use resp::Value;
 use shared::Record;
-use shared::spread::{Answer, Trouble};
+use shared::spread::Trouble;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -29,7 +29,7 @@ const PASSING: &[&str] = &["BUSY", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READ
 pub struct Answered {
     pub(super) from: NodeId,
     pub(super) exchange: u64,
-    pub(super) answer: Result<Answer, Trouble>,
+    pub(super) answer: Result<u64, Trouble>,
     pub(super) link: Option<KeptLink>,
 }
 
@@ -71,12 +71,15 @@ fn quoted(error: &[u8]) -> String {
 }
 
 /// The digest in a reply to `SHARED MERGE`.
-fn read_answer(reply: &Value) -> Result<Answer, Trouble> {
+fn read_answer(reply: &Value) -> Result<u64, Trouble> {
     let Value::Error(error) = reply else {
         let mut words = reply.as_bytes().and_then(|bytes| str::from_utf8(bytes).ok()).unwrap_or_default().split(' ');
         let digest = words.next().and_then(|word| u64::from_str_radix(word, 16).ok());
-        let answer = digest.map(|digest| Answer { digest, forgets: words.any(|word| word == FORGETS) });
-        return answer.ok_or_else(|| Trouble::Refused("its reply to SHARED MERGE is no digest".into()));
+        return match digest {
+            Some(digest) if words.any(|word| word == FORGETS) => Ok(digest),
+            Some(_) => Err(Trouble::Refused(format!("its release is too old. {}", base::UPGRADE_CURE))),
+            None => Err(Trouble::Refused("its reply to SHARED MERGE is no digest".into())),
+        };
     };
     let text = quoted(error);
     let code = text.split(' ').next().unwrap_or_default();
@@ -112,7 +115,7 @@ impl Exchange {
     }
 
     /// Asks only for the digest. After any failure a new connection finds the cause.
-    fn check_over_kept_link(&mut self) -> Option<Answer> {
+    fn check_over_kept_link(&mut self) -> Option<u64> {
         let mut link = self.link.take()?;
         if self.record.is_some() || link.address != self.address || link.login != self.login {
             return None;
@@ -125,7 +128,7 @@ impl Exchange {
         Some(answer)
     }
 
-    fn run(&mut self) -> Result<Answer, Trouble> {
+    fn run(&mut self) -> Result<u64, Trouble> {
         let mut connection = self.connect().map_err(silent)?;
         let mut login_error = None;
         if let Some(login) = &self.login {
@@ -191,9 +194,9 @@ mod tests {
 
     #[test]
     fn only_a_digest_confirms_a_record() {
-        for (reply, forgets) in [("00000000000000ff", false), ("00000000000000ff forgets", true)] {
-            assert_eq!(read_answer(&Value::Bulk(reply.into())), Ok(Answer { digest: 255, forgets }));
-        }
+        assert_eq!(read_answer(&Value::Bulk("00000000000000ff forgets".into())), Ok(255));
+        let too_old = read_answer(&Value::Bulk("00000000000000ff".into()));
+        assert!(matches!(too_old, Err(Trouble::Refused(text)) if text.contains("install the new version")));
         for reply in [Value::Simple("OK".into()), Value::Null, Value::Int(1), Value::Bulk(vec![b'f'; 17])] {
             assert!(matches!(read_answer(&reply), Err(Trouble::Refused(_))), "{reply:?}");
         }
