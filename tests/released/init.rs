@@ -78,34 +78,6 @@ fn the_former_addresses_of_a_folder_stay_in_its_certificates() {
 }
 
 #[test]
-fn a_renewal_only_adds_to_the_files_for_haproxy_and_prometheus() {
-    for init in fixtures("init") {
-        let folder = Folder::new();
-        for name in ["admin", "127.0.0.1", "127.0.0.2", "127.0.0.3"] {
-            copy_folder(&init.join(name), &folder.path().join(name));
-        }
-        let mut command = Command::new(program());
-        command.args(["init", "--renew"]).env("REKINDLE_GROUP", folder.file("admin"));
-        Running::start(&mut command, &folder).finish().expect(0, &[]);
-
-        for (name, added, checker) in [
-            ("haproxy.cfg", "port 6381 tcp-ut 20s", ["haproxy", "-c", "-f"]),
-            ("prometheus.yml", "scrape_interval: 15s", ["promtool", "check", "config"]),
-        ] {
-            let Ok(old) = fs::read_to_string(init.join("admin").join(name)) else { continue };
-            let path = folder.file(&format!("admin/{name}"));
-            let new = fs::read_to_string(&path).unwrap();
-            let mut lines = new.lines();
-            assert!(old.lines().all(|kept| lines.any(|line| line.starts_with(kept))) && new.contains(added), "{new}");
-
-            if have(checker[0]) {
-                Running::start(Command::new(checker[0]).args(&checker[1..]).arg(path), &folder).finish().expect(0, &[]);
-            }
-        }
-    }
-}
-
-#[test]
 fn a_new_key_has_the_type_that_the_folder_records() {
     for file in fixtures("key-type") {
         let folder = Folder::new();

@@ -151,26 +151,6 @@ fn the_file_for_haproxy_follows_the_machines_and_the_address_and_keeps_the_opera
 }
 
 #[test]
-fn a_renewal_adds_the_missing_lines_also_without_tls_and_keeps_the_operators() {
-    for flags in [&["--address", "127.0.0.9"][..], &["--address", "127.0.0.9", "--no-tls"]] {
-        let shop = Shop::init(3, flags);
-        let edited = shop.read("haproxy.cfg").replace("srvtcpka-cnt 3", "srvtcpka-cnt 9");
-        let job = shop.read("prometheus.yml");
-        fs::write(shop.admin_file("haproxy.cfg"), edited.replace(" tcp-ut 20s", "")).unwrap();
-        fs::write(shop.admin_file("prometheus.yml"), job.replace("    scrape_interval: 15s\n", "")).unwrap();
-
-        let in_use = shop.folder.file("in-use.cfg");
-        fs::rename(shop.admin_file("haproxy.cfg"), &in_use).unwrap();
-        std::os::unix::fs::symlink(&in_use, shop.admin_file("haproxy.cfg")).unwrap();
-
-        shop.run(&["init", "--renew"]).expect(0, &["reload HAProxy", "reload Prometheus"]);
-        assert_eq!(fs::read_to_string(in_use).unwrap().trim_end(), edited);
-        assert_eq!([shop.read("haproxy.cfg"), shop.read("prometheus.yml")], [edited, job]);
-        assert!(!shop.run(&["init", "--renew"]).printed.contains("reload"));
-    }
-}
-
-#[test]
 #[ignore = "runs in .ci/nightly"]
 fn haproxy_accepts_the_file_for_each_kind_of_host() {
     if !have("haproxy") {

@@ -2,7 +2,6 @@
 
 use super::Error;
 use super::files::{self, Entry};
-use crate::wording::warn;
 use base::config_file::Text;
 use base::machine::Machine;
 use base::machine::files::AUTHORITY;
@@ -45,16 +44,12 @@ defaults
     timeout check 6s
 ";
 
-/// Each keyword, and the lines with which it closes the connections to a dead machine where no check does.
-const KEEPALIVES: [(&str, &str); 3] = [
-    (
-        "srvtcpka-idle",
-        "    # After a reload the old worker checks nothing, so only the kernel finds that a machine is gone.\n    \
-         srvtcpka-idle 5s",
-    ),
-    ("srvtcpka-intvl", "    srvtcpka-intvl 2s"),
-    ("srvtcpka-cnt", "    srvtcpka-cnt 3"),
-];
+/// The lines that close the connections to a dead machine where no check does.
+const KEEPALIVES: &str = "\
+    # After a reload the old worker checks nothing, so only the kernel finds that a machine is gone.
+    srvtcpka-idle 5s
+    srvtcpka-intvl 2s
+    srvtcpka-cnt 3";
 
 /// The `tcp-ut` of each server, which does the same while bytes are unacknowledged. It also ends a connection whose
 /// server reads nothing, so it is as long as the checks wait for a busy server. HAProxy 2.6 accepts the option in
@@ -78,9 +73,6 @@ const RESOLVERS_SETTINGS: &str = "\
 /// Ends the name of a twin. No machine's name has a colon.
 const TWIN: &str = ":dns";
 
-/// The keywords that begin a section, as far as they may stand beside ours.
-const SECTIONS: [&str; 8] = ["global", "defaults", "listen", "frontend", "backend", "resolvers", "peers", "ring"];
-
 /// The file of a group whose applications connect to `address`.
 pub fn file(group: &GroupFile, address: &Address) -> Entry {
     let (beside, tls) = if group.has_tls {
@@ -88,14 +80,17 @@ pub fn file(group: &GroupFile, address: &Address) -> Entry {
     } else {
         Default::default()
     };
-    let mut lines = vec![
-        format!("# The load balancer of {}, for HAProxy 2.6 or later.{beside}", group.name),
-        SETTINGS.into(),
+    let mut lines =
+        vec![format!("# The load balancer of {}, for HAProxy 2.6 or later.{beside}", group.name), SETTINGS.into()];
+    if group.servers().iter().any(|server| server.host().parse::<IpAddr>().is_err()) {
+        lines.push(format!("resolvers {RESOLVERS}\n    {RESOLVERS_SETTINGS}"));
+    }
+    lines.extend([
         "listen rekindle".into(),
         bind_line(address),
         "    balance leastconn".into(),
         "    option allbackups".into(),
-    ];
+    ]);
     if group.has_shards() {
         lines.extend([
             "    # A cluster client only learns the servers' addresses here. Other shards stand in for shard 1.".into(),
@@ -113,10 +108,10 @@ pub fn file(group: &GroupFile, address: &Address) -> Entry {
     }
     lines.push("    # A machine that is gone cannot close its clients, so HAProxy does.".into());
     lines.push("    default-server on-marked-down shutdown-sessions init-addr libc,none".into());
-    lines.extend(group.servers().iter().map(|server| server_line(group, server, false)));
+    lines.push(format!("    {KEEPALIVES}"));
 
     let mut lines: Vec<Vec<u8>> = lines.join("\n").lines().map(Vec::from).collect();
-    add_missing(&mut lines, &group.servers());
+    change_servers(&mut lines, &[], group, &[]);
     Entry::public(FILE, Text::new(b"").with_lines(lines))
 }
 
@@ -163,89 +158,21 @@ fn is_twin_of(line: &[u8], machine: &Machine) -> bool {
     begins_with(line, &["server", &(super::folders::name_of(machine) + TWIN)])
 }
 
-/// The twin of a line `server`, with the operator's options. An IP address needs none.
+/// The twin of a line `server`. An IP address needs none.
 fn twin(line: &[u8]) -> Option<Vec<u8>> {
     let mut words = words(line);
     let address: Machine = words.get(2)?.parse().ok()?;
-    if address.host().parse::<IpAddr>().is_ok() || words.iter().any(|word| word == "resolvers") {
+    if address.host().parse::<IpAddr>().is_ok() {
         return None;
     }
 
     words[1] += TWIN;
-    // Two servers cannot have one ID.
-    if let Some(at) = words.iter().skip(3).position(|word| word == "id") {
-        words.drain(at + 3..words.len().min(at + 5));
-    }
     if !words[3..].iter().any(|word| word == "backup") {
         words.push("backup".into());
     }
 
     let lookup = format!("resolvers {RESOLVERS} init-addr none resolve-prefer ipv4 resolve-opts allow-dup-ip");
     Some(format!("    {} {lookup}", words.join(" ")).into_bytes())
-}
-
-/// Where the section of this line begins.
-fn section_start(lines: &[Vec<u8>], at: usize) -> usize {
-    lines[..=at].iter().rposition(|line| SECTIONS.iter().any(|keyword| begins_with(line, &[keyword]))).unwrap_or(0)
-}
-
-/// The last line with a keyword that concerns the line `server` at this position, in its own section or in the defaults.
-fn setting(lines: &[Vec<u8>], server: usize, keyword: &str) -> Option<usize> {
-    (0..lines.len()).filter(|at| words(&lines[*at]).iter().any(|word| word == keyword)).rfind(|at| {
-        let start = section_start(lines, *at);
-        let is_for_clients = begins_with(&lines[*at], &["bind"]);
-        !is_for_clients && (start == section_start(lines, server) || begins_with(&lines[start], &["defaults"]))
-    })
-}
-
-fn user_timeout(line: &[u8]) -> Option<String> {
-    words(line).into_iter().skip_while(|word| word != "tcp-ut").nth(1)
-}
-
-/// Gives a line `server` the option `tcp-ut`, before its comment.
-fn add_user_timeout(line: &mut Vec<u8>, timeout: &str) {
-    let comment = line.iter().position(|byte| *byte == b'#').unwrap_or(line.len());
-    let end = line[..comment].trim_ascii_end().len();
-    line.splice(end..end, format!(" tcp-ut {timeout}").into_bytes());
-}
-
-/// Adds the keepalives, `tcp-ut` and the twins, unless the operator has settings of their own for that. Returns whether
-/// the file names any of the servers.
-fn add_missing(lines: &mut Vec<Vec<u8>>, servers: &[Machine]) -> bool {
-    let first_server =
-        |lines: &[Vec<u8>]| lines.iter().position(|line| servers.iter().any(|server| is_line_of(line, server)));
-    let Some(mut first) = first_server(lines) else { return false };
-
-    // The three settings have no effect without one of these options.
-    if ["tcpka", "srvtcpka"].iter().all(|option| setting(lines, first, option).is_none()) {
-        lines.insert(first, b"    option srvtcpka".into());
-        first += 1;
-    }
-    for (keyword, text) in KEEPALIVES {
-        if setting(lines, first, keyword).is_none() {
-            lines.splice(first..first, text.lines().map(Vec::from));
-            first += text.lines().count();
-        }
-    }
-
-    let timeout = setting(lines, first, "tcp-ut").and_then(|at| user_timeout(&lines[at]));
-    for line in lines.iter_mut() {
-        if servers.iter().any(|server| is_line_of(line, server)) && user_timeout(line).is_none() {
-            add_user_timeout(line, timeout.as_deref().unwrap_or(USER_TIMEOUT));
-        }
-    }
-
-    if has_resolvers(lines) || setting(lines, first, "resolvers").is_none() {
-        let count = lines.len();
-        servers.iter().for_each(|server| add_twin(lines, server));
-        if lines.len() > count && !has_resolvers(lines) {
-            // Lines that the operator appends to the file must stay in its last section.
-            let start = section_start(lines, first);
-            let section = format!("resolvers {RESOLVERS}\n    {RESOLVERS_SETTINGS}\n");
-            lines.splice(start..start, section.lines().map(Vec::from));
-        }
-    }
-    true
 }
 
 fn has_resolvers(lines: &[Vec<u8>]) -> bool {
@@ -259,22 +186,6 @@ fn add_twin(lines: &mut Vec<Vec<u8>>, server: &Machine) {
     {
         lines.insert(at + 1, twin);
     }
-}
-
-/// Adds the settings that the file of an earlier release lacks. Returns whether there were any.
-pub fn supplement(folder: &Path, group: &GroupFile) -> Result<bool, Error> {
-    let mut has_grown = false;
-    edit(folder, |lines| {
-        let before = lines.clone();
-        if !add_missing(lines, &group.servers()) {
-            warn(format_args!(
-                "{} names no server of the group, so it was not checked for missing lines",
-                folder.join(FILE).display()
-            ));
-        }
-        has_grown = *lines != before;
-    })?;
-    Ok(has_grown)
 }
 
 /// Lets `change` edit the file's lines. Returns whether the file exists.
@@ -332,57 +243,10 @@ mod tests {
         hosts.split(' ').map(|host| host.parse().unwrap()).collect()
     }
 
-    /// The new and the longer lines of a file of db1, without comments. Its words must stay, and a second run must add none.
-    fn gained(file: &str) -> Vec<String> {
-        let before: Vec<Vec<u8>> = file.lines().map(Vec::from).collect();
-        let mut lines = before.clone();
-        add_missing(&mut lines, &machines("db1"));
-        let once = lines.clone();
-        add_missing(&mut lines, &machines("db1"));
-        assert_eq!(lines, once, "{file}");
-
-        let after = String::from_utf8(lines.join(&b'\n')).unwrap();
-        let mut all_words = after.split_whitespace();
-        assert!(file.split_whitespace().all(|kept| all_words.any(|word| word == kept)), "{after}");
-
-        lines.retain(|line| !before.contains(line));
-        lines.iter().map(|line| words(line).join(" ")).filter(|line| !line.is_empty()).collect()
-    }
-
     #[test]
-    fn a_setting_is_added_unless_the_operators_own_applies_to_the_servers() {
-        let server = "server db1 db1:6380";
-        for (file, keyword, is_added) in [
-            (format!("listen a\n{server}"), "srvtcpka-idle", true),
-            (format!("listen a\n{server}"), "option srvtcpka", true),
-            (format!("defaults\noption tcpka\nlisten a\n{server}"), "option srvtcpka", false),
-            (format!("defaults\nsrvtcpka-idle 9s\nlisten a\n{server}"), "srvtcpka-idle", false),
-            (format!("defaults\nsrvtcpka-idle 9s\nlisten a\n{server}"), "srvtcpka-cnt", true),
-            (format!("backend a\n{server}\nsrvtcpka-cnt 9"), "srvtcpka-cnt", false),
-            (format!("listen a\n{server}\nbackend web\nsrvtcpka-cnt 9"), "srvtcpka-cnt", true),
-            (format!("listen a\n# srvtcpka-cnt 9\n{server}"), "srvtcpka-cnt", true),
-            (format!("listen a\nbind :1 tcp-ut 9s\n{server} # ours"), "db1 db1:6380 tcp-ut 20s", true),
-            (format!("listen a\ndefault-server tcp-ut 9s\n{server}"), "db1 db1:6380 tcp-ut 9s", true),
-            (format!("listen a\n{server} tcp-ut 9s"), "tcp-ut 20s", false),
-            (format!("listen a\n{server}"), "parse-resolv-conf", true),
-            (format!("resolvers own\nlisten a\n{server}"), "db1:dns", true),
-            (format!("listen a\ndefault-server resolvers own\n{server}"), "rekindle-dns", false),
-            ("listen a\nserver db1 192.0.2.1:6380".into(), "rekindle-dns", false),
-            ("listen a\nserver db1 [2001:db8::1]:6380".into(), "rekindle-dns", false),
-            ("listen a\nserver other db1:6380".into(), "tcp-ut", false),
-        ] {
-            assert_eq!(gained(&file).iter().any(|line| line.contains(keyword)), is_added, "{keyword} in:\n{file}");
-        }
-    }
-
-    #[test]
-    fn a_twin_has_the_operators_options_and_follows_its_machine() {
-        let file = "listen a\nserver db1 db1.example.com:6380 id 7 maxconn 9 # the big one";
-        let twin = format!("server db1:dns db1.example.com:6380 maxconn 9 tcp-ut 20s backup {LOOKUP}");
-        assert_eq!(gained(file).last(), Some(&twin));
-
+    fn a_twin_follows_its_machine() {
+        let file = format!("resolvers {RESOLVERS}\nlisten a\nserver db1 db1:6380\nserver db1:dns db1:6380 {LOOKUP}");
         let mut lines: Vec<Vec<u8>> = file.lines().map(Vec::from).collect();
-        add_missing(&mut lines, &machines("db1"));
         change_servers(&mut lines, &machines("db1"), &GroupFile::new("shop".into(), machines("db2")), &machines("db2"));
         lines.retain(|line| begins_with(line, &["server"]));
         let options = "db2:6380 port 6381 backup tcp-ut 20s";

@@ -18,7 +18,7 @@ use super::key_type::Keys;
 use super::kit::{Kit, Place, Refresh};
 use super::proxy_port::ProxyPort;
 use super::zones::Zones;
-use super::{Error, balancer, scrape_interval, shards};
+use super::{Error, balancer, shards};
 use crate::set_up::{SHARED_ROLES, hex};
 use base::machine::files::{ADMIN_TOKEN, AUTHORITY, CERTIFICATE, SERVER_PASSWORD};
 use base::machine::{DEFAULT_PORT, Machine};
@@ -38,6 +38,8 @@ pub const SERVER_FILE: &str = client::admin_folder::SERVER_FILE;
 /// The file with the application's URL.
 pub const APP_URL: &str = "app.url";
 pub(super) const PROMETHEUS: &str = "prometheus.yml";
+/// Prometheus's default is a minute. Grafana assumes 15 s, and asks for rates over four times that.
+const SCRAPE_INTERVAL: &str = "scrape_interval: 15s";
 const RULES: &str = "rekindle-rules.yml";
 
 /// The configuration file of one server, as far as the admin folder decides it.
@@ -198,7 +200,7 @@ fn prometheus(group: &GroupFile) -> String {
          rule_files: [{RULES}]\n\
          scrape_configs:\n  - job_name: rekindle-{name}\n    {}\n{tls}    authorization: {{credentials_file: {ADMIN_TOKEN}}}\n    \
          static_configs:\n      - targets: {}\n        labels: {{group: \"{name}\"}}\n{}",
-        scrape_interval::LINE,
+        SCRAPE_INTERVAL,
         scrape_targets(group),
         if group.has_shards() { String::new() } else { job_for_proxies(name) }
     )

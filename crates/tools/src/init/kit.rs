@@ -46,7 +46,6 @@ impl Place {
     pub(super) fn options(&self) -> Vec<(&str, &str)> {
         let mut options = Vec::from_iter(self.zone.as_deref().map(|zone| ("availability-zone", zone)));
         if let Some(Site { name, is_standby }) = &self.site {
-            // Earlier releases refuse the option, so the default is left out.
             if name != base::site::DEFAULT {
                 options.push(("site", name));
             }

@@ -16,7 +16,6 @@
 //! | `updates.rs` | how `rekindle group` updates the folders |
 //! | `conversion.rs` | how they follow a conversion to shards |
 //! | `balancer.rs` | the configuration of HAProxy |
-//! | `scrape_interval.rs` | the interval in the configuration of Prometheus |
 //! | `files.rs` | writing files so that an interruption leaves no partial one |
 //! | `renew.rs` | `--renew` |
 //! | `error.rs` | the refusals |
@@ -35,7 +34,6 @@ pub(crate) mod kit;
 pub(crate) mod machines;
 mod proxy_port;
 pub(crate) mod renew;
-mod scrape_interval;
 pub(crate) mod shards;
 pub(crate) mod updates;
 pub(crate) mod zones;
@@ -131,8 +129,8 @@ pub struct Options {
     /// The directory in which each server keeps its data. The default is /var/lib/rekindle. Machines on one host get a directory each in it.
     #[arg(long, value_name = "DIR", conflicts_with = "renew")]
     data_dir: Option<String>,
-    /// Write new certificates for all machines of an existing group. Keys and passwords stay. It also adds the settings
-    /// that the haproxy.cfg and prometheus.yml of an earlier release lack, and brings the directory `app` up to date.
+    /// Write new certificates for all machines of an existing group. Keys and passwords stay. It also brings the
+    /// directory `app` up to date.
     #[arg(long)]
     renew: bool,
     /// With --renew, wait this many seconds for a silent server whose answer is needed. The default is 60. If a file then

@@ -7,7 +7,7 @@ use super::key_type::{KeyType, Keys};
 use super::kit::{Kit, Place, Refresh, Site};
 use super::proxy_port::ProxyPort;
 use super::shards::{self, USUAL_PRIORITY};
-use super::{Error, app_folder, balancer, conversion, scrape_interval, updates};
+use super::{Error, app_folder, conversion, updates};
 use crate::inquiry::{ANSWER_TIME, Inquiry};
 use crate::set_up::{self, Passwords};
 use crate::wording::{Notes, count, list, say, warn};
@@ -372,35 +372,19 @@ fn mention_former_addresses(admin: &AdminFolder, kit: &Kit) {
     }
 }
 
-/// Adds what an earlier release has not written for HAProxy, Prometheus and the proxy, and passes a new password on to the
-/// proxy. Returns whether a file has changed.
-fn supplement(admin: &AdminFolder, proxy_port: Option<ProxyPort>) -> Result<bool, Error> {
+/// Brings the proxy's directory up to date with its port and its password. Returns whether a file has changed.
+fn update_app_folder(admin: &AdminFolder, proxy_port: Option<ProxyPort>) -> Result<bool, Error> {
     if let Some(port) = proxy_port {
         app_folder::check_port(admin, port)?;
         app_folder::record_port(admin, port)?;
         say(format_args!("The proxies get the port {port}. Restart each with its application, from a new copy."));
     }
 
-    let mention = |file: &str, program: &str| {
-        let path = admin.path().join(file);
-        say(format_args!("Added missing settings to {}. Update its copy, and reload {program}.", path.display()));
-    };
-
-    let has_changed_balancer = balancer::supplement(admin.path(), admin.file())?;
-    if has_changed_balancer {
-        mention(balancer::FILE, "HAProxy");
-    }
-
-    let has_changed_job = scrape_interval::supplement(admin.path(), admin.name())?;
-    if has_changed_job {
-        mention(folders::PROMETHEUS, "Prometheus");
-    }
-
     let app_note = app_folder::supply(admin, admin.file())?;
     if let Some(note) = &app_note {
         say(note);
     }
-    Ok(has_changed_balancer || has_changed_job || app_note.is_some() || proxy_port.is_some())
+    Ok(app_note.is_some() || proxy_port.is_some())
 }
 
 /// Renews the certificates. An `issuer` replaces the group's CA, and a `key_type` the keys of other types.
@@ -420,7 +404,7 @@ pub(super) fn run(
     if !admin.file().has_tls && (address.is_none() || needs_tls) {
         if !needs_tls {
             let _lock = files::lock(admin.path());
-            if supplement(&admin, proxy_port)? {
+            if update_app_folder(&admin, proxy_port)? {
                 return Ok(());
             }
         }
@@ -458,7 +442,7 @@ pub(super) fn run(
     kit.group.address = address.clone().or(kit.group.address);
     kit.keys = key_type.map_or(kit.keys, Keys::Demanded);
     // This comes first, since a run that writes requests ends with them.
-    supplement(&admin, proxy_port)?;
+    update_app_folder(&admin, proxy_port)?;
 
     let mut placed = plan(admin.file(), &running, named);
     if has_no_places(&admin) {
