@@ -112,7 +112,7 @@ impl<'a> Picture<'a> {
         self.known.shard
     }
 
-    /// Whether the shard is joining or leaving. `None` if no server answers, or only an earlier release could tell.
+    /// Whether the shard is joining or leaving. `None` if no server answers.
     pub fn intent(&self) -> Option<ShardIntent> {
         self.best_informed()?.server.shard_intent
     }
@@ -144,7 +144,7 @@ impl<'a> Picture<'a> {
         SLOTS / (self.topology.shards.len() + usize::from(self.slot_count() == 0))
     }
 
-    /// Whether the shard has finished joining. An earlier release of `add-shard` stores no intent, so the slots count too.
+    /// Whether the shard has finished joining. A new shard stores no intent at first, so the slots count too.
     pub fn has_joined_cluster(&self) -> bool {
         self.intent() == Some(ShardIntent::Staying) && self.slot_count() >= self.equal_share()
     }
@@ -220,7 +220,7 @@ impl<'a> Picture<'a> {
 
     /// Whether there is a primary whose last change of the voters is committed.
     pub fn is_settled(&self) -> bool {
-        self.primary().is_some() && self.leader().is_some_and(|(_, lead)| lead.is_settled != Some(false))
+        self.primary().is_some() && self.leader().is_some_and(|(_, lead)| lead.is_settled)
     }
 
     /// The server with the newest record of the group.
@@ -276,7 +276,7 @@ impl<'a> Picture<'a> {
     /// How many more voters the group can lose and still serve. `None` if nobody leads it, or if it cannot store writes.
     pub fn survivable_losses(&self) -> Option<u64> {
         let (leader, lead) = self.leader().filter(|(_, lead)| lead.majority_can_store)?;
-        if lead.has_successor == Some(false) {
+        if !lead.has_successor {
             return Some(0);
         }
         // The leader counts a voter for a moment after that voter has failed.
@@ -377,11 +377,11 @@ impl<'a> Picture<'a> {
         self.is_ready(address) && !self.votes(address) && may_vote
     }
 
-    /// Whether each running voter has had an answer from the machine at this address. An earlier release does not say, and counts as yes.
+    /// Whether each running voter has had an answer from the machine at this address.
     pub fn is_sighted_by_voters(&self, address: &Address) -> bool {
         let Some(at) = self.topology.find(address) else { return false };
         let mut voters = self.members().filter(|member| member.quorum.is_voter && member.at != at);
-        voters.all(|voter| voter.quorum.sightings.is_none() || self.topology.has_sighted(voter.quorum, at))
+        voters.all(|voter| self.topology.has_sighted(voter.quorum, at))
     }
 
     /// Whether the machine leads, or has caught up with the leader.

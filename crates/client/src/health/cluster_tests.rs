@@ -57,7 +57,7 @@ fn quorum(voters: &str, lines: &str) -> Vec<Running> {
     let following =
         format!("role:slave quorum_state:following master_host:{host} master_port:{port} master_link_status:up");
     let server = |(at, voter): (usize, &Address)| {
-        let role = if at == 0 { "role:master quorum_state:leading" } else { &following };
+        let role = if at == 0 { "role:master quorum_state:leading quorum_survives_primary_loss:1" } else { &following };
         (voter.to_string(), format!("{list} quorum_id:v{at} {role}"), view(lines, at))
     };
     voters.iter().enumerate().map(server).collect()

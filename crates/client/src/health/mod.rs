@@ -145,7 +145,8 @@ impl Health {
         let weaker_promises = settings::examine(topology, &mut found);
         set_up::examine(topology, &groups, set_up, &mut found);
 
-        let mut findings = found.into_sorted();
+        // The other rules would take the fields that an old release lacks for faults.
+        let mut findings = nodes::old_releases(topology).unwrap_or(found).into_sorted();
         advise_for_pods(topology, &mut findings);
         advise_for_shards(topology, set_up.folder.as_ref(), &mut findings);
         let fault = findings.iter().find_map(|finding| Some((finding.severity, finding.summary.clone()?)));

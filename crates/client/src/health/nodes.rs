@@ -9,6 +9,20 @@ use crate::{Cause, Failure, Unreached};
 use base::machine::Machine;
 use tls::Distrust;
 
+/// The findings about the servers whose release is too old, if there are any.
+pub(super) fn old_releases(topology: &Topology) -> Option<Findings> {
+    let old = Vec::from_iter(topology.servers().filter(|seen| seen.server.is_too_old()).map(|seen| seen.at));
+    if old.is_empty() {
+        return None;
+    }
+
+    let mut found = Findings::default();
+    let reason = "The server's release is too old for this tool, so nothing else was judged.";
+    let cure = format!("{}.", base::UPGRADE_CURE);
+    found.add(Critical, "release-too-old", &old, reason, cure).summarize("A server's release is too old");
+    Some(found)
+}
+
 pub(super) fn failures(topology: &Topology, groups: &[Picture], found: &mut Findings) {
     // An old copy of the admin folder may still list a machine that has been removed and switched off.
     let is_removed = |at: usize| groups.iter().any(|group| group.is_removed(&topology.nodes[at].address));

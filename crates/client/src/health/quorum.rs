@@ -246,11 +246,11 @@ pub(super) fn examine_leader(group: &Picture, found: &mut Findings) {
         found.add(Warning, "quorum-degraded", at, &reason, cure).summarize(summary);
     } else if leader.quorum.sites.is_switching {
         // The voters change faster than they report whom they reach. The finding `switch-unfinished` covers this time.
-    } else if lead.has_successor == Some(false) && group.is_settling() {
+    } else if !lead.has_successor && group.is_settling() {
         let reason =
             "A server has just started or changed its role, and the voters have not all reported whom they reach.";
         found.add(Warning, "settling", at, reason, "Wait for a few seconds.").summarize("A change is under way");
-    } else if lead.has_successor == Some(false) {
+    } else if !lead.has_successor {
         let reason = "All voters reach the primary, but without it they could elect nobody, and the group would stop.";
         let cure = "Let the voters connect to each other: their logs name those that they cannot reach. \
             One of them needs a working disk. If all have replica-priority 0, give one CONFIG SET replica-priority 100";

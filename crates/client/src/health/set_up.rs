@@ -130,8 +130,7 @@ fn partial_archive(topology: &Topology, found: &mut Findings) {
     }
 
     let reason = "The archiver stores other shards but not this one, so the present data cannot be restored.";
-    let cure = "Read the archiver's log: it must reach every server, and store a base of each shard. An archiver of an \
-                earlier release does not notice a conversion to shards: upgrade it, and restart it.";
+    let cure = "Read the archiver's log: it must reach every server, and store a base of each shard.";
     found.add(Warning, "archive-partial", &lacking, reason, cure).summarize("The archive lacks a shard");
 }
 

@@ -143,7 +143,6 @@ fn is_loopback(bind: &str) -> bool {
 }
 
 fn differences(topology: &Topology, servers: &[(Seen, &Settings)], found: &mut Findings) {
-    let servers = Vec::from_iter(servers.iter().filter(|(_, settings)| settings.is_complete));
     let Some((first, first_settings)) = servers.first() else { return };
     let options = BTreeMap::from_iter(servers.iter().flat_map(|(_, settings)| &settings.listed));
     // A server that loads or lags gets the shared options by itself.

@@ -21,7 +21,7 @@ fn shop(slots: &[&str]) -> Vec<Running> {
             info += &format!(" rekindle_version:1 quorum_group:{shard:016} quorum_id:v{n} {voters}");
             info += " quorum_is_voter:1 quorum_has_data:1 quorum_voters:3 quorum_voters_up:3";
             if n == 1 {
-                info += " role:master quorum_state:leading";
+                info += " role:master quorum_state:leading quorum_settled:1 quorum_survives_primary_loss:1";
                 lines += &format!("db1:{port}@9 master - {slots}; ");
             } else {
                 info += " role:slave quorum_state:following master_link_status:up";
@@ -114,7 +114,7 @@ fn each_fault_has_its_command() {
         (&[""], FIRST, "0 plain", "The conversion is unfinished", "Give db1 the new rekindle.conf"),
         (&[""], FIRST, "", "The conversion is unfinished", "Run rekindle group convert."),
         (HALVES, both, "2 plain", "A server has missed the conversion", "rekindle group convert"),
-        (HALVES, both, archived, "The archive lacks a shard", "upgrade it"),
+        (HALVES, both, archived, "The archive lacks a shard", "Read the archiver's log"),
         (HALVES, both, disk, "A disk is nearly full", "Enlarge"),
         (
             HALVES,

@@ -181,8 +181,8 @@ impl<'a> Shards<'a> {
         is_reported
     }
 
-    /// Reports what else shows that a shard is being added or removed: before it has met the cluster, after it is
-    /// forgotten, or with an earlier release. Returns whether the cluster does without the shard.
+    /// Reports what else shows that a shard is being added or removed: before it has met the cluster, or after it is
+    /// forgotten. Returns whether the cluster does without the shard.
     fn unfinished(&self, shard: ShardNumber, nodes: &[usize], found: &mut Findings) -> bool {
         let line = self.line(shard);
         let is_new = self.is_founded() && line.is_some_and(|line| line.id.is_none());

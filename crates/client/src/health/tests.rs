@@ -234,9 +234,11 @@ fn an_override_is_a_warning_if_it_can_lose_the_data_and_otherwise_a_weaker_promi
 }
 
 #[test]
-fn of_an_earlier_release_only_a_missing_append_only_file_is_known() {
-    let new = "group_has_local_file:1 group_option0:name=appendonly,value=yes,default=no,is_compared=1";
-    for (old, expected) in [("aof_enabled:1", &[][..]), ("aof_enabled:0", &["unsafe-option"])] {
-        assert_eq!(checks(&Health::of(&group([new, new, &format!("group_machine:c:1 {old}")]))), expected);
+fn a_release_that_is_too_old_is_the_only_finding() {
+    for (version, expected) in [("0.9.0", "release-too-old"), ("0.11.3", "release-too-old"), ("0.12.0", "unreachable")]
+    {
+        let health = Health::of(&group(["", &format!("rekindle_version:{version}"), "-"]));
+        assert!(checks(&health).contains(&expected), "{version}");
+        assert_eq!(checks(&health) == ["release-too-old"], version != "0.12.0", "{version}");
     }
 }

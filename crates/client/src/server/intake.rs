@@ -9,7 +9,7 @@ pub struct Intake {
     pub files: Option<FileLoad>,
     /// The size that the source has announced for a full sync. A diskless transfer has none.
     pub announced_bytes: u64,
-    /// The pass over the keys of a full sync. Earlier releases report none.
+    /// The pass over the keys of a full sync. Only Rekindle reports it.
     pub pass: Option<Pass>,
 }
 

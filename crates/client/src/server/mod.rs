@@ -1,6 +1,6 @@
 //! What one server is: its `INFO`, parsed once. The verdict, `group`, `doctor` and `top` read nothing else of `INFO`.
 //!
-//! Redis, Valkey and earlier releases lack some fields. Where a missing field means something else than zero, its type is an `Option`.
+//! Redis and Valkey lack some fields. Where a missing field means something else than zero, its type is an `Option`.
 //! No input makes the parser panic. Texts come from another machine: escape them for the place where they are shown.
 
 mod intake;
@@ -34,6 +34,9 @@ const HOST_BYTES_MAX: usize = 253;
 
 const REFUSAL_FIELDS: [&str; 4] =
     ["acl_access_denied_auth", "acl_access_denied_cmd", "acl_access_denied_key", "acl_access_denied_channel"];
+
+/// The first two numbers of the oldest release of Rekindle that the tools work with.
+const OLDEST_RELEASE: [u64; 2] = [0, 12];
 
 /// For this long after a change, the other servers may not have caught up with it, milliseconds.
 const SETTLING_MS: u64 = 5000;
@@ -75,7 +78,7 @@ pub struct Server {
     pub machine: Option<String>,
     /// The option `group-shard`.
     pub shard: Option<ShardNumber>,
-    /// Whether its shard is joining or leaving the cluster. `None` without cluster mode, and for an earlier release.
+    /// Whether its shard is joining or leaving the cluster. `None` without cluster mode.
     pub shard_intent: Option<ShardIntent>,
     /// The slots that it has granted to a shard that it cannot reach.
     pub stranded_slots: u64,
@@ -93,8 +96,6 @@ pub struct Server {
     pub writes: Writes,
     /// Its history, its primary and its replicas.
     pub replication: Replication,
-    /// The release has commit quorums, whether this server is in one or not.
-    pub knows_quorums: bool,
     /// Its place in a commit quorum, if it is in one or waits to found or join one.
     pub quorum: Option<Quorum>,
     /// Its files.
@@ -105,7 +106,7 @@ pub struct Server {
     pub archive: Option<ArchiveLag>,
     /// An archiver is connected to it.
     pub has_archiver: bool,
-    /// How many proxies watch it. `None` for a release without `rekindle proxy`.
+    /// How many proxies watch it. `None` for Redis and Valkey.
     pub proxies: Option<u64>,
     /// The running machines that some of those say they cannot reach.
     pub cut_off_proxies: Vec<CutOffProxies>,
@@ -214,7 +215,6 @@ impl Server {
             intake: Intake::of(info),
             writes: Writes::of(info, &memory),
             replication: Replication::of(info),
-            knows_quorums: info.text("quorum_state").is_some(),
             quorum: Quorum::of(info),
             disk: Disk::of(info),
             memory,
@@ -230,6 +230,12 @@ impl Server {
             settings: Settings::of(info),
             certificates: Certificates::of(info),
         }
+    }
+
+    /// Whether the server runs a release of Rekindle that lacks fields and commands on which the tools rely.
+    pub fn is_too_old(&self) -> bool {
+        let numbers = self.version.split('.').map(|number| number.parse::<u64>().unwrap_or(0));
+        self.product == Product::Rekindle && numbers.lt(OLDEST_RELEASE)
     }
 
     /// Whether the server can do its work.

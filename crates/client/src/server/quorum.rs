@@ -26,7 +26,7 @@ pub struct Quorum {
     pub voters: Vec<ListedVoter>,
     /// The length of the list. It counts the voters whose address cannot be read too.
     pub voter_count: u64,
-    /// The option `quorum-voters`. Earlier releases report 0.
+    /// The option `quorum-voters`.
     pub voters_wanted: u64,
     /// The list has this server's ID.
     pub is_voter: bool,
@@ -50,7 +50,7 @@ pub struct Quorum {
     pub denials: Vec<Denial>,
     /// The pairs of members of which the server knows that the first cannot call the second.
     pub unlinked: Vec<(Address, Address)>,
-    /// The other members that the server knows of. `None` for an earlier release, and for a server that knows of no group.
+    /// The other members that the server knows of. `None` for a server that knows of no group.
     pub sightings: Option<Vec<Sighting>>,
     /// What the server knows as the leader, if it leads its epoch.
     pub lead: Option<Lead>,
@@ -158,10 +158,10 @@ pub struct Lead {
     pub voters_up: u64,
     /// A majority of the voters can store writes.
     pub majority_can_store: bool,
-    /// The last change of the voters is committed. Earlier releases do not report that.
-    pub is_settled: Option<bool>,
-    /// The other voters could elect one of themselves. Earlier releases do not report that.
-    pub has_successor: Option<bool>,
+    /// The last change of the voters is committed.
+    pub is_settled: bool,
+    /// The other voters could elect one of themselves.
+    pub has_successor: bool,
     /// What the loss of a zone would do.
     pub zone_loss: ZoneLoss,
     /// A server that is refused for having the voter ID of another.
@@ -241,23 +241,19 @@ impl Quorum {
             let end = |host, port| address(info.part(field, host), info.part(field, port));
             end("from_host", "from_port").zip(end("to_host", "to_port"))
         };
-        let (epoch, promised_epoch) = (info.count("quorum_epoch"), info.count("quorum_promised_epoch"));
-        // Earlier releases tell only whether a server can stand, which one with data from before a `FORCE` cannot.
-        let has_older_data =
-            epoch > 0 && state != QuorumState::Joining && promised_epoch > epoch.saturating_add(ELECTIONS_MAX);
         Some(Self {
             state,
             group: info.text("quorum_group").filter(|id| id != "-"),
             id: info.get("quorum_id").into(),
-            epoch,
-            promised_epoch,
+            epoch: info.count("quorum_epoch"),
+            promised_epoch: info.count("quorum_promised_epoch"),
             commit_offset: info.count("quorum_commit_offset"),
             voters: info.numbered("quorum_voter").filter_map(voter).collect(),
             voter_count: info.count("quorum_voters"),
             voters_wanted: info.count("quorum_voters_wanted"),
             is_voter: info.is_on("quorum_is_voter"),
             can_stand: info.is_on("quorum_can_stand"),
-            has_data: info.flag("quorum_has_data").unwrap_or(info.is_on("quorum_can_stand") || has_older_data),
+            has_data: info.is_on("quorum_has_data"),
             doubt: match info.get("quorum_doubt") {
                 "" | "none" => ReportedDoubt::None,
                 "end" => ReportedDoubt::End,
@@ -342,8 +338,8 @@ impl Lead {
         Self {
             voters_up: info.count("quorum_voters_up"),
             majority_can_store: info.flag("quorum_can_store") != Some(false),
-            is_settled: info.flag("quorum_settled"),
-            has_successor: info.flag("quorum_survives_primary_loss"),
+            is_settled: info.is_on("quorum_settled"),
+            has_successor: info.is_on("quorum_survives_primary_loss"),
             zone_loss: match info.flag("quorum_survives_zone_loss") {
                 None => ZoneLoss::NoZones,
                 Some(true) => ZoneLoss::Survived,

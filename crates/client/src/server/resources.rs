@@ -11,7 +11,7 @@ pub struct Disk {
     pub append_fails: bool,
     /// The error of that write. Only Rekindle reports it.
     pub append_error: Option<String>,
-    /// That write has failed for lack of room. Earlier releases do not say.
+    /// That write has failed for lack of room. Only Rekindle reports that.
     pub is_full: bool,
     /// The size of the append-only file after its last rewrite.
     pub base_bytes: u64,
@@ -114,7 +114,7 @@ pub struct ArchiveLag {
 pub struct Expiry {
     /// The seconds until then.
     pub left_s: u64,
-    /// For how many seconds the certificate is valid in all. Valkey and earlier releases do not say.
+    /// For how many seconds the certificate is valid in all. Valkey does not say.
     pub lifetime_s: Option<u64>,
 }
 

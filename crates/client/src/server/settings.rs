@@ -9,10 +9,8 @@ const SETTINGS_MAX: usize = 1000;
 /// The options of a server with `group`.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The listed options, by name.
+    /// The listed options, by name. A compared option that is not listed has its default.
     pub listed: BTreeMap<String, Setting>,
-    /// A compared option that is not listed has its default. An earlier release lists none.
-    pub is_complete: bool,
     /// The server reads a `local.conf`.
     pub has_local_file: bool,
     /// Where the next start would fail to read its options.
@@ -45,23 +43,10 @@ pub enum Change {
 
 impl Settings {
     pub(super) fn of(info: &Info) -> Option<Self> {
-        let has_local_file = info.flag("group_has_local_file");
-        if has_local_file.is_none() && info.text("group_machine").is_none() {
-            return None;
-        }
-
         let fields = info.numbered("group_option").take(SETTINGS_MAX);
-        let mut listed = BTreeMap::from_iter(fields.map(|(_, field)| Setting::of(info, field)));
-        // That is all that an earlier release shows.
-        if has_local_file.is_none() && info.flag("aof_enabled") == Some(false) && !info.is_on("loading") {
-            let off = Setting { value: "no".into(), next: None, compared_default: None, change: Change::Live };
-            listed.insert("appendonly".into(), off);
-        }
-
         Some(Self {
-            listed,
-            is_complete: has_local_file.is_some(),
-            has_local_file: has_local_file.unwrap_or(true),
+            has_local_file: info.flag("group_has_local_file")?,
+            listed: fields.map(|(_, field)| Setting::of(info, field)).collect(),
             files_error: info.text("group_files_error"),
         })
     }

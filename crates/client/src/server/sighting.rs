@@ -3,8 +3,6 @@
 use super::address_in;
 use crate::Info;
 use crate::listing::Address;
-use crate::reply::text;
-use resp::Value;
 use std::fmt;
 
 /// The address of another member, and what has answered there last.
@@ -50,26 +48,6 @@ impl Sighting {
         };
         info.numbered("group_sighting").map(sighting).collect()
     }
-
-    /// The sightings of a release whose `INFO` lacks them, from its reply to `REPLICAOF NO ONE FORCE PREVIEW`. The words of those releases
-    /// can no longer change. The first line of the reply is about the server itself.
-    pub fn all_in_preview(reply: &Value) -> Option<Vec<Self>> {
-        let sighting = |line: &Value| {
-            let line = text(line);
-            let (address, words) = line.split_once(' ')?;
-            let holding = match words {
-                "does not answer" => Holding::Unknown,
-                "is loading its data" => Holding::Loading,
-                "has no data of this group" => Holding::Nothing,
-                _ => {
-                    let (epoch, offset) = words.strip_prefix("has the data up to epoch ")?.split_once(", offset ")?;
-                    Holding::Data { epoch: epoch.parse().ok()?, offset: offset.parse().ok()? }
-                }
-            };
-            Some(Self { address: Address::parse(address)?, holding })
-        };
-        reply.elements().get(1..)?.iter().map(sighting).collect()
-    }
 }
 
 /// The predicate of a sentence about the member.
@@ -89,28 +67,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_fields_and_the_preview_of_an_earlier_release_give_the_same_sightings() {
+    fn each_field_gives_a_sighting() {
         let fields = "group_sightings:4\ngroup_sighting0:host=a,port=1,finding=silent\n\
             group_sighting1:host=b,port=1,finding=loading\ngroup_sighting2:host=c,port=1,finding=no-data\n\
             group_sighting3:host=::1,port=2,finding=data,epoch=3,offset=40";
-        let lines = [
-            "this server has the data up to epoch 3, offset 41, and is known to lack 9 bytes",
-            "a:1 does not answer",
-            "b:1 is loading its data",
-            "c:1 has no data of this group",
-            "::1:2 has the data up to epoch 3, offset 40",
-        ];
-        let preview = |lines: &[&str]| {
-            Sighting::all_in_preview(&Value::Array(lines.iter().map(|line| Value::Bulk((*line).into())).collect()))
-        };
         let sightings = Sighting::all_in(&Info::parse(fields)).unwrap();
         let holdings: Vec<Holding> = sightings.iter().map(|sighting| sighting.holding).collect();
         assert_eq!(
             holdings,
             [Holding::Unknown, Holding::Loading, Holding::Nothing, Holding::Data { epoch: 3, offset: 40 }]
         );
-        assert_eq!(preview(&lines), Some(sightings));
-        assert_eq!((preview(&[]), preview(&[lines[0], "a:1 is on fire"])), (None, None));
         assert_eq!(Sighting::all_in(&Info::parse("role:master")), None);
     }
 }

@@ -30,7 +30,7 @@ pub const SHARED_BY_REPLICAS: [&str; 13] = [
 /// Settings that all nodes of a cluster should agree on.
 pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
 /// Further settings that rules read.
-const OTHERS: [&str; 15] = [
+const OTHERS: [&str; 14] = [
     "aof-padding",
     "appendfsync",
     "bind",
@@ -38,7 +38,6 @@ const OTHERS: [&str; 15] = [
     "sentinel-hint-user",
     "port",
     "protected-mode",
-    "quorum-voters",
     "repl-backlog-disk",
     "repl-backlog-disk-size",
     "replicate-acl-local",

@@ -75,7 +75,7 @@ pub fn run(options: &Options) -> Result<(), Error> {
     let may_claim = admin.file().shards.len() == 1;
     let before = remote.expect(UNCHANGED, |group, replies| {
         keep_serving(group, replies, may_claim)?;
-        check(group, replies)?;
+        check(group)?;
         Ok(group.clone())
     })?;
 
@@ -209,7 +209,7 @@ fn restart_all(
 }
 
 /// Checks that each machine runs, could run in either mode, and can be restarted without stopping the group.
-pub fn check(group: &Picture, replies: &Replies) -> Decision<()> {
+pub fn check(group: &Picture) -> Decision<()> {
     let has_site = group.members().any(|member| member.server.site_or_default() != base::site::DEFAULT);
     if has_site || !group.residents().is_empty() {
         return Err(ShardError::HasSite.into());
@@ -219,9 +219,6 @@ pub fn check(group: &Picture, replies: &Replies) -> Decision<()> {
     restart::all_run(group, &group.machines())?;
     for address in group.machines() {
         let node = group.node(&address).expect("each machine runs");
-        if replies.option(node, OPTION)?.is_empty() {
-            return Err(Error::TooOld(address, "knows no shards").into());
-        }
         if node.server().is_some_and(|server| server.machine.is_none()) {
             return Err(ShardError::NotFromInit(address).into());
         }

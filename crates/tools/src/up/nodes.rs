@@ -128,7 +128,7 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
             };
             match service {
                 Service::Server => {
-                    let text = with_receipts(with_local_reads(text, options, *port), options);
+                    let text = with_local_reads(text, options, *port);
                     fs::write(&file, with_setting(&text, "admin-port ", options.page_port(*port).unwrap_or(0)))
                 }
                 Service::Sentinel => fs::write(&file, text),
@@ -183,16 +183,6 @@ fn with_local_reads(file: String, options: &Options, port: u16) -> String {
     let file = with_setting(&file, "primary-port ", own.filter(|_| !options.tls).unwrap_or(0));
     let file = with_setting(&file, "tls-primary-port ", own.filter(|_| options.tls).unwrap_or(0));
     with_setting(&file, "primary-port-reads ", if own.is_some() { "local" } else { "primary" })
-}
-
-/// A voter's file with receipts and committed messages, which that of an earlier release lacks. A line of the user stays.
-fn with_receipts(mut file: String, options: &Options) -> String {
-    for setting in ["primary-port-receipts ", "quorum-commit-messages "] {
-        if options.quorum && !file.lines().any(|line| line.starts_with(setting)) {
-            file = with_setting(&file, setting, "yes");
-        }
-    }
-    file
 }
 
 /// A file in which the line that begins with `setting` has this value.
@@ -252,6 +242,7 @@ fn configuration(options: &Options, service: Service, port: u16, folder: &Path) 
                 // With the append-only file a killed voter keeps its vote, so that killing all three loses nothing.
                 text += &format!(
                     "quorum-voters {}\n{FAILOVER_AFTER}{}\nappendonly yes\n\
+                     primary-port-receipts yes\nquorum-commit-messages yes\n\
                      replica-announce-ip 127.0.0.1\nreplica-announce-port {}\nbind-source-addr {}\n",
                     relay::VOTERS,
                     options.down_after,

@@ -43,11 +43,11 @@ choose_sharing() {
   elif is_used; then
     echo no
   else
-    # A new volume does as the group does. An earlier release answers with no such option.
+    # A new volume does as the group does.
     for host in ${primary:-$(others)}; do
-      case $(ask "$host" config get appendonly replicate-acl | tr '\n' ' ') in
+      case $(ask "$host" config get replicate-acl | tr '\n' ' ') in
         *'replicate-acl yes'*) break ;;
-        *appendonly*) echo no && return ;;
+        *'replicate-acl no'*) echo no && return ;;
       esac
     done
     echo yes

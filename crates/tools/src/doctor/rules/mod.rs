@@ -18,14 +18,7 @@ use client::health::{Finding, Findings, Health, SetUp, Severity, advise_for_pods
 
 /// The verdict that the other tools give too. The doctor has looked twice, so it leaves out the drifts that were only momentary.
 pub fn health(facts: &Facts, set_up: &SetUp) -> Health {
-    let mut topology = facts.topology.clone();
-    // Earlier releases tell the wanted number of voters only as an option.
-    for server in facts.servers() {
-        if let (Some(wanted), Ok(report)) = (server.setting("quorum-voters"), &mut topology.nodes[server.at].report) {
-            report.amend("quorum_voters_wanted".into(), wanted.into());
-        }
-    }
-    Health::with_drifts(&topology, set_up, &sharing::lasting_drifts(facts))
+    Health::with_drifts(&facts.topology, set_up, &sharing::lasting_drifts(facts))
 }
 
 /// The findings of `health` and those about the set-up, the most urgent first.

@@ -48,10 +48,11 @@ fn a_commit_quorum_that_could_elect_no_successor_is_reported() {
         ("quorum_voters_up:3 quorum_survives_primary_loss:1", &[][..]),
         ("quorum_voters_up:3 quorum_survives_primary_loss:0", &["critical no-election-possible"]),
         ("quorum_voters_up:2 quorum_survives_primary_loss:0", &["warning quorum-degraded"]),
-        // An earlier release.
         ("quorum_voters_up:1 quorum_can_store:0 quorum_duplicate_voter:-", &["critical quorum-cannot-store"]),
-        ("quorum_voters_up:3 quorum_can_store:1 quorum_duplicate_voter:10.0.0.9:6379", &["critical duplicate-voter"]),
-        ("quorum_voters_up:3", &[]),
+        (
+            "quorum_voters_up:3 quorum_survives_primary_loss:1 quorum_duplicate_voter:10.0.0.9:6379",
+            &["critical duplicate-voter"],
+        ),
     ] {
         assert_eq!(found(&[&format!("{leader} {fields}")]), want, "{fields}");
     }
@@ -94,7 +95,7 @@ fn a_primary_and_a_replica_have_the_findings_of_the_table() {
         ("role:slave master_host:b master_port:1 master_link_status:up", "", &["critical no-primary"]),
         ("redis_version:7.2.0", "redis_version:7.0.15", &["warning replica-older", "note versions-differ"]),
         ("redis_version:7.0.15", "redis_version:7.0.2", &["note versions-differ"]),
-        ("valkey_version:9.1.0", "rekindle_version:0.1.0", &["note versions-differ"]),
+        ("valkey_version:9.1.0", "rekindle_version:0.12.0", &["note versions-differ"]),
         ("notify-keyspace-events:xE", "notify-keyspace-events:Ex", &[]),
     ];
     for (primary, replica, want) in cases {
@@ -191,7 +192,7 @@ fn save_points_are_needless_only_beside_the_append_only_file_of_a_group() {
 
 #[test]
 fn padding_is_reported_only_where_it_has_an_effect() {
-    let member = "quorum_state:leading quorum_group:g quorum_voters:3";
+    let member = "quorum_survives_primary_loss:1 quorum_state:leading quorum_group:g quorum_voters:3";
     for (role, settings, is_reported) in [
         (member, "aof-padding:yes appendonly:yes appendfsync:always", true),
         (member, "aof-padding:no appendonly:yes appendfsync:always", false),
@@ -231,8 +232,8 @@ fn a_single_server_has_the_findings_of_the_table() {
         ("maxmemory:2000000 repl_backlog_size:1048576", &[]),
         ("used_memory:899 maxmemory:1000 maxmemory_policy:noeviction", &[]),
         ("maxmemory:500 total_system_memory:1000", &["warning memory-headroom"]),
-        ("maxmemory:500 total_system_memory:1000 rekindle_version:0.1.0", &["warning memory-headroom"]),
-        ("maxmemory:450 total_system_memory:1000 rekindle_version:0.1.0", &[]),
+        ("maxmemory:500 total_system_memory:1000 rekindle_version:0.12.0", &["warning memory-headroom"]),
+        ("maxmemory:450 total_system_memory:1000 rekindle_version:0.12.0", &[]),
         (&format!("{open} bind:127.0.0.1|0.0.0.0 protected-mode:no"), &["critical open-access"]),
         (&format!("{open} bind:127.0.0.1|-::1 protected-mode:no"), &["note open-access"]),
         (&format!("{open} bind:* protected-mode:yes"), &["note open-access"]),

@@ -231,12 +231,7 @@ pub fn reset_members(shard: &Picture) -> Decision<()> {
     reset(shard, &Vec::from_iter(shard.members().map(|member| member.node.address.clone())))
 }
 
-/// Names the node's ID, since a stalled command may reach a later node at the same address. Only a release that knows
-/// intents accepts the ID.
+/// Names the node's ID, since a stalled command may reach a later node at the same address.
 fn reset_request(node: &Node) -> Decision<Request> {
-    let mut words = vec!["HARD"];
-    if node.server().is_some_and(|server| server.shard_intent.is_some()) {
-        words.extend(["ID", &own_line(node)?.id]);
-    }
-    Ok(Request::new(node, "cluster|reset", &words))
+    Ok(Request::new(node, "cluster|reset", &["HARD", "ID", &own_line(node)?.id]))
 }

@@ -4,17 +4,14 @@ use client::health::counted;
 use client::server::Unshardable;
 use client::topology::Topology;
 
-/// The sum over all running servers, since any may have been a primary. `None` if no server keeps these counts.
-fn sum(topology: &Topology) -> Option<Unshardable> {
-    topology.servers().filter_map(|seen| seen.server.unshardable).reduce(Unshardable::plus)
+/// The sum over all running servers, since any may have been a primary.
+fn sum(topology: &Topology) -> Unshardable {
+    topology.servers().filter_map(|seen| seen.server.unshardable).fold(Unshardable::default(), Unshardable::plus)
 }
 
 /// The counts as a sentence, also if they are zero.
 pub fn report(topology: &Topology) -> String {
-    let Some(counts) = sum(topology) else {
-        return "These servers run an earlier release, which does not count such requests.".into();
-    };
-
+    let counts = sum(topology);
     format!(
         "Since they started, the servers have counted {} with keys of several slots, {} with such a pattern, and {} with a key \
          outside the slot of the first declared one.",
@@ -26,7 +23,7 @@ pub fn report(topology: &Topology) -> String {
 
 /// What a further shard would break, if the servers have counted anything.
 pub fn warning(topology: &Topology) -> Option<String> {
-    if sum(topology)? == Unshardable::default() {
+    if sum(topology) == Unshardable::default() {
         return None;
     }
 

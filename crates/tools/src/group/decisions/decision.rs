@@ -138,14 +138,6 @@ impl Replies {
         }
     }
 
-    /// Like [`Self::to`], but `None` if the server's release does not know the subcommand in this form.
-    pub fn if_known(&self, request: Request) -> Decision<Option<&Value>> {
-        match self.answers.get(&request) {
-            Some(Err(Failure::Refused(refusal))) if refusal.text.starts_with("ERR unknown subcommand") => Ok(None),
-            Some(Ok(_) | Err(_)) | None => self.to(request).map(Some),
-        }
-    }
-
     /// The value of an option on a server. It is empty if the server does not have the option.
     pub fn option(&self, node: &Node, option: &str) -> Decision<String> {
         Ok(client::reply::field(self.to(Request::new(node, "config|get", &[option]))?, option))

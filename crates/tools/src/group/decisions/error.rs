@@ -76,9 +76,9 @@ pub enum Error {
     /// A machine has given an answer that cannot be read, about this subject.
     #[error("{} does not tell {}", name(.0), .1)]
     Unreadable(Address, &'static str),
-    /// A machine runs an earlier release, which has this shortcoming.
-    #[error("{} runs a release that {}. Upgrade all servers first", name(.0), .1)]
-    TooOld(Address, &'static str),
+    /// A server runs this release of Rekindle, which lacks what the commands rely on.
+    #[error("{} runs Rekindle {:.20}, which is too old for this tool. {}", name(.0), .1.escape_debug().to_string(), base::UPGRADE_CURE)]
+    TooOld(Address, String),
     #[error("{machine} is no machine of the group, which has {}", names(known))]
     Unknown { machine: Machine, known: Vec<Address> },
     #[error("{0} has been removed. To bring it back: rekindle group add {0}")]

@@ -91,7 +91,7 @@ pub fn run(admin: AdminFolder, patience: Duration, lost: &[ShardNumber]) -> Resu
     if file.founded.is_none() || empty == shards {
         whole.wait(&repeat, |group, replies| create_users(group, replies, &users))?;
         if file.archive.is_some() {
-            whole.wait(&repeat, expect_archive)?;
+            whole.wait(&repeat, |group, _| expect_archive(group))?;
         }
     }
 
@@ -265,7 +265,7 @@ pub fn advance(group: &Picture, first: &Address) -> Decision<String> {
     };
     decision::caught_up(group, group.listed())?;
     voters::confirmed(group)?;
-    if lead.has_successor != Some(true) {
+    if !lead.has_successor {
         let others = names(group.listed().iter().filter(|address| !group.is_primary(address)));
         return wait(format!(
             "{others} could not elect a primary yet. If that lasts, check that each machine may connect to each other one"
@@ -346,14 +346,13 @@ pub fn create_users(group: &Picture, replies: &Replies, users: &[(rights::Role, 
     Err(Order::new(request, format!("{} has not created the users", name(&primary.address))).into())
 }
 
-/// Tells the group that it should have an archiver. A server of an earlier release could not apply that option.
-pub fn expect_archive(group: &Picture, replies: &Replies) -> Decision<()> {
+/// Tells the group that it should have an archiver.
+pub fn expect_archive(group: &Picture) -> Decision<()> {
     let primary = decision::primary(group)?;
-    for member in group.members() {
-        if primary.server.expects_archive || replies.option(member.node, "archive-expected")?.is_empty() {
-            return Ok(());
-        }
+    if primary.server.expects_archive {
+        return Ok(());
     }
+
     let request = Request::new(primary.node, "config|set", &["archive-expected", "yes"]);
     Err(Order::new(request, "the primary has not recorded that the group has an archive").into())
 }

@@ -23,7 +23,7 @@ use base::rights;
 use client::admin_folder::address_of;
 use client::group::{Picture, Stage, with_running_shards};
 use client::listing::Address;
-use client::server::{QuorumState, Role, Server};
+use client::server::{Product, QuorumState, Role, Server};
 use client::shard_line::ShardLine;
 use client::topology::Node;
 use std::time::{Duration, Instant};
@@ -120,7 +120,6 @@ fn check(remote: &mut Remote, addition: MachineAddition, options: &Options) -> R
         remote.expect("Nothing was changed.", |group, replies| accepts_server_password(group, replies, &hash))?;
     }
     if site.is_standby {
-        remote.expect("A standby site needs every server to know sites. Nothing was changed.", all_know_sites)?;
         remote.expect("Repeat the command.", compress_between_sites)?;
     }
 
@@ -260,7 +259,7 @@ impl MachineAddition {
             let follows_member = node.link.is_some_and(|link| group.contains(&group.topology().nodes[link.primary]));
             if group.stage(&address) == Stage::Stranger {
                 return Err(Error::Stranger(address));
-            } else if !server.knows_quorums {
+            } else if server.product != Product::Rekindle {
                 return Err(Error::CannotVote(address));
             } else if server.group_id().is_none() && !follows_member && server.keys > 0 {
                 return Err(Error::HasKeys(address, server.keys));
@@ -438,23 +437,6 @@ pub fn differing_options(
         (all_agree && own != usual).then(|| format!("{name} ({own:?} instead of {usual:?})"))
     };
     Ok(names.iter().filter_map(difference).collect())
-}
-
-/// Checks that each server of the active site knows sites.
-pub fn all_know_sites(group: &Picture, replies: &Replies) -> Decision<()> {
-    for address in group.machines_in(group.active_site()) {
-        match group.node(&address).filter(|node| node.report.is_ok()) {
-            Some(node) if replies.option(node, "site")?.is_empty() => {
-                return Err(Error::TooOld(address, "knows no sites").into());
-            }
-            // A new machine that has not started yet counts as in the active site, and is no voter.
-            None if group.residents().is_empty() && group.voters().iter().any(|voter| voter.address == address) => {
-                return Err(Pending::machine(group, &address).into());
-            }
-            Some(_) | None => {}
-        }
-    }
-    Ok(())
 }
 
 /// Has the links between sites compressed, unless the operator has chosen another compression.

@@ -100,9 +100,6 @@ fn remove(remote: &mut Remote, before: &Picture, leaving: &[Address]) -> Result<
 
 /// The machines that the operator means, each once.
 pub fn choose(group: &Picture, hosts: &[String], allows_unknown: bool) -> Result<Vec<Address>, Error> {
-    if let Some((leader, _)) = group.leader().filter(|(_, lead)| lead.is_settled.is_none()) {
-        return Err(Error::TooOld(leader.node.address.clone(), "cannot remove machines"));
-    }
     let (known, mut leaving) = ([&group.machines(), group.removed()].concat(), Vec::new());
     for host in hosts {
         let address = match choice::machine(group, host, &known) {

@@ -227,7 +227,7 @@ impl Tender<'_> {
         follow_machines(group, replies)?;
 
         if self.file.archive.is_some() {
-            found::expect_archive(group, replies)?;
+            found::expect_archive(group)?;
         }
         Ok(())
     }

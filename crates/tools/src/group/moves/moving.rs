@@ -41,8 +41,8 @@ impl Move {
         Ok(primaries)
     }
 
-    /// The shards that may give or take slots. A shard without slots is left out, since an earlier release may be
-    /// removing it.
+    /// The shards that may give or take slots. A shard without slots is left out, since a removal may have
+    /// been interrupted before the shard stored its intent.
     fn partners<'a, 'b>(&self, primaries: &'b Primaries<'a>) -> impl Iterator<Item = &'b Primary<'a>> {
         let own = self.goal.shard();
         primaries.all().iter().filter(move |other| {
@@ -116,7 +116,7 @@ impl Move {
         }
     }
 
-    /// Checks the archiver of every shard, because an archiver of an earlier release drops one shard to follow another.
+    /// Checks the archiver of every shard, because a restore needs them all.
     fn is_archived(&self, primaries: &Primaries) -> Decision<()> {
         let wants_one = |primary: &Primary| primary.server.expects_archive || primary.server.has_archiver;
         if !self.has_archive && !primaries.all().iter().any(wants_one) {
@@ -127,7 +127,7 @@ impl Move {
         for Primary { number, server, .. } in primaries.all().iter().filter(is_needed) {
             if !server.has_archiver {
                 return wait(format!(
-                    "shard {number} has no archiver. If that lasts, check that the archiver runs this release, and reaches the shard's ports"
+                    "shard {number} has no archiver. If that lasts, check that the archiver runs, and reaches the shard's ports"
                 ));
             }
             if server.archive.is_none_or(|lag| lag.bytes.is_none() || lag.is_stalled()) {

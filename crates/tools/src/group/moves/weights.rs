@@ -22,10 +22,7 @@ impl Weights {
     pub fn measure(&mut self, primary: &Primary, replies: &Replies, slots: &SlotSet) -> Decision<()> {
         let Some((first, last)) = slots.iter().next().zip(slots.iter().last()) else { return Ok(()) };
         let range = [first.to_string(), last.to_string()];
-        let present = match Self::scan(primary, replies, &range)? {
-            Some(present) => present,
-            None => Self::estimate(primary, replies, &range)?,
-        };
+        let present = Self::scan(primary, replies, &range)?;
 
         for slot in slots.iter() {
             self.0[usize::from(slot)] = present.bytes_of(slot);
@@ -33,17 +30,13 @@ impl Weights {
         Ok(())
     }
 
-    /// `None` if the primary runs an earlier release.
-    fn scan(primary: &Primary, replies: &Replies, [first, last]: &[String; 2]) -> Decision<Option<Self>> {
+    fn scan(primary: &Primary, replies: &Replies, [first, last]: &[String; 2]) -> Decision<Self> {
         let mut weights = Self::default();
         for db in primary.server.databases.iter().map(u32::to_string) {
             let mut cursor = 0;
             loop {
                 let words = ["MEMORY", first, last, &db, &cursor.to_string()];
-                let Some(page) = replies.if_known(Request::new(primary.node, "cluster|slot-stats", &words))? else {
-                    return Ok(None);
-                };
-
+                let page = replies.to(Request::new(primary.node, "cluster|slot-stats", &words))?;
                 match weights.add_page(page) {
                     Some(0) => break,
                     Some(next) if next > cursor => cursor = next,
@@ -51,7 +44,7 @@ impl Weights {
                 }
             }
         }
-        Ok(Some(weights))
+        Ok(weights)
     }
 
     /// Returns the cursor of the next page.
@@ -69,30 +62,11 @@ impl Weights {
         Some(())
     }
 
-    /// Estimates the sizes, assuming that all keys of the shard are equally large.
-    fn estimate(primary: &Primary, replies: &Replies, [first, last]: &[String; 2]) -> Decision<Self> {
-        let request = Request::new(primary.node, "cluster|slot-stats", &["SLOTSRANGE", first, last]);
-        let key_bytes = primary.server.memory.dataset_bytes / primary.server.keys.max(1);
-
-        let mut weights = Self::default();
-        for entry in replies.to(request)?.elements() {
-            let (slot, keys) = slot_and_keys(entry).ok_or_else(|| unreadable(primary))?;
-            weights.add(slot, keys.saturating_mul(key_bytes)).ok_or_else(|| unreadable(primary))?;
-        }
-        Ok(weights)
-    }
-
     pub fn bytes_of(&self, slot: Slot) -> u64 {
         self.0[usize::from(slot)]
     }
 }
 
 fn unreadable(primary: &Primary) -> Error {
-    Error::Unreadable(primary.node.address.clone(), "the keys of its slots")
-}
-
-fn slot_and_keys(entry: &Value) -> Option<(&Value, u64)> {
-    let [slot, metrics] = entry.elements() else { return None };
-    let (_, keys) = metrics.pairs().into_iter().find(|(name, _)| name.as_bytes() == Some(b"key-count"))?;
-    Some((slot, keys.as_int()?.try_into().ok()?))
+    Error::Unreadable(primary.node.address.clone(), "the sizes of its slots")
 }

@@ -231,7 +231,7 @@ pub fn diagnose(group: &Picture, replies: &Replies, survivor: &Address) -> Decis
     if let Some(better) = holder.clone().filter(|_| !has_data(group, survivor)) {
         return Err(Error::SurvivorLacksData { survivor: survivor.clone(), better }.into());
     }
-    let sightings = sightings(group, replies, survivor, node)?;
+    let sightings = sightings(group, survivor, node)?;
     let silent = sightings.iter().filter(|sighting| sighting.holding == Holding::Unknown);
     let (site, wanted) = (group.site(survivor), replies.option(node, "quorum-voters")?.parse().unwrap_or(usize::MAX));
     let plan = Plan {
@@ -260,14 +260,9 @@ fn unseen_sites(group: &Picture) -> Vec<String> {
 
 /// The data of the survivor, and of each member that it knows. Waits until the survivor reaches all running members
 /// that have data.
-fn sightings(group: &Picture, replies: &Replies, survivor: &Address, node: &Node) -> Decision<Vec<Sighting>> {
-    let others = match node.quorum().and_then(|quorum| quorum.sightings.clone()) {
-        Some(sightings) => sightings,
-        None => {
-            Sighting::all_in_preview(replies.to(Request::new(node, "replicaof", &["NO", "ONE", "FORCE", "PREVIEW"]))?)
-                .ok_or_else(|| Error::Unreadable(survivor.clone(), "what the other members have"))?
-        }
-    };
+fn sightings(group: &Picture, survivor: &Address, node: &Node) -> Decision<Vec<Sighting>> {
+    let others = node.quorum().and_then(|quorum| quorum.sightings.clone());
+    let others = others.ok_or_else(|| Error::Unreadable(survivor.clone(), "what the other members have"))?;
     let (epoch, offset) =
         (node.quorum().map_or(0, |quorum| quorum.epoch), node.server().map_or(0, |server| server.replication.offset));
     let mut all = vec![Sighting { address: survivor.clone(), holding: Holding::Data { epoch, offset } }];

@@ -5,6 +5,7 @@
 
 use crate::group::cluster::bus;
 use crate::group::decisions::decision::{self, Decision, Next, Order, Request, wait};
+use crate::group::decisions::error::Error;
 use crate::group::decisions::shard_error::ShardError;
 use base::shard::{ShardIntent, ShardNumber};
 use client::group::Picture;
@@ -65,13 +66,15 @@ impl Intention {
         }
     }
 
-    /// Has the shard's primary commit the intent. With a primary of an earlier release, the command skips this step.
+    /// Has the shard's primary commit the intent.
     pub fn store(&mut self, now: Instant, shard: &Picture) -> Decision<()> {
         let primary = decision::primary(shard)?;
-        let Some(present) = primary.server.shard_intent.filter(|_| !breaks(Mutant::StoresNoIntent)) else {
+        if breaks(Mutant::StoresNoIntent) {
             return Ok(());
-        };
+        }
 
+        let unreadable = || Error::Unreadable(primary.node.address.clone(), "its shard's intent");
+        let present = primary.server.shard_intent.ok_or_else(unreadable)?;
         self.check(shard)?;
         if !self.is_met_by(present) {
             let may_withdraw = present == ShardIntent::Staying && self.wanted.is_departing() && shard.slot_count() > 0;

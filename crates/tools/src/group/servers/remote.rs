@@ -225,9 +225,13 @@ impl Remote {
         self.inquiry.hear_out(&Vec::from_iter(self.seeds.iter().cloned()), awaited)
     }
 
-    /// Asks all servers for their state, and finds the group or the shard among them.
+    /// Asks all servers for their state, and finds the group or the shard among them. Refuses a release that is too old.
     pub fn look(&mut self) -> Result<Picture<'static>, Error> {
         let topology = self.inquiry.look(&self.seeds);
+        if let Some(old) = topology.servers().find(|seen| seen.server.is_too_old()) {
+            return Err(Error::TooOld(old.node.address.clone(), old.server.version.clone()));
+        }
+
         let group = self.tracker.picture(topology).map_err(Error::SeveralGroups)?;
         self.seeds.extend(group.members().map(|member| member.node.asked_at.clone()));
         let is_direct =

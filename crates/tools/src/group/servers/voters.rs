@@ -145,7 +145,7 @@ pub fn await_reports(remote: &mut Remote) -> Result<Picture<'static>, Error> {
 /// Whether enough voters are up to elect a successor, and the primary does not know yet that they could.
 fn expects_reports(group: &Picture) -> bool {
     let Some((leader, lead)) = group.leader() else { return false };
-    lead.voters_up > leader.quorum.majority() && lead.has_successor == Some(false)
+    lead.voters_up > leader.quorum.majority() && !lead.has_successor
 }
 
 /// Says how many machines the group has and may lose, and what to do if that is too few.

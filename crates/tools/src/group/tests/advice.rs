@@ -53,7 +53,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db3 down; db2 down; db1 quorum_voters_up:1".into(), 1, "unreachable quorum-degraded"),
         (format!("{MAJORITY_DOWN}; {silent}"), 2, "quorum-lost unreachable"),
         ("all deposed".into(), 2, "quorum-lost"),
-        ("db1 down; db2 follows:db3 unlinked quorum_can_stand:0 quorum_state:joining; db3 follows:db2 unlinked quorum_doubt:end group_sightings:0".into(), 2, "quorum-lost unreachable link-down"),
+        ("db1 down; db2 follows:db3 unlinked quorum_has_data:0 quorum_can_stand:0 quorum_state:joining; db3 follows:db2 unlinked quorum_doubt:end group_sightings:0".into(), 2, "quorum-lost unreachable link-down"),
         (format!("db1 deposed; db2 empty; db3 empty; {}", sightings("no-data", "no-data")), 2, "quorum-lost quorum-not-joined"),
         ("db1 hidden".into(), 1, "not-examined"),
         ("db1 hidden; db3 hidden; db2 group_sightings:1 group_sighting0:host=db3,port=6379,finding=data".into(), 1, "not-examined"),
@@ -176,7 +176,7 @@ fn begin(shop: &Shop, words: &[String]) -> Decision<String> {
         }
         "remove" => _ = remove::plan(&group, &remove::choose(&group, &words[1..], false)?)?,
         "restart" => crate::group::primary::restart::all_run(&group, &group.machines())?,
-        "convert" => shop.decide(&[], crate::group::convert::check)?,
+        "convert" => shop.decide(&[], |group, _| crate::group::convert::check(group))?,
         // It follows the conversion.
         "add-shard" => assert_eq!(words[1..], ["HOST"; 3]),
         "switch" => switch::check_site(&group, &words[1])?,
@@ -305,7 +305,7 @@ fn in_a_pod_the_verdict_is_the_same_and_advises_only_what_works_there() {
 
 #[test]
 fn voters_that_are_still_joining_elect_nobody_so_recover_goes_ahead() {
-    let joining = "unlinked quorum_state:joining quorum_can_stand:0 quorum_epoch:0";
+    let joining = "unlinked quorum_state:joining quorum_has_data:0 quorum_can_stand:0 quorum_epoch:0";
     let shop = Shop::new(&format!("db1 deposed; db2 {joining}; db3 {joining}; {}", sightings("no-data", "no-data")));
 
     let cure = &verdict(&shop).findings[0].cure;

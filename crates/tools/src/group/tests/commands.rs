@@ -135,9 +135,8 @@ fn found_gathers_the_servers_and_ends_when_the_group_would_survive_its_primary()
     let rows = [
         ("all archive-expected:no", "send db1: config set archive-expected yes"),
         ("all archive-expected:yes archive_expected:1", "done"),
-        ("db1 archive-expected:no; db2 archive-expected:no", "done"),
     ];
-    table(&rows, |shop| done(shop.decide(&[], found::expect_archive)));
+    table(&rows, |shop| done(shop.decide(&[], |group, _| found::expect_archive(group))));
 }
 
 #[test]
@@ -145,7 +144,7 @@ fn a_stuck_founding_is_forced_only_while_no_application_can_have_written() {
     let rows = [
         ("all deposed users:admin; db2 db0:keys=1", "send db2: replicaof NO ONE FORCE ANYWAY"),
         (
-            "all deposed users:admin quorum_can_stand:0; db3 empty db0:keys=1",
+            "all deposed users:admin quorum_has_data:0 quorum_can_stand:0; db3 empty db0:keys=1",
             "send db1: replicaof db3 6379 FORCE; db2:",
         ),
         ("all users:admin db0:keys=1; db3 empty", "send db3: replicaof db1 6379"),
@@ -170,7 +169,7 @@ fn add_refuses_a_server_that_would_lose_data_or_is_in_another_place() {
         ("db4 empty", "refuse InOtherZone"),
         ("db4 empty db0:keys=1", "refuse HasKeys"),
         ("db4 spare quorum_group:other", "refuse Stranger"),
-        ("db4 empty quorum_state:", "refuse CannotVote"),
+        ("db4 empty quorum_state: rekindle_version:", "refuse CannotVote"),
         ("db4 empty group_machine:db1", "refuse OtherFolder"),
         ("db4 empty availability_zone:east site:far", "refuse InOtherSite"),
         ("all far:db5; db5 standby; db4 down", "refuse SiteNeeded"),
@@ -202,7 +201,7 @@ fn add_ends_only_when_the_voters_can_call_the_new_machine() {
     let sighted = "all group_sightings:1 group_sighting0:host=db4,port=6379,finding=data; db4 spare";
     let rows = [
         (sighted, "done"),
-        ("db4 spare", "done"),
+        ("db4 spare", "wait the voters have not all called db4"),
         (
             &format!("{sighted}; db3 group_sighting0:host=db4,port=6379,finding=silent"),
             "wait the voters have not all called db4",
@@ -271,9 +270,7 @@ fn renew_takes_the_machines_and_their_places_from_the_group() {
 }
 
 #[test]
-fn a_standby_site_needs_servers_that_know_sites_and_compress() {
-    let rows = [("all site:main", "done"), ("", "refuse TooOld"), ("all site:main; db3 down", "wait db3 refuses")];
-    table(&rows, |shop| done(shop.decide(&[], add::all_know_sites)));
+fn a_standby_site_needs_servers_that_compress() {
     let rows = [
         ("", "send db1: config set repl-compression sites"),
         ("db1 repl-compression:yes", "done"),
@@ -344,7 +341,7 @@ fn remove_keeps_a_majority_after_each_step() {
             }))
         });
     }
-    let rows = [("", "refuse MaybeForgotten"), ("db9 spare", "done db9"), ("db1 quorum_settled:", "refuse TooOld")];
+    let rows = [("", "refuse MaybeForgotten"), ("db9 spare", "done db9")];
     table(&rows, |shop| Ok(arguments(&remove::choose(&shop.picture(), &["db9".into(), "DB9".into()], false)?)));
 }
 
@@ -453,7 +450,6 @@ pub fn sightings(db2: &str, db3: &str) -> String {
 #[test]
 fn recover_forces_only_when_no_election_is_possible() {
     let (silent, empty) = (sightings("silent", "silent"), sightings("no-data", "no-data"));
-    let of_earlier_release = "db1 preview:this_server|db2:6379_does_not_answer|db3:6379_does_not_answer";
     let rows = [
         ("", "done db1"),
         ("db2 down; db3 down", "wait db1 reports a majority"),
@@ -462,8 +458,7 @@ fn recover_forces_only_when_no_election_is_possible() {
         ("all deposed quorum_doubt:end", "wait a majority of the voters is running"),
         ("all deposed; db2 locked; db3 down", "wait a majority of the voters is running"),
         (&format!("{MAJORITY_DOWN}; {silent}"), "send db1: replicaof NO ONE FORCE ALONE"),
-        (&format!("{MAJORITY_DOWN}; {of_earlier_release}"), "send db1: replicaof NO ONE FORCE ALONE"),
-        (&format!("{MAJORITY_DOWN}; db1 preview:this_server|nonsense"), "refuse Unreadable"),
+        (MAJORITY_DOWN, "refuse Unreadable"),
         (&format!("db1 deposed; db2 empty; db3 empty; {empty}"), "send db1: replicaof NO ONE FORCE"),
         (&format!("all deposed; db2 quorum_doubt:end; db3 down; {}", sightings("data", "silent")), "send db1: …ALONE"),
         (
@@ -491,7 +486,7 @@ fn recover_announces_no_loss_of_what_it_keeps_and_warns_of_a_site_that_it_cannot
     for (description, says, omits) in [
         (SECOND_DISASTER.to_owned(), unseen, lost),
         (format!("{SECOND_DISASTER}; all quorum_has_data:0"), lost, "continues with"),
-        (format!("{alone}; db1 quorum_can_stand:0 db0:keys=2"), "continues with the 2 keys", lost),
+        (format!("{alone}; db1 quorum_has_data:0 quorum_can_stand:0 db0:keys=2"), "continues with the 2 keys", lost),
         (format!("all far:db4; {alone}; db4 down"), unseen, lost),
         (format!("all far:db4; {alone}; db4 standby unlinked"), "continues with the newest", unseen),
     ] {

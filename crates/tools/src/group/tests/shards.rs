@@ -91,13 +91,12 @@ fn convert_refuses_what_could_not_run_as_a_shard() {
     let down = format!("all group-shard:0; {DB3_DOWN}");
     let rows = [
         ("all group-shard:0", "done"),
-        ("db1 group-shard:0; db2 group-shard:0", "refuse TooOld…db3"),
         (SITES, "refuse Shards(HasSite"),
         ("all group-shard:0 site:far", "refuse Shards(HasSite"),
         ("all group-shard:0; db4 spare group_machine:", "refuse Shards(NotFromInit"),
         (&down, "wait db3 refuses connections"),
     ];
-    table(&rows, |shop| shop.decide(&[], convert::check).map(|()| String::new()));
+    table(&rows, |shop| shop.decide(&[], |group, _| convert::check(group)).map(|()| String::new()));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use base::shard::ShardNumber;
 use client::admin_folder::{GroupFile, address_of};
 use client::group::{Named, Picture, Tracker};
 use client::listed_quorum::ListedQuorum;
-use client::listing::{Address, Line};
+use client::listing::Address;
 use client::shard_line::ShardLine;
 use client::topology::{Answer, Crawl, Question, Standing, Topology};
 use client::{Admission, Cause, Failure, Refusal, Unreached};
@@ -22,7 +22,7 @@ use resp::Value;
 use std::collections::BTreeMap;
 
 const MEMBER: &str = "rekindle_version:1.0 group_name:shop quorum_group:g quorum_epoch:1 quorum_voters:3 quorum_voters_wanted:3 \
-    quorum_is_voter:1 quorum_can_stand:1 master_repl_offset:9 replicate_config:1 voters:db1,db2,db3 \
+    quorum_is_voter:1 quorum_has_data:1 quorum_can_stand:1 master_repl_offset:9 replicate_config:1 voters:db1,db2,db3 \
     quorum-voters:3 replica-votes:yes replica-priority:100 repl-compression:no users:admin,app follows:db1";
 
 fn expand(word: &str) -> Option<String> {
@@ -46,7 +46,7 @@ fn expand(word: &str) -> Option<String> {
         ("starting", _) => "empty loading:1 group_writes:LOADING".into(),
         ("syncing", _) => "unlinked master_sync_in_progress:1".into(),
         ("empty", _) => "role:master master_host: master_link_status: quorum_state:founding quorum_group:- quorum_id:new \
-            quorum_is_voter:0 quorum_can_stand:0 quorum_voters:0 quorum_voter0: quorum_voter1: quorum_voter2: users:admin \
+            quorum_is_voter:0 quorum_has_data:0 quorum_can_stand:0 quorum_voters:0 quorum_voter0: quorum_voter1: quorum_voter2: users:admin \
             group_writes:MASTERDOWN"
             .into(),
         ("voters", hosts) => {
@@ -102,6 +102,7 @@ impl Shop {
                 if fields["quorum_group"] == "g" {
                     fields.insert("quorum_group".into(), id.clone());
                 }
+                fields.entry("group_shard_intent".into()).or_insert("staying".into());
                 let own = format!("cluster_enabled:1 group_shard:{number} group_machine:{server} run_id:{server}");
                 set_fields(&mut fields, &own);
                 shop.machines.insert(server, fields);
@@ -224,8 +225,7 @@ impl Shop {
         Tracker::new(Named::Listed(self.quorum())).picture(self.topology()).unwrap()
     }
 
-    /// The field `preview` has the lines of `FORCE PREVIEW`, with `|` between them and `_` for a space.
-    /// The field `job` has the state and the message of a move of slots, in the same way. Each slot has one key.
+    /// The field `job` has the state and the message of a move of slots, with `|` between them and `_` for a space.
     fn reply(&self, request: &Request) -> Result<Value, Failure> {
         let server = name(&request.to);
         let fields = &self.machines[&server];
@@ -233,7 +233,6 @@ impl Shop {
         if fields.contains_key("no-rights") {
             return Err(Refusal::new(request.name, b"NOPERM no permissions to run this").into());
         }
-        let last = request.commands[0].last().unwrap();
         // A field such as `app:#1,#2` has a user's passwords.
         let passwords = |user: &str| fields.get(user).map_or("#own".to_owned(), |rules| rules.replace(',', " "));
         Ok(Value::Array(match request.name {
@@ -252,29 +251,15 @@ impl Shop {
                 let (state, message) = job.split_once('|').unwrap_or((&job, ""));
                 Value::Array(["name", "j", "state", state, "message", message].map(bulk).into())
             })),
-            "cluster|slot-stats" if request.commands[0][2] == "MEMORY" => {
-                return self.page_of_sizes(&server, &request.commands[0][3..]);
-            }
-            "cluster|slot-stats" => {
-                let one_key = Value::Array(vec![bulk("key-count"), Value::Int(1)]);
-                let slots = Line::parse(&self.node_line(&server)).unwrap().slots;
-                slots.iter().map(|slot| Value::Array(vec![Value::Int(slot.into()), one_key.clone()])).collect()
-            }
+            "cluster|slot-stats" => return Ok(self.page_of_sizes(&server, &request.commands[0][3..])),
             "function|list" => Vec::new(),
-            _ if last == "PREVIEW" => fields["preview"].replace('_', " ").split('|').map(bulk).collect(),
             _ => panic!("{request:?} changes the group, so it is no question"),
         }))
     }
 
     /// The slots share the data equally, apart from one such as `large:7=5000`. A page has 5,000 slots.
-    fn page_of_sizes(&self, server: &str, words: &[String]) -> Result<Value, Failure> {
+    fn page_of_sizes(&self, server: &str, words: &[String]) -> Value {
         let fields = &self.machines[server];
-        if fields.contains_key("earlier-release") {
-            return Err(
-                Refusal::new("cluster|slot-stats", b"ERR unknown subcommand or wrong number of arguments").into()
-            );
-        }
-
         let number = |text: &str| text.parse::<i64>().unwrap();
         let [first, last, _, cursor] = [0, 1, 2, 3].map(|at| number(&words[at]));
         let large = fields.get("large").map(|pair| pair.split_once('=').unwrap());
@@ -290,7 +275,7 @@ impl Shop {
             sizes.extend([Value::Int(slot), Value::Int(bytes)]);
         }
         let next = if end == last { 0 } else { end + 1 };
-        Ok(Value::Array(vec![Value::Bulk(next.to_string().into()), Value::Array(sizes)]))
+        Value::Array(vec![Value::Bulk(next.to_string().into()), Value::Array(sizes)])
     }
 
     /// Makes a decision, after the servers have accepted the commands with these names.

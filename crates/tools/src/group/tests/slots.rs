@@ -163,7 +163,6 @@ fn each_job_is_bounded_by_slots_and_by_bytes() {
         (" || ", "done 0-1023 of 8192"),
         // Each slot has 1 MiB.
         ("all used_memory_dataset:17179869184 || ", "done 0-127 of 8192"),
-        ("all earlier-release used_memory_dataset:17179869184 || ", "done 0-127 of 8192"),
         ("db1 large:7=200000000 || ", "done 0-6 of 8192"),
         ("db1 slots:8000-16383 || db1 slots:0-7999", "done 8000-8191 of 192"),
         ("db1 slots:8192-16383 || db1 slots:0-8191", "done nothing"),
