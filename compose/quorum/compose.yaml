@@ -10,7 +10,7 @@ x-voter: &voter
     timeout: 3s
     start_period: 5m
 
-# No voter may wait for another one's health: the group needs all three before any of them is ready.
+# No voter may wait for another one's health: none is ready before all three run and the first has received QUORUM FOUND.
 services:
   voter-1:
     <<: *voter

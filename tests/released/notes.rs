@@ -21,7 +21,7 @@ fn record() {
     let mut group = Voters(vec![ours(&[&options[..], &["--primary-port", &free_port().to_string()]].concat())]);
     group.add(&options);
     group.add(&options);
-    group.settle(3);
+    group.found();
 
     let server = &group.0[0];
     group.wait(|| snapshot(server).contains("cursors small"));

@@ -31,7 +31,7 @@ fn record() {
         let own = ["--primary-port", &port, "--primary-port-receipts", "yes", "--appendonly", "yes"];
         ours(&Voters::options(&[&own, role].concat()))
     }));
-    group.settle(3);
+    group.found();
 
     let mut session = Client::tcp(ports[1]).unwrap();
     for request in REQUESTS {

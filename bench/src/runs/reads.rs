@@ -244,10 +244,10 @@ pub fn run(plan: &Plan, only: &[Row]) -> Result<()> {
     for row in if only.is_empty() { clap::ValueEnum::value_variants() } else { only } {
         match row {
             Row::Plain => compare_loads(plan, &GET, "asynchronous replicas", &[])?,
-            Row::Quorum => compare_loads(plan, &GET, "commit quorum", &["--quorum-voters", "3"])?,
+            Row::Quorum => compare_loads(plan, &GET, "commit quorum", &super::quorum::VOTERS)?,
             Row::Costly => {
                 for read in &COSTLY {
-                    compare_loads(plan, read, "commit quorum", &["--quorum-voters", "3"])?;
+                    compare_loads(plan, read, "commit quorum", &super::quorum::VOTERS)?;
                 }
             }
             Row::Cache => compare_caches(plan)?,

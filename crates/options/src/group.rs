@@ -210,7 +210,6 @@ impl Config {
         for (option, value) in [
             ("group-name", name.get()),
             ("quorum-voters", &voters),
-            ("quorum-bootstrap", "no"),
             ("quorum-failover-after", "1000"),
             ("appendonly", "yes"),
             ("appendfsync", "always"),

@@ -713,7 +713,7 @@ options! {
     quorum_voters: Voters = Voters(0), "quorum-voters", Live, Works(Quorum), hook Voters, marks [Own];
     /// Whether a primary that starts with `quorum-voters` and no group founds one by itself. With `no` only `QUORUM FOUND` does, so servers
     /// that have lost their data never found a second group.
-    quorum_bootstrap: bool = true, "quorum-bootstrap", Live, Works(Quorum), marks [Own];
+    quorum_bootstrap: bool = false, "quorum-bootstrap", Live, Works(Quorum), marks [Own];
     /// The commit quorum that the server belongs to, which `CONFIG REWRITE` records. A server that starts with it and without data founds
     /// no group, and joins no other.
     quorum_group: QuorumGroup = QuorumGroup(None), "quorum-group", Fixed, Works(Quorum), marks [Own];

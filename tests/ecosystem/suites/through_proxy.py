@@ -31,6 +31,8 @@ def start_group(program, scratch, way):
     common += ["--repl-diskless-sync-delay", "0", "--group-name", "shop", "--primary-port-receipts", "yes"]
     # A busy machine must cause no failover.
     common += ["--quorum-voters", "3", "--quorum-failover-after", "60000", "--quorum-timeout", "60000"]
+    # The servers start empty for each run, and nothing else would found their group.
+    common += ["--quorum-bootstrap", "yes"]
     # Some tests change the default user, which must cut off neither the replicas nor the proxy.
     common += ["--user", "replication", "on", ">secret", "+@all", "--masteruser", "replication", "--masterauth", "secret"]
     common += ["--user", "app", "on", ">secret", "+@connection"]

@@ -4,6 +4,7 @@ use super::tools::{check, cli};
 use super::traffic::{KeyWriter, ListWriters};
 use crate::support::faulty_disk::FaultyDisk;
 use crate::support::groups::nodes::{KEYS, Nodes, expect, flat, ok, reshard, run, view, wait_for};
+use crate::support::groups::voters::found;
 use crate::support::groups::voting_shards::{OPTIONS, members, shards, wait_for_voters};
 use crate::support::{Client, PATIENCE, Product, have, holds_within, wait_until};
 
@@ -11,6 +12,7 @@ use crate::support::{Client, PATIENCE, Product, have, holds_within, wait_until};
 pub fn one_shard(more: &[&str]) -> Nodes {
     let nodes = Nodes::apart(3, Product::Ours, &[&OPTIONS, more].concat());
     ok(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 16383");
+    found(&nodes[0]);
     for replica in [1, 2] {
         ok(&nodes[replica], &format!("CLUSTER MEET 127.0.0.1 {}", nodes[0].port));
         wait_for(&nodes[replica], &format!("CLUSTER REPLICATE {}", nodes.ids[0]), "OK");
@@ -214,7 +216,10 @@ fn the_stock_tool_creates_grows_and_shrinks_a_cluster_of_quorums_under_load() {
     let mut nodes = Nodes::apart(9, Product::Ours, &OPTIONS);
     let addresses: Vec<String> = (0..9).map(|at| nodes.address(at)).collect();
     cli(Product::Ours, &format!("--cluster create {} --cluster-replicas 2 --cluster-yes", addresses.join(" ")));
-    (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
+    for primary in 0..3 {
+        found(&nodes[primary]);
+        wait_for_voters(&nodes, primary);
+    }
     let load = ListWriters::start(&nodes);
     let new = [(); 3].map(|()| nodes.add(&[]));
     for at in new {
@@ -228,6 +233,7 @@ fn the_stock_tool_creates_grows_and_shrinks_a_cluster_of_quorums_under_load() {
         (0..at).for_each(|old| wait_for(&nodes[old], "CLUSTER NODES", &nodes.ids[at]));
         (0..at).for_each(|old| wait_for(&nodes[at], "CLUSTER NODES", &nodes.ids[old]));
     }
+    found(&nodes[new[0]]);
     wait_for_voters(&nodes, new[0]);
     for (from, to) in [(0, new[0]), (new[0], 0)] {
         let route = format!("--cluster-from {} --cluster-to {}", nodes.ids[from], nodes.ids[to]);

@@ -3,6 +3,7 @@
 use super::quorum::{fail_over, one_shard};
 use super::verdict::{OUTSIDE, advice, verdict_at};
 use crate::support::groups::nodes::{KEYS, Nodes, expect, node, ok, run, start, wait_for};
+use crate::support::groups::voters::found;
 use crate::support::groups::voting_shards::{OPTIONS, wait_for_voters};
 use crate::support::monitoring::get;
 use crate::support::{PATIENCE, Product, Server, free_port, wait_until};
@@ -133,6 +134,7 @@ fn a_group_that_restarts_in_cluster_mode_and_meets_a_cluster_keeps_its_keys() {
     for replica in &group[1..] {
         replica.follow(&group[0]);
     }
+    found(&group[0]);
     for key in KEYS {
         wait_for(&group[0], &format!("SET {key} v"), "OK");
     }

@@ -2,6 +2,7 @@
 
 use super::quorum::fail_over;
 use crate::support::groups::nodes::{Nodes, expect, ok, run, wait_for};
+use crate::support::groups::voters::found;
 use crate::support::groups::voting_shards::wait_for_voters;
 use crate::support::{BUS_OFFSET, Folder, PATIENCE, Product, Server, holds_within, program};
 use serde_json::Value as Json;
@@ -33,6 +34,7 @@ fn shard(options: [String; 3]) -> Nodes {
         add(&mut nodes, &own);
     }
 
+    found(&nodes[0]);
     wait_for_voters(&nodes, 0);
     nodes.set("cluster-manual-failover-timeout", "60000");
     nodes.settle();

@@ -93,7 +93,7 @@ pub fn voters(hosts: [usize; 3], failover_after_ms: &str) -> Voters {
     let options = Voters::options(&["--quorum-failover-after", failover_after_ms]);
     let group =
         Voters(start_following(3, |number, role| start(Product::Ours, hosts[number], &[&options, role].concat())));
-    group.settle(3);
+    group.found();
     group
 }
 

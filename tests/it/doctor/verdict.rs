@@ -74,7 +74,7 @@ const HEALTHY: &str = "shop is healthy, and survives the loss of 1 machine.";
 #[test]
 fn the_tools_and_the_page_agree_while_a_group_loses_its_voters() {
     let mut shop = Examined::start(&[]);
-    shop.group.settle(3);
+    shop.group.found();
     shop.expect(HEALTHY, &[], 0);
 
     let set_priority = |shop: &Examined, priority| {
@@ -104,7 +104,7 @@ fn a_missing_right_and_a_forgotten_founding_get_their_own_cures() {
     std::fs::write(&file, "s3cret-of-copier").unwrap();
     let user = "--user copier on >s3cret-of-copier +ping +info +psync +replconf +replicaof --masteruser copier";
     let mut options: Vec<&str> = user.split(' ').collect();
-    options.extend(["--masterauth", "", "--masterauth-file", &file, "--quorum-bootstrap", "no"]);
+    options.extend(["--masterauth", "", "--masterauth-file", &file]);
     let shop = Examined::start(&options);
     let misleads = |cures: &str| ["FORCE", "recover", "Start"].iter().any(|word| cures.contains(word));
 
@@ -125,7 +125,7 @@ fn a_missing_right_and_a_forgotten_founding_get_their_own_cures() {
 #[test]
 fn the_table_marks_spares_and_is_the_same_from_any_member() {
     let mut shop = Examined::start(&[]);
-    shop.group.settle(3);
+    shop.group.found();
     let primary = shop.group.0[0].port.to_string();
     let join = |host, votes| -> Server {
         let options = ["--group-name", "shop", "--replica-votes", votes, "--replicaof", "127.0.0.1", &primary];
@@ -163,7 +163,7 @@ fn a_host_in_the_style_of_redis_cli_is_not_answered_with_the_status_of_health() 
 #[test]
 fn the_tools_and_the_page_say_when_the_loss_of_a_zone_would_stop_the_group() {
     let shop = Examined::start(&["--availability-zone", "east"]);
-    shop.group.settle(3);
+    shop.group.found();
     shop.group.0[1].ok(&["CONFIG", "SET", "availability-zone", "west"]);
     let headline = "shop is degraded: the loss of one zone would stop it. It still survives the loss of 1 machine.";
     assert!(shop.expect(headline, &["zone-critical"], 1).contains("--zones"));

@@ -3,6 +3,7 @@
 use super::*;
 use crate::support::Client;
 use crate::support::client::{bulk, text};
+use crate::support::groups::voters::found;
 use resp::Value;
 
 fn has_reply(client: &Client) -> bool {
@@ -265,6 +266,7 @@ fn in_a_quorum_only_members_get_a_write_that_the_primary_has_not_synced() {
     let Some(stranger) = crate::support::redis(&[]) else { return };
     let (disk, primary) = on_faulty_disk(&VOTER);
     let members = [replica_of(&primary, &VOTER), replica_of(&primary, &VOTER)];
+    found(&primary);
     wait_until(PATIENCE, || primary.number("quorum_voters_up") == 3 && primary.text(&["SET", "first", "1"]) == "OK");
     stranger.follow(&primary);
     stranger.wait_for_offset_of(&primary);

@@ -98,8 +98,7 @@ fn a_group_goes_to_five_and_back_without_its_primary() {
 fn what_would_end_the_majority_or_lose_data_is_refused() {
     let mut shop = Shop::founded(3, PLAIN);
     let [first, second, third] = [0, 1, 2].map(|machine| shop.host(machine));
-    let (loaded, other_group) =
-        (ours(&["--quorum-voters", "3", "--quorum-bootstrap", "no"]), ours(&["--group-name", "mail"]));
+    let (loaded, other_group) = (ours(&["--quorum-voters", "3"]), ours(&["--group-name", "mail"]));
     let refuse = |shop: &Shop, words: &[&str], cause: &str| {
         shop.run(&[&["group"], words, &["--timeout", "1"]].concat()).expect(1, &[cause]);
     };
@@ -259,7 +258,7 @@ fn recover_prefers_the_machine_with_data_when_the_others_are_back_empty() {
 
 #[test]
 fn a_commit_quorum_that_init_did_not_make_is_operated_through_any_member() {
-    let options = "--quorum-voters 3 --quorum-bootstrap no --quorum-timeout 20000 --appendonly yes --requirepass pw --masterauth pw";
+    let options = "--quorum-voters 3 --quorum-timeout 20000 --appendonly yes --requirepass pw --masterauth pw";
     let options: Vec<&str> = options.split(' ').collect();
     let mut servers: Vec<Server> = (0..4).map(|_| ours(&options)).collect();
     let hosts: Vec<String> = servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();

@@ -3,6 +3,7 @@
 use super::exchange;
 use crate::support::certificates::Certificates;
 use crate::support::groups::nodes::Nodes;
+use crate::support::groups::voters::found;
 use crate::support::monitoring::{get, get_with, monitored};
 use crate::support::sentinel::{Group, NAME, Sentinel};
 use crate::support::{PATIENCE, Product, Server, free_port, have, holds_within, redis, wait_until};
@@ -242,6 +243,7 @@ fn voters_are_asked_over_tls_and_the_data_needs_a_certificate() {
         first_port.get_or_insert(tls_port);
         servers.push(monitored(&options.iter().map(String::as_str).collect::<Vec<_>>()));
     }
+    found(&servers[0].0);
     let fetch = |words: &[String]| {
         let url = format!("https://127.0.0.1:{}/topology", servers[2].1);
         String::from_utf8(Command::new("curl").args(["-sk", "-m20", &url]).args(words).output().unwrap().stdout)

@@ -36,7 +36,7 @@ fn members(further: &[&[&str]], reach: impl FnOnce(&Voters) -> u16) -> (Voters, 
         group.0.push(server);
         match reach.take() {
             Some(reach) => primary = reach(&group).to_string(),
-            None if group.0.len() == 3 => _ = group.settle(3),
+            None if group.0.len() == 3 => group.found(),
             None => group.0.last().unwrap().wait_for_link(),
         }
     }

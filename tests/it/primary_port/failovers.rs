@@ -75,7 +75,7 @@ pub(super) fn voters_with(reads: &str, more: &[&str]) -> (Voters, [u16; 3]) {
         let own = ["--primary-port", &ones[number].to_string(), "--quorum-reads", reads];
         ours(&Voters::options(&[&own, more, role].concat()))
     }));
-    voters.settle(3);
+    voters.found();
     (voters, ones)
 }
 

@@ -84,6 +84,9 @@ fn a_read_sees_every_write_that_was_acknowledged_before_it_also_in_a_chain_and_a
         let mut nodes = local_group(2, options);
         nodes.push(Node::replica_of(&nodes[2], &LOCAL));
         let mut writer = nodes[0].client();
+        if !options.is_empty() {
+            assert!(writer.text(&["QUORUM", "FOUND"]).starts_with("OK"));
+        }
         wait_until(PATIENCE, || writer.text(&["SET", "n", "0"]) == "OK");
         for replica in [&nodes[1], &nodes[3]] {
             let mut session = replica.session();

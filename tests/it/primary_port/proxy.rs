@@ -137,7 +137,7 @@ fn group_at(ports: [u16; 3], more: &[&str], of_primary: &[&str]) -> Voters {
         server.restart();
         server
     }));
-    group.settle(3);
+    group.found();
     group
 }
 

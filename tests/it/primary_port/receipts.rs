@@ -47,7 +47,7 @@ impl Crash {
         });
 
         let group = Voters(servers);
-        group.settle(3);
+        group.found();
         Self { group, ports, network, is_holding }
     }
 

@@ -120,7 +120,7 @@ impl Named {
             server.restart();
             named.group.0.push(server);
         }
-        named.group.settle(3);
+        named.group.found();
         named.wait_until_survival_is("1");
         named
     }
@@ -205,7 +205,7 @@ fn a_stranger_at_the_primary_s_address_gets_no_session_of_primary_port() {
         let (mut group, one) = (Voters(vec![ours(&Voters::options(&[]))]), free_port());
         group.add(&["--primary-port", &one.to_string(), "--primary-port-timeout", "500"]);
         group.add(&[]);
-        group.settle(3);
+        group.found();
         Client::tcp(one).unwrap().ok(&["SET", "before", "1"]);
         group.0[0].kill();
         let mut stranger = Server::prepare(product, &[]);

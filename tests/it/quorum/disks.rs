@@ -1,7 +1,7 @@
 //! What the group promises while an append-only file lacks its base, or cannot be written (rules 4 and 18).
 
 use crate::support::client::text;
-use crate::support::groups::voters::{Voters, state};
+use crate::support::groups::voters::{Voters, found, state};
 use crate::support::kept_copies::open_first_copy;
 use crate::support::{Product, Server, holds_within, ours};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -28,6 +28,7 @@ fn under_always_the_first_acknowledged_write_survives_a_kill_of_all() {
     (0..20).for_each(|number| group.0[0].ok(&["SET", &format!("key:{number}"), "v"]));
     group.0[0].shutdown(&[]);
     group.0[0].restart_with(&Voters::options(&ALWAYS));
+    found(&group.0[0]);
     (0..2).for_each(|_| group.add(&slow));
     group.wait(|| group.0[0].text(&["SET", "k", "v"]) == "OK");
     group.0.iter_mut().for_each(Server::kill);

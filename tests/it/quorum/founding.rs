@@ -14,26 +14,68 @@ fn assert_founds_nothing(group: &Voters) {
 }
 
 #[test]
-fn without_quorum_bootstrap_only_the_command_founds_a_group() {
-    let options = ["--quorum-bootstrap", "no"];
-    let mut group = Voters(vec![ours(&Voters::options(&options))]);
-    (0..2).for_each(|_| group.add(&options));
+fn only_the_command_founds_a_group_and_the_waiting_server_logs_it() {
+    let mut group = Voters(vec![ours(&Voters::options(&[]))]);
+    (0..2).for_each(|_| group.add(&[]));
     assert_founds_nothing(&group);
-    group.0[0].expect_log("QUORUM FOUND");
+    group.0[0].expect_log("For a new group, send it QUORUM FOUND");
     for server in [&group.0[1], &ours(&[])] {
         assert!(server.text(&["QUORUM", "FOUND"]).contains("only a primary with quorum-voters"));
     }
     group.0[0].ok(&["QUORUM", "FOUND"]);
     group.settle(3);
     assert!(group.0[0].text(&["QUORUM", "FOUND"]).contains("belongs to a commit quorum already"));
-    // The command held for one founding.
+}
+
+#[test]
+fn three_servers_that_have_lost_their_disks_found_no_second_group() {
+    let mut group = Voters::start(&["--appendonly", "yes"]);
+    group.0[0].ok(&["SET", "k", "v"]);
+
     for server in &mut group.0 {
         server.kill();
-        fs::remove_file(voter_file(server)).unwrap();
-        _ = fs::remove_file(server.folder.file("dump.rdb"));
+        fs::remove_dir_all(server.folder.path()).unwrap();
+        fs::create_dir(server.folder.path()).unwrap();
     }
-    group.0.iter_mut().for_each(Server::restart);
+    for server in &mut group.0 {
+        server.restart();
+    }
+
     assert_founds_nothing(&group);
+    assert!(group.0[0].text(&["GET", "k"]).starts_with("MASTERDOWN"));
+    group.0[0].expect_log("send it QUORUM FOUND");
+}
+
+/// The files are those of servers that have founded their group by themselves, when that was the default.
+#[test]
+fn a_group_that_has_founded_itself_restarts_without_the_option_and_without_a_command() {
+    for is_rewritten in [false, true] {
+        let folder = Folder::new();
+        let file = folder.file("redis.conf");
+        let options = ["--appendonly", "yes", "--quorum-failover-after", "1000"];
+        let text = "quorum-voters 3\nquorum-timeout 60000\nappendonly yes\nquorum-bootstrap yes\n";
+        fs::write(&file, text).unwrap();
+        let mut group = Voters(vec![Server::start(Product::Ours, &[&file])]);
+        (0..2).for_each(|_| group.add(&options));
+        group.settle(3);
+        group.0[0].ok(&["SET", "k", "v"]);
+        let name = group.0[0].info("quorum_group");
+        if is_rewritten {
+            group.0[0].ok(&["CONFIG", "REWRITE"]);
+            assert!(fs::read_to_string(&file).unwrap().contains(&name));
+        }
+
+        for server in &mut group.0 {
+            server.kill();
+        }
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace("quorum-bootstrap yes", "")).unwrap();
+        for server in &mut group.0 {
+            server.restart();
+        }
+
+        let primary = &group.0[group.settle(3)];
+        assert_eq!([primary.info("quorum_group"), primary.text(&["GET", "k"])], [&name, "v"]);
+    }
 }
 
 #[test]
@@ -43,7 +85,7 @@ fn a_rewritten_configuration_remembers_its_group_until_the_group_ends() {
     fs::write(&file, "quorum-voters 3\nsave \"\"\n").unwrap();
     let mut group = Voters(vec![Server::start(Product::Ours, &[&file])]);
     (0..2).for_each(|_| group.add(&[]));
-    group.settle(3);
+    group.found();
     let name = group.0[0].info("quorum_group");
     for server in &group.0 {
         assert_eq!(texts(&server.call(&["CONFIG", "GET", "quorum-group"])), ["quorum-group", &name]);

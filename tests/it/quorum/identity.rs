@@ -1,6 +1,6 @@
 //! What a restart keeps (rule 3).
 
-use crate::support::groups::voters::{Voters, voter_file};
+use crate::support::groups::voters::{Voters, found, voter_file};
 use crate::support::system::System;
 use crate::support::{PATIENCE, Product, Server};
 use std::fs;
@@ -78,6 +78,7 @@ fn all_voters_are_killed_and_resume_from_append_only_files_one_of_which_is_torn(
 #[test]
 fn every_voter_has_its_file_by_the_first_acknowledged_write() {
     let mut group = Voters(vec![Server::start(Product::Ours, &Voters::options(&[]))]);
+    found(&group.0[0]);
     group.add(&[]);
     group.add(&[]);
     let (mut client, deadline) = (group.0[0].client(), Instant::now() + PATIENCE);

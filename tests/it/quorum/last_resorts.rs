@@ -112,7 +112,7 @@ fn the_only_survivor_says_what_it_lacks_serves_alone_and_grows_back() {
 
 #[test]
 fn quorum_found_names_the_missing_rights_and_they_can_be_granted_first() {
-    let options = ["--quorum-bootstrap", "no", "--replicate-acl", "yes", "--masteruser", "voter", "--masterauth", "pw"];
+    let options = ["--replicate-acl", "yes", "--masteruser", "voter", "--masterauth", "pw"];
     let mut group = Voters(vec![ours(&Voters::options(&options))]);
     group.0[0].ok(&["ACL", "SETUSER", "voter", "on", ">pw", "+psync", "+replconf", "+ping"]);
     assert!(group.0[0].text(&["SET", "k", "v"]).starts_with("MASTERDOWN"));

@@ -80,6 +80,7 @@ fn group_behind(link: &Arc<Link>) -> (Voters, Vec<Proxy>) {
         group.0.push(server);
     }
 
+    group.found();
     assert_eq!(group.settle(3), 0);
     for server in &group.0 {
         server.ok(&["CONFIG", "SET", "quorum-failover-after", "1000"]);

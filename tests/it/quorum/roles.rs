@@ -24,7 +24,7 @@ fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is
     let port = group.0[0].port.to_string();
     let (third, third_admin) = monitored(&["--replicaof", "127.0.0.1", &port, "--availability-zone", "c"]);
     group.0.push(third);
-    group.settle(3);
+    group.found();
     group.wait(|| get(admin, "/readyz").0 == 200 && get(third_admin, "/readyz").0 == 200);
     group.wait(|| get(admin, "/primary").0 == 200 && get(third_admin, "/replica").0 == 200);
     group.wait(|| get(admin, "/metrics").1.contains("\nrekindle_quorum_voters_up 3\n"));

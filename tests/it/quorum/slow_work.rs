@@ -36,7 +36,7 @@ fn a_write_that_takes_long_to_cross_the_link_commits() {
     for _ in 0..2 {
         group.0.push(Server::start(Product::Ours, &Voters::options(&["--replicaof", "127.0.0.1", &port])));
     }
-    group.settle(3);
+    group.found();
     arm(&group);
     let len = 2 * BYTES_PER_S * FAILOVER_AFTER_MS / 1000;
     group.0[0].ok(&["SET", "big", &"x".repeat(len)]);

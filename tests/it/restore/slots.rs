@@ -6,6 +6,7 @@ use super::{Backup, LIBRARY, Run, populate, run, uri};
 use crate::support::client::texts;
 use crate::support::groups::nodes::{KEYS, Nodes, node, ok, wait_for};
 use crate::support::groups::shop::{Running, Shop};
+use crate::support::groups::voters::found;
 use crate::support::groups::voting_shards::{members, shards, wait_for_voters};
 use crate::support::{Folder, PATIENCE, Product, Server, free_port, ours, peer_products, program, wait_until};
 use base::slots::slot_of;
@@ -169,6 +170,7 @@ fn one_shard_does_not_pass_for_the_backup_of_a_whole_group() {
         voter
     });
     ok(&voters[0], "CLUSTER ADDSLOTSRANGE 0 99");
+    found(&voters[0]);
     for replica in &voters[1..] {
         ok(replica, &format!("CLUSTER MEET 127.0.0.1 {} {}", voters[0].port, buses[0]));
         wait_for(replica, &format!("CLUSTER REPLICATE {}", voters[0].text(&["CLUSTER", "MYID"])), "OK");
@@ -213,6 +215,7 @@ fn a_shard_that_has_lost_all_disks_returns_from_the_archive_and_the_others_keep_
     for at in [3, 6] {
         wait_for(&nodes[at], &format!("CLUSTER REPLICATE {}", nodes.ids[0]), "OK");
     }
+    found(&nodes[0]);
     wait_for_voters(&nodes, 0);
     wait_for(&nodes[0], "CLUSTER ADDSLOTSRANGE 0 5460", "OK");
     nodes.settle();

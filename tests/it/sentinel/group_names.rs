@@ -82,7 +82,7 @@ fn primary_port_relays_no_write_to_another_group() {
 fn a_quorum_does_not_claim_an_empty_server_of_another_group() {
     let mut group = Voters::start(&SHOP);
     group.0[2].kill();
-    let waits = ["--quorum-voters", "3", "--quorum-bootstrap", "no"];
+    let waits = ["--quorum-voters", "3"];
     let stranger = start_at(group.0[2].port, &[&MAIL[..], &waits].concat());
     stranger.expect_log("its group-name is 'shop', not 'mail'");
     group.0[0].ok(&["SET", "k", "v"]);

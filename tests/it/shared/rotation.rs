@@ -150,7 +150,8 @@ fn a_rotation_in_a_quorum_gives_no_error_through_primary_port_and_a_failover_fol
     let mut voters = Voters(start_following(3, |number, role| {
         member(&[&options[..], &["--primary-port", &ports[number].to_string()], role].concat())
     }));
-    let primary = &voters.0[voters.settle(3)];
+    voters.found();
+    let primary = &voters.0[0];
     let load = count_up(ports.into());
     let before = syncs(primary);
 

@@ -3,6 +3,7 @@
 use crate::support::admission::admit;
 use crate::support::client::text;
 use crate::support::groups::replicas::start_following;
+use crate::support::groups::voters::found;
 use crate::support::sentinel::{NAME, Sentinel};
 use crate::support::{PATIENCE, Product, Server, free_port, holds_within, ours, wait_until};
 
@@ -53,6 +54,9 @@ impl Group {
 
         admit(if layout == Layout::Sentinels { 6 } else { 3 });
         let servers = start_following(3, |number, role| ours(&with_role(&options[number], role)));
+        if layout == Layout::Quorum {
+            found(&servers[0]);
+        }
         let mut group = Self { servers, extra_ports, primary: 0, options, sentinels: Vec::new(), handovers: 0 };
         group.settle();
         if layout == Layout::Sentinels {

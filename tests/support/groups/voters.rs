@@ -12,8 +12,15 @@ impl Voters {
     pub fn start(options: &[&str]) -> Self {
         let options = Self::options(options);
         let group = Self(start_following(3, |_, role| ours(&[&options, role].concat())));
-        group.settle(3);
+        group.found();
         group
+    }
+
+    /// Has the first server found a group of three, and waits for that.
+    #[track_caller]
+    pub fn found(&self) {
+        found(&self.0[0]);
+        self.settle(3);
     }
 
     pub fn options<'a>(more: &[&'a str]) -> Vec<&'a str> {
@@ -72,6 +79,13 @@ impl Voters {
             server.thaw();
         }
     }
+}
+
+/// Lets a primary found a group as soon as it has its replicas.
+#[track_caller]
+pub fn found(primary: &Server) {
+    let reply = primary.text(&["QUORUM", "FOUND"]);
+    assert!(reply.starts_with("OK"), "{reply}");
 }
 
 /// `quorum_state`, on a new connection: a primary that steps down closes its clients.

@@ -2,6 +2,7 @@
 
 use crate::support::Product;
 use crate::support::groups::nodes::{Nodes, wait_for};
+use crate::support::groups::voters::found;
 
 pub const OPTIONS: [&str; 6] = ["--quorum-voters", "3", "--repl-diskless-sync-delay", "0", "--quorum-timeout", "60000"];
 
@@ -19,7 +20,10 @@ pub fn wait_for_voters(nodes: &Nodes, primary: usize) {
 /// Three shards of three voters.
 pub fn shards(more: &[&str]) -> Nodes {
     let nodes = Nodes::form(Product::Ours, &[0, 1, 2, 0, 1, 2], &[&OPTIONS, more].concat());
-    (0..3).for_each(|primary| wait_for_voters(&nodes, primary));
+    for primary in 0..3 {
+        found(&nodes[primary]);
+        wait_for_voters(&nodes, primary);
+    }
     nodes.set("cluster-manual-failover-timeout", "60000");
     nodes
 }

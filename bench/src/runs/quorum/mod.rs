@@ -30,7 +30,8 @@ pub enum Row {
     Failover,
 }
 
-const VOTERS: [&str; 2] = ["--quorum-voters", "3"];
+/// The options of a voter. Its data is thrown away after the run, so the group may found itself.
+pub const VOTERS: [&str; 4] = ["--quorum-voters", "3", "--quorum-bootstrap", "yes"];
 
 /// Measures these rows, or all, and prints them.
 pub fn run(plan: &Plan, only: &[Row]) -> Result<Vec<Figure>> {

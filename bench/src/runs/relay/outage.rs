@@ -84,7 +84,8 @@ fn settle(group: &Group) -> Result<()> {
 /// A group whose first server is the primary, and the `primary-port` of each server.
 fn start_group(product: &Product, has_sentinels: bool) -> Result<(Group, [u16; 3])> {
     let after = DETECTION_MS.to_string();
-    let options = if has_sentinels { &[][..] } else { &["--quorum-voters", "3", "--quorum-failover-after", &after] };
+    let of_voter = [&crate::runs::quorum::VOTERS[..], &["--quorum-failover-after", &after]].concat();
+    let options = if has_sentinels { &[][..] } else { &of_voter };
     let (primary, first) = start(product, options)?;
     let (port, port_text) = (primary.port, primary.port.to_string());
     let replica = || start(product, &[options, &["--replicaof", "127.0.0.1", &port_text]].concat());

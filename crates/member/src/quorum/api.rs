@@ -53,7 +53,7 @@ impl Default for Settings {
             is_timer_implied: false,
             priority,
             return_after_ms: 0,
-            bootstraps: true,
+            bootstraps: false,
             may_keep_copy: true,
             is_exact: true,
             is_converted: false,

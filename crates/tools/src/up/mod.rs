@@ -279,7 +279,11 @@ fn run_all(
     let relays = options.quorum.then(|| Relays::start(VOTERS, &[options.port])).transpose()?;
     nodes::prepare(options, planned, base)?;
     let certificates = if options.tls { Some(Certificates::in_folder(base)?) } else { None };
+    let is_new_quorum = options.quorum && !nodes::has_voter_file(planned, base);
     nodes::start_all(planned, base, scratch, certificates.as_ref(), nodes)?;
+    if is_new_quorum {
+        nodes[0].endpoint().call(&[b"QUORUM", b"FOUND"])?;
+    }
     let archiver =
         options.archive.then(|| Archiver::start(options.port, base, scratch, certificates.as_ref())).transpose()?;
     let (orders, operator) = archiver

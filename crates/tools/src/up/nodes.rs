@@ -217,6 +217,12 @@ pub fn start_all(
     Ok(())
 }
 
+/// Whether an earlier run has left a voter file, and so has founded a commit quorum.
+pub fn has_voter_file(planned: &[(Service, u16)], base: &Path) -> bool {
+    let mut files = planned.iter().flat_map(|(_, port)| fs::read_dir(base.join(port.to_string()))).flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|extension| extension == "voter"))
+}
+
 fn configuration(options: &Options, service: Service, port: u16, folder: &Path) -> String {
     let quoted = |path: &Path| {
         let mut text = Vec::new();

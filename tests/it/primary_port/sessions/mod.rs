@@ -45,7 +45,7 @@ impl Guarded {
         }
 
         let group = Voters(servers.into());
-        group.settle(3);
+        group.found();
         Self { group, ports, firewall }
     }
 

@@ -80,7 +80,7 @@ pub fn explain_wait(role_state: &RoleState, cx: &mut Context) {
     cx.notice(if role_state.size > 0 && role_state.local.addresses.has_seeds() {
         "Commit quorum: this server serves no data until it has found its group on the other machines. For a new group, run `rekindle group found`"
     } else if role_state.size > 0 && !cx.settings.quorum.bootstraps {
-        "Commit quorum: this server serves no data until it has joined a group, or QUORUM FOUND has made it found one"
+        "Commit quorum: this server serves no data until it has joined a group. For a new group, send it QUORUM FOUND"
     } else if role_state.size > 0 {
         "Commit quorum: this server serves no data until it has founded a group or has joined one"
     } else {

@@ -82,6 +82,9 @@ pub fn create(options: &Options, addresses: &[String]) -> Result {
     }
     confirm("Can I set the above configuration?", options.manager.has_agreed)?;
 
+    for &primary in &plan.primaries {
+        quorum::found(&mut group.nodes[primary])?;
+    }
     for (number, at) in plan.primaries.iter().enumerate() {
         let (first, last) = share(number, plan.primaries.len()).into_inner();
         group.nodes[*at].link.run(&format!("CLUSTER ADDSLOTSRANGE {first} {last}"))?;

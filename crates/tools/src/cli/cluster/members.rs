@@ -29,6 +29,7 @@ pub fn add_node(options: &Options, address: &Address, entry: &Address) -> Result
     // A replica gets the functions from its primary.
     if primary.is_none() {
         copy_functions(&mut group.nodes[0], &mut node)?;
+        quorum::found(&mut node)?;
     }
     println!(">>> Send CLUSTER MEET to node {address} to make it join the cluster.");
     node.link.run(&group.nodes[0].meeting(options.prefer)?)?;

@@ -29,6 +29,14 @@ pub fn require_replicas(primary: &mut Node, replicas: usize) -> Result {
     Ok(())
 }
 
+/// Lets a new, empty primary found its commit quorum as soon as it has its replicas.
+pub fn found(primary: &mut Node) -> Result {
+    if info(primary)?.get("quorum_state") == "founding" {
+        primary.link.run("QUORUM FOUND")?;
+    }
+    Ok(())
+}
+
 /// A line for each primary with slots that cannot commit.
 fn outages(group: &mut Group) -> Result<Vec<String>> {
     let mut lines = Vec::new();
@@ -37,7 +45,7 @@ fn outages(group: &mut Group) -> Result<Vec<String>> {
         match info.get("quorum_state") {
             "" | "off" | "leading" | "closing" => {}
             "founding" => {
-                lines.push(format!("[ERR] Node {address} waits for the replicas that its commit quorum needs. If it has lost its data, and only one replica has not, send that one REPLICAOF NO ONE FORCE."))
+                lines.push(format!("[ERR] Node {address} waits for the replicas that its commit quorum needs. If the shard is new, the node also needs QUORUM FOUND. If it has lost its data, and only one replica has not, send that one REPLICAOF NO ONE FORCE."))
             }
             state => {
                 lines.push(format!("[ERR] Node {address} does not lead a commit quorum: its quorum_state is {state}."))
