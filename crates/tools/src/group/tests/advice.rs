@@ -107,6 +107,7 @@ fn states() -> Vec<(String, u8, &'static str)> {
         ("db2 tls_server_cert_serial:1 tls_server_cert_expires_in_seconds:9".into(), 1, "certificate-expiring"),
         ("db2 tls_files_error:garbled".into(), 1, "certificate-unusable"),
         ("db2 lag:20000".into(), 1, "replica-lagging"),
+        ("db3 rekindle_version:0.11.0".into(), 2, "release-too-old"),
         // Clocks and options.
         ("db3 quorum_unfit:clock-wrong quorum_clock_offset_seconds:7200".into(), 1, "clock-wrong"),
         ("db3 quorum_clock_disputed_seconds:7200".into(), 1, "clock-wrong"),

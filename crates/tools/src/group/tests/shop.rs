@@ -22,7 +22,7 @@ use resp::Value;
 use std::collections::BTreeMap;
 
 const MEMBER: &str = "rekindle_version:1.0 group_name:shop quorum_group:g quorum_epoch:1 quorum_voters:3 quorum_voters_wanted:3 \
-    quorum_is_voter:1 quorum_has_data:1 quorum_can_stand:1 master_repl_offset:9 replicate_config:1 voters:db1,db2,db3 \
+    group_has_local_file:1 quorum_is_voter:1 quorum_has_data:1 quorum_can_stand:1 master_repl_offset:9 replicate_config:1 voters:db1,db2,db3 \
     quorum-voters:3 replica-votes:yes replica-priority:100 repl-compression:no users:admin,app follows:db1";
 
 fn expand(word: &str) -> Option<String> {
