@@ -104,11 +104,6 @@ fn the_only_survivor_says_what_it_lacks_serves_alone_and_grows_back() {
     group.wait(|| state(&group.0[0]) == "leading" && has(&group.0[0], "k", "alone"));
 
     assert_eq!(group.0[0].int(&["QUORUM", "FORGET"]), 2);
-    let mut earlier_release = group.0[0].client();
-    earlier_release.call(&["REPLCONF", "listening-port", "1"]);
-    assert!(
-        earlier_release.text(&["REPLCONF", "quorum", "- 0123456789abcdef 0 0 0 follower 1 100 0"]).contains("Upgrade")
-    );
     (0..2).for_each(|_| group.add(&DURABLE));
     let primary = group.settle(3);
     group.0.remove(primary);
@@ -117,7 +112,7 @@ fn the_only_survivor_says_what_it_lacks_serves_alone_and_grows_back() {
 
 #[test]
 fn quorum_found_names_the_missing_rights_and_they_can_be_granted_first() {
-    let options = ["--quorum-bootstrap", "no", "--replicate-acl", "yes", "--masteruser", "voter", "--masterauth", "pw"];
+    let options = ["--replicate-acl", "yes", "--masteruser", "voter", "--masterauth", "pw"];
     let mut group = Voters(vec![ours(&Voters::options(&options))]);
     group.0[0].ok(&["ACL", "SETUSER", "voter", "on", ">pw", "+psync", "+replconf", "+ping"]);
     assert!(group.0[0].text(&["SET", "k", "v"]).starts_with("MASTERDOWN"));

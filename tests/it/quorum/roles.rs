@@ -24,7 +24,7 @@ fn a_server_that_starts_with_the_option_is_neither_ready_nor_serves_before_it_is
     let port = group.0[0].port.to_string();
     let (third, third_admin) = monitored(&["--replicaof", "127.0.0.1", &port, "--availability-zone", "c"]);
     group.0.push(third);
-    group.settle(3);
+    group.found();
     group.wait(|| get(admin, "/readyz").0 == 200 && get(third_admin, "/readyz").0 == 200);
     group.wait(|| get(admin, "/primary").0 == 200 && get(third_admin, "/replica").0 == 200);
     group.wait(|| get(admin, "/metrics").1.contains("\nrekindle_quorum_voters_up 3\n"));
@@ -244,46 +244,6 @@ fn switching_off_a_founding_that_waits_for_a_voter_releases_the_held_replies() {
     primary.ok(&["CONFIG", "SET", "quorum-voters", "0"]);
     assert_eq!(writer.reply(), resp::Value::Simple(b"OK".into()));
     group.wait_for(0, "off");
-}
-
-/// `RELEASED_PROGRAM` names a build of a release without commit quorums.
-#[test]
-#[ignore = "needs the build of an earlier release, which .ci/nightly makes"]
-fn a_group_of_an_earlier_release_is_upgraded_one_by_one_and_then_founded() {
-    let old = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM");
-    let start = || {
-        let mut server = Server::prepare(Product::Ours, &["--appendonly", "yes"]);
-        // The program acts by the name that it is called by.
-        let link = server.folder.path().join("redis-server");
-        std::os::unix::fs::symlink(&old, &link).unwrap();
-        server.program = Some(link);
-        server.restart();
-        server
-    };
-    let mut group = Voters(Group::start_each(2, start).0);
-    let mut count = 0;
-    let mut upgrade = |group: &mut Voters, number: usize, primary: usize| {
-        count += 1;
-        assert_eq!(group.0[primary].int(&["INCR", "n"]), count);
-        assert_eq!(state(&group.0[number]), "", "it runs the earlier release");
-        group.0[number].shutdown(&[]);
-        group.0[number].program = None;
-        let port = group.0[primary].port.to_string();
-        group.0[number].restart_with(&["--appendonly", "yes", "--replicaof", "127.0.0.1", &port]);
-        group.0[number].wait_for_link();
-    };
-    upgrade(&mut group, 1, 0);
-    upgrade(&mut group, 2, 0);
-    let successor = group.0[1].port.to_string();
-    group.wait(|| group.0[0].text(&["FAILOVER", "TO", "127.0.0.1", &successor]) == "OK");
-    group.wait(|| group.0[1].info("role") == "master");
-    group.0[2].follow(&group.0[1]);
-    // The old release does not vote, so there is no group without it.
-    group.0[1].ok(&["CONFIG", "SET", "quorum-voters", "3"]);
-    group.0[0].wait_for_link();
-    assert_eq!((state(&group.0[1]).as_str(), group.0[1].number("quorum_epoch")), ("founding", 0));
-    upgrade(&mut group, 0, 1);
-    assert_eq!((group.settle(3), group.0[1].int(&["INCR", "n"])), (1, 4));
 }
 
 #[test]

@@ -128,7 +128,7 @@ pub fn prepare(options: &Options, planned: &[(Service, u16)], base: &Path) -> Re
             };
             match service {
                 Service::Server => {
-                    let text = with_receipts(with_local_reads(text, options, *port), options);
+                    let text = with_local_reads(text, options, *port);
                     fs::write(&file, with_setting(&text, "admin-port ", options.page_port(*port).unwrap_or(0)))
                 }
                 Service::Sentinel => fs::write(&file, text),
@@ -185,16 +185,6 @@ fn with_local_reads(file: String, options: &Options, port: u16) -> String {
     with_setting(&file, "primary-port-reads ", if own.is_some() { "local" } else { "primary" })
 }
 
-/// A voter's file with receipts and committed messages, which that of an earlier release lacks. A line of the user stays.
-fn with_receipts(mut file: String, options: &Options) -> String {
-    for setting in ["primary-port-receipts ", "quorum-commit-messages "] {
-        if options.quorum && !file.lines().any(|line| line.starts_with(setting)) {
-            file = with_setting(&file, setting, "yes");
-        }
-    }
-    file
-}
-
 /// A file in which the line that begins with `setting` has this value.
 fn with_setting(file: &str, setting: &str, value: impl std::fmt::Display) -> String {
     let others = file.lines().filter(|line| !line.starts_with(setting));
@@ -227,6 +217,12 @@ pub fn start_all(
     Ok(())
 }
 
+/// Whether an earlier run has left a voter file, and so has founded a commit quorum.
+pub fn has_voter_file(planned: &[(Service, u16)], base: &Path) -> bool {
+    let mut files = planned.iter().flat_map(|(_, port)| fs::read_dir(base.join(port.to_string()))).flatten().flatten();
+    files.any(|file| file.path().extension().is_some_and(|extension| extension == "voter"))
+}
+
 fn configuration(options: &Options, service: Service, port: u16, folder: &Path) -> String {
     let quoted = |path: &Path| {
         let mut text = Vec::new();
@@ -252,6 +248,7 @@ fn configuration(options: &Options, service: Service, port: u16, folder: &Path) 
                 // With the append-only file a killed voter keeps its vote, so that killing all three loses nothing.
                 text += &format!(
                     "quorum-voters {}\n{FAILOVER_AFTER}{}\nappendonly yes\n\
+                     primary-port-receipts yes\nquorum-commit-messages yes\n\
                      replica-announce-ip 127.0.0.1\nreplica-announce-port {}\nbind-source-addr {}\n",
                     relay::VOTERS,
                     options.down_after,
