@@ -29,6 +29,64 @@ fn group_info(shop: &Shards, machine: u16) -> String {
 }
 
 #[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_conversion_is_not_undone_once_a_second_shard_has_existed() {
+    let mut shop = Shards::founded(3, "--no-tls");
+    shop.run("group convert --yes").expect(0, &["a way back"]);
+    let old_copy = shop.read("group.conf");
+    shop.run("group add-shard db1 db2 db3").expect(0, &[]);
+    shop.run("group remove-shard 2").expect(0, &["shop has 1 shard."]);
+    assert_has_no_way_back(&mut shop, &old_copy);
+}
+
+/// The archive has no archiver, so `add-shard` waits before it moves a slot.
+#[test]
+#[ignore = "runs in .ci/nightly"]
+fn a_second_shard_rules_out_the_undo_although_it_never_had_a_slot() {
+    let mut shop = Shards::founded(3, "--no-tls --archive backups");
+    shop.run("group convert --yes").expect(0, &["a way back"]);
+    let old_copy = shop.read("group.conf");
+    let mut running = shop.spawn("group add-shard db1 db2 db3");
+    assert!(shop.await_output(&mut running, "has no archiver"), "{}", running.printed());
+    drop(running);
+    shop.run("group add-shard db1 db2 db3 --undo").expect(0, &[]);
+    assert_has_no_way_back(&mut shop, &old_copy);
+}
+
+#[test]
+#[ignore = "nightly: needs RELEASED_PROGRAM"]
+fn a_second_shard_from_the_last_release_rules_out_the_undo() {
+    let mut shop = Shards::new();
+    shop.program = std::env::var_os("RELEASED_PROGRAM").expect("RELEASED_PROGRAM").into();
+    shop.init(3, "--no-tls --shards 2").expect(0, &[]);
+    shop.found();
+
+    shop.program = crate::support::program().into();
+    restart_all(&mut shop);
+    shop.run("group remove-shard 2").expect(0, &["shop has 1 shard."]);
+    let present = shop.read("group.conf");
+    assert_has_no_way_back(&mut shop, &present);
+}
+
+fn restart_all(shop: &mut Shards) {
+    for machine in 1..=3 {
+        shop.kill_machine(machine);
+    }
+    shop.start_all();
+    shop.run_until("cli -e set k v", 0, &["OK"]);
+}
+
+/// Only the servers' files can show the second shard: the servers restart, and the admin folder gets this `group.conf`.
+fn assert_has_no_way_back(shop: &mut Shards, group_file: &str) {
+    restart_all(shop);
+    fs::write(shop.admin_file("group.conf"), group_file).unwrap();
+
+    shop.run("group convert --undo --yes").expect(1, &["cannot be undone", "rekindle migrate"]);
+    assert_eq!(shop.read("group.conf"), group_file);
+    assert!(fs::read_to_string(shop.file(1, "rekindle.conf")).unwrap().contains("group-shard 1"));
+}
+
+#[test]
 fn a_second_conversion_shares_what_the_group_has_and_a_member_with_old_files_stands_back() {
     let mut shop = Shards::founded(3, "");
     let old_files = [1, 2, 3].map(|machine| fs::read_to_string(shop.file(machine, "rekindle.conf")).unwrap());

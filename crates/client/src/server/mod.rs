@@ -77,6 +77,8 @@ pub struct Server {
     pub shard: Option<ShardNumber>,
     /// Whether its shard is joining or leaving the cluster. `None` without cluster mode, and for an earlier release.
     pub shard_intent: Option<ShardIntent>,
+    /// Whether its shard has ever had another one in its cluster.
+    pub has_met_other_shard: bool,
     /// The slots that it has granted to a shard that it cannot reach.
     pub stranded_slots: u64,
     /// The option `availability-zone`.
@@ -206,6 +208,7 @@ impl Server {
             machine: info.text("group_machine"),
             shard: info.get("group_shard").parse().ok(),
             shard_intent: ShardIntent::parse(info.get("group_shard_intent").as_bytes()),
+            has_met_other_shard: info.get("group_has_met_other_shard") == "1",
             stranded_slots: info.count("cluster_slots_stranded"),
             zone: info.text("availability_zone"),
             site: info.text("site"),

@@ -347,6 +347,11 @@ impl Cluster {
         self.cx.group.shown_intent()
     }
 
+    /// Whether this node has `group-shard`, and its cluster has ever had a second shard.
+    pub fn has_met_other_shard(&self) -> bool {
+        self.cx.group.has_met_other_shard()
+    }
+
     /// The reply of `CLUSTER GETSLOTMIGRATIONS`.
     pub fn migrations(&self) -> Reply {
         self.moves.describe()

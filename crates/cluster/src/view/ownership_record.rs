@@ -9,7 +9,8 @@
 //!
 //! The *former* slots are written as if they migrated to the node whose ID is all zeros. An earlier release ignores a
 //! record with a new field, but skips a node that it does not know. For the same reason the shard's own intent is an
-//! empty list for a reserved ID: 39 zeros, and then 1 for joining, 2 for leaving, or 3 for left.
+//! empty list for a reserved ID: 39 zeros, and then 1 for joining, 2 for leaving, or 3 for left. The
+//! reserved ID that ends in 4 says that the shard has had a second one beside it.
 
 use crate::formats::sets::{difference, insert_range, union};
 use crate::formats::wire::NodeId;
@@ -29,6 +30,8 @@ const SHARD_INTENTS: [(ShardIntent, &str); 3] = [
     (ShardIntent::Leaving, ">0000000000000000000000000000000000000002="),
     (ShardIntent::Left, ">0000000000000000000000000000000000000003="),
 ];
+/// The field of [`SlotOwnership::has_met_other_shard`].
+const MET_OTHER_SHARD: &str = ">0000000000000000000000000000000000000004=";
 
 /// The slots of a shard and their moves, as its commit quorum records them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +47,8 @@ pub struct SlotOwnership {
     pub copied: BTreeSet<u16>,
     /// Whether the shard is joining or leaving the cluster.
     pub shard_intent: ShardIntent,
+    /// Whether a shard with `group-shard` has ever had another shard in its cluster. It is never cleared.
+    pub has_met_other_shard: bool,
     /// The slots that the shard has once owned or begun to import, and that are neither in `slots` nor open.
     former: Box<SlotSet>,
 }
@@ -116,6 +121,7 @@ impl SlotOwnership {
             intents: BTreeMap::new(),
             copied: BTreeSet::new(),
             shard_intent: ShardIntent::Staying,
+            has_met_other_shard: false,
             former: Box::default(),
         }
     }
@@ -173,6 +179,7 @@ impl SlotOwnership {
             intents: BTreeMap::new(),
             copied: BTreeSet::new(),
             shard_intent: ShardIntent::Staying,
+            has_met_other_shard: false,
             former: Box::default(),
         };
         for field in fields {
@@ -181,6 +188,11 @@ impl SlotOwnership {
                     return None;
                 }
                 ownership.shard_intent = *intent;
+                continue;
+            }
+
+            if field == MET_OTHER_SHARD {
+                ownership.has_met_other_shard = true;
                 continue;
             }
 
@@ -251,6 +263,9 @@ impl fmt::Display for SlotOwnership {
         }
         if let Some((_, field)) = SHARD_INTENTS.iter().find(|(intent, _)| *intent == self.shard_intent) {
             write!(f, "/{field}")?;
+        }
+        if self.has_met_other_shard {
+            write!(f, "/{MET_OTHER_SHARD}")?;
         }
         self.intents.iter().try_for_each(|(name, intent)| {
             write!(f, "/{}:{name}:{}=", intent.step.word(), intent.shard)?;

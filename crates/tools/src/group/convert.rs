@@ -50,7 +50,7 @@ pub struct Options {
     /// Convert although proxies are connected. Their clients lose all service, since a proxy serves no shards.
     #[arg(long, conflicts_with = "undo")]
     ignore_proxies: bool,
-    /// Make the only shard a group without shards again.
+    /// Make the only shard a group without shards again. That is possible only before the first add-shard.
     #[arg(long)]
     undo: bool,
     #[command(flatten)]
@@ -123,11 +123,17 @@ fn convert(
     remote.await_health(before)?;
 
     say(format_args!("{} is converted, and its servers are shard 1.", file.name));
-    if file.shards.len() == 1 {
+    if has_way_back(file, before) {
         say("Once each application uses a cluster client: rekindle group add-shard HOST HOST HOST\n\
              Until then there is a way back: rekindle group convert --undo");
     }
     Ok(())
+}
+
+/// Whether the group has never had a second shard. The servers record that, so an old admin folder cannot hide it.
+fn has_way_back(file: &GroupFile, group: &Picture) -> bool {
+    let has_met_other_shard = group.members().any(|member| member.server.has_met_other_shard);
+    file.shards.len() == 1 && !has_other_shards(group) && !has_met_other_shard
 }
 
 fn undo(
@@ -137,7 +143,7 @@ fn undo(
     before: &Picture,
     options: &Options,
 ) -> Result<(), Error> {
-    if file.shards.len() > 1 || has_other_shards(before) {
+    if !has_way_back(file, before) {
         return Err(ShardError::NoWayBack.into());
     }
     if before.topology().is_cluster() && !options.yes {

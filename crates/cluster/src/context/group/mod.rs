@@ -150,6 +150,11 @@ impl Group {
         self.term().map_or(self.shard_intent(), Term::shown_intent)
     }
 
+    /// Whether the last ownership record says that the cluster has ever had a second shard.
+    pub fn has_met_other_shard(&self) -> bool {
+        self.last_ownership().is_some_and(|ownership| ownership.has_met_other_shard)
+    }
+
     /// Whether the shard is on its way out, and so must not get a slot.
     pub fn refuses_slots(&self) -> bool {
         self.shard_intent().is_departing() && !breaks(Mutant::LeavingShardTakesSlots)

@@ -182,6 +182,7 @@ impl Term {
         let mut ownership = SlotOwnership::of(&cx.view, self.epoch());
         ownership.intents = self.ownership.intents.clone();
         ownership.shard_intent = self.ownership.shard_intent;
+        ownership.has_met_other_shard = self.ownership.has_met_other_shard || knows_other_shard(cx);
         ownership.copied = self.copies.listed();
         ownership.remember(&union(&self.ownership.ever_held(), cx.view.moving()));
         ownership
@@ -353,6 +354,25 @@ impl Term {
             cx.wake_at(self.hands_over_at);
         }
     }
+}
+
+/// Whether the cluster of a node with `group-shard` has a second shard.
+///
+/// A server that joins this shard is first a primary of its own, without slots or replicas. During a conversion, the
+/// listed servers can even follow each other under another shard ID. Neither is a second shard.
+fn knows_other_shard(cx: &Context) -> bool {
+    let listed = &cx.settings.shard_servers;
+    let is_listed = |node: &Node| {
+        let endpoint = node.endpoint();
+        let has_host =
+            |host: &str| endpoint.hostname == host || endpoint.host.is_some_and(|own| own.to_string() == host);
+        listed.iter().any(|(host, port)| [endpoint.tcp_port, endpoint.tls_port].contains(port) && has_host(host))
+    };
+    let is_in_other_shard = |node: &Node| {
+        let is_in_use = node.primary().is_some() || node.is_voter();
+        is_in_use && cx.view.head_of(node).shard != cx.view.myself().shard && !is_listed(node)
+    };
+    !listed.is_empty() && cx.view.peers().any(is_in_other_shard)
 }
 
 fn warn_of_frozen_slot(cx: &mut Context, slot: u16) {

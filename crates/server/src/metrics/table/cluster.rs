@@ -35,6 +35,7 @@ pub(super) fn cluster(Source { services, .. }: Source, out: &mut Snapshot) {
         "_" => counters.received.iter().sum::<u64>(),
             Gauge "redis_cluster_messages_received_total": "Packets received on the cluster bus.";
         "group_shard_intent" => core.shard_intent().name();
+        "group_has_met_other_shard" => core.has_met_other_shard();
         "cluster_slots_stranded" => core.stranded_slots(),
             Gauge "rekindle_cluster_slots_stranded": "Slots that this primary has granted to a shard that it cannot reach.";
         "cluster_bus_refused_packets" => counters.refused,

@@ -137,7 +137,10 @@ pub enum ShardError {
         server = name(.0)
     )]
     NotFromInit(Address),
-    #[error("the group has further shards. First remove each with rekindle group remove-shard N. Nothing was changed")]
+    #[error(
+        "the group has further shards, or has had one, so its conversion cannot be undone. Found a new group without \
+         shards, and copy the data into it with rekindle migrate. Nothing was changed"
+    )]
     NoWayBack,
 }
 
