@@ -374,6 +374,9 @@ mod tests {
         assert_eq!(*ownership.former, (100..=199).chain(9000..=16383).collect());
         let ownership = released(include_bytes!("../../../../tests/fixtures/released/804a7926/deed.rdb"));
         assert_eq!((ownership.shard_intent, *ownership.slots), (ShardIntent::Leaving, (8192..=16383).collect()));
+        assert!(!ownership.has_met_other_shard);
+        let ownership = released(include_bytes!("../../../../tests/fixtures/released/807efc9b/deed.rdb"));
+        assert!(ownership.has_met_other_shard);
     }
 
     #[test]
