@@ -1,6 +1,6 @@
 //! The temporary snapshots that a crash leaves behind. Each can be as large as the data, so a start removes them.
 //!
-//! Servers may share a folder. One of ours locks its temporary file, which also holds between containers. Redis and earlier releases do not,
+//! Servers may share a folder. One of ours locks its temporary file, which also holds between containers. Redis does not,
 //! so a file also stays while the process in its name has it open.
 
 use crate::disk::RealDisk;

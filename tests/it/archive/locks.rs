@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 
 const DAY: Duration = Duration::from_secs(86_400);
 const GOOGLE: Lock = Lock { age: DAY, status: 403, code: "RetentionPolicyNotMet" };
-pub const R2: Lock = Lock { age: DAY, status: 409, code: "ObjectLockedByBucketPolicy" };
+const R2: Lock = Lock { age: DAY, status: 409, code: "ObjectLockedByBucketPolicy" };
 
-pub fn locked_bucket(lock: Lock) -> Bucket {
+fn locked_bucket(lock: Lock) -> Bucket {
     let bucket = Bucket::start();
     bucket.set_lock(Some(lock));
     bucket
@@ -29,7 +29,7 @@ fn archive_of(bucket: &Bucket, server: &Server, options: &[&str]) -> Archive {
 }
 
 #[track_caller]
-pub fn write_until(server: &Server, condition: impl Fn() -> bool) {
+fn write_until(server: &Server, condition: impl Fn() -> bool) {
     wait_until(3 * PATIENCE, || {
         std::thread::sleep(Duration::from_millis(100));
         server.int(&["RPUSH", "list", "x"]);
@@ -38,7 +38,7 @@ pub fn write_until(server: &Server, condition: impl Fn() -> bool) {
 }
 
 /// Whether some note names the server's present history.
-pub fn has_note_of(bucket: &Bucket, server: &Server) -> bool {
+fn has_note_of(bucket: &Bucket, server: &Server) -> bool {
     let anchor = format!("anchor {}", server.info("master_replid"));
     bucket.objects().values().any(|bytes| String::from_utf8_lossy(bytes).contains(&anchor))
 }
@@ -170,7 +170,7 @@ fn a_copy_with_the_originals_address_is_refused_by_the_renewals_in_a_locked_buck
 }
 
 /// Runs `original` on a server, and then `second` on a copy that seems to have the same address.
-pub fn assert_copy_is_refused(bucket: &Bucket, mut original: Archive, mut second: Archive) {
+fn assert_copy_is_refused(bucket: &Bucket, mut original: Archive, mut second: Archive) {
     let mut server = ours(&["--group-name", "shop"]);
     original.start(&address(&server), &["--merge-every", "1s"]);
     original.expect_log("Following");

@@ -3,7 +3,7 @@
 //! ```text
 //!   doubt:<1 if the end may be lost, or 0>:<epoch>:<offset> <CRC-32C of that word>
 //! ```
-//! Epoch and offset are those of the last mark of files that were set aside, or 0. Redis and earlier releases ignore the file.
+//! Epoch and offset are those of the last mark of files that were set aside, or 0. Redis ignores the file.
 
 use crate::format::record::crc32c;
 use std::fmt;

@@ -93,9 +93,6 @@ pub enum Name {
 }
 
 /// The name of an archiver's note.
-///
-/// Earlier releases read the sixteen digits as one random number. So they find every note, and take each renewal that
-/// has a new name for the note of a further run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NoteName {
     /// The random number of the archiver's run.

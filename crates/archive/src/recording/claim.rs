@@ -64,7 +64,6 @@ impl Claim {
             let has_own_lock = evidence.lock.is_some() && note.lock == evidence.lock;
             note.until_ms > self.began_ms.max(note.written_ms) && !has_own_lock
         };
-        // An earlier release renews its note too rarely to be watched.
         let Some(renewal_ms) = self.first.of_owner().filter(may_run).filter_map(|note| note.renewal_ms).max() else {
             return Ruling::Granted;
         };
@@ -119,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_note_that_has_stopped_or_expired_or_is_of_an_earlier_release_needs_no_wait() {
+    fn a_note_that_has_stopped_or_expired_or_states_no_renewal_needs_no_wait() {
         for note in [
             Note { written_ms: 9000, ..running() },
             Note { until_ms: 150, ..running() },

@@ -47,7 +47,7 @@ pub struct Note {
     pub lock: Option<u64>,
     /// The run IDs of the group's servers when they last answered.
     pub servers: Vec<String>,
-    /// The longest time between two renewals of the note, in milliseconds. Earlier releases do not say.
+    /// The longest time between two renewals of the note, in milliseconds. An old note may lack it.
     pub renewal_ms: Option<i64>,
     /// The source, as the operator gave it.
     pub source: String,

@@ -75,7 +75,7 @@ impl Start<'_> {
         let own = self.owners().find(|note| note.source == self.source_text());
         let note = own.or(self.owners().next());
         let mut identity = note.map(|note| Identity::parse(&note.group)).unwrap_or_default();
-        // An earlier release wrote no note, and a full store may have refused the last one.
+        // An old archive may have no note, and a full store may have refused the last one.
         for id in self.catalog.ids_since(note.map_or(0, |note| note.owner_since_ms)) {
             identity.add_history(id.as_str());
         }

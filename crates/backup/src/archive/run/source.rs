@@ -308,7 +308,7 @@ impl Source {
         }
     }
 
-    /// Redis, Valkey and earlier releases count an archiver as a replica, so there it follows a replica if one is in step.
+    /// Redis and Valkey count an archiver as a replica, so there it follows a replica if one is in step.
     fn servers(&self, primary: &Node, present: Option<&Servers>) -> Servers {
         let is_in_step = |node: &&Node| node.info().history().is_fed_by(primary.info().history());
         let replicas = self
