@@ -1,7 +1,7 @@
 //! Archives that released builds wrote.
 
 use super::{FIXTURES, assert_holds, fixtures, run_file};
-use crate::support::archive::disaster::{Disaster, KEYS, assert_warns};
+use crate::support::archive::disaster::{KEYS, assert_is_kept, assert_warns};
 use crate::support::archive::{Archive, join_an_earlier_save};
 use crate::support::groups::nodes::{Nodes, ok};
 use crate::support::lookups::address;
@@ -79,6 +79,7 @@ fn archives_that_have_stayed_with_an_abandoned_site_restore_it_with_a_warning() 
         let moment = log.lines().find(|line| line.contains("discarded")).unwrap().split(' ').next().unwrap();
         assert_eq!(archive.keys_among(&KEYS, &["--to", moment]), ["shared", "cut-off", "discarded"]);
         assert_warns(&archive, moment);
+        assert_is_kept(&archive, &[]);
         assert_eq!(archive.keys_among(&KEYS, &[]), ["shared", "real"]);
     }
 }
@@ -91,20 +92,6 @@ fn archives_from_a_locked_bucket_restore_whole_and_show_one_archiver() {
         assert!(!said.contains("different histories at once"), "{said}");
         assert_eq!(archive.restored(&[]).int(&["EXISTS", "in-base", "in-stream"]), 2);
     }
-}
-
-/// Only a release whose archiver stays with the old site can record this.
-#[test]
-#[ignore = "writes the fixtures of a release"]
-fn record_the_abandoned_archive_of_a_release() {
-    let into = Path::new(FIXTURES).join(std::env::var("RELEASE").expect("RELEASE names the folder"));
-    let mut archive = Archive::new();
-    archive.dest = into.join("archive-abandoned").display().to_string();
-    let disaster = Disaster::strike(&mut archive);
-    archive.wait_for_key("discarded");
-    disaster.repair_the_link();
-    crate::support::wait_until(2 * crate::support::PATIENCE, || archive.objects("base").len() > 1);
-    archive.stop();
 }
 
 /// Records an archive of a server that has a name, and the RDB file of that server.

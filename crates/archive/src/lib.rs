@@ -16,7 +16,7 @@
 //! | `mutants.rs` | the planted faults |
 //! | `format/` | names, objects, cuts, skipped time, the ends of commands in a stream, the trait [`Store`], and the errors |
 //! | `catalog/` | what a listing shows: routes, holes, the moments on offer, the ends of chains |
-//! | `restore/` | the plan of a restore, the reading of its objects, and the reasons for a warning |
+//! | `restore/` | the plan of a restore, the reading of its objects, and the chains that end without a continuation |
 //! | `upkeep/` | merges, retention, and the notes by which archivers tell each other what to keep |
 //! | `recording/` | [`Archiver`]: the stream, cuts, the spool, time, and whose archive it is |
 //! | `fuzz.rs` | the fuzz target |
@@ -45,7 +45,7 @@ pub use recording::settings::{Settings, ShardId};
 pub use recording::spool::{Action, FileId, recover};
 pub use recording::tenure::Tenure;
 pub use repl::ReplicationId;
-pub use restore::{abandoned, lost_shard};
+pub use restore::endings;
 pub use upkeep::note;
 
 /// A restore to a moment contains every write that is at least this much older than that moment.

@@ -67,8 +67,8 @@ pub enum Mutant {
     OtherShardsRunOn,
     /// A base that is dated in the future leads to no earlier moment.
     FutureBaseHidesMoments,
-    /// Data that a later history lacks is restored without a warning.
-    AbandonedIsSilent,
+    /// A chain that ends without a continuation is not listed if the restore takes its data.
+    EndingIsUnlisted,
     /// A cut with an older sample replaces the cut in force.
     OlderCutReplaces,
     /// The base of a server's copy counts as the successor of a lost chain.
@@ -128,7 +128,7 @@ impl Mutant {
         Self::EndedChainExpires,
         Self::OtherShardsRunOn,
         Self::FutureBaseHidesMoments,
-        Self::AbandonedIsSilent,
+        Self::EndingIsUnlisted,
     ];
 }
 

@@ -130,7 +130,7 @@ fn after_a_full_sync_the_new_base_is_the_latest_data_and_the_old_chain_keeps_the
     assert_same(&archive.restored(&[]), &server);
     let plan = archive.ok("restore", &["--dry-run"]);
     assert!(plan.contains(&format!("--chain {} restores that one", &old_chain[..8])), "{plan}");
-    assert!(!archive.ok("restore", &["--dry-run", "--chain", &old_chain]).contains("does not continue"));
+    assert!(archive.ok("restore", &["--dry-run", "--chain", &old_chain]).contains("This data is from that chain"));
     assert_eq!(archive.restored(&["--chain", &old_chain]).int(&["EXISTS", "saved", "lost"]), 2);
 }
 

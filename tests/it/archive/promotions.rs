@@ -19,9 +19,7 @@ fn the_archiver_follows_a_promoted_site_and_a_restore_warns_of_the_abandoned_one
     archive.stop();
     assert_eq!(archive.keys_among(&KEYS, &["--to", &moment]), ["shared", "real"]);
     assert_eq!(archive.keys_among(&KEYS, &[]), ["shared", "real"]);
-    for kept in [moment, time(disaster.shared_ms)] {
-        assert_is_kept(&archive, &["--to", &kept]);
-    }
+    assert_is_kept(&archive, &["--to", &moment]);
     assert_warns(&archive, &time(disaster.cut_off_ms));
 
     // SOURCE is in the old site, which still leads its epoch.

@@ -5,9 +5,7 @@ use crate::support::groups::shop::{Outcome, Running};
 use crate::support::waiting::SILENCE_LIMIT;
 use crate::support::{Folder, PATIENCE, holds_within};
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs;
-use std::path::{Path, PathBuf};
 
 /// Starts the archiver from a copy of its folder that no command updates.
 fn archiver(shop: &Shards) -> Running {
@@ -138,76 +136,6 @@ fn the_archive_outlasts_the_way_back_and_restarts_of_the_archiver() {
     shop.run("archive verify").expect(0, &["no damage"]);
 }
 
-/// The objects of an archive in a folder, in the order in which they were stored.
-fn objects(archive: &str) -> Vec<PathBuf> {
-    let folders = ["base", "stream", "cuts"].map(|kind| fs::read_dir(Path::new(archive).join(kind)).unwrap());
-    let mut objects: Vec<PathBuf> = folders.into_iter().flatten().map(|entry| entry.unwrap().path()).collect();
-    // A name begins with a time, which orders the files of one tick.
-    objects.sort_by_cached_key(|path| {
-        (path.metadata().unwrap().modified().unwrap(), path.file_name().map(OsString::from))
-    });
-    objects
-}
-
-#[test]
-#[ignore = "runs in .ci/nightly"]
-fn a_restore_has_all_keys_or_warns_wherever_the_archiver_stops_after_the_way_back() {
-    const WARNING: &str = "may lack the keys of removed shards";
-
-    let store = Folder::new();
-    let archive = store.file("archive");
-    let mut shop = Shards::founded(3, &format!("--archive {archive}"));
-    let mut running = archiver(&shop);
-    write(&mut shop, "first");
-    shop.run("group convert --yes").expect(0, &[]);
-    shop.run("group add-shard db1 db2 db3").expect(0, &[]);
-    write(&mut shop, "split");
-    await_keys(&mut shop, &running, 4);
-
-    running.signal("KILL");
-    running.finish();
-    let earlier = objects(&archive);
-
-    // No slot moves without an archiver, so another one stands in. The first one's archive gets nothing from it.
-    fs::rename(&archive, store.file("aside")).unwrap();
-    fs::create_dir(&archive).unwrap();
-    let folder = shop.folder.file("shop/archiver");
-    let other = Running::start(shop.command("archive run --spool other").env("REKINDLE_GROUP", folder), &shop.folder);
-    shop.run("group remove-shard 2").expect(0, &[]);
-    shop.run("group convert --undo --yes").expect(0, &[]);
-    drop(other);
-    fs::remove_dir_all(&archive).unwrap();
-    fs::rename(store.file("aside"), &archive).unwrap();
-
-    running = archiver(&shop);
-    write(&mut shop, "group");
-    await_keys(&mut shop, &running, 6);
-    running.signal("KILL");
-    running.finish();
-    let latest = |shop: &mut Shards| {
-        let folder = Folder::new();
-        shop.run(&format!("restore --without-shared --into {}", folder.file("restored")))
-    };
-    let printed = latest(&mut shop).expect(0, &[" 6 keys"]).printed;
-    assert!(!printed.contains(WARNING), "{printed}");
-
-    // An archiver that had stopped sooner would have left all but the newest objects.
-    let mut warnings = 0;
-    for object in objects(&archive).iter().rev().filter(|object| !earlier.contains(object)) {
-        fs::remove_file(object).unwrap();
-        let mut outcome = latest(&mut shop);
-        if let Some((_, advice)) = outcome.printed.split_once(WARNING) {
-            let moment = advice.split_once("--to ").unwrap().1.split(' ').next().unwrap();
-            outcome = restore(&mut shop, moment);
-            warnings += 1;
-        }
-
-        let printed = outcome.expect(0, &[]).printed;
-        assert!((4..=6).any(|keys| printed.contains(&format!(" {keys} keys"))), "{printed}");
-    }
-    assert!(warnings > 0);
-}
-
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
@@ -248,7 +176,7 @@ fn a_lost_shard_is_restored_and_archived_again_on_nine_machines() {
     let (_, advice) = plan.split_once(CURE).unwrap().0.rsplit_once(". ").unwrap();
     shop.run(&format!("restore --into-group {advice}")).expect(0, &["Restored 2 keys"]);
     let other = shop.run("restore --into-group --slots 15000-16000 --replace --dry-run").printed;
-    assert!(other.contains("the base of") && !other.contains("does not continue"), "{other}");
+    assert!(other.contains("the base of") && !other.contains("This data is from that chain"), "{other}");
 
     write(&mut shop, "second");
     await_keys(&mut shop, &running, 5);

@@ -89,15 +89,17 @@ fn the_servers_of_a_removed_shard_send_each_application_on_or_close_it() {
 
 #[test]
 #[ignore = "runs in .ci/nightly"]
-fn a_restore_warns_of_no_loss_after_shards_have_come_and_gone() {
+fn a_restore_has_all_keys_and_lists_each_shard_that_has_come_and_gone() {
     let mut shop = Shards::founded(3, "--no-tls --archive backups");
     let _archiver = shop.archiver();
     let add = "group add-shard db1 db2 db3";
 
+    let mut removed = 0;
     for (round, line) in
         ["group convert --yes", add, "group remove-shard 2", add, add, "group remove-shard 2"].iter().enumerate()
     {
         shop.run(line).expect(0, &[]);
+        removed += usize::from(line.contains("remove-shard"));
         shop.run(&format!("cli set a{round} written")).expect(0, &["OK"]);
 
         let restored = format!("Restored {} key", round + 1);
@@ -105,9 +107,10 @@ fn a_restore_warns_of_no_loss_after_shards_have_come_and_gone() {
         wait_until(PATIENCE, || {
             _ = std::fs::remove_dir_all(shop.folder.file("restored"));
             printed = shop.run("restore backups --into restored --without-shared").printed;
-            printed.contains(&restored)
+            // A new shard is listed too until a cut gives it a slot.
+            printed.contains(&restored) && printed.matches("without a continuation").count() == removed
         });
-        assert!(!printed.contains("does not continue"), "after {line}: {printed}");
+        assert!(!printed.contains("This data is from that chain"), "after {line}: {printed}");
     }
 }
 

@@ -12,9 +12,8 @@ pub const KEYS: [&str; 4] = ["shared", "cut-off", "discarded", "real"];
 
 pub struct Disaster {
     pub shop: Shop,
-    link: LongLink,
-    /// A moment with the key `shared` that both sites have, and one with `cut-off`.
-    pub shared_ms: i64,
+    _link: LongLink,
+    /// A moment of the old site with the key `cut-off`.
     pub cut_off_ms: i64,
 }
 
@@ -40,29 +39,22 @@ impl Disaster {
         });
         set_key(&shop, 3, "real");
         set_key(&shop, 0, "discarded");
-        Self { shop, link, shared_ms, cut_off_ms }
-    }
-
-    pub fn repair_the_link(&self) {
-        self.link.state.is_cut.store(false, Relaxed);
+        Self { shop, _link: link, cut_off_ms }
     }
 }
 
-/// Checks that a moment of the old site is restored with a warning, which leads to the data that both sites had.
+const FROM_ENDED_CHAIN: &str = "without a continuation. This data is from that chain";
+
+/// Checks that a moment of the old site is restored with a warning.
+#[track_caller]
 pub fn assert_warns(archive: &Archive, moment: &str) {
     let plan = archive.ok("restore", &["--to", moment, "--dry-run"]);
-    assert!(plan.contains("Warning: this data is from an abandoned history"), "{plan}");
-    let fork = plan.split("--before ").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
-    assert_eq!(archive.keys_among(&KEYS, &["--before", fork]), ["shared"]);
-    assert_is_kept(archive, &["--before", fork]);
+    assert!(plan.contains(FROM_ENDED_CHAIN), "{plan}");
 }
 
-/// Checks that no warning calls the data of a restore abandoned, or says that it may be.
+/// Checks that a restore lists the old site's chain, and takes no data from it.
 #[track_caller]
 pub fn assert_is_kept(archive: &Archive, moment: &[&str]) {
     let plan = archive.ok("restore", &[moment, &["--dry-run"]].concat());
-
-    // This warning is about the old site's chain. It is right, and appears if that chain has ended before the new base.
-    let about_the_data = plan.replace("a recovery has abandoned that chain", "");
-    assert!(!about_the_data.contains("abandoned"), "{plan}");
+    assert!(plan.contains("without a continuation") && !plan.contains(FROM_ENDED_CHAIN), "{plan}");
 }

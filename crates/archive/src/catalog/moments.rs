@@ -117,22 +117,6 @@ impl Catalog {
         Some(last.map_or(segment.period.first_ms, |name| name.period().last_ms))
     }
 
-    /// The newest abandoned chain, as its end position and last time. A chain is abandoned if it had ended when one of the chains of `ends`
-    /// began, and none of those chains continues it.
-    pub fn abandoned_chain(&self, ends: &[Position]) -> Option<(Position, i64)> {
-        let begun_ms = ends.iter().filter_map(|end| self.reachable_from_ms(*end)).max()?;
-        let bases = self.bases().map(|base| (base.position, base.at_ms));
-        let objects = bases.chain(self.segments().map(|segment| (segment.last(), segment.period.last_ms)));
-        let mut tips = std::collections::BTreeMap::new();
-        for (position, last_ms) in objects {
-            let tip = tips.entry(position.id.to_string()).or_insert((position, last_ms));
-            *tip = (Position { offset: position.offset.max(tip.0.offset), ..position }, last_ms.max(tip.1));
-        }
-        let is_continued = |tip: Position| ends.iter().any(|end| end.id == tip.id || self.leads(tip, *end));
-        let abandoned = tips.into_values().filter(|(tip, last_ms)| *last_ms <= begun_ms && !is_continued(*tip));
-        abandoned.max_by_key(|(_, last_ms)| *last_ms)
-    }
-
     /// Shows that a clock was wrong around this moment: a segment that has the moment, and one with later writes and an earlier time.
     /// Nothing in the archive tells which of the two has the right time.
     pub fn misdated(&self, at_ms: i64) -> Option<(&Segment, &Segment)> {

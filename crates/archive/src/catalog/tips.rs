@@ -18,6 +18,17 @@ pub struct Tip {
 impl Catalog {
     /// The ends of all chains whose data can be rebuilt.
     pub fn tips(&self) -> Vec<Tip> {
+        self.all_tips().into_iter().filter(|tip| self.reaches(tip.position, i64::MAX)).collect()
+    }
+
+    /// Whether no object with the same replication ID goes beyond a position.
+    pub(crate) fn is_furthest(&self, position: Position) -> bool {
+        let mut ends = self.entries().iter().filter_map(|entry| entry.name.end());
+        ends.all(|(end, _)| end.id != position.id || end.offset <= position.offset)
+    }
+
+    /// The ends of all chains, also of those that lack an object.
+    pub(crate) fn all_tips(&self) -> Vec<Tip> {
         let key = |position: Position| (position.id.to_string(), position.offset);
         let mut ends = BTreeMap::new();
         let mut furthest = BTreeMap::new();
@@ -45,7 +56,7 @@ impl Catalog {
                 tips.remove(&fork);
             }
         }
-        tips.into_values().filter(|tip| self.reaches(tip.position, i64::MAX)).collect()
+        tips.into_values().collect()
     }
 
     /// The other server chains that were still being written after the chain that ends at `end` had begun, each with the length of that
@@ -77,88 +88,27 @@ impl Catalog {
         ends.find(|(end, _)| end.id == id).map(|(_, scope)| scope)
     }
 
-    /// Whether an object of a shard is on the way to a position, and no base or timely segment after it shows that the
-    /// shard had become a whole server by that position.
-    pub(crate) fn was_last_seen_as_shard(&self, position: Position) -> bool {
-        self.last_objects_as_shard(position, true).next().is_some()
-    }
-
-    /// The time from which the stream up to a position may have been a shard's. `None` if an object shows a whole
-    /// server there. Without `counts_own_start`, a shard's object that begins at the position is left out.
-    fn may_be_shard_since_ms(&self, position: Position, counts_own_start: bool) -> Option<i64> {
-        let (name, scope) = self.witnesses(position, counts_own_start).next()?;
-        let (end, _) = name.end()?;
-        match scope {
-            Scope::Shard => Some(name.period().first_ms),
-            Scope::Server if self.leads(position, end) => None,
-            // The archiver may have lost all that it had of a later conversion with its spool.
-            Scope::Server => Some(name.period().last_ms),
-        }
-    }
-
-    /// Whether the archiver has kept up with a shard on the way to a position, with no proof since that the shard had
-    /// become a whole server. That archiver has made cuts, so only retention explains their absence. It deletes the
-    /// other shards with them.
-    pub(crate) fn has_kept_up_with_shard(&self, position: Position, counts_own_start: bool) -> bool {
-        let is_timely_segment = |name: Name| matches!(name, Name::Segment(segment) if segment.period.is_timely);
-        self.last_objects_as_shard(position, counts_own_start).any(is_timely_segment)
-    }
-
-    /// The objects of a shard on the way to a position, from the last one back to a base or timely segment of a whole
-    /// server.
-    fn last_objects_as_shard(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = Name> {
-        self.witnesses(position, counts_own_start).take_while(|(_, scope)| *scope == Scope::Shard).map(|(name, _)| name)
-    }
-
-    /// The objects on the way to a position that show whether the server was a shard, with the last one first.
-    fn witnesses(&self, position: Position, counts_own_start: bool) -> impl Iterator<Item = (Name, Scope)> {
-        let start = |name: Name| match name {
-            Name::Base(base) => Some((base.position, name, base.scope)),
-            // Such a segment shows a whole server up to its end. An archiver that was behind may have stored a shard's
-            // object before that.
-            Name::Segment(segment)
-                if segment.scope == Scope::Server
-                    && segment.period.is_timely
-                    && self.leads(segment.last(), position) =>
-            {
-                Some((segment.last(), name, segment.scope))
-            }
-            Name::Segment(segment) if segment.scope == Scope::Shard || segment.period.is_timely => {
-                Some((segment.first(), name, segment.scope))
-            }
-            Name::Segment(_) | Name::Cuts(_) => None,
-        };
-        let mut starts: Vec<_> = self.entries().iter().filter_map(|entry| start(entry.name)).collect();
-        if !counts_own_start {
-            starts.retain(|(start, _, scope)| *scope == Scope::Server || start.offset < position.offset);
-        }
-        starts.sort_by_key(|(start, name, _)| (start.offset, name.period().first_ms));
-
-        let on_the_way = starts.into_iter().rev().filter(move |(start, ..)| self.leads(*start, position));
-        on_the_way.map(|(_, name, scope)| (name, scope))
-    }
-
-    /// Whether a shard of another chain than that of `position` has an object within these times.
-    fn has_other_shard(&self, position: Position, first_ms: i64, last_ms: i64) -> bool {
-        let is_other = |end: Position| end.id != position.id && !self.is_one_chain(end, position);
-        self.entries().iter().any(|entry| {
-            let period = entry.name.period();
-            let is_within = period.last_ms >= first_ms && period.first_ms <= last_ms;
-            is_within && entry.name.end().is_some_and(|(end, scope)| scope == Scope::Shard && is_other(end))
-        })
-    }
-
-    /// Whether a group's data at this position may lack the keys of other shards. That is so after an undone
-    /// conversion, until the archiver has caught up: the last moves of slots may lie further on in the stream.
+    /// Whether a group's data at this position and time may be that of only one shard among several.
+    ///
+    /// An archive may hold a conversion that was undone after a second shard had existed. A late archiver has then
+    /// stored the shard's last writes as a group's. So after any object of another shard, only a base or a timely
+    /// segment of the group makes its data certain again.
     pub fn may_lack_other_shards(&self, position: Position, at_ms: i64) -> bool {
-        let since_ms = self.may_be_shard_since_ms(position, true);
-        since_ms.is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
-    }
+        let is_other_shard = |(end, scope): (Position, Scope)| {
+            scope == Scope::Shard && end.id != position.id && !self.is_one_chain(end, position)
+        };
+        let names = || self.entries().iter().rev().map(|entry| entry.name);
+        let other = names().find(|name| name.period().first_ms <= at_ms && name.end().is_some_and(is_other_shard));
+        let Some(other_ms) = other.map(|name| name.period().first_ms) else { return false };
 
-    /// The same for a group whose stream continues as a shard's at this position.
-    pub(crate) fn may_lack_other_shards_before(&self, position: Position, at_ms: i64) -> bool {
-        let since_ms = self.may_be_shard_since_ms(position, false);
-        since_ms.is_some_and(|since_ms| self.has_other_shard(position, since_ms, at_ms))
+        let shows_group = |name: Name| match name {
+            Name::Base(base) => base.scope == Scope::Server && self.leads(base.position, position),
+            Name::Segment(segment) => {
+                segment.scope == Scope::Server && segment.period.is_timely && self.leads(segment.first(), position)
+            }
+            Name::Cuts(_) => false,
+        };
+        !names().filter(|name| name.period().last_ms > other_ms).any(shows_group)
     }
 
     /// The replication IDs whose first object is from this time or later.

@@ -1,7 +1,6 @@
 //! The plan of a restore: which objects rebuild the data at a moment.
 
-pub mod abandoned;
-pub mod lost_shard;
+pub mod endings;
 mod reading;
 
 pub(crate) use reading::read_pieces;
@@ -22,7 +21,7 @@ use std::ops::ControlFlow;
 
 /// The maximum number of fruitless listings in search of vanished objects. A listing that finds a merge's output does not count.
 const LISTINGS_MAX: usize = 8;
-/// How many objects of cuts are read in search of one that is later than a misdated one.
+/// How many objects of cuts are read in a search backwards in time.
 const CUTS_TRIED_MAX: usize = 16;
 
 /// What to restore.
@@ -36,8 +35,6 @@ pub enum Goal {
     Before(Position),
     /// What was the latest data of a cluster at this time, even if no moment is offered there.
     Cut(i64),
-    /// What was the latest data of a whole server when its archived stream ended at this position.
-    End(Position),
 }
 
 /// One stream to rebuild.
@@ -173,11 +170,10 @@ impl<'a> View<'a> {
     pub fn plan(&mut self, goal: Goal, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
         loop {
             let outcome = match goal {
-                Goal::Latest => self.plan_latest(chain).and_then(|plan| self.as_repeatable(plan)),
+                Goal::Latest => self.plan_latest(chain),
                 Goal::Time(at_ms) => self.plan_time(at_ms, chain),
                 Goal::Before(position) => self.plan_before(position),
                 Goal::Cut(at_ms) => self.plan_cut(at_ms),
-                Goal::End(position) => self.plan_former_end(position),
             };
             let Err(Refusal::Fault(fault)) = &outcome else { return outcome };
             let known = self.faults.len();
@@ -255,26 +251,6 @@ impl<'a> View<'a> {
             }
         }
         if chains.len() > 1 { Err(Refusal::Ambiguous(chains)) } else { Ok(candidates.pop().map(|(name, _)| name)) }
-    }
-
-    /// A restore tells the operator a group's latest data by the write after it. If that data may lack other shards,
-    /// and a new conversion follows it, that name stands for the last cut. So the first run takes that cut too.
-    fn as_repeatable(&self, latest: Plan) -> Result<Plan, Refusal> {
-        let Some(group) = latest.parts.iter().find(|part| part.slots.is_none()) else { return Ok(latest) };
-        let end = group.route.end();
-        let is_converted_again = self
-            .catalog
-            .segments()
-            .any(|segment| segment.id == end.id && (segment.start..segment.end).contains(&end.offset));
-        if !is_converted_again || !self.catalog.may_lack_other_shards_before(end, latest.at_ms) {
-            return Ok(latest);
-        }
-
-        let cuts = self.ends(None).filter(|(_, end)| end.is_none()).map(|(name, _)| name.period());
-        match cuts.max_by_key(|period| period.last_ms) {
-            Some(period) => self.plan_latest_cut(period),
-            None => Ok(latest),
-        }
     }
 
     fn plan_latest(&self, chain: Option<ReplicationId>) -> Result<Plan, Refusal> {
@@ -478,62 +454,26 @@ impl<'a> View<'a> {
         Ok(arrivals.into_iter().min_by_key(|(at_ms, _)| *at_ms))
     }
 
-    /// Unlike [`Self::plan_before`], this never goes back to a cut, whatever the archiver has stored since.
-    fn plan_former_end(&self, end: Position) -> Result<Plan, Refusal> {
-        if let Some(outcome) = self.plan_end(end) {
-            return outcome;
-        }
-
-        // A merge has joined the last segment with later ones.
-        let (at_ms, _) = self.first_arrival(end)?.ok_or(Refusal::NoWrite(end))?;
-        self.single(end, at_ms, i64::MAX)
-    }
-
     fn plan_before(&self, write: Position) -> Result<Plan, Refusal> {
         let Some((at_ms, segment)) = self.first_arrival(write)? else {
             return self.plan_end(write).unwrap_or(Err(Refusal::NoWrite(write)));
         };
-        match segment.scope {
-            // Another archiver may have seen a conversion at this position before it got the write.
-            Scope::Server if segment.period.is_timely => return self.single(write, at_ms, i64::MAX),
-            Scope::Server => return self.plan_group_before(write, at_ms),
-            Scope::Shard => {}
+        if segment.scope == Scope::Server {
+            let is_uncertain = !segment.period.is_timely && self.catalog.may_lack_other_shards(write, at_ms);
+            return if is_uncertain { Err(Refusal::NotOffered(at_ms)) } else { self.single(write, at_ms, i64::MAX) };
         }
 
         // The first write after a conversion may precede all cuts, or all but those from before an undone conversion.
-        // But after an undone conversion, a late archiver also stores the cluster's stream as a group's.
-        let is_partial = |group: &Plan| self.catalog.may_lack_other_shards_before(write, group.at_ms);
-        let group = self.plan_end(write).filter(|group| !group.as_ref().is_ok_and(is_partial));
+        let group = self.plan_end(write);
+        if let Some(Ok(group)) = &group
+            && self.catalog.may_lack_other_shards(write, group.at_ms)
+        {
+            return Err(Refusal::NotOffered(at_ms));
+        }
         match (self.plan_cluster_before(write, at_ms), group) {
-            (Err(Refusal::NotOffered(_)), Some(group)) if !self.catalog.has_kept_up_with_shard(write, false) => group,
+            (Err(Refusal::NotOffered(_)), Some(group)) => group,
             (Ok(cluster), Some(Ok(group))) if cluster.parts.iter().all(|part| part.at_ms <= group.at_ms) => Ok(group),
             (outcome, _) => outcome,
-        }
-    }
-
-    /// Plans the data before a write that was archived as a group's.
-    ///
-    /// After an undone conversion, late segments may have writes from the time of the cluster. If that had other
-    /// shards, this chain may lack their keys, so the plan goes back to the last cut. Once retention has deleted
-    /// that cut, nothing shows whether there were other shards, and there is no plan.
-    fn plan_group_before(&self, write: Position, at_ms: i64) -> Result<Plan, Refusal> {
-        let was_shard = self.catalog.was_last_seen_as_shard(write);
-        let has_other_shard = self.catalog.may_lack_other_shards(write, at_ms);
-        if !was_shard && !has_other_shard {
-            return self.single(write, at_ms, i64::MAX);
-        }
-
-        let is_other = |end: Position| end.id != write.id && !self.catalog.is_one_chain(end, write);
-        match self.plan_cluster_before(write, at_ms) {
-            // That cut may be of a stranger's cluster.
-            Ok(plan) if !was_shard && plan.ends().into_iter().all(is_other) => Err(Refusal::NotOffered(at_ms)),
-            Ok(plan) if !has_other_shard && !plan.ends().into_iter().any(is_other) => {
-                self.single(write, at_ms, i64::MAX)
-            }
-            Err(Refusal::NotOffered(_)) if !has_other_shard && !self.catalog.has_kept_up_with_shard(write, true) => {
-                self.single(write, at_ms, i64::MAX)
-            }
-            outcome => outcome,
         }
     }
 

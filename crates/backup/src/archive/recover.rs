@@ -5,8 +5,8 @@ use super::store::Destination;
 use super::words::{count, duration, time};
 use super::{flush, warnings};
 use archive::catalog::Catalog;
+use archive::endings::endings;
 use archive::error::Fault;
-use archive::lost_shard::{LostShard, lost_shards};
 use archive::name::short;
 use archive::note::Notes;
 use archive::restore::{Goal, Refusal, View};
@@ -160,8 +160,6 @@ pub fn plan_again(
 ) -> Result<Plan, ArchiveError> {
     let goal = match pin {
         Pin::Time(at_ms) => Goal::Time(at_ms),
-        // Without `--before`, the earlier plan was that of the latest data.
-        Pin::Before(end) if choice.before.is_none() => Goal::End(end),
         Pin::Before(write) => Goal::Before(write),
         Pin::Cut(at_ms) => Goal::Cut(at_ms),
     };
@@ -189,7 +187,6 @@ fn plan_goal(
     let cluster = match goal {
         Goal::Before(write) => has_rivals.then_some(write.id),
         Goal::Latest | Goal::Time(_) | Goal::Cut(_) => chain,
-        Goal::End(_) => None,
     };
     let cluster = cluster.filter(is_shard);
     if cluster.is_some() && !has_rivals {
@@ -218,13 +215,10 @@ fn plan_goal(
         view.faults().iter().map(|fault| format!("{fault}. Other objects take its place")).collect();
     let catalog = view.catalog().without(&[]);
     warnings.extend(warnings_of(&*store, &catalog, &notes, &plan, goal, choice.is_given()));
-    // This holds for a chain that the operator has named too, since no list says which chain the group has kept.
-    warnings.extend(warnings::abandoned(&*store, &catalog, &plan));
     let (pin, gap_start_ms) = match goal {
         Goal::Latest => (pin_latest(&mut view, &whole, chain), None),
         Goal::Time(at_ms) => (Pin::Time(at_ms), None),
         Goal::Cut(at_ms) => (Pin::Cut(at_ms), None),
-        Goal::End(end) => (Pin::Before(end), None),
         Goal::Before(write) => {
             refuse_earlier_flush(&*store, &mut view, &plan, write)?;
             let has_write =
@@ -283,7 +277,7 @@ pub(super) fn warnings_of(
     if !is_chosen {
         warnings.extend(overlap(catalog, notes, plan, goal));
     }
-    warnings.extend(new_histories(store, catalog, plan));
+    warnings.extend(endings(store, catalog, plan).iter().map(|ending| warnings::ending(catalog, ending)));
     warnings.extend(warnings::unfinished_conversion(catalog, plan));
     warnings.extend(warnings::wrong_clock(catalog, plan, goal));
     warnings
@@ -303,45 +297,6 @@ pub(super) fn overlap(catalog: &Catalog, notes: &Notes, plan: &archive::restore:
     }
     (!choices.is_empty())
         .then(|| format!("archivers have stored different histories at once. Choose with {}", choices.join("; or ")))
-}
-
-/// A server that has restarted empty begins a new chain, and the operator most likely wants the one before it.
-fn new_histories(store: &dyn archive::Store, catalog: &Catalog, plan: &archive::restore::Plan) -> Vec<String> {
-    let Some((old, last_ms)) = catalog.abandoned_chain(&plan.ends()) else { return Vec::new() };
-    if catalog.last_scope(old.id) != Some(Scope::Shard) {
-        let cure =
-            format!("--chain {} restores that one, and `rekindle archive list` shows earlier ones", short(&old.id));
-        return vec![discontinued(old, last_ms, &cure)];
-    }
-
-    let cure_for_all = |last_ms: i64| match catalog.neighbours(last_ms).0 {
-        Some(at_ms) => format!("{} is the last earlier moment of the whole cluster", Pin::Time(at_ms)),
-        None => "The archive has no earlier moment of the whole cluster".to_owned(),
-    };
-    let describe = |LostShard { end, last_ms, slots, cut_ms }: &LostShard| {
-        let ranges = slots.to_argument();
-        let cure = format!(
-            "{}. --slots {ranges} {} restores the data before that loss",
-            cure_for_all(*last_ms),
-            Pin::Time(*cut_ms)
-        );
-        discontinued(*end, *last_ms, &cure)
-    };
-
-    let is_cluster = plan.parts.iter().all(|part| part.slots.is_some());
-    match lost_shards(store, catalog, plan) {
-        Ok(lost) if is_cluster => lost.iter().map(describe).collect(),
-        // Nothing shows that the chain had given its slots away.
-        Ok(_) | Err(_) => vec![discontinued(old, last_ms, &cure_for_all(last_ms))],
-    }
-}
-
-fn discontinued(end: Position, last_ms: i64, cure: &str) -> String {
-    format!(
-        "this data does not continue the chain {}, which ended at {}: a server may have lost data then, or a recovery has abandoned that chain. {cure}",
-        short(&end.id),
-        time(last_ms)
-    )
 }
 
 /// The ways in which a cluster's data is older than the operator may think.
@@ -397,7 +352,7 @@ fn explain(view: &mut View, refusal: Refusal, goal: Goal, source: &str) -> Archi
     let by_ms = match goal {
         Goal::Latest => i64::MAX,
         Goal::Time(at_ms) | Goal::Cut(at_ms) => at_ms,
-        Goal::Before(write) | Goal::End(write) => {
+        Goal::Before(write) => {
             let earlier =
                 view.catalog().segments().filter(|segment| segment.id != write.id || segment.end <= write.offset);
             let leading =
@@ -536,7 +491,7 @@ impl fmt::Display for Plan {
         let what = match self.goal {
             Goal::Latest => "the latest moment,".to_owned(),
             Goal::Time(_) | Goal::Cut(_) => "the moment".to_owned(),
-            Goal::Before(write) | Goal::End(write) => format!("the data before the write {write} at"),
+            Goal::Before(write) => format!("the data before the write {write} at"),
         };
         write!(f, "The plan restores {what} {}, and reads {}:", time(self.plan.at_ms), size(self.bytes()))?;
         for archive::restore::Part { route, slots, .. } in &self.plan.parts {

@@ -1,53 +1,46 @@
-//! Warns of a restore whose data may not be what the source had at that time: its history was abandoned, or a clock was wrong.
+//! Warns of a restore whose data may not be what the operator wants: a chain has ended, or a clock was wrong.
 
 use super::now_ms;
 use super::words::time;
-use archive::abandoned::{Successor, successor};
+use archive::Scope;
 use archive::catalog::Catalog;
-use archive::name::{Base, short};
-use archive::restore::{Goal, Plan, Snapshot};
-use archive::{Position, ReplicationId, Store};
-use std::io::Read;
+use archive::endings::Ending;
+use archive::name::short;
+use archive::restore::{Goal, Plan};
 
-/// The aux fields come first in a snapshot, and a record with the most members and former IDs is far shorter.
-const HEAD_BYTES: u64 = 256 << 10;
 /// The clocks of two machines may differ by this much without being worth a warning.
 const SKEW_MS: i64 = 60_000;
 
-/// The former replication IDs in an ancestry or in the record of a group with sites, each with the offset at which its
-/// stream was left. The grammar is in crates/member/src/quorum/formats/ancestry.rs.
-pub(crate) fn forks_in(record: &str) -> Vec<Position> {
-    let of_entry = || record.strip_prefix("quorum-ids ")?.split_once(' ');
-    let Some((_, ids)) = record.split_once("=ids:").or_else(of_entry) else { return Vec::new() };
-    let fork = |text: &str| {
-        let (offset, id) = text.split_once('/')?;
-        Some(Position { id: ReplicationId::parse(id.as_bytes())?, offset: offset.parse().ok()? })
-    };
-    ids.split(['=', ' ']).take(1).flat_map(|ids| ids.split(',').skip(1)).filter_map(fork).collect()
-}
+/// Says when a chain has ended, what that means for the restored data, and which options restore the chain.
+pub(super) fn ending(catalog: &Catalog, Ending { tip, is_restored, last_slots }: &Ending) -> String {
+    let chain = short(&tip.position.id);
+    let mut sentences = vec![format!("the chain {chain} ends at {} without a continuation", time(tip.last_ms))];
 
-/// A base that cannot be read records nothing, which leaves the warning in place.
-fn forks_of(store: &dyn Store, catalog: &Catalog, base: &Base) -> Option<Vec<Position>> {
-    let (route, mut head) = (catalog.route(base.position, base.at_ms)?, Vec::new());
-    Snapshot::open(store, &route, &|_| ()).ok()?.take(HEAD_BYTES).read_to_end(&mut head).ok()?;
-    let report = persist::check::check_rdb(&head[..], Default::default(), 0);
-    let fields = report.aux.iter().filter(|(name, _)| name == b"quorum" || name == b"quorum-ids");
-    Some(fields.flat_map(|(_, text)| forks_in(&String::from_utf8_lossy(text))).collect())
-}
+    sentences.push(if *is_restored {
+        "This data is from that chain. If another primary had taken over by the restored moment, the data has writes that were discarded, and lacks those of the new primary".to_owned()
+    } else {
+        "If its server has lost data or was replaced, this data lacks what only that chain has".to_owned()
+    });
 
-/// Says that a later history lacks the plan's data, or may lack it.
-pub(super) fn abandoned(store: &dyn Store, catalog: &Catalog, plan: &Plan) -> Option<String> {
-    let forks = |base: &Base| forks_of(store, catalog, base).unwrap_or_default();
-    let (end, Successor { id, first_ms, fork }) = successor(store, catalog, plan, &forks)?;
-    let (own, other, since) = (short(&end.id), short(&id), time(first_ms));
-    Some(match fork {
-        Some(fork) => format!(
-            "this data is from an abandoned history. The group went on without the end of the chain {own}, so the data may have writes that were discarded, and lacks those of the new primary. --before {fork} restores the last data that both had, and the new chain {other} begins at {since}"
-        ),
-        None => format!(
-            "this data may be from an abandoned history: the chain {other}, which begins at {since}, is not known to continue the chain {own}. If a failover or a promotion came before the restored moment, the data has the old primary's writes and lacks those of the new one"
-        ),
-    })
+    match tip.scope {
+        Scope::Server if *is_restored => {}
+        Scope::Server => sentences.push(format!("--chain {chain} restores that one")),
+        Scope::Shard => {
+            sentences.push(match catalog.neighbours(tip.last_ms).0 {
+                Some(at_ms) => format!("--to {} is the last earlier moment of the whole cluster", time(at_ms)),
+                None => "The archive has no earlier moment of the whole cluster".to_owned(),
+            });
+            sentences.push(match last_slots {
+                Some(last) => format!(
+                    "--slots {} --to {} restores the data before that end",
+                    last.slots.to_argument(),
+                    time(last.until_ms)
+                ),
+                None => "No readable cut near that end gives the shard a slot".to_owned(),
+            });
+        }
+    }
+    sentences.join(". ")
 }
 
 /// Says that a group's data may lack the keys that the shards of its former cluster have handed to it.
@@ -68,7 +61,7 @@ pub(super) fn unfinished_conversion(catalog: &Catalog, plan: &Plan) -> Option<St
 
 /// Says that the plan's time cannot be trusted.
 pub(super) fn wrong_clock(catalog: &Catalog, plan: &Plan, goal: Goal) -> Option<String> {
-    let is_chosen_by_time = !matches!(goal, Goal::Before(_) | Goal::End(_));
+    let is_chosen_by_time = !matches!(goal, Goal::Before(_));
     if let Some((own, other)) = catalog.misdated(plan.at_ms).filter(|_| is_chosen_by_time) {
         return Some(format!(
             "an archiver's clock was wrong, so this data may be from another time: the archive dates the offset {} at {}, and the later offset {} at {}. `rekindle archive log` shows the writes, and --before chooses one",
@@ -89,16 +82,25 @@ pub(super) fn wrong_clock(catalog: &Catalog, plan: &Plan, goal: Goal) -> Option<
 #[cfg(test)]
 mod tests {
     use super::*;
+    use archive::name::{Base, Period, Segment};
+    use archive::restore::Part;
+    use archive::store::Entry;
+    use archive::{Name, Position, ReplicationId};
 
     #[test]
-    fn the_forks_are_the_former_ids_of_a_record() {
-        let [a, b, c] = ["a", "b", "c"].map(|digit| digit.repeat(40));
-        let record = format!("quorum 0 9 1 1@h:1 deed=sites:far,far/1@h:1=ids:9/{c},250/{b},70/{a}");
-        for record in [format!("{record}=removed:2@h:2,3@h:3"), record.clone()] {
-            let forks: Vec<String> = forks_in(&record).iter().map(Position::to_string).collect();
-            assert_eq!(forks, ["bbbbbbbb:250", "aaaaaaaa:70"]);
+    fn late_data_of_a_group_gets_a_warning_if_the_archive_has_a_second_shard() {
+        let start = |digit| Position { id: ReplicationId::from_random([digit; 20]), offset: 0 };
+        let base =
+            |digit| Name::Base(Base { at_ms: 1000, scope: Scope::Shard, position: start(digit), is_timely: true });
+        let period = Period { first_ms: 9000, last_ms: 9500, is_timely: false };
+        let late = Segment { period, scope: Scope::Server, id: start(1).id, start: 0, end: 50, parent: None };
+
+        for shards in [1, 2] {
+            let names = (1..=shards).map(base).chain([Name::Segment(late)]);
+            let catalog = Catalog::new(names.map(|name| Entry { name, bytes: 1 }));
+            let route = catalog.route(late.last(), i64::MAX).unwrap();
+            let plan = Plan { at_ms: 9500, parts: vec![Part { route, slots: None, at_ms: 9500 }] };
+            assert_eq!(unfinished_conversion(&catalog, &plan).is_some(), shards == 2);
         }
-        assert_eq!(forks_in(&format!("quorum-ids 0 9/{c},250/{b},70/{a}")), forks_in(&record));
-        assert_eq!(forks_in("quorum 0 9 1 1@h:1"), []);
     }
 }

@@ -27,7 +27,6 @@ pub fn fuzz_restore(data: &[u8]) {
     if let Ok(databases) = Databases::parse(&text) {
         assert_eq!(Databases::parse(&databases.to_string()), Ok(databases));
     }
-    _ = crate::archive::warnings::forks_in(&text);
     crate::archive::fuzz_failure(&text);
     let refusal = Refusal::new("restore", data);
     assert!(!refusal.text.contains(|c: char| c.is_control() && c != '\t'));

@@ -5,8 +5,7 @@ use archive::catalog::Catalog;
 use archive::mutants::{self, Mutant};
 use archive::name::Base;
 use archive::object::Writer;
-use archive::restore::{Goal, Plan, Refusal, View};
-use archive::store::Entry;
+use archive::restore::{Goal, Refusal, View};
 use archive::upkeep::{RetentionNeeds, Upkeep};
 use archive::{Name, Now, Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
@@ -142,65 +141,6 @@ fn late_archiver(has_second_shard: bool) -> Directed {
     archiver
 }
 
-/// The plan before the write of step 31.
-fn plan_before_late_write(has_second_shard: bool) -> Plan {
-    let store = late_archiver(has_second_shard).stop(time(50));
-    View::new(&store, Catalog::load(&store).unwrap()).plan(Goal::Before(position(30)), None).unwrap()
-}
-
-#[test]
-fn a_late_write_after_an_undone_conversion_goes_back_to_the_last_cut_if_there_were_other_shards() {
-    let plan = plan_before_late_write(true);
-    assert_eq!(plan.parts.len(), 2);
-    assert!(plan.parts.iter().all(|part| part.at_ms == time(20).ms), "{plan:?}");
-
-    assert_eq!(plan_before_late_write(false).ends(), [position(30)]);
-}
-
-#[test]
-fn a_late_write_after_an_undone_conversion_is_refused_once_the_cuts_and_the_other_shard_have_expired() {
-    let store = late_archiver(true).stop(time(50));
-    let is_kept = |entry: &Entry| entry.name.end().is_some_and(|(end, _)| end.id == position(0).id);
-    let catalog = Catalog::new(Catalog::load(&store).unwrap().entries().iter().copied().filter(is_kept));
-
-    let plan = View::new(&store, catalog).plan(Goal::Before(position(30)), None);
-    assert!(matches!(plan, Err(Refusal::NotOffered(_))), "{plan:?}");
-}
-
-/// The store has another shard's base, but no object of the first one from the time of the cluster.
-#[test]
-fn a_late_write_needs_a_cut_although_the_archive_never_saw_its_server_as_a_shard() {
-    let mut archiver = Directed::new(Scope::Server);
-    archiver.add_shard(time(0), SHARD, position(0));
-    assert!(archiver.core.change_scope(time(1), Scope::Shard));
-    archiver.add_shard(time(2), ShardId(1), Position { id: ReplicationId::parse(&[b'b'; 40]).unwrap(), offset: 0 });
-    archiver.core.remove_shard(time(49), ShardId(1));
-    assert!(archiver.core.change_scope(time(49), Scope::Server));
-    archiver.core.handle_bytes(time(50), SHARD, &WRITE.repeat(50)).unwrap();
-
-    let store = archiver.stop(time(50));
-    let is_kept = |entry: &Entry| entry.name.end() != Some((position(0), Scope::Shard));
-    let mut view =
-        View::new(&store, Catalog::new(Catalog::load(&store).unwrap().entries().iter().copied().filter(is_kept)));
-
-    // This archive has no cut to go back to.
-    let plan = view.plan(Goal::Before(position(30)), None);
-    assert!(matches!(plan, Err(Refusal::NotOffered(_))), "{plan:?}");
-    assert!(view.catalog().may_lack_other_shards(position(50), time(50).ms));
-}
-
-/// The same, in an archive that has a cut.
-#[test]
-fn a_late_write_goes_back_to_a_cut_after_a_crash_has_lost_the_segments_of_its_shard() {
-    sim::kinds::must_hold("archives", 78_000_831..=78_000_831);
-}
-
-/// One archiver stores a write as a shard's. The other is late, and stores the stream up to that write as a group's.
-#[test]
-fn a_late_end_of_a_group_is_not_taken_for_the_data_before_a_conversion() {
-    sim::kinds::must_hold("archives", 61_000_122..=61_000_122);
-}
-
 #[test]
 fn the_latest_data_may_lack_other_shards_until_the_archiver_has_caught_up_with_the_group() {
     let cases = [(true, false, true), (true, true, false), (false, false, false)];
@@ -221,15 +161,9 @@ fn the_latest_data_may_lack_other_shards_until_the_archiver_has_caught_up_with_t
     }
 }
 
-/// A save from the time of the shard would have half of a move, and be stored as the group's base.
+/// The write of step 31 is a late one. Before the one of step 51, the group is converted again.
 #[test]
-fn no_save_outlasts_the_restart_of_a_conversion() {
-    sim::kinds::must_hold("archives", 77_000_632..=77_000_632);
-}
-
-/// The archiver is still late when the group is converted again, and the new cluster has no cut yet.
-#[test]
-fn the_latest_data_between_two_conversions_is_the_same_for_a_repeated_restore() {
+fn the_data_before_a_write_is_refused_if_it_may_lack_other_shards() {
     for has_second_shard in [false, true] {
         let mut archiver = late_archiver(has_second_shard);
         assert!(archiver.core.change_scope(time(51), Scope::Shard));
@@ -237,36 +171,13 @@ fn the_latest_data_between_two_conversions_is_the_same_for_a_repeated_restore() 
 
         let store = archiver.stop(time(53));
         let mut view = View::new(&store, Catalog::load(&store).unwrap());
-        let latest = view.plan(Goal::Latest, None).unwrap();
-        assert_eq!(latest.parts.len(), 1 + usize::from(has_second_shard));
-        assert_eq!(view.plan(Goal::Before(position(50)), None).unwrap().ends(), latest.ends());
+        for write in [position(30), position(50)] {
+            let plan = view.plan(Goal::Before(write), None);
+            if has_second_shard {
+                assert!(matches!(plan, Err(Refusal::NotOffered(_))), "{plan:?}");
+            } else {
+                assert_eq!(plan.unwrap().ends(), [write]);
+            }
+        }
     }
-}
-
-/// The first run has warned that its data may lack other shards. The data before the next write is the last cut.
-#[test]
-fn a_repeated_restore_takes_the_same_late_end_after_the_archiver_has_stored_more() {
-    let store = late_archiver(true).stop(time(50));
-    let first = View::new(&store, Catalog::load(&store).unwrap()).plan(Goal::Latest, None).unwrap();
-    assert_eq!(first.ends(), [position(50)]);
-
-    let mut archiver = late_archiver(true);
-    archiver.core.handle_bytes(time(51), SHARD, WRITE).unwrap();
-    let store = archiver.stop(time(51));
-    let mut view = View::new(&store, Catalog::load(&store).unwrap());
-    assert_eq!(view.plan(Goal::End(position(50)), None).unwrap().ends(), first.ends());
-    assert_eq!(view.plan(Goal::Before(position(50)), None).unwrap().parts.len(), 2);
-}
-
-/// One archiver has a group's write in a timely segment. The other has stored an empty segment of the shard before it.
-#[test]
-fn a_timely_write_of_a_group_needs_no_cut() {
-    sim::kinds::must_hold("archives", 77_001_451..=77_001_451);
-}
-
-/// One archiver is behind at the conversion, and stores an empty segment of the shard within the other's segment of the
-/// group.
-#[test]
-fn the_first_write_after_a_conversion_needs_no_cut_if_one_archiver_has_kept_up() {
-    sim::kinds::must_hold("archives", 77_002_976..=77_002_976);
 }

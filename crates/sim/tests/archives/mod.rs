@@ -4,9 +4,9 @@
 mod before;
 mod conversion;
 mod directed;
+mod endings;
 mod format;
 mod locks;
-mod lost_shards;
 mod moves;
 mod skips;
 
@@ -60,14 +60,14 @@ fn random_archives_restore_every_moment_that_they_offer() {
         "overlap",
         "promotion",
         "forced copy",
-        "abandoned",
+        "restore of an ended chain",
         "misdated run",
         "conversion",
         "undone conversion",
         "added shard",
         "removed shard",
         "reused number",
-        "restore after a removal",
+        "ended shard",
         "repeated upload",
         "refused deletion",
         "expired beside a lock",
@@ -172,12 +172,6 @@ fn worlds_that_have_found_faults_after_conversions_and_removals_hold() {
     }
 }
 
-/// The shard once gave its slots away, and has them again. It stores nothing after a conversion, and a new shard begins.
-#[test]
-fn a_shard_with_slots_is_not_expected_to_prove_that_it_was_removed() {
-    sim::kinds::must_hold("archives", 43_000_010..=43_000_010);
-}
-
 #[test]
 #[ignore = "runs in .ci/nightly"]
 fn worlds_with_a_locked_store_find_their_planted_faults() {
@@ -208,14 +202,12 @@ fn every_planted_fault_in_the_choice_of_the_server_is_found() {
     }
 }
 
-/// Retention deletes the cuts that show a shard's removal, and only an altered merge still names their time.
 #[test]
-fn an_altered_merge_of_cuts_does_not_close_a_gap() {
-    sim::kinds::must_hold("archives", 72_000_058..=72_000_058);
-}
-
-/// The cuts at a new shard's start are altered, so nothing shows that it has replaced no removed shard.
-#[test]
-fn a_warning_is_right_if_the_cuts_that_would_refute_it_are_altered() {
-    sim::kinds::must_hold("archives", 73_000_187..=73_000_187);
+fn a_chain_that_ends_unlisted_is_found() {
+    assert_found(
+        World::fixed,
+        1,
+        |run| mutants::with(Mutant::EndingIsUnlisted, run),
+        |broken| matches!(broken, Broken::UnlistedEnding(..)),
+    );
 }

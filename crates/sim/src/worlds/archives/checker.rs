@@ -1,19 +1,15 @@
 //! Restores from the store as the tools do, and compares with the source's truth.
 
-use super::source::{Data, Key, Source, Standing, all_keys, apply};
+use super::source::{Data, Key, Source, all_keys, apply};
 use super::store::Memory;
 use super::world::Seen;
-use archive::abandoned::{Successor, successor};
 use archive::catalog::{Catalog, Route};
+use archive::endings::endings;
 use archive::error::Fault;
-use archive::lost_shard::{LostShard, lost_shards};
-use archive::moments::Span;
-use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_cuts, read_steps};
-use archive::store::Entry;
+use archive::restore::{Goal, Part, Plan, Refusal, Snapshot, View, read_steps};
 use archive::tips::Tip;
-use archive::{Name, Position, ReplicationId, SLACK_MS, Scope, Store};
+use archive::{Position, ReplicationId, SLACK_MS, Scope, Store};
 use base::rng::Rng;
-use base::slots::SlotSet;
 use std::io::Read;
 use std::ops::ControlFlow;
 
@@ -38,14 +34,10 @@ pub enum Broken {
     SilentChoice(Plan),
     /// The archiver follows a site that a promotion has replaced.
     AbandonedSite,
-    /// The source has gone on without this data, and the restore does not say so.
-    SilentlyAbandoned(Plan),
+    /// The latest data does not continue this position, and a restore with this plan does not list its chain.
+    UnlistedEnding(Position, Plan),
     /// A restore would warn of a wrong clock.
     FalseAlarm(Plan),
-    /// A restore would warn of data that the source has in fact kept.
-    NotAbandoned(Position, Successor),
-    /// A restore would warn of a shard that has moved its slots away.
-    NotLost(Box<LostShard>),
     /// The last data from before this time is gone, although the source has lost it.
     LastCopyDeleted(i64),
     /// Readers do not find the present note of this run, or find one that it has replaced.
@@ -158,16 +150,13 @@ impl<'a> Checker<'a> {
         if restored.is_empty() { Err(Broken::Unreadable(goal, view.faults().to_vec())) } else { Ok(restored) }
     }
 
-    /// The latest data of a group is data that clients once saw, unless a restore warns of missing shards.
+    /// The latest data of a group is data that clients once saw.
     pub fn check_latest_is_whole(&self) -> Result<(), Broken> {
         // Other checks find out why there is no plan.
         let Ok(restored) = self.restore(Goal::Latest, &mut Seen::default()) else { return Ok(()) };
 
         for (plan, data) in restored.into_iter().filter(|(plan, _)| !is_of_cluster(plan)) {
-            if self.source.truth.iter().any(|(_, state)| *state == data) {
-                continue;
-            }
-            if !self.catalog.may_lack_other_shards(plan.ends()[0], plan.at_ms) {
+            if !self.source.truth.iter().any(|(_, state)| *state == data) {
                 return Err(Broken::WrongData(Goal::Latest, plan, data));
             }
         }
@@ -184,129 +173,41 @@ impl<'a> Checker<'a> {
             if !agrees_with_system(self.source, &plan, at_ms, &data) {
                 return Err(Broken::WrongData(Goal::Time(at_ms), plan, data));
             }
-            if self.trusts_times {
-                self.check_warnings(&plan, seen)?;
-            }
+            self.check_warnings(&plan, seen)?;
             positions.extend(plan.ends());
         }
         Ok(positions)
     }
 
-    /// Data that the present primary has never had needs a warning, once the archive has that primary's history.
     fn check_warnings(&self, plan: &Plan, seen: &mut Seen) -> Result<(), Broken> {
-        if self.catalog.misdated(plan.at_ms).is_some() {
+        if self.trusts_times && self.catalog.misdated(plan.at_ms).is_some() {
             return Err(Broken::FalseAlarm(plan.clone()));
         }
+        self.check_endings(plan, seen)
+    }
 
-        // A group with sites records its forks in each base, and any other source does not.
-        let has_sites = self.source.network.is_some_and(|network| network.sites.is_some());
-        let forks_of = |base: &archive::name::Base| {
-            let second = self.source.history(base.position.id).unwrap().second;
-            second.filter(|_| has_sites).into_iter().collect()
+    /// By the source's own record of its failovers, each archived position is on the way of the latest data or of a
+    /// listed chain. If the plan's data is not on the way of the latest data, its chain is listed as the restored one.
+    pub fn check_endings(&self, plan: &Plan, seen: &mut Seen) -> Result<(), Broken> {
+        let (listed, latest) = self.store.calmly(|| {
+            let latest = View::new(self.store, self.catalog.without(&[])).plan(Goal::Latest, None);
+            (endings(self.store, &self.catalog, plan), latest.as_ref().unwrap_or(plan).ends())
+        });
+        seen.note("restore of an ended chain", listed.iter().any(|ending| ending.is_restored));
+        seen.note("ended shard", listed.iter().any(|ending| ending.last_slots.is_some()));
+
+        // A cluster's latest cut may be older than the last objects of its shards.
+        let is_current = |position: Position| {
+            latest.iter().any(|end| self.source.continues(end.id, position) || self.source.continues(position.id, *end))
         };
-        let successor = self.store.calmly(|| successor(self.store, &self.catalog, plan, &forks_of));
-        if let Some((end, successor)) = successor
-            && self.is_false_alarm(end, successor)
-            && !self.may_hide_owner(plan, successor)
-        {
-            return Err(Broken::NotAbandoned(end, successor));
-        } else if is_of_cluster(plan) {
-            return self.check_lost_shards(plan, seen);
-        }
-
-        let end = plan.ends()[0];
-        let present = self.source.last_primary(end.id);
-        let stream = &self.source.history(end.id).unwrap().stream[..end.offset as usize];
-        let is_stored =
-            self.catalog.segments().any(|own| own.id == present.id && own.period.last_ms > plan.at_ms + SLACK_MS);
-        seen.note("abandoned", successor.is_some());
-        if successor.is_none() && is_stored && !present.stream.starts_with(stream) {
-            return Err(Broken::SilentlyAbandoned(plan.clone()));
-        }
-        Ok(())
-    }
-
-    /// Whether the archive shows that the chain of `end` has no such successor.
-    fn is_false_alarm(&self, end: Position, successor: Successor) -> bool {
-        let last = self.source.last_primary(end.id);
-        let has_failed_over = self.source.former.iter().any(|former| former.life == last.life);
-        // A shard that stores nothing more once a new one has begun cannot be told from one that the new one replaces.
-        let is_seen_without_slots = |since_ms: i64| {
-            let has_moment = |span: &Span| span.first_ms < successor.first_ms && since_ms + SLACK_MS < span.last_ms;
-            since_ms + SLACK_MS < successor.first_ms && self.readable_spans().iter().any(has_moment)
-        };
-        // Nor can any shard or group until the archive has a moment from after the new shard's start.
-        let is_other_shard = self.source.last_primary(successor.id).life != last.life;
-        let is_unproven = is_other_shard && self.last_ms().is_none_or(|ms| ms <= successor.first_ms + SLACK_MS);
-        if has_failed_over || (is_unproven && self.source.has_slots(last)) {
-            return false;
-        }
-        last.drained_ms.map_or(!is_unproven, is_seen_without_slots)
-    }
-
-    /// A group had all slots, and most of them never get an owner here. So the search for their last owners reads each
-    /// earlier cut, and cannot tell if one of those is altered. A shard needs the cuts at the successor's start.
-    fn may_hide_owner(&self, plan: &Plan, successor: Successor) -> bool {
-        let has_inputs = |name: &Name| self.catalog.entries().iter().any(|entry| name.replaces(&entry.name));
-        let is_needed =
-            |name: &Name| !is_of_cluster(plan) || (successor.first_ms <= name.period().last_ms && !has_inputs(name));
-        self.altered_cuts().iter().any(|name| name.period().first_ms < successor.first_ms && is_needed(name))
-    }
-
-    /// The spans without those of altered cuts, which show nothing to a restore.
-    fn readable_spans(&self) -> Vec<Span> {
-        self.catalog.without(&self.altered_cuts()).spans()
-    }
-
-    fn altered_cuts(&self) -> Vec<Name> {
-        let is_altered = |name: &Name| {
-            let Name::Cuts(period) = name else { return false };
-            self.store.calmly(|| read_cuts(self.store, *period, &mut |_| ())).is_err()
-        };
-        self.catalog.entries().iter().map(|entry| entry.name).filter(is_altered).collect()
-    }
-
-    /// A shard that has moved its slots away is not lost, whether it is still there or has been removed.
-    pub fn check_lost_shards(&self, plan: &Plan, seen: &mut Seen) -> Result<(), Broken> {
-        let is_removed = |id| self.source.last_primary(id).standing == Standing::Removed;
-        seen.note("restore after a removal", is_of_cluster(plan) && self.catalog.ids().any(is_removed));
-
-        let lost = match self.store.calmly(|| lost_shards(self.store, &self.catalog, plan)) {
-            Ok(lost) => lost,
-            // Another check finds out whether an altered object is to blame.
-            Err(Refusal::Fault(Fault::Damaged(..))) => return Ok(()),
-            Err(refusal) => return Err(Broken::Refused(Goal::Cut(plan.at_ms), refusal)),
-        };
-        for shard in lost {
-            // After a failover and a full sync, nothing in the archive links a shard's two chains.
-            let last = self.source.last_primary(shard.end.id);
-            let is_unlinked = last.id != shard.end.id;
-            // Nor does it show that a shard has given away its last slot in a gap, if the shard stores nothing more.
-            // Retention makes such a gap for a moment, since it deletes the youngest cuts first.
-            let drained_ms = last.drained_ms.map_or(shard.cut_ms, |drained_ms| drained_ms.max(shard.cut_ms));
-            let is_offered = |span: &Span| span.first_ms <= shard.cut_ms && drained_ms + SLACK_MS < span.last_ms;
-            let is_unseen = last.drained_ms.is_some() && !self.readable_spans().iter().any(is_offered);
-            seen.note("unseen removal", is_unseen && !is_unlinked);
-            let is_taker_unlinked = last.drained_ms.is_some() && self.has_taker_begun_anew(plan, &shard);
-            if !is_unlinked && !is_unseen && !is_taker_unlinked {
-                return Err(Broken::NotLost(Box::new(shard)));
+        let archived = self.catalog.entries().iter().filter_map(|entry| entry.name.end()).map(|(end, _)| (end, false));
+        for (position, is_restored) in archived.chain(plan.ends().into_iter().map(|end| (end, true))) {
+            let mut fitting = listed.iter().filter(|ending| ending.is_restored || !is_restored);
+            if !is_current(position) && !fitting.any(|ending| self.source.continues(ending.tip.position.id, position)) {
+                return Err(Broken::UnlistedEnding(position, plan.clone()));
             }
         }
         Ok(())
-    }
-
-    /// Whether a shard that has these slots in the plan has had an earlier chain, which ended no sooner than that of
-    /// the slots' former owner. Nothing links it to the present one, so the archive cannot show that the two ran together.
-    fn has_taker_begun_anew(&self, plan: &Plan, shard: &LostShard) -> bool {
-        let life_of = |id| self.source.history(id).map(|primary| primary.life);
-        let has_any = |slots: &SlotSet| slots.iter().any(|slot| shard.slots.contains(slot));
-        let mut takers = plan.parts.iter().filter(|part| part.slots.as_ref().is_some_and(has_any));
-
-        takers.any(|part| {
-            let present = part.route.end().id;
-            let is_earlier = |id| id != present && life_of(id) == life_of(present);
-            self.catalog.tips().iter().any(|tip| is_earlier(tip.position.id) && tip.last_ms >= shard.last_ms)
-        })
     }
 
     /// Whether a cluster's moment now stands for other positions than these.
@@ -324,21 +225,19 @@ impl<'a> Checker<'a> {
             return Ok(());
         }
 
-        // The second run takes a group's end from its marker, or the operator repeats the printed `--before`.
-        let goals = if is_of_cluster(&latest) {
-            vec![Goal::Cut(latest.at_ms)]
-        } else {
-            vec![Goal::End(latest.ends()[0]), Goal::Before(latest.ends()[0])]
-        };
-        for goal in goals {
-            match view.plan(goal, None) {
-                Ok(plan) if is_same(&plan) => {}
-                _ if !view.faults().is_empty() => {}
-                Ok(plan) => return Err(Broken::WrongData(goal, plan, Data::new())),
-                Err(refusal) => return Err(Broken::Refused(goal, refusal)),
-            }
+        let goal = if is_of_cluster(&latest) { Goal::Cut(latest.at_ms) } else { Goal::Before(latest.ends()[0]) };
+        match view.plan(goal, None) {
+            Ok(plan) if is_same(&plan) => Ok(()),
+            _ if !view.faults().is_empty() => Ok(()),
+            Ok(plan) => Err(Broken::WrongData(goal, plan, Data::new())),
+            Err(Refusal::NotOffered(at_ms)) if self.is_uncertain(latest.ends()[0], at_ms) => Ok(()),
+            Err(refusal) => Err(Broken::Refused(goal, refusal)),
         }
-        Ok(())
+    }
+
+    /// After a failover with a full sync, the only shard's former chain looks like that of a second shard.
+    fn is_uncertain(&self, write: Position, at_ms: i64) -> bool {
+        !self.source.former.is_empty() && self.catalog.may_lack_other_shards(write, at_ms)
     }
 
     /// Restores to just before a random write in the store.
@@ -350,27 +249,15 @@ impl<'a> Checker<'a> {
         let inside: Vec<_> = units.iter().filter(|unit| (segment.start..segment.end).contains(&unit.end)).collect();
         let Some(before) = inside.get(rng.below(inside.len() as u64 + 1) as usize) else { return Ok(()) };
         let write = Position { id: segment.id, offset: before.end };
-        // An archiver that is behind when a conversion is undone stores the shard's last writes as a group's.
-        let may_be_shard =
-            segment.scope == Scope::Shard || (!segment.period.is_timely && self.source.primaries.len() > 1);
-        let is_earlier = |entry: &&Entry| entry.name.period().first_ms < segment.period.first_ms;
-        let has_cut = self.catalog.entries().iter().filter(is_earlier).any(|entry| matches!(entry.name, Name::Cuts(_)));
-        let was_shard =
-            self.catalog.segments().any(|own| own.scope == Scope::Shard && self.catalog.leads(own.last(), write));
         let restored = match self.restore(Goal::Before(write), seen) {
             // A cluster has no cut before the first write that it stores.
-            Err(Broken::Refused(_, Refusal::NotOffered(_))) if may_be_shard => return Ok(()),
-            // Only a cut shows that a shard was the only one.
-            Err(Broken::Refused(_, Refusal::NotOffered(_))) if was_shard && !segment.period.is_timely && !has_cut => {
-                return Ok(());
-            }
+            Err(Broken::Refused(_, Refusal::NotOffered(_))) if segment.scope == Scope::Shard => return Ok(()),
+            Err(Broken::Refused(_, Refusal::NotOffered(at_ms))) if self.is_uncertain(write, at_ms) => return Ok(()),
             outcome => outcome?,
         };
         for (plan, data) in restored {
             seen.note("before", true);
-            if self.trusts_times {
-                self.check_warnings(&plan, seen)?;
-            }
+            self.check_warnings(&plan, seen)?;
             let has_write = |end: Position| end != write && self.catalog.leads(write, end);
             let is_right = if is_of_cluster(&plan) {
                 !plan.parts.iter().any(|part| has_write(part.route.end()))

@@ -76,8 +76,6 @@ pub struct Primary {
     /// Tells its shard from all others, also from an earlier one with the same number.
     pub life: usize,
     pub standing: Standing,
-    /// When its shard last gave away its only slot.
-    pub drained_ms: Option<i64>,
     /// Grows whenever its shard takes a slot.
     epoch: u64,
     pub id: ReplicationId,
@@ -99,7 +97,6 @@ impl Primary {
         Self {
             life,
             standing,
-            drained_ms: None,
             epoch: 0,
             id: new_id(rng),
             second: None,
@@ -229,14 +226,14 @@ impl Source {
         self.primaries.iter().chain(&self.former).chain(&self.removed).find(|primary| primary.id == id)
     }
 
-    /// The last primary of the shard that has had this history.
-    pub fn last_primary(&self, id: ReplicationId) -> &Primary {
-        let life = self.history(id).unwrap().life;
-        self.primaries.iter().chain(&self.removed).find(|primary| primary.life == life).unwrap()
-    }
-
-    pub fn has_slots(&self, shard: &Primary) -> bool {
-        self.owners.iter().any(|owner| self.primaries[*owner].life == shard.life)
+    /// Whether the history with this ID has the data at a position, as its own or through failovers.
+    pub fn continues(&self, id: ReplicationId, position: Position) -> bool {
+        let parent = |at: &Position| {
+            let second = self.history(at.id)?.second?;
+            Some(Position { offset: second.offset.min(at.offset), ..second })
+        };
+        std::iter::successors(Some(Position { id, offset: u64::MAX }), parent)
+            .any(|at| at.id == position.id && at.offset >= position.offset)
     }
 
     /// The shards that have not been removed, with their numbers.
@@ -410,9 +407,6 @@ impl Source {
         if is_atomic || held.is_empty() {
             (self.owners[usize::from(slot)], self.moving) = (target, None);
             self.primaries[target].epoch += 1;
-            if !self.owners.contains(&owner) {
-                self.primaries[owner].drained_ms = Some(now_ms);
-            }
         }
     }
 

@@ -7,6 +7,7 @@ use super::process::{Files, Process, Weather};
 use super::source::Source;
 use super::store::Memory;
 use archive::catalog::Hole;
+use archive::endings::endings;
 use archive::moments::Span;
 use archive::note::Notes;
 use archive::restore::{Goal, Plan};
@@ -579,15 +580,12 @@ impl World {
             let has_ended = plan.ends().iter().any(|end| !self.source.primaries.iter().any(|own| own.id == end.id));
             has_ended
                 && (restored.len() > 1
-                    || checker.catalog.abandoned_chain(&plan.ends()).is_some()
+                    || !endings(&self.store, &checker.catalog, plan).is_empty()
                     || plan.at_ms > self.now_ms)
         };
         let restored = checker.restore(Goal::Latest, seen);
-        if let Some((plan, _)) = restored.iter().flatten().next()
-            && !self.hazards.clock_steps
-            && !self.hazards.misdated_run
-        {
-            checker.check_lost_shards(plan, seen)?;
+        for (plan, _) in restored.iter().flatten() {
+            checker.check_endings(plan, seen)?;
         }
         match restored {
             Ok(restored) if self.hazards.misdated_run && is_suspect(&restored) => Ok(()),

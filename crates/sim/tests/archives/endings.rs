@@ -1,12 +1,10 @@
-//! A shard loses all its disks, and an empty one takes its slots.
+//! The list of the chains that end without a continuation.
 
 use super::directed::{Directed, WRITE, time};
-use archive::abandoned::successor;
 use archive::catalog::Catalog;
-use archive::lost_shard::lost_shards;
+use archive::endings::endings;
 use archive::restore::{Goal, View};
-use archive::store::Entry;
-use archive::{Name, Position, ReplicationId, Sample, Scope, ShardId, Slots};
+use archive::{Position, ReplicationId, Sample, Scope, ShardId, Slots};
 use base::slots::{SLOTS, Slot, SlotSet};
 use sim::archives::Memory;
 
@@ -68,11 +66,15 @@ fn the_last_data_of_a_lost_shard_is_found_however_long_its_slots_had_no_owner() 
             let mut view = View::new(&store, catalog.without(&[]));
             let latest = view.plan(Goal::Latest, None).unwrap();
 
-            let lost = lost_shards(&store, &catalog, &latest).unwrap();
-            assert_eq!(lost.len(), 1, "{first}, {forgotten}");
-            assert_eq!(lost[0].slots, slots_of(OLD));
+            let [ending] = &endings(&store, &catalog, &latest)[..] else { panic!("{first}, {forgotten}") };
+            let last = ending.last_slots.as_ref().unwrap();
+            assert_eq!(ending.tip.position, position(OLD, LOSS));
+            assert!((time(LOSS).ms..time(REBUILD).ms).contains(&ending.tip.last_ms));
+            assert_eq!(last.slots, slots_of(OLD));
+            assert!(!ending.is_restored);
 
-            let before = view.plan(Goal::Cut(lost[0].cut_ms), None).unwrap();
+            let before = view.plan(Goal::Cut(last.until_ms), None).unwrap();
+            assert!(endings(&store, &catalog, &before)[0].is_restored);
             assert!(before.ends().contains(&position(OLD, LOSS)), "{first}, {forgotten}");
         }
     }
@@ -109,14 +111,14 @@ fn record_move_from_idle_shard(moved: i64) -> Memory {
 }
 
 #[test]
-fn an_idle_shard_that_gives_slots_to_a_new_one_is_not_lost() {
+fn an_idle_shard_that_gives_slots_to_a_new_one_has_not_ended() {
     for moved in [REBUILD + 1, REBUILD + 4, END - 8] {
         let store = record_move_from_idle_shard(moved);
         let catalog = Catalog::load(&store).unwrap();
         let latest = View::new(&store, catalog.without(&[])).plan(Goal::Latest, None).unwrap();
 
         assert_eq!(latest.parts.len(), 3, "{moved}");
-        assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), [], "{moved}");
+        assert_eq!(endings(&store, &catalog, &latest), [], "{moved}");
     }
 }
 
@@ -135,7 +137,7 @@ fn feed(archiver: &mut Directed, step: i64, shard: u8, position: Position, owned
 }
 
 #[test]
-fn a_removed_shard_is_not_lost_if_the_next_owner_has_only_a_later_base_left() {
+fn a_removed_shard_is_listed_with_its_last_slots_or_without_any_if_the_cuts_are_gone() {
     let mut archiver = Directed::new(Scope::Shard);
     for step in 1..=END {
         if step <= LOSS {
@@ -149,24 +151,20 @@ fn a_removed_shard_is_not_lost_if_the_next_owner_has_only_a_later_base_left() {
     }
     let store = archiver.stop(time(END));
 
-    // A second archiver has joined an old save, and retention has kept only that base.
-    let replace_base = |mut entry: Entry| {
-        if let Name::Base(base) = &mut entry.name
-            && base.position == position(OTHER, 1)
-        {
-            base.at_ms = time(LOSS + 1).ms;
-        }
-        entry
-    };
-    let catalog = Catalog::new(Catalog::load(&store).unwrap().entries().iter().copied().map(replace_base));
+    let catalog = Catalog::load(&store).unwrap();
     let latest = View::new(&store, catalog.without(&[])).plan(Goal::Latest, None).unwrap();
+    let listed = |catalog: &Catalog| -> Vec<_> {
+        let all = endings(&store, catalog, &latest).into_iter();
+        all.map(|ending| (ending.tip.position, ending.last_slots.map(|last| last.slots))).collect()
+    };
+    assert_eq!(listed(&catalog), [(position(OLD, LOSS), Some(slots_of(OLD)))]);
 
-    assert_eq!(latest.ends(), [position(OTHER, END)]);
-    assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), []);
+    let without_cuts = Catalog::new(catalog.entries().iter().copied().filter(|entry| entry.name.end().is_some()));
+    assert_eq!(listed(&without_cuts), [(position(OLD, LOSS), None)]);
 }
 
 #[test]
-fn a_shard_that_gives_slots_away_between_a_failover_and_a_full_sync_is_not_lost() {
+fn a_shard_that_gives_slots_away_between_a_failover_and_a_full_sync_has_not_ended() {
     const PROMOTED: u8 = 3;
     let old = ShardId(OLD.into());
 
@@ -192,90 +190,5 @@ fn a_shard_that_gives_slots_away_between_a_failover_and_a_full_sync_is_not_lost(
     let latest = View::new(&store, catalog.without(&[])).plan(Goal::Latest, None).unwrap();
 
     assert_eq!(latest.parts.len(), 3);
-    assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), []);
-}
-
-/// The old shard is removed while the archiver hears nothing. The cluster becomes a group, and then a cluster again. A
-/// new shard begins before that cluster has its first cut.
-#[test]
-fn a_new_shard_does_not_replace_one_that_was_removed_before_an_undone_conversion() {
-    let all: SlotSet = (0..SLOTS as Slot).collect();
-    let mut archiver = Directed::new(Scope::Shard);
-    for step in 1..=LOSS {
-        for shard in [OLD, OTHER] {
-            feed(&mut archiver, step, shard, position(shard, step), slots_of(shard), step == 1);
-        }
-        archiver.core.handle_tick(time(step));
-    }
-
-    archiver.core.remove_shard(time(LOSS + 1), ShardId(OLD.into()));
-    assert!(archiver.core.change_scope(time(LOSS + 1), Scope::Server));
-    for step in LOSS + 1..REBUILD {
-        feed(&mut archiver, step, OTHER, position(OTHER, step), all.clone(), false);
-        archiver.core.handle_tick(time(step));
-    }
-
-    assert!(archiver.core.change_scope(time(REBUILD - 1), Scope::Shard));
-    for step in REBUILD..=END {
-        feed(&mut archiver, step, NEW, position(NEW, step), SlotSet::default(), step == REBUILD);
-        feed(&mut archiver, step, OTHER, position(OTHER, step), all.clone(), false);
-        archiver.core.handle_tick(time(step));
-    }
-
-    let store = archiver.stop(time(END));
-    let catalog = Catalog::load(&store).unwrap();
-    let plan = View::new(&store, catalog.without(&[])).plan(Goal::Time(time(LOSS - 4).ms), None).unwrap();
-    assert_eq!(plan.parts.len(), 2);
-    assert_eq!(successor(&store, &catalog, &plan, &|_| Vec::new()), None);
-}
-
-/// The idle old shard has begun to move a slot without keys. It is sampled just before the new shard's base, and
-/// then not until the step `heard`. The move ends four steps later.
-fn record_open_move_from_idle_shard(heard: i64) -> Memory {
-    let mut archiver = Directed::new(Scope::Shard);
-    let all: SlotSet = (0..SLOTS as Slot).collect();
-
-    for step in 1..=END {
-        let now = time(step);
-        let is_moved = step >= heard + 4;
-        let mut sample = |shard: u8, position: Position, slots: Slots| {
-            let id = ShardId(shard.into());
-            if step == if shard == NEW { REBUILD } else { 1 } {
-                archiver.add_shard(now, id, position);
-            } else if shard != OLD {
-                archiver.core.handle_bytes(now, id, WRITE).unwrap();
-            }
-            let slots = Slots { assigned: all.clone(), ..slots };
-            archiver.core.handle_sample(now, id, Sample { asked_ms: now.ms, answered_ms: now.ms, position, slots });
-        };
-
-        let mut old = Slots { owned: (Slot::from(is_moved)..100).collect(), ..Slots::default() };
-        let mut new = Slots { owned: (0..Slot::from(is_moved)).collect(), ..Slots::default() };
-        if step >= REBUILD - 1 && !is_moved {
-            old.migrating.insert(0, Some(ShardId(NEW.into())));
-            new.importing.insert(0);
-        }
-
-        if !(REBUILD + 1..heard).contains(&step) {
-            sample(OLD, position(OLD, 1), old);
-        }
-        if step >= REBUILD {
-            sample(NEW, position(NEW, step), new);
-        }
-        sample(OTHER, position(OTHER, step), Slots { owned: slots_of(OTHER), ..Slots::default() });
-        archiver.core.handle_tick(now);
-    }
-    archiver.into_store()
-}
-
-#[test]
-fn an_idle_shard_is_not_lost_while_cuts_have_its_slot_from_both_ends_of_a_move() {
-    for heard in [REBUILD + 1, REBUILD + 8, END + 1] {
-        let store = record_open_move_from_idle_shard(heard);
-        let catalog = Catalog::load(&store).unwrap();
-        let latest = View::new(&store, catalog.without(&[])).plan(Goal::Latest, None).unwrap();
-
-        assert_eq!(latest.parts.len(), 3, "{heard}");
-        assert_eq!(lost_shards(&store, &catalog, &latest).unwrap(), [], "{heard}");
-    }
+    assert_eq!(endings(&store, &catalog, &latest), []);
 }
