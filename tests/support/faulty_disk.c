@@ -1,7 +1,7 @@
 /* Preloaded into a server, this injects disk faults and records what a power loss would keep.
  *
  * Faults are switched on by files in the directory $FAULTS. The record goes there too: `len.INODE` has the size of a file at its last
- * sync without any padding, `syncs` has a byte for each sync, and
+ * sync, `syncs` has a byte for each sync, and
  * `names` links to a directory of hard links that mirrors appendonlydir at its last sync. */
 #define _GNU_SOURCE
 #include <dirent.h>
@@ -111,13 +111,6 @@ ssize_t pwrite64(int fd, const void *bytes, size_t len, off64_t at) {
     return syscall(SYS_pwrite64, fd, bytes, len, at);
 }
 
-/* A later append replaces the padding, so it must not count as synced. */
-static off_t without_padding(int fd, off_t size) {
-    char line[36] = "";
-    if (size < 35 || pread(fd, line, 35, size - 35) != 35 || strncmp(line, "#END:", 5) != 0) return size;
-    return strtoll(line + 5, NULL, 10);
-}
-
 static int is_voter_file(int fd) {
     char link[64], path[4096] = "";
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
@@ -129,7 +122,6 @@ int fdatasync(int fd) {
     struct stat before;
     char name[64];
     fstat(fd, &before);
-    before.st_size = without_padding(fd, before.st_size);
     dawdle();
     hang_while("hang");
     if (on("hang-voter-file") && is_voter_file(fd)) hang_while("hang-voter-file");

@@ -2,7 +2,6 @@
 
 use crate::files::directory::{Directory, Keep, NextIncrement, ReceivedFile};
 use crate::files::increment::{OpenIncrement, SyncHandle};
-use crate::files::room::Padded;
 use crate::files::scrub::Scrub;
 use crate::files::{cut_files, doubt_file};
 use crate::format::error::AofError;
@@ -44,13 +43,13 @@ impl Job {
     /// Runs a plain sync without the directory, which a job of the other lane may be using. Returns `None` for any other job.
     pub fn sync(&self) -> Option<Outcome> {
         let Work::Sync(file) = &self.work else { return None };
-        Some(Outcome { lane: self.lane, result: file.sync().map(Done::Synced), removed: Vec::new() })
+        Some(Outcome { lane: self.lane, result: file.sync().map(|()| Done::Synced), removed: Vec::new() })
     }
 
     /// Runs the job. It may block.
     pub fn run(self, directory: &mut Directory) -> Outcome {
         let result = match self.work {
-            Work::Sync(file) => file.sync().map(Done::Synced),
+            Work::Sync(file) => file.sync().map(|()| Done::Synced),
             Work::Verify(len) => {
                 directory.verify().and_then(|()| directory.verify_lengths(len)).map(|()| Done::Nothing)
             }
@@ -146,19 +145,9 @@ impl Outcome {
 #[derive(Debug)]
 pub(crate) enum Done {
     Nothing,
-    /// The file has this padding now.
-    Synced(Option<Padded>),
+    Synced,
     Planned(Scrub),
-    Prepared {
-        base: Handle,
-        increment: Option<Box<OpenIncrement>>,
-    },
-    Adopted {
-        increment: Option<Box<OpenIncrement>>,
-    },
-    Installed {
-        base_bytes: u64,
-        base_offset: u64,
-        cleanup: Result<(), AofError>,
-    },
+    Prepared { base: Handle, increment: Option<Box<OpenIncrement>> },
+    Adopted { increment: Option<Box<OpenIncrement>> },
+    Installed { base_bytes: u64, base_offset: u64, cleanup: Result<(), AofError> },
 }

@@ -14,7 +14,7 @@
 //! | part | owns |
 //! |---|---|
 //! | `format/` | records, marks, wrapped messages, padding and its holes, the manifest, the reader of one file, the index of the stream, and the errors |
-//! | `files/` | the directory and its lock, the open incremental file and its padding, cut files, the doubt file, scrubs |
+//! | `files/` | the directory and its lock, the open incremental file, cut files, the doubt file, scrubs |
 //! | `recovery/` | what a start does: replay, damage, rollback |
 //! | `jobs.rs` | what runs on a thread, and its outcomes |
 //! | `writer/` | [`Aof`], the state machine: appends, replies, rewrites, group commit, retention |
@@ -39,7 +39,7 @@ pub use format::error::{AofError, Damage, ManifestFault, Operation, Refusal};
 pub use format::fuzz;
 pub use format::manifest::{Entry, Manifest};
 pub use format::marks::verify_marks;
-pub use format::padding::{Padding, data_len};
+pub use format::padding::data_len;
 pub use format::reader::{Append, End, Forks, Preamble, Replay, Scan, has_preamble, read_file};
 pub use format::record::{Position, crc32c, timestamp};
 pub use format::stream_index::StreamIndex;

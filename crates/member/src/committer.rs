@@ -37,8 +37,6 @@ pub(crate) fn aof_context(now: Now, cx: &Context, can_snapshot: bool) -> aof::Co
         can_snapshot: can_snapshot && !cx.engine.script_suspended,
         is_saving: cx.saving.is_running,
         expects_writers: false,
-        is_closing: false,
-        lacks_voter_file: false,
         rewrite_lead_percent: 0,
     }
 }
@@ -189,8 +187,6 @@ impl Committer {
         }
 
         context.expects_writers = self.group_commit.expects_more(now.ns, |client| self.gate.writer(client, &self.aof));
-        context.is_closing = self.is_flushing || is_stopping;
-        context.lacks_voter_file = !quorum.role_state.local.identity.has_file();
         context.rewrite_lead_percent = rewrite_lead_percent(quorum);
 
         // An action since `commit` may have put a heartbeat into the log.

@@ -79,6 +79,7 @@ with_texts! {
         FixedSandbox = "the sandbox of scripts never has these functions",
         AlwaysChecked = "files and payloads are always checked in full, and an unknown version is refused",
         DamageStops = "damage always stops the start; `rekindle check-aof --fix` cuts it off",
+        NoPadding = "the append-only file is never padded",
         LoadsOnThread = "data is loaded on another thread",
         OneChannel = "a full sync uses one connection",
         ReplicasContinue = "a replica always continues when its disk fails",

@@ -79,10 +79,8 @@ options! {
     aof_load_truncated: bool = true, "aof-load-truncated", Live, Works(AppendOnly);
     /// Whether the append-only file is refused on a file system without locks. With `no`, nothing keeps a second server from the same files there.
     aof_require_lock: bool = true, "aof-require-lock", Fixed, Works(AppendOnly), marks [Own];
-    /// Whether a member of a commit quorum with `appendfsync always` writes comment lines ahead of its appends, which
-    /// makes syncs faster. A power loss of all machines then more often needs all voters, and a copy of a running
-    /// member's files can lack writes.
-    aof_padding: bool = false, "aof-padding", Live, Works(AppendOnly), marks [Own];
+    /// Whether comment lines are written ahead of the appends to the append-only file.
+    aof_padding: bool = false, "aof-padding", Live, NoEffect(NoPadding), marks [Own];
     /// Whether a rewrite stores the base in the RDB format. With `no` it stores commands, which are slower to load.
     aof_use_rdb_preamble: bool = true, "aof-use-rdb-preamble", Live, Works(AppendOnly);
     /// Whether the file records when writes happened, to the second. `rekindle restore --to` needs that.

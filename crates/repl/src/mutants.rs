@@ -124,12 +124,6 @@ pub enum Mutant {
     AofFeedsBeforeWrite,
     /// Commands after the last mark leave the position as it was.
     AofUnmarkedKeepsPosition,
-    /// A start believes that all is data which lies before the end that the padding states, and looks for no hole.
-    AofTakesPaddingForData,
-    /// An append follows one that has replaced padding and is not synced.
-    AofOverwritesBeforeSync,
-    /// An append of several pages replaces padding in one write.
-    AofOverwritesUncovered,
     /// A transaction without its end is replayed.
     AofHalfTransaction,
     /// A replica's new incremental file does not select the stream's database.
@@ -400,8 +394,6 @@ pub enum Mutant {
     QuorumIgnoresLastMark,
     /// A voter acknowledges in an epoch that its voter file lacks.
     QuorumAcksUnstoredEpoch,
-    /// A server that leaves its group removes its voter file before its padding.
-    QuorumLeavesPaddingBehind,
     /// No timer grows on slow disks.
     QuorumFixedTimers,
     /// A voter whose sync never ends counts as storing.

@@ -10,7 +10,7 @@ use persist::disk::{Cursor, Disk, Mode};
 use repl::mutants::{self, Mutant};
 use repl::{Node, ReplicationId};
 use resp::Args;
-use sim::disk::{Fault, PADDING, SimDisk};
+use sim::disk::{Fault, SimDisk};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -98,27 +98,6 @@ impl Voter {
         };
         voter.sync_all();
         voter
-    }
-
-    /// A member of a commit quorum, whose file has padding.
-    fn padded() -> Self {
-        let mut voter = Self::new(false);
-        voter.node.set_elective(true);
-        voter.configure(Fsync::Always);
-        voter.write(1);
-        voter.sync_all();
-
-        assert!(voter.has_padding());
-        voter
-    }
-
-    fn configure(&mut self, fsync: Fsync) {
-        self.aof.configure(Settings { enabled: true, fsync, padding: Some(PADDING), ..Settings::default() });
-    }
-
-    fn has_padding(&self) -> bool {
-        let file = self.disk.open(&self.last_file(), Mode::Read).unwrap();
-        aof::data_len(&file).unwrap() < file.stat().unwrap().len
     }
 
     /// A command, or a transaction of several.
@@ -350,191 +329,42 @@ fn writes_are_synced_while_a_new_base_is_installed_and_survive_a_crash_at_any_st
     }
 }
 
-/// Whether a start after each power loss keeps its files, with all that was synced.
-fn padded_file_survives_power_losses(seed: u64) -> bool {
-    let mut rng = Rng::new(seed);
-    let mut voter = Voter::padded();
-    voter.disk.take_images();
+/// Pads the last file from byte `from` on, with an end line that states the present length of the data.
+fn pad(disk: &SimDisk, path: &Path, from: u64) {
+    let file = disk.open(path, Mode::Write).unwrap();
+    let len = file.stat().unwrap().len;
+    let text = format!("#END:{len:020}");
+    let end_line = format!("\n{text} {:08x}\n", aof::crc32c(text.as_bytes()));
 
-    for _ in 0..60 {
-        let synced = voter.aof.synced_offset().unwrap();
-        match rng.below(20) {
-            0 => voter.aof.request_rewrite(),
-            // This append is larger than all the padding.
-            1 => {
-                for _ in 0..20 {
-                    voter.write(9);
-                }
-            }
-            // The check of the files then comes between an append and its sync.
-            2..6 => voter.now_ms += 1000,
-            _ => {}
-        }
-        voter.write(1 + rng.below(6));
-
-        let was_padded = voter.has_padding();
-        voter.round(rng.below(4) == 0);
-        let images = voter.disk.take_images();
-        if !was_padded {
-            continue;
-        }
-
-        for image in images {
-            let (Some((offset, data)), _) = start(&image.after_power_loss(&mut rng)) else { return false };
-            let (_, len) = voter.versions.iter().find(|(at, _)| *at == offset).unwrap();
-            if offset < synced || data != voter.data[..*len] {
-                return false;
-            }
-        }
-    }
-    true
+    let line_at = (len + 256).next_multiple_of(64) - end_line.len() as u64;
+    let ends_line = |at: u64| at > from && at % 64 == 63;
+    let comments: Vec<u8> = (from..line_at).map(|at| if ends_line(at) { b'\n' } else { b'#' }).collect();
+    file.write_at(&[&comments, end_line.as_bytes()].concat(), from).unwrap();
 }
 
 #[test]
-fn a_hole_in_an_unsynced_append_is_a_torn_end_and_no_damage() {
-    for seed in 0..20 {
-        assert!(padded_file_survives_power_losses(seed), "seed {seed}");
-    }
-    assert!(!mutants::with(Mutant::AofOverwritesBeforeSync, || (0..20).all(padded_file_survives_power_losses)));
-}
-
-/// Whether a reader that knows no padding, as Redis, gets whole writes after a kill at any moment.
-fn any_reader_survives_kills() -> bool {
-    let mut voter = Voter::padded();
-    voter.disk.take_images();
-
-    for commands in (0..150).map(|number| 1 + number % 7) {
-        let synced = voter.data.len();
-        voter.write(commands);
-        voter.sync_all();
-
-        for disk in voter.disk.take_images().into_iter().map(|image| image.after_kill()) {
-            assert!(recover(&disk.image().resume()).1.len() >= synced);
-
-            // A further comment hides the end line.
-            let file = disk.open(&voter.last_file(), Mode::Write).unwrap();
-            file.write_at(b"#\n", file.stat().unwrap().len).unwrap();
-            let mut data = Data::default();
-            let scan = aof::read_file(&file, &voter.last_file(), &mut data, &mut Default::default());
-            if scan.is_err() || ![&voter.data[..synced], &voter.data].contains(&&data.0[..]) {
-                return false;
-            }
-        }
-    }
-    true
-}
-
-#[test]
-fn a_kill_after_any_page_leaves_no_padding_inside_a_command() {
-    assert!(any_reader_survives_kills());
-    assert!(!mutants::with(Mutant::AofOverwritesUncovered, any_reader_survives_kills));
-}
-
-#[test]
-fn a_lost_write_of_any_sector_changes_no_data_or_leaves_a_doubt() {
-    let mut voter = Voter::padded();
+fn a_padded_file_leaves_a_doubt_only_if_padding_has_replaced_a_write() {
+    let mut voter = Voter::new(false);
     let path = voter.last_file();
-    let mut doubts = 0;
-
-    for commands in (0..20).map(|number| 1 + number % 3) {
-        let old = read(&voter.disk, &path);
-        voter.write(commands);
+    let ends = [(); 2].map(|()| {
+        voter.write(2);
         voter.sync_all();
+        (read(&voter.disk, &path).len() as u64, voter.node.offset())
+    });
 
-        let sector_bytes = PADDING.line_bytes as usize;
-        for (number, sector) in old.chunks(sector_bytes).enumerate() {
-            let disk = voter.disk.image().after_kill();
-            disk.open(&path, Mode::Write).unwrap().write_at(sector, (number * sector_bytes) as u64).unwrap();
-            let (offset, opened) = voter.offset_after(&disk);
-            assert!(offset == voter.node.offset() || opened.doubt == FileDoubt::END, "sector {number}");
-            doubts += u32::from(!opened.doubt.is_none());
-        }
-    }
-    assert!(doubts >= 20);
-}
-
-/// The data of a server that is no member, with `aof-load-truncated yes`. Nothing if it finds the files damaged.
-fn start_alone(disk: &SimDisk) -> Option<Vec<u8>> {
-    let mut data = Data::default();
-    let options = RecoverOptions { cuts_torn_end: true, claim: None, ..OPTIONS };
-    match aof::recover(&mut directory(disk), options, &mut data) {
-        Ok(_) => Some(data.0),
-        Err(aof::AofError::Damaged { .. }) => None,
-        Err(error) => panic!("{error}"),
-    }
-}
-
-/// Whether no server loads a gap from a copy that has paused once, at any byte, while the voter went on writing.
-fn paused_copies_have_no_unnoticed_gap(seed: u64) -> bool {
-    let mut rng = Rng::new(seed);
-    let mut voter = Voter::padded();
-    let path = voter.last_file();
-    let early = read(&voter.disk, &path);
-    for _ in 0..[2, 6, 20][seed as usize % 3] {
-        voter.write_unique(&mut rng);
-        voter.sync_all();
-    }
-    let late = read(&voter.disk, &path);
-
-    // A pause at the end of the early file is a copy by appending. A copy with the early end line is just older.
-    let end_line_at = late.windows(5).rposition(|window| window == b"#END:").unwrap();
-    (0..=early.len().min(end_line_at)).all(|pause| {
+    for ((len, offset), doubt) in ends.into_iter().zip([FileDoubt::END, FileDoubt::default()]) {
         let disk = voter.disk.image().after_kill();
-        disk.open(&path, Mode::Write).unwrap().write_at(&early[..pause], 0).unwrap();
-        let is_whole = early[..pause] == late[..pause];
-
-        let alone = start_alone(&disk.image().resume());
-        let (member, doubt) = start(&disk);
-        let is_member_right = match member {
-            Some((_, data)) => data == voter.data || voter.data.starts_with(&data) && doubt.may_lack_end,
-            None => doubt.last_mark == Some((CLAIM.epoch, voter.node.offset())),
-        };
-        is_member_right && alone.map_or(!is_whole, |data| data == voter.data)
-    })
-}
-
-#[test]
-fn a_copy_of_a_padded_file_that_pauses_at_any_byte_is_whole_or_damaged() {
-    for seed in 0..6 {
-        assert!(paused_copies_have_no_unnoticed_gap(seed), "seed {seed}");
+        pad(&disk, &path, len);
+        let (recovered, opened) = voter.offset_after(&disk);
+        assert_eq!((recovered, opened.doubt), (offset, doubt));
+        assert_eq!(read(&disk, &path).len() as u64, len);
     }
-    assert!(!mutants::with(Mutant::AofTakesPaddingForData, || (0..6).all(paused_copies_have_no_unnoticed_gap)));
-}
-
-#[test]
-fn after_a_power_loss_a_member_of_any_claim_keeps_its_padded_file_and_no_other_server_loads_a_hole() {
-    let mut rng = Rng::new(1);
-    let mut voter = Voter::padded();
-    let mut refusals = 0;
-    voter.disk.take_images();
-
-    for _ in 0..100 {
-        let synced = voter.data.len();
-        voter.write_unique(&mut rng);
-        voter.sync_all();
-        let is_right = |data: &[u8]| data == &voter.data[..synced] || data == voter.data;
-
-        for image in voter.disk.take_images().iter().flat_map(|image| [image; 5]) {
-            let crashed = image.clone().after_power_loss(&mut rng).image();
-            let alone = start_alone(&crashed.clone().resume());
-            refusals += u32::from(alone.is_none());
-            assert!(alone.is_none_or(|data| is_right(&data)));
-
-            for end in [ClaimedEnd::LastMark, ClaimedEnd::Unknown] {
-                let mut data = Data::default();
-                let options = RecoverOptions { cuts_torn_end: true, claim: Some(Claim { end, ..CLAIM }), ..OPTIONS };
-                aof::recover(&mut directory(&crashed.clone().resume()), options, &mut data).unwrap();
-                assert!(is_right(&data.0), "{end:?}");
-            }
-        }
-    }
-    assert!(refusals > 0);
 }
 
 /// Whether a power loss keeps all that counts as synced, after an error at any step of an append or its sync.
 fn synced_offset_survives_errors() -> bool {
     (0..8).all(|step| {
-        let mut voter = Voter::padded();
+        let mut voter = Voter::new(false);
         voter.disk.set_fault(Fault::ErrorAfter(step));
 
         (0..6).all(|_| {
@@ -547,39 +377,9 @@ fn synced_offset_survives_errors() -> bool {
 }
 
 #[test]
-fn nothing_counts_as_synced_past_a_failed_sync_of_a_padded_file() {
+fn nothing_counts_as_synced_past_a_failed_sync() {
     assert!(synced_offset_survives_errors());
     assert!(!mutants::with(Mutant::AofRetriesSync, synced_offset_survives_errors));
-}
-
-#[test]
-fn a_disk_without_room_for_padding_takes_writes_and_gets_it_later() {
-    let mut voter = Voter::padded();
-    for (fault, has_padding) in [(Fault::NearlyFull, false), (Fault::None, true)] {
-        voter.disk.set_fault(fault);
-        for _ in 0..60 {
-            voter.write(1);
-            voter.sync_all();
-        }
-
-        assert_eq!(voter.has_padding(), has_padding);
-        let (offset, opened) = voter.offset_after(&voter.disk.image().after_power_loss(&mut Rng::new(1)));
-        assert_eq!((offset, opened.doubt), (voter.node.offset(), FileDoubt::default()));
-    }
-}
-
-#[test]
-fn a_lazier_policy_appends_only_after_the_removal_of_the_padding_is_synced() {
-    let mut voter = Voter::padded();
-    voter.configure(Fsync::No);
-    voter.write(1);
-    voter.round(false);
-    assert!(!voter.has_padding());
-    assert!(voter.aof.written_offset_in(&voter.node) < Some(voter.node.offset()));
-
-    voter.round(false);
-    assert_eq!(voter.aof.written_offset_in(&voter.node), Some(voter.node.offset()));
-    assert!(voter.aof.synced_offset() < Some(voter.node.offset()));
 }
 
 fn roll_back(disk: &SimDisk, forks: Forks) -> Result<Opened, aof::AofError> {

@@ -36,20 +36,6 @@ fn a_new_group_is_told_to_be_founded_and_then_has_no_finding_but_its_one_host() 
 }
 
 #[test]
-fn both_prices_of_padding_are_named_for_the_server_that_has_it() {
-    let shop = Shop::founded(3, &[]);
-    shop.admin(1).ok(&["CONFIG", "SET", "aof-padding", "yes"]);
-
-    let json: Json = serde_json::from_str(&shop.run(&["doctor", "--json"]).printed).unwrap();
-    let findings = json["findings"].as_array().unwrap();
-    let finding = findings.iter().find(|finding| finding["check"] == "padding-on").expect("the finding").to_string();
-    for words in ["power loss", "can lack acknowledged writes", "aof-padding no"] {
-        assert!(finding.contains(words), "{finding}");
-    }
-    assert_eq!([0, 1, 2].map(|machine| finding.contains(&shop.host(machine))), [false, true, false], "{finding}");
-}
-
-#[test]
 fn a_wrong_folder_and_an_expired_certificate_are_named_with_their_machines() {
     let mut shop = Shop::init(3, &[]);
     shop.start(&[0]);

@@ -121,24 +121,8 @@ fn a_voter_that_has_lost_its_end_elects_nobody_with_one_that_lags() {
         let at = fs::read(path).unwrap().windows(8).position(|window| window == b"value-10").unwrap();
         fs::File::options().write(true).open(path).unwrap().set_len(at as u64).unwrap();
     };
-    // The disk has dropped the later writes, so the data ends in a mark, and padding follows.
-    let restore_padding = |path: &Path| {
-        let text = fs::read_to_string(path).unwrap();
-        let start = text[..text.find("value-10").unwrap()].rfind("*3").unwrap();
-        let end = text.rfind("\r\n").unwrap() + 2;
-        let padding: Vec<u8> =
-            (start..end).map(|at| if at > start && at % 512 == 511 { b'\n' } else { b'#' }).collect();
-        fs::File::options().write(true).open(path).unwrap().write_all_at(&padding, start as u64).unwrap();
-    };
-    for (damage, has_padding) in [
-        (&flip_last_write as &dyn Fn(&Path), "no"),
-        (&flip_last_write, "yes"),
-        (&shorten, "no"),
-        (&restore_padding, "yes"),
-    ] {
-        let mut shop = Shop::init(3, &[]);
-        shop.options = ["--aof-padding", has_padding].map(String::from).into();
-        shop.found();
+    for damage in [&flip_last_write as &dyn Fn(&Path), &shorten] {
+        let mut shop = Shop::founded(3, &[]);
         wait_for_disks(&shop, &ALL);
         let ([first, torn, lagging], before) = (roles(&shop), ids(&shop));
         shop.kill(lagging);

@@ -1,17 +1,14 @@
 //! Copies of a running member's append-only files, as `cp`, `tar` and `rsync --append` make them.
 
-use super::padding::start_padded;
 use super::recoveries::DURABLE;
 use crate::support::client::texts;
 use crate::support::groups::voters::Voters;
 use crate::support::lookups::aof_dir;
-use crate::support::{Product, Server, free_port, peer_products, program};
+use crate::support::{Product, Server, free_port, peer_products};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 
-/// The writes of one pause are longer than any padding.
 const WRITES_PER_PAUSE: usize = 150;
 const VALUE_BYTES: usize = 2000;
 const PAUSES: usize = 3;
@@ -75,7 +72,7 @@ fn count_gapless_writes(server: &Server) -> usize {
 }
 
 #[test]
-fn with_the_defaults_each_copy_loads_as_a_beginning_of_the_acknowledged_writes() {
+fn each_copy_loads_as_a_beginning_of_the_acknowledged_writes() {
     let mut group = Voters::start(&DURABLE);
     let acknowledged = (PAUSES + 1) * WRITES_PER_PAUSE;
 
@@ -89,28 +86,5 @@ fn with_the_defaults_each_copy_loads_as_a_beginning_of_the_acknowledged_writes()
             loader.restart();
             assert!(count_gapless_writes(&loader) >= least, "{product:?}, pieces of {bytes} bytes");
         }
-    }
-}
-
-#[test]
-fn with_padding_a_copy_with_a_hole_is_refused_until_it_is_cut_there() {
-    let mut group = start_padded(&[]);
-
-    // The smaller pieces never reach the padding.
-    for copy in &copy_with_pauses(&mut group)[2..] {
-        let mut loader = prepare_loader(Product::Ours, copy);
-        assert!(!loader.launch(), "{}", copy.display());
-        assert!(!loader.wait_for_end().success());
-        loader.expect_log("padding stands in the place of writes");
-
-        let mut fix = Command::new(program());
-        fix.args(["check-aof", "--fix"]).arg(aof_dir(&loader)).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut fix = fix.spawn().unwrap();
-        fix.stdin.take().unwrap().write_all(b"y\n").unwrap();
-        let output = fix.wait_with_output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-
-        loader.restart();
-        assert_eq!(count_gapless_writes(&loader), WRITES_PER_PAUSE);
     }
 }

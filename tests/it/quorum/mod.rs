@@ -18,7 +18,6 @@ mod last_resorts;
 mod listeners;
 mod messages;
 mod narrow_links;
-mod padding;
 mod recoveries;
 mod removed;
 mod replies;

@@ -1,9 +1,7 @@
 //! The incremental file that is being appended to. It turns a range of the log into records.
 
-use crate::files::room::{Extension, Padded, Room};
 use crate::format::error::{AofError, Operation};
 use crate::format::messages;
-use crate::format::padding::Padding;
 use crate::format::record::{Checksum, Mark, NO_POSITION, Position, timestamp};
 use crate::format::stream_index::StreamIndex;
 use persist::disk::Handle;
@@ -50,24 +48,14 @@ pub(crate) struct Batch<'a> {
 pub(crate) struct SyncHandle {
     file: Handle,
     path: Arc<Path>,
-    padded: Option<Padded>,
-    extension: Option<Extension>,
 }
 
 impl SyncHandle {
-    /// Returns the padding that the file has afterwards.
-    pub(crate) fn sync(&self) -> Result<Option<Padded>, AofError> {
-        // After an error the end of the file is unknown, so it counts as one of the sync.
-        let failed = |error| Operation::Sync.on(&self.path)(error);
-        let padded = match self.extension {
-            Some(extension) => extension.write(&self.file).map_err(failed)?,
-            None => self.padded,
-        };
-
-        if !breaks(Mutant::AofNoSync) {
-            self.file.sync().map_err(failed)?;
+    pub(crate) fn sync(&self) -> Result<(), AofError> {
+        if breaks(Mutant::AofNoSync) {
+            return Ok(());
         }
-        Ok(padded)
+        self.file.sync().map_err(Operation::Sync.on(&self.path))
     }
 }
 
@@ -76,7 +64,6 @@ pub(crate) struct OpenIncrement {
     file: Handle,
     path: Arc<Path>,
     end: End,
-    room: Room,
     buffer: Vec<u8>,
     /// The segments in the append that is under way: the bytes of each, the checksum before them, and its offsets.
     segments: Vec<(Range<u64>, Checksum, Range<u64>)>,
@@ -88,33 +75,13 @@ impl OpenIncrement {
             file,
             path: path.into(),
             end: End { len, checksum, ..End::default() },
-            room: Room::default(),
             buffer: Vec::new(),
             segments: Vec::new(),
         }
     }
 
-    /// Begins a sync, which also writes this kind of padding if more is due.
-    pub(crate) fn begin_sync(&mut self, padding: Option<Padding>) -> SyncHandle {
-        let extension = padding.and_then(|layout| self.room.take_extension(layout, self.end.len));
-        SyncHandle { file: self.file.clone(), path: self.path.clone(), padded: self.room.padded(), extension }
-    }
-
-    /// Takes the result of [`SyncHandle::sync`].
-    pub(crate) fn end_sync(&mut self, padded: Option<Padded>) {
-        self.room.note_sync(padded);
-    }
-
-    #[inline]
-    pub(crate) fn room(&self) -> &Room {
-        &self.room
-    }
-
-    pub(crate) fn remove_padding(&mut self) -> Result<(), AofError> {
-        if self.room.padded().is_none() {
-            return Ok(());
-        }
-        self.room.truncate(&self.file, self.end.len).map_err(Operation::Write.on(&self.path))
+    pub(crate) fn sync_handle(&self) -> SyncHandle {
+        SyncHandle { file: self.file.clone(), path: self.path.clone() }
     }
 
     pub(crate) fn path(&self) -> &Path {
@@ -152,12 +119,11 @@ impl OpenIncrement {
         if let Err(error) = self.write_batch(batch) {
             self.end = before;
             // A file with a torn record must not be appended to, so the error must not pass for a full disk.
-            let is_restored = self.room.truncate(&self.file, before.len).is_ok();
+            let is_restored = self.file.truncate(before.len).is_ok();
             let error = if is_restored { error } else { io::Error::other(error) };
             return Err(Operation::Write.on(&self.path)(error));
         }
 
-        self.room.note_append(self.end.len - before.len);
         for (bytes, before, offsets) in self.segments.drain(..) {
             stream_index.add(&self.path, bytes, before, offsets);
         }
@@ -168,7 +134,6 @@ impl OpenIncrement {
     }
 
     fn write_batch(&mut self, batch: &Batch) -> io::Result<()> {
-        self.room.begin_append(&mut self.buffer, self.end.len);
         if let Some(unix_s) = batch.unix_s.filter(|unix_s| Some(*unix_s) > self.end.unix_s) {
             self.end.unix_s = Some(unix_s);
             self.push(timestamp(unix_s).as_bytes())?;
@@ -187,7 +152,7 @@ impl OpenIncrement {
         }
 
         self.segment(batch, from..batch.log.end())?;
-        self.flush(true)
+        self.flush()
     }
 
     fn segment(&mut self, batch: &Batch, offsets: Range<u64>) -> io::Result<()> {
@@ -233,15 +198,15 @@ impl OpenIncrement {
     fn push(&mut self, bytes: &[u8]) -> io::Result<()> {
         for part in bytes.chunks(WRITE_BYTES) {
             if self.buffer.len() >= WRITE_BYTES {
-                self.flush(false)?;
+                self.flush()?;
             }
             self.buffer.extend_from_slice(part);
         }
         Ok(())
     }
 
-    fn flush(&mut self, is_last: bool) -> io::Result<()> {
-        self.room.write(&self.file, &mut self.buffer, self.end.len, is_last)?;
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.write_at(&self.buffer, self.end.len)?;
         self.end.len += self.buffer.len() as u64;
         self.end.checksum.add(&self.buffer);
         self.buffer.clear();

@@ -5,5 +5,4 @@ pub(crate) mod directory;
 pub(crate) mod doubt_file;
 pub(crate) mod increment;
 pub(crate) mod location;
-pub(crate) mod room;
 pub(crate) mod scrub;

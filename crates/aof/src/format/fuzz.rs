@@ -3,7 +3,7 @@
 use crate::format::doubt::FileDoubt;
 use crate::format::error::{AofError, ManifestFault, Refusal};
 use crate::format::manifest::Manifest;
-use crate::format::padding::{Padding, data_len};
+use crate::format::padding::{END_LINE_BYTES, LINE_BYTES_MIN, data_len, end_line};
 use crate::format::reader::{End, Preamble, Replay, Scan, read_file};
 use crate::format::recent::Recent;
 use crate::format::record::{self, Checksum, Record};
@@ -99,12 +99,26 @@ fn with_valid_marks(bytes: &[u8]) -> Vec<u8> {
     out
 }
 
+/// The padding in this last part of a file whose data has this length.
+pub(super) fn padding_lines(part: std::ops::Range<u64>, data_len: u64) -> Vec<u8> {
+    let mut bytes = vec![b'#'; (part.end - part.start) as usize];
+    // A line feed at the very start would be an empty line, which is no comment.
+    let first_end = (part.start + 2).next_multiple_of(LINE_BYTES_MIN);
+    for end in (first_end..part.end).step_by(LINE_BYTES_MIN as usize) {
+        bytes[(end - 1 - part.start) as usize] = b'\n';
+    }
+
+    let line_at = bytes.len() - END_LINE_BYTES;
+    bytes[line_at - 1] = b'\n';
+    bytes[line_at..].copy_from_slice(&end_line(data_len));
+    bytes
+}
+
 /// Adds padding whose end line states some length within the bytes, or just beyond them.
 fn with_padding(bytes: &[u8]) -> Vec<u8> {
     let len = bytes.len() as u64;
     let stated = u64::from(record::crc32c(bytes)) % (len + 8);
-    let layout = Padding { line_bytes: 64, ..Padding::STANDARD };
-    [bytes, &layout.lines(len..(len + 128).next_multiple_of(64), stated)].concat()
+    [bytes, &padding_lines(len..(len + 128).next_multiple_of(64), stated)].concat()
 }
 
 /// Reads `data` in every format of this crate.

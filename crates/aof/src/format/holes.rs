@@ -10,7 +10,6 @@
 
 use crate::format::padding::{LINE_BYTES_MIN, stated_len_at};
 use crate::format::record::Mark;
-use repl::mutants::{Mutant, breaks};
 use std::ops::Range;
 
 /// Where a hole is.
@@ -62,7 +61,7 @@ impl Holes {
         }
 
         let len = padding_len(line);
-        if len > 0 && !breaks(Mutant::AofTakesPaddingForData) {
+        if len > 0 {
             let intact = self.last_mark.map_or(intact, |mark| mark.intact);
             self.suspect.get_or_insert(Hole { offset: place, intact });
             self.padding_end = place + len as u64;
@@ -129,13 +128,11 @@ impl Holes {
 #[cfg(test)]
 mod tests {
     use crate::format::error::{AofError, Damage};
-    use crate::format::fuzz::read_bytes;
-    use crate::format::padding::Padding;
+    use crate::format::fuzz::{padding_lines, read_bytes};
     use crate::format::reader::End;
     use crate::format::record::{Checksum, Mark};
     use repl::ReplicationId;
 
-    const LAYOUT: Padding = Padding { line_bytes: 64, page_bytes: 128, step_bytes: 512 };
     const FILE_BYTES: u64 = 1024;
     const WRITES: [&str; 5] = ["SET a 1", "FLUSHALL", "MULTI,SET b 2,SET c 3,EXEC", "SET d 4,SET e 5", "SET f 6"];
 
@@ -168,7 +165,7 @@ mod tests {
     }
 
     fn padded(data: &[u8]) -> Vec<u8> {
-        [data, &LAYOUT.lines(data.len() as u64..FILE_BYTES, data.len() as u64)].concat()
+        [data, &padding_lines(data.len() as u64..FILE_BYTES, data.len() as u64)].concat()
     }
 
     fn replace(file: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
@@ -189,7 +186,7 @@ mod tests {
     fn padding_before_the_stated_end_is_a_hole_also_if_redis_has_continued_the_file() {
         let (data, ends) = written();
         for kept in [0].into_iter().chain(ends[..ends.len() - 1].iter().copied()) {
-            let file = [&data[..kept], &LAYOUT.lines(kept as u64..FILE_BYTES, data.len() as u64)].concat();
+            let file = [&data[..kept], &padding_lines(kept as u64..FILE_BYTES, data.len() as u64)].concat();
 
             assert_eq!(intact_before_hole(&file), kept);
             assert_eq!(intact_before_hole(&[file, commands("SET later 1")].concat()), kept);

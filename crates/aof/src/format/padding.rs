@@ -1,5 +1,5 @@
-//! *Padding* is comment lines after the data of the open incremental file. An append that replaces them does not grow
-//! the file, so its sync needs no commit of the file system's journal.
+//! *Padding* is comment lines after the data of an incremental file. Servers with `aof-padding yes` wrote it ahead of
+//! their appends, which then replaced it. Nothing writes it any more, but such files must open.
 //!
 //! ```text
 //!   … commands #POS │ ######\n ######\n … ###\n #END:00000000000000009147 3a9d07c4\n
@@ -12,68 +12,21 @@
 use crate::format::record::{crc32c, number};
 use persist::disk::Handle;
 use std::io;
-use std::ops::Range;
 
-const END_PREFIX: &[u8] = b"#END:";
+const END_PREFIX: &str = "#END:";
 const END_DIGITS: usize = 20;
-pub(crate) const END_LINE_BYTES: usize = END_PREFIX.len() + END_DIGITS + 10;
-/// No layout has more padding than this.
+pub(super) const END_LINE_BYTES: usize = END_PREFIX.len() + END_DIGITS + 10;
+/// No file has more padding than this.
 const PADDING_BYTES_MAX: u64 = 1 << 20;
-/// The padding of each layout ends at a multiple of this.
+/// Padding ends at a multiple of this.
 pub(crate) const LINE_BYTES_MIN: u64 = 64;
 
-/// The start of a command that is longer than any padding. It hides an append until all of that is in the file: Redis
-/// would take the padding after half a value for the rest of it.
-pub(crate) const COVER: &[u8] = b"*1\r\n$4194304\r\n";
+/// The start of a command that is longer than any padding. It hid an append until all of that was in the file.
+const COVER: &[u8] = b"*1\r\n$4194304\r\n";
 
-/// The layout of padding, in bytes. Each size is a multiple of the one before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Padding {
-    /// A line. It fits a sector, and Redis's limit for a comment.
-    pub line_bytes: u64,
-    /// The kernel ends the write of a killed process only at a multiple of this.
-    pub page_bytes: u64,
-    /// How far the padding reaches beyond the data when it has just been written.
-    pub step_bytes: u64,
-}
-
-impl Padding {
-    /// The layout for real disks.
-    pub const STANDARD: Self = Self { line_bytes: 512, page_bytes: 4096, step_bytes: 256 << 10 };
-
-    /// The contents of this last part of a file whose data has this length.
-    pub(crate) fn lines(self, part: Range<u64>, data_len: u64) -> Vec<u8> {
-        let mut bytes = vec![b'#'; (part.end - part.start) as usize];
-        // A line feed at the very start would be an empty line, which is no comment.
-        let first_end = (part.start + 2).next_multiple_of(self.line_bytes);
-        for end in (first_end..part.end).step_by(self.line_bytes as usize) {
-            bytes[(end - 1 - part.start) as usize] = b'\n';
-        }
-
-        let line_at = bytes.len() - END_LINE_BYTES;
-        bytes[line_at - 1] = b'\n';
-        bytes[line_at..].copy_from_slice(&end_line(data_len));
-        bytes
-    }
-}
-
-pub(crate) fn end_line(data_len: u64) -> [u8; END_LINE_BYTES] {
-    let mut line = [b' '; END_LINE_BYTES];
-    let (text, tail) = line.split_at_mut(END_PREFIX.len() + END_DIGITS);
-    let (prefix, digits) = text.split_at_mut(END_PREFIX.len());
-    prefix.copy_from_slice(END_PREFIX);
-    write_digits::<10>(digits, data_len);
-
-    write_digits::<16>(&mut tail[1..9], crc32c(text).into());
-    tail[9] = b'\n';
-    line
-}
-
-fn write_digits<const BASE: u64>(digits: &mut [u8], mut number: u64) {
-    for digit in digits.iter_mut().rev() {
-        *digit = b"0123456789abcdef"[(number % BASE) as usize];
-        number /= BASE;
-    }
+pub(super) fn end_line(data_len: u64) -> Vec<u8> {
+    let text = format!("{END_PREFIX}{data_len:0END_DIGITS$}");
+    format!("{text} {:08x}\n", crc32c(text.as_bytes())).into_bytes()
 }
 
 fn parse_end_line(line: &[u8; END_LINE_BYTES]) -> Option<u64> {
@@ -153,10 +106,8 @@ fn unstated_len(rest: &[u8]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::format::fuzz::{file_of, read_bytes};
+    use crate::format::fuzz::{file_of, padding_lines, read_bytes};
     use crate::format::reader::End;
-
-    const SMALL: Padding = Padding { line_bytes: 64, page_bytes: 128, step_bytes: 512 };
 
     fn set(value: &[u8]) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -168,7 +119,7 @@ mod tests {
     fn padding_is_short_comments_wherever_the_data_ends() {
         for len in 0..200 {
             let data = set(&vec![b'#'; len]);
-            let padding = SMALL.lines(data.len() as u64..1024, data.len() as u64);
+            let padding = padding_lines(data.len() as u64..1024, data.len() as u64);
             for line in padding.split_inclusive(|byte| *byte == b'\n') {
                 assert!(line.starts_with(b"#") && line.ends_with(b"\n") && line.len() <= 65, "{len}");
             }
@@ -180,7 +131,7 @@ mod tests {
 
     #[test]
     fn no_value_passes_for_padding() {
-        let padding = SMALL.lines(0..128, 0);
+        let padding = padding_lines(0..128, 0);
         for value in [&padding[..], &padding[..127], &padding[..126]] {
             let data = set(value);
             assert_eq!(data_len(&file_of(&data)).unwrap(), data.len() as u64);
@@ -190,13 +141,21 @@ mod tests {
     #[test]
     fn padding_is_not_taken_for_the_rest_of_a_value() {
         let half = &set(&[b'v'; 100])[..60];
-        let (scan, commands) = read_bytes(&[half, &SMALL.lines(60..1024, 0)].concat()).unwrap();
+        let (scan, commands) = read_bytes(&[half, &padding_lines(60..1024, 0)].concat()).unwrap();
         assert_eq!((scan.end, commands.0.len()), (End::Torn, 0));
     }
 
     #[test]
+    fn an_append_that_a_kill_has_left_covered_is_no_data() {
+        let data = set(b"old");
+        let mut file = [&data[..], &padding_lines(data.len() as u64..1024, data.len() as u64)].concat();
+        file[data.len()..][..COVER.len()].copy_from_slice(COVER);
+        assert_eq!(data_len(&file_of(&file)).unwrap(), data.len() as u64);
+    }
+
+    #[test]
     fn an_end_line_with_a_flipped_bit_states_nothing() {
-        let line = end_line(9147);
+        let line: [u8; END_LINE_BYTES] = end_line(9147).try_into().unwrap();
         assert_eq!(parse_end_line(&line), Some(9147));
         for (at, bit) in (0..END_LINE_BYTES).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
             let mut damaged = line;

@@ -258,15 +258,13 @@ pub fn recover(
     })
 }
 
-/// The length of a file's data, if padding follows it.
-fn len_before_padding(path: &Path, file: &Handle) -> Result<Option<u64>, AofError> {
-    let len = data_len(file).map_err(Operation::Read.on(path))?;
-    let file_len = file.stat().map_err(Operation::Read.on(path))?.len;
-    Ok((len < file_len).then_some(len))
-}
-
+/// Appends continue at the end of the data, so any padding after it has to go.
 fn remove_padding(disk: &dyn Disk, path: &Path, file: &Handle) -> Result<(), AofError> {
-    let Some(len) = len_before_padding(path, file)? else { return Ok(()) };
+    let len = data_len(file).map_err(Operation::Read.on(path))?;
+    if len == file.stat().map_err(Operation::Read.on(path))?.len {
+        return Ok(());
+    }
+
     let file = disk.open(path, Mode::Write).map_err(Operation::Open.on(path))?;
     file.truncate(len).map_err(Operation::Write.on(path))
 }
@@ -280,10 +278,6 @@ fn cut_to_mark(
     has_start: bool,
     verified: &Verified,
 ) -> Result<Option<Cut>, AofError> {
-    if breaks(Mutant::AofTakesPaddingForData) && len_before_padding(path, file)?.is_some() {
-        return Ok(None);
-    }
-
     let (verdict, marked_len) = verified.verify(file, path);
     let good_len = marked_len.or(has_start.then_some(0));
     let len = match (verdict, good_len) {

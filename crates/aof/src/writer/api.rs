@@ -1,7 +1,6 @@
 //! Everything that goes into [`Aof`](crate::Aof) and comes out of it.
 
 use crate::files::scrub::Scrub;
-use crate::format::padding::Padding;
 use crate::format::record::Position;
 use crate::jobs::Job;
 use persist::disk::Handle;
@@ -29,8 +28,6 @@ pub struct Settings {
     pub fsync: Fsync,
     /// `no-appendfsync-on-rewrite`.
     pub no_fsync_on_rewrite: bool,
-    /// `aof-padding`. It applies in a commit quorum under [`Fsync::Always`].
-    pub padding: Option<Padding>,
     /// `aof-timestamp-enabled`.
     pub timestamps: bool,
     /// `aof-use-rdb-preamble`.
@@ -65,10 +62,6 @@ pub struct Context {
     pub is_saving: bool,
     /// More writers are about to join the next sync: see [`GroupCommit`](crate::GroupCommit).
     pub expects_writers: bool,
-    /// The files may be closed soon, so they should end with their data.
-    pub is_closing: bool,
-    /// A start might not know that the server is a member, and would then refuse a hole in the padding.
-    pub lacks_voter_file: bool,
     /// Both thresholds of an automatic rewrite are lower by so many percent.
     pub rewrite_lead_percent: u64,
 }

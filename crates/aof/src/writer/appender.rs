@@ -19,11 +19,6 @@ pub(super) fn position(node: &Node) -> Option<Position> {
     node.is_shared().then_some(Position { id, offset })
 }
 
-/// Whether the next append ends in its only mark. Padding needs that, since only the mark shows a hole.
-pub(super) fn is_append_single(progress: &Progress, node: &Node) -> bool {
-    progress.local().is_empty() && position(node).is_some()
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Appender {
     increment: Option<OpenIncrement>,
@@ -93,11 +88,6 @@ impl Appender {
         self.increment.as_mut().expect("a complete append-only file has an open incremental file")
     }
 
-    #[inline]
-    pub fn uses_padding(&self) -> bool {
-        self.increment.as_ref().is_some_and(|increment| increment.room().is_in_use())
-    }
-
     /// Whether the open file should get a mark of the present position, even without a change.
     pub fn lacks_mark(&self, node: &Node, is_last: bool) -> bool {
         let Some(increment) = &self.increment else { return false };
@@ -116,10 +106,7 @@ impl Appender {
         now_ms: i64,
     ) -> Option<Result<(), AofError>> {
         let increment = self.increment.as_mut()?;
-        if progress.is_all_written()
-            || now_ms < self.next_retry_ms
-            || !increment.room().takes_append(is_append_single(progress, node))
-        {
+        if progress.is_all_written() || now_ms < self.next_retry_ms {
             return None;
         }
 

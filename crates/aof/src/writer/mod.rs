@@ -30,12 +30,11 @@ mod upkeep;
 use crate::files::directory::{NextIncrement, ReceivedFile};
 use crate::files::increment::OpenIncrement;
 use crate::format::error::AofError;
-use crate::format::padding::Padding;
 use crate::format::stream_index::StreamIndex;
 use crate::jobs::{Done, Job, Lane, Outcome, Work};
 use crate::recovery::start::Opened;
 use api::{Action, Actions, CommitSeq, Context, Fsync, Settings, Stats, Unsuitable, Verdict};
-use appender::{Appender, is_append_single, position};
+use appender::{Appender, position};
 use leftovers::Leftovers;
 use persist::SinkError;
 use progress::Progress;
@@ -174,8 +173,6 @@ impl Aof {
             self.progress.skip_to_end();
         }
 
-        // This comes first: a power loss that tears an overwrite and stores the cut could leave a hole without a sign.
-        self.remove_unwanted_padding(node, context);
         let gathers = context.expects_writers && !self.syncer.is_flushing();
         let waits_for_group = (self.jobs.is_busy(Lane::Commit) || gathers) && self.syncs_first(context);
         if !waits_for_group && !self.rewrites.is_preparing() {
@@ -184,7 +181,7 @@ impl Aof {
 
         if self.state != State::Off
             && !self.settings.enabled
-            && (!self.is_healthy() || self.progress.synced() == self.progress.seen() && !self.uses_padding())
+            && (!self.is_healthy() || self.progress.synced() == self.progress.seen())
         {
             self.failure.end();
             self.enter(State::Off);
@@ -286,10 +283,7 @@ impl Aof {
             Ok(Done::Planned(scrub)) => return self.actions.push(Action::Scrub(scrub)),
             _ if running.is_stale => return,
             Ok(Done::Nothing) => return,
-            Ok(Done::Synced(padded)) => {
-                self.syncer.count_sync();
-                self.appender.open_increment().end_sync(padded);
-            }
+            Ok(Done::Synced) => self.syncer.count_sync(),
             Ok(Done::Prepared { base, increment }) => {
                 self.appender.switch_to(increment.map(|increment| *increment), self.rewrites.prepared());
                 self.actions.push(Action::WriteBase { rewrite: self.rewrites.number(), file: base });
@@ -519,10 +513,8 @@ impl Aof {
         if self.jobs.is_busy(Lane::Commit) {
             return;
         }
-        let is_due = self.take_due_sync(context);
-        if is_due {
-            let padding = self.wanted_padding(node, context);
-            let sync = self.appender.open_increment().begin_sync(padding);
+        if self.take_due_sync(context) {
+            let sync = self.appender.open_increment().sync_handle();
             self.start(Work::Sync(sync), Lane::Commit, context);
         }
     }
@@ -530,34 +522,6 @@ impl Aof {
     fn start(&mut self, work: Work, lane: Lane, context: &Context) {
         self.jobs.start(lane, context.now_ms, self.progress.written(), matches!(work, Work::Sync(_)));
         self.actions.push(Action::Run(Job { work, lane }));
-    }
-
-    /// Whether the open file has padding, or a power loss could bring some back.
-    #[inline]
-    pub fn uses_padding(&self) -> bool {
-        self.appender.uses_padding()
-    }
-
-    /// The padding that the open file should have. Only a member of a commit quorum recovers from a hole by itself.
-    fn wanted_padding(&self, node: &Node, context: &Context) -> Option<Padding> {
-        let syncs_each = self.is_healthy() && self.configured_policy(context) == Fsync::Always;
-        if !syncs_each || !node.is_elective() || context.lacks_voter_file || !is_append_single(&self.progress, node) {
-            return None;
-        }
-
-        let awaits_rewrite = !self.rewrites.is_running() && self.is_rewrite_due(context);
-        let is_closing = context.is_closing || !self.settings.enabled || awaits_rewrite;
-        if is_closing { None } else { self.settings.padding }
-    }
-
-    fn remove_unwanted_padding(&mut self, node: &Node, context: &Context) {
-        if !self.uses_padding() || self.jobs.is_busy(Lane::Commit) || self.wanted_padding(node, context).is_some() {
-            return;
-        }
-        if let Err(error) = self.appender.open_increment().remove_padding() {
-            self.fail(error);
-            self.start_over();
-        }
     }
 
     fn next_directory_job(&mut self, node: &Node, context: &Context) -> Option<Work> {
@@ -574,9 +538,6 @@ impl Aof {
     fn take_due_sync(&mut self, context: &Context) -> bool {
         if self.state != State::On {
             return false;
-        }
-        if self.appender.open_increment().room().awaits_sync() {
-            return true;
         }
 
         self.syncer.take_due_sync(&self.progress, self.policy(context), !self.settings.enabled, context.now_ms)
@@ -619,12 +580,7 @@ impl Aof {
         self.appender.increment().is_some() || self.state != State::Off && self.rewrites.is_preparing()
     }
 
-    /// After a change of the options, each append is still synced until the padding is gone.
     fn policy(&self, context: &Context) -> Fsync {
-        if self.uses_padding() { Fsync::Always } else { self.configured_policy(context) }
-    }
-
-    fn configured_policy(&self, context: &Context) -> Fsync {
         let is_suspended = self.settings.no_fsync_on_rewrite && (context.is_saving || self.rewrites.is_running());
         if is_suspended { Fsync::No } else { self.settings.fsync }
     }
@@ -664,14 +620,14 @@ impl Aof {
             self.rewrites.begin_installation();
             return Some(Work::Install(self.upkeep.kept_history(&mut self.appender, &self.settings)));
         }
-        if self.rewrites.is_running() || !context.can_snapshot || self.uses_padding() || !self.is_rewrite_due(context) {
+        if self.rewrites.is_running() || !context.can_snapshot || !self.is_rewrite_due(context) {
             return None;
         }
 
         let unsynced_bytes = self.progress.written().offset.saturating_sub(self.progress.synced().offset);
         let syncs_first = self.rewrites.take_early_sync(if self.is_healthy() { unsynced_bytes } else { 0 });
         Some(if syncs_first {
-            Work::Sync(self.appender.open_increment().begin_sync(None))
+            Work::Sync(self.appender.open_increment().sync_handle())
         } else {
             self.begin_rewrite(node, context)
         })

@@ -678,7 +678,6 @@ impl Quorum {
             local.silence.note_own_stall(now_ms);
         }
 
-        local.identity.observe_padding(aof);
         local.affiliation.raise_floor(&cx.node);
         let has_position = local.position(cx).is_some();
         let is_stale = has_position && local.identity.is_file_stale(aof, &cx.settings.aof);

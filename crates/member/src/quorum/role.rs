@@ -505,7 +505,7 @@ impl RoleState {
         self.is_congested = false;
         self.has_news = true;
 
-        self.local.store(cx, self.local.identity.remnant());
+        self.local.store(cx, None);
         cx.push(api::Action::Quorum(Action::AwaitStores));
 
         self.local.peers.close_all(cx);

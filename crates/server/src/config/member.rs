@@ -131,7 +131,6 @@ fn aof(config: &Config) -> aof::Settings {
             AppendFsync::No => Fsync::No,
         },
         no_fsync_on_rewrite: config.no_appendfsync_on_rewrite,
-        padding: config.aof_padding.then_some(aof::Padding::STANDARD),
         timestamps: config.aof_timestamp_enabled,
         rdb_base: config.aof_use_rdb_preamble,
         rewrite_percent: config.auto_aof_rewrite_percentage.get() as u64,

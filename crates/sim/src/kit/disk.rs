@@ -17,9 +17,6 @@ use std::time::{Duration, UNIX_EPOCH};
 /// The bytes that the disk stores whole, and those that the kernel writes whole. Both are small, as the appends are.
 const SECTOR_BYTES: usize = 64;
 const PAGE_BYTES: usize = 128;
-/// The padding that suits this disk.
-pub const PADDING: aof::Padding =
-    aof::Padding { line_bytes: SECTOR_BYTES as u64, page_bytes: PAGE_BYTES as u64, step_bytes: 2048 };
 
 /// How the disk misbehaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,8 +26,6 @@ pub enum Fault {
     None,
     /// Writes stop halfway for lack of space.
     Full,
-    /// Only the writes that would grow a file by a step of the padding do so.
-    NearlyFull,
     /// Every change fails.
     ReadOnly,
     /// One change or sync fails with an I/O error, after this many have succeeded.
@@ -160,7 +155,7 @@ struct State {
 impl State {
     fn change(&mut self, apply: impl FnOnce(&mut Image)) -> io::Result<()> {
         match &mut self.fault {
-            Fault::None | Fault::Full | Fault::NearlyFull => {}
+            Fault::None | Fault::Full => {}
             Fault::ReadOnly => return Err(ErrorKind::ReadOnlyFilesystem.into()),
             Fault::ErrorAfter(0) => {
                 self.fault = Fault::None;
@@ -224,13 +219,11 @@ impl SimDisk {
 
     /// Flips a random bit of a file, and returns its byte.
     pub fn flip_bit(&self, path: &Path, rng: &mut Rng) -> Option<usize> {
-        let data_len = self.open(path, Mode::Read).and_then(|file| aof::data_len(&file)).ok()? as usize;
         let mut state = self.state();
         let inode = state.find(path).ok()?;
         let inode = Some(&mut state.image.inodes[inode]).filter(|inode| !inode.cached.is_empty())?;
         // The first and the last append have rules of their own.
-        let spares_padding = data_len < inode.cached.len() && rng.below(4) > 0;
-        let len = if spares_padding { data_len } else { inode.cached.len() };
+        let len = inode.cached.len();
         let places = [0..len.min(60), len.saturating_sub(60)..len, 0..len][rng.below(3) as usize].clone();
         let (at, bit) = (places.start + rng.below(places.len() as u64) as usize, 1 << rng.below(8));
         inode.flip(at, bit);
@@ -301,9 +294,7 @@ impl File for SimFile {
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
         let at = at as usize;
         let file_len = self.stat()?.len as usize;
-        let is_large = at + bytes.len() >= file_len + PADDING.step_bytes as usize / 2;
-        let fault = self.0.state().fault;
-        let lacks_space = fault == Fault::Full || fault == Fault::NearlyFull && is_large;
+        let lacks_space = self.0.state().fault == Fault::Full;
         let len = if lacks_space { bytes.len() / 2 } else { bytes.len() };
 
         let mut done = 0;

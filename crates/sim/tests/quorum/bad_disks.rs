@@ -4,10 +4,9 @@ use super::stage::{ALWAYS, FOR_EVER, Stage, Verdict};
 use member::quorum::State;
 use sim::disk;
 use sim::quorum::{Command, DamagedFile, DiskTrial, FaultKind, Loss, Order, Plan, World};
-use std::collections::BTreeSet;
 
 fn plan(servers: usize) -> Plan {
-    Plan { failover_after_ms: 500, resumes_from_files: true, has_padding: true, ..Plan::quiet(3, servers, ALWAYS) }
+    Plan { failover_after_ms: 500, resumes_from_files: true, ..Plan::quiet(3, servers, ALWAYS) }
 }
 
 fn leader(world: &World) -> Option<usize> {
@@ -68,7 +67,7 @@ fn a_voter_that_has_lost_its_end_elects_nobody_with_one_that_lags() -> Verdict {
 }
 
 #[test]
-fn padding_alone_leaves_no_doubt_so_two_voters_elect_after_a_power_loss_of_all() -> Verdict {
+fn two_voters_elect_after_a_power_loss_of_all() -> Verdict {
     let mut stage = Stage::new(plan(3))?;
     let value = stage.write(0, 1)?;
     stage.run_for(50);
@@ -82,59 +81,6 @@ fn padding_alone_leaves_no_doubt_so_two_voters_elect_after_a_power_loss_of_all()
     assert_eq!(stage.finish()?.doubts, 0);
     stage.start(0);
     expect_whole_group(stage, value)
-}
-
-/// A file without its end line, and that line.
-fn split_end_line(mut file: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
-    let at = file.windows(5).rposition(|window| window == b"#END:").unwrap_or(file.len());
-    let line = file.split_off(at);
-    (file, line)
-}
-
-/// All machines lose power while they sync a write, and the primary stays off. If no byte of that write has reached
-/// the other two disks, returns whether an end line has, and whether those two voters elect.
-fn lose_power_in_sync(plan: Plan) -> Verdict<Option<(bool, bool)>> {
-    let mut stage = Stage::new(plan)?;
-    let value = stage.write(0, 1)?;
-    stage.run_for(50);
-    let files = |world: &World| [1, 2].map(|s| split_end_line(world.last_increment(s).expect("a voter has a file")));
-    let synced = files(&stage);
-
-    for s in 0..3 {
-        stage.strike(s, FaultKind::SlowSyncs(200), 100);
-    }
-    stage.send(0, Command::Set(2))?;
-    assert!(files(&stage).iter().zip(&synced).all(|(now, before)| now.0 != before.0), "both voters have the write");
-    for s in 0..3 {
-        stage.kill(s, Loss::Power);
-    }
-
-    let stored = files(&stage);
-    if stored.iter().zip(&synced).any(|(now, before)| now.0 != before.0) {
-        return Ok(None);
-    }
-
-    stage.start(1);
-    stage.start(2);
-    let elects = stage.run_until(5000, 10, |world| leader(world).is_some());
-    stage.start(0);
-    expect_whole_group(stage, value)?;
-    Ok(Some((stored != synced, elects)))
-}
-
-/// This is a price of padding, and a reason why it is off by default.
-#[test]
-fn an_end_line_that_is_stored_without_its_write_keeps_two_voters_from_electing() -> Verdict {
-    for (has_padding, seeds, expected) in
-        [(true, 400, &[(false, true), (true, false)][..]), (false, 40, &[(false, true)])]
-    {
-        let mut outcomes = BTreeSet::new();
-        for seed in 0..seeds {
-            outcomes.extend(lose_power_in_sync(Plan { seed, has_padding, ..plan(3) })?);
-        }
-        assert_eq!(Vec::from_iter(outcomes), expected, "with padding: {has_padding}");
-    }
-    Ok(())
 }
 
 #[test]
@@ -204,8 +150,7 @@ fn a_voter_with_a_damaged_voter_file_and_a_torn_end_finds_its_group() -> Verdict
 #[test]
 fn a_running_member_repairs_each_kind_of_file() -> Verdict {
     for file in [DamagedFile::Increment, DamagedFile::Voter] {
-        // A bit that flips in the padding harms no data, so no scrub looks there.
-        let mut stage = Stage::new(Plan { has_padding: false, ..plan(3) })?;
+        let mut stage = Stage::new(plan(3))?;
         let (value, ids) = (stage.write(0, 1)?, [0, 1, 2].map(|s| id(&stage, s)));
         (0..3).for_each(|s| stage.strike(s, FaultKind::FlippedBit(file), 0));
         stage.run_for(12_000);
@@ -333,29 +278,9 @@ pub fn a_full_voter_gives_up_its_id_for_a_record_that_it_cannot_store() -> Verdi
     stage.end()
 }
 
-/// Without that file a start is one of a single server, which would refuse the hole of a power loss.
-#[test]
-fn a_member_has_no_padding_until_its_voter_file_is_back() -> Verdict {
-    let has_padding = |world: &World| world.last_increment(1).is_some_and(|file| !split_end_line(file).1.is_empty());
-
-    for full_ms in (300..1300).step_by(200) {
-        let mut stage = Stage::new(Plan { clients: Plan::from_seed(1).clients, ..plan(3) })?;
-        stage.strike(1, FaultKind::Disk(disk::Fault::Full), full_ms);
-        stage.write(0, 1)?;
-        stage.order(0, Order::SetVoters(5));
-        stage.wait(|world| world.voter_file(1).is_none())?;
-
-        stage.wait(|world| world.voter_file(1).is_some() || has_padding(world))?;
-        stage.expect(stage.voter_file(1).is_some(), "the padding is back before the voter file")?;
-        stage.wait(|world| has_padding(world))?;
-        stage.end()?;
-    }
-    Ok(())
-}
-
 /// The power fails during a slow sync: the first after the closing record, or that of a write before it.
 #[test]
-pub fn a_server_starts_after_a_power_loss_at_the_end_of_its_group() -> Verdict {
+fn a_server_starts_after_a_power_loss_at_the_end_of_its_group() -> Verdict {
     for seed in 0..24 {
         let mut stage = Stage::new(Plan { seed, ..plan(3) })?;
         stage.strike(1, FaultKind::SlowSyncs(600), 2000);
@@ -373,11 +298,4 @@ pub fn a_server_starts_after_a_power_loss_at_the_end_of_its_group() -> Verdict {
         stage.end()?;
     }
     Ok(())
-}
-
-/// A read-only disk fails a sync and a store, and then recovers in time for the removal of the voter file. The power
-/// fails before the padding is gone. As the manual says, that server's operator has to repair its files.
-#[test]
-fn a_group_outlasts_a_hole_in_a_server_whose_failed_store_has_cost_its_voter_file() {
-    sim::kinds::must_hold("local-reads", 78_001_183..=78_001_183);
 }

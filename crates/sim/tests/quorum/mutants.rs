@@ -60,9 +60,6 @@ const BY_BAD_DISK: &[(Mutant, u64)] = &[
     (Mutant::QuorumHungDiskCounts, 5),
 ];
 
-/// The same for padded files.
-const BY_PADDING: &[(Mutant, u64)] = &[(Mutant::AofTakesPaddingForData, 71)];
-
 /// The same for the rules about ill machines.
 const BY_ILLNESS: &[(Mutant, u64)] = &[
     (Mutant::QuorumKeepsSlowPrimary, 30),
@@ -254,11 +251,6 @@ const BY_SCENARIO: &[Directed] = &[
         "without what was answered",
     ),
     (
-        Mutant::QuorumLeavesPaddingBehind,
-        bad_disks::a_server_starts_after_a_power_loss_at_the_end_of_its_group,
-        "do not load",
-    ),
-    (
         Mutant::QuorumAcksUnstoredEpoch,
         bad_disks::the_last_mark_of_damaged_files_counts_in_the_epoch_that_the_voter_has_followed,
         "earlier epoch",
@@ -405,7 +397,6 @@ fn random_worlds_find_broken_rules() {
 #[test]
 fn worlds_with_a_bad_disk_find_broken_rules() {
     search(BY_BAD_DISK, |seed| Plan::without_procedures(seed).with_bad_disk());
-    search(BY_PADDING, |seed| Plan::without_procedures(seed).with_bad_disk().with_padding());
 }
 
 #[test]

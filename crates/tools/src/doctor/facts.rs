@@ -30,8 +30,7 @@ pub const SHARED_BY_REPLICAS: [&str; 13] = [
 /// Settings that all nodes of a cluster should agree on.
 pub const SHARED_BY_CLUSTER: [&str; 2] = ["cluster-node-timeout", "cluster-require-full-coverage"];
 /// Further settings that rules read.
-const OTHERS: [&str; 15] = [
-    "aof-padding",
+const OTHERS: [&str; 14] = [
     "appendfsync",
     "bind",
     "masteruser",

@@ -82,8 +82,6 @@ pub struct Identity {
     stored: u64,
     /// A full sync has replaced the data, and the append-only file may not have the new data yet.
     awaits_base: bool,
-    /// A power loss could leave a hole in the append-only file. Only a start with a voter file recovers from that.
-    has_padding: bool,
     doubt: OwnDoubt,
     disk: OnDisk,
 }
@@ -110,7 +108,6 @@ impl Identity {
             acknowledged: 0,
             stored: 0,
             awaits_base: false,
-            has_padding: false,
             doubt: OwnDoubt::default(),
             disk,
         }
@@ -489,25 +486,6 @@ impl Identity {
     /// Whether there is no voter file, and it is time to write one. Without the file a restart would know nothing of the group.
     pub fn lacks_file(&self, now_ms: FreshTime) -> bool {
         matches!(self.disk.known, Some(None)) && now_ms >= self.disk.retry_ms
-    }
-
-    /// Whether a restart is sure to find the voter file.
-    pub fn has_file(&self) -> bool {
-        matches!(self.disk.known, Some(Some(_)))
-    }
-
-    pub fn observe_padding(&mut self, aof: &Aof) {
-        self.has_padding = aof.uses_padding() && !breaks(Mutant::QuorumLeavesPaddingBehind);
-    }
-
-    /// What remains of the voter file outside a group: one that states no durability, until the padding is gone.
-    pub fn remnant(&self) -> Option<VoterFile> {
-        if !self.has_padding {
-            return None;
-        }
-
-        let file = self.disk.known.clone()??;
-        Some(VoterFile { durability: Durability::Nothing, ..file })
     }
 
     /// The voter file is not as it was written, so it is written again.

@@ -385,8 +385,7 @@ impl LocalVoter {
             Durability::Nothing
         };
 
-        self.identity.observe_padding(aof);
-        let file = self.file(durability).or_else(|| self.identity.remnant());
+        let file = self.file(durability);
         if self.identity.must_store(now_ms, &file) {
             self.store(cx, file);
         }

@@ -8,9 +8,8 @@ use super::faults::{Fault, FaultKind, Loss, Target, Way};
 use super::plan::{Persistence, Plan, Sentinels, between, pick};
 use super::world::World;
 use crate::Time;
-use crate::disk::{self, PADDING};
 use base::rng::Rng;
-use persist::disk::{Disk, Handle, Mode};
+use persist::disk::{Disk, Mode};
 
 /// How the violation of a group on slow disks begins.
 pub const SLOW_DISKS_FAIL: &str = "slow disks stop the writes";
@@ -48,20 +47,6 @@ pub enum DiskTrial {
 }
 
 impl Plan {
-    /// The same plan with `aof-padding`. In some of these worlds, a disk has no room for the padding for a while.
-    pub fn with_padding(mut self) -> Self {
-        let rng = &mut Rng::new(self.seed ^ 0x0ADD_ED00);
-        self.has_padding = true;
-
-        if rng.below(4) == 0 {
-            let at = between(rng, 0, self.heal_at - 300);
-            let target = Target::Server(rng.below(self.servers.len() as u64) as usize);
-            let kind = FaultKind::Disk(disk::Fault::NearlyFull);
-            self.faults.push(Fault { at, waits_for: None, ms: between(rng, 200, 3000), target, kind });
-        }
-        self
-    }
-
     /// The same plan with one bad disk. Most of these groups sync each write, as those of `init` do.
     pub fn with_bad_disk(mut self) -> Self {
         let rng = &mut Rng::new(self.seed ^ 0x0D15_CBAD);
@@ -126,20 +111,6 @@ impl Plan {
     }
 }
 
-/// The disk has lost the writes that replaced the padding from about byte `len` on. Half of the time the data then
-/// ends in a mark, and only the end line shows the loss.
-fn restore_padding(file: &Handle, data: &[u8], mut len: usize, rng: &mut Rng) {
-    if rng.below(2) == 0 {
-        let is_mark = |line: &[u8]| line.starts_with(b"#POS:") && line.ends_with(b"\n");
-        let later_lines = data[..len].split_inclusive(|byte| *byte == b'\n').rev().take_while(|line| !is_mark(line));
-        len -= later_lines.map(<[u8]>::len).sum::<usize>();
-    }
-
-    let ends_line = |at: usize| at > len && (at as u64 + 1).is_multiple_of(PADDING.line_bytes);
-    let padding: Vec<u8> = (len..data.len()).map(|at| if ends_line(at) { b'\n' } else { b'#' }).collect();
-    file.write_at(&padding, len as u64).and_then(|()| file.sync()).expect("the disk of a stopped server works");
-}
-
 impl World {
     /// Whether the group has had so few voters that one bad disk is too many.
     fn has_had_short_list(&self) -> bool {
@@ -180,14 +151,7 @@ impl World {
         let (has_short_list, machine) = (self.has_had_short_list(), &mut self.servers[s].machine);
         let Ok(bytes) = machine.aof.disk.read(&path) else { return };
         let file = machine.aof.disk.open(&path, Mode::Write).expect("it was just read");
-        let data_len = aof::data_len(&file).expect("it was just read") as usize;
-        let len = data_len.saturating_sub(between(&mut self.wire.rng, most / 2, most) as usize);
-
-        if data_len < bytes.len() && !has_short_list && self.wire.rng.below(4) > 0 {
-            machine.has_bad_disk = true;
-            machine.has_lost_writes = true;
-            return restore_padding(&file, &bytes[..data_len], len, &mut self.wire.rng);
-        }
+        let len = bytes.len().saturating_sub(between(&mut self.wire.rng, most / 2, most) as usize);
 
         // What stays never ends in a line feed, and so never in a mark.
         let Some(last) = bytes[..len.max(1).min(bytes.len())].iter().rposition(|byte| *byte != b'\n') else { return };

@@ -51,12 +51,6 @@ pub struct Machine {
     pub hangs_until: Time,
     /// Its files may have lost data that it has acknowledged.
     pub has_bad_disk: bool,
-    /// The server has removed its voter file because its disk was full, or because it could not replace that file.
-    pub has_dropped_voter_file: bool,
-    /// The last attempt to replace the voter file has failed.
-    has_failed_store: bool,
-    /// Since the last run, that disk has put padding in the place of synced writes.
-    pub has_lost_writes: bool,
     /// A fault of the disk has spoiled a rollback of the running process.
     pub has_failed_rollback: bool,
     /// Each save of `nodes.conf` fails.
@@ -144,9 +138,6 @@ impl Machine {
             slow_sync_ms: None,
             hangs_until: 0,
             has_bad_disk: false,
-            has_dropped_voter_file: false,
-            has_failed_store: false,
-            has_lost_writes: false,
             has_failed_rollback: false,
             refuses_node_file: false,
             boots: 0,
@@ -225,7 +216,7 @@ impl Machine {
     /// Whether a small file is replaced, and whether that is known to have worked. An I/O error may come after the change.
     pub fn try_write(&self, rng: &mut Rng) -> (bool, bool) {
         match self.disk_fault {
-            disk::Fault::None | disk::Fault::NearlyFull => (true, true),
+            disk::Fault::None => (true, true),
             disk::Fault::Full | disk::Fault::ReadOnly => (false, false),
             disk::Fault::ErrorAfter(_) => [(true, true), (true, false), (false, false)][rng.below(3) as usize],
         }
@@ -235,9 +226,7 @@ impl Machine {
     pub fn store_voter_file(&mut self, text: Option<String>, rng: &mut Rng) -> bool {
         let needs_no_room = text.is_none() && self.disk_fault == disk::Fault::Full;
         let (is_changed, is_stored) = if needs_no_room { (true, true) } else { self.try_write(rng) };
-        let follows_failure = std::mem::replace(&mut self.has_failed_store, text.is_some() && !is_stored);
         if is_changed {
-            self.has_dropped_voter_file = needs_no_room || (text.is_none() && follows_failure);
             self.voter_file = text;
         }
         self.is_claim_stuck = !is_changed;

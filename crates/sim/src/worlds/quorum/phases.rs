@@ -298,7 +298,6 @@ impl Explored for Plan {
         |plan| plan.lost_per_mille = 0,
         |plan| plan.expires_one_in = 0,
         |plan| plan.has_footprints = false,
-        |plan| plan.has_padding = false,
         |plan| plan.shares = false,
         |plan| plan.listeners.clear(),
         |plan| plan.trial = None,

@@ -122,8 +122,6 @@ pub struct Plan {
     /// The gate learns which keys each request has read and changed. Otherwise it knows only the commands, as in a
     /// server's round with too many keys.
     pub has_footprints: bool,
-    /// `aof-padding`.
-    pub has_padding: bool,
     /// The clients that act by themselves.
     pub clients: Vec<Habits>,
     /// Those of them whose reads replicas answer.
@@ -195,7 +193,6 @@ impl Plan {
             snapshot_ms: 10,
             expires_one_in: 0,
             has_footprints: false,
-            has_padding: false,
             clients: Vec::new(),
             local_readers: Vec::new(),
             listeners: Vec::new(),
@@ -227,7 +224,6 @@ impl Plan {
         let plan = if Rng::new(seed ^ 0xC011).below(4) == 0 { plan.with_collapse() } else { plan };
         let plan = if Rng::new(seed ^ 0x1B0D).below(4) == 0 { plan.with_inbound_loss() } else { plan };
         let plan = if Rng::new(seed ^ 0x4E7).below(4) == 0 { plan.with_refusals() } else { plan };
-        let plan = if Rng::new(seed ^ 0x9ADD).below(4) > 0 { plan.with_padding() } else { plan };
         Self { store_ms: 2 * plan.sync_ms, has_footprints: seed % 13 != 4, ..plan }
     }
 

@@ -15,10 +15,8 @@ use super::wire::{
 };
 use crate::net::Network;
 use crate::{Time, Violation};
-use aof::{AofError, Damage};
 use base::rng::Rng;
 use member::quorum::{Report, State};
-use persist::disk::Disk;
 
 /// How long after a cut has healed TCP sends again, at most, milliseconds.
 pub const RETRANSMIT_MS: u64 = 400;
@@ -289,27 +287,16 @@ impl World {
         (self.wire.zones[s], self.wire.sites[s]) = (machine.options.zone, Some(machine.options.site));
         machine.repair_disk();
         self.check.full_disks.remove(&s);
-        let may_be_torn = machine.is_off && self.plan.has_padding;
         (machine.runs, machine.is_off) = (machine.runs + 1, false);
         self.check.relays.note_start(s, &self.wire);
         let cluster = ClusterIo::open(s, machine, &mut self.wire, &mut self.check.nodes);
         // Without a voter file a server does not know that it has a group, and exits like a single one. The operator empties its disk.
-        let has_lost_writes = std::mem::take(&mut machine.has_lost_writes);
-        if machine.voter_file.is_none() && (has_lost_writes || machine.aof.disk.without_flips().is_some()) {
+        if machine.voter_file.is_none() && machine.aof.disk.without_flips().is_some() {
             machine.lose(Loss::Disk, &mut self.wire.rng);
             machine.is_off = false;
         }
 
-        let mut files = machine.load(s, &self.plan, &mut self.check);
-        // So does a server whose padded write a power loss has torn, after its disk has cost it the voter file.
-        let has_hole = matches!(files, Err(AofError::Damaged { damage: Damage::Hole | Damage::Checksum { .. }, .. }));
-        if has_hole && may_be_torn && machine.has_dropped_voter_file {
-            machine.lose(Loss::Disk, &mut self.wire.rng);
-            machine.is_off = false;
-            files = machine.load(s, &self.plan, &mut self.check);
-        }
-
-        match files {
+        match machine.load(s, &self.plan, &mut self.check) {
             Ok(files) => {
                 *process = Some(Box::new(Process::new(s, &self.plan, &mut self.wire, machine, files, cluster)))
             }
@@ -417,12 +404,6 @@ impl World {
     /// The text of a server's voter file.
     pub fn voter_file(&self, s: usize) -> Option<String> {
         self.servers[s].machine.voter_file.clone()
-    }
-
-    /// The bytes of a server's last incremental file.
-    pub fn last_increment(&self, s: usize) -> Option<Vec<u8>> {
-        let aof = &self.servers[s].machine.aof;
-        aof.disk.read(aof.paths().last()?).ok()
     }
 
     /// A copy of a stopped server's files.

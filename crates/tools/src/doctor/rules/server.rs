@@ -15,7 +15,6 @@ pub(super) fn examine(facts: &Facts, found: &mut Findings) {
     for server in facts.servers() {
         persistence(facts, server, found);
         save_points(facts, server, found);
-        padding(server, found);
         kept_copies(server, found);
         kept_start_files(server, found);
         machine_memory(facts, server, found);
@@ -81,19 +80,6 @@ fn save_points(facts: &Facts, server: Server, found: &mut Findings) {
         .then(Cure::LocalFile)
         .then(", and run CONFIG SET save \"\" on that server.");
     found.add(Note, "needless-snapshots", &[server.at], &reason, cure);
-}
-
-/// The option has an effect only on a member of a commit quorum that syncs each write.
-fn padding(server: Server, found: &mut Findings) {
-    let settings = ["aof-padding", "appendonly", "appendfsync"].map(|name| server.setting(name));
-    if settings != [Some("yes"), Some("yes"), Some("always")] || server.own.quorum.is_none() {
-        return;
-    }
-
-    let reason = "Padding makes syncs faster, at two prices. After a power loss of all machines, the voters more often \
-                  elect nobody until the last one is back. And a copy of the running server's appendonlydir can lack \
-                  acknowledged writes, which Redis does not notice.";
-    found.add(Note, "padding-on", &[server.at], reason, how_to_set(server.own, "aof-padding", "no"));
 }
 
 fn kept_copies(server: Server, found: &mut Findings) {

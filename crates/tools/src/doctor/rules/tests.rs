@@ -190,21 +190,6 @@ fn save_points_are_needless_only_beside_the_append_only_file_of_a_group() {
 }
 
 #[test]
-fn padding_is_reported_only_where_it_has_an_effect() {
-    let member = "quorum_state:leading quorum_group:g quorum_voters:3";
-    for (role, settings, is_reported) in [
-        (member, "aof-padding:yes appendonly:yes appendfsync:always", true),
-        (member, "aof-padding:no appendonly:yes appendfsync:always", false),
-        (member, "aof-padding:yes appendonly:no appendfsync:always", false),
-        (member, "aof-padding:yes appendonly:yes appendfsync:everysec", false),
-        ("", "aof-padding:yes appendonly:yes appendfsync:always", false),
-    ] {
-        let findings = found(&[&format!("role:master {role} {settings}")]);
-        assert_eq!(findings.contains(&"note padding-on".to_owned()), is_reported, "{role} {settings}");
-    }
-}
-
-#[test]
 fn a_single_server_has_the_findings_of_the_table() {
     let open = "user0:user|default|on|nopass|~*|+@all";
     let cases: [(&str, &[&str]); 23] = [

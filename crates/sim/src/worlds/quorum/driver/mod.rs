@@ -284,7 +284,6 @@ fn settings(plan: &Plan, machine: &Machine) -> member::Settings {
         aof: aof::Settings {
             enabled: fsync.is_some(),
             fsync: fsync.unwrap_or_default(),
-            padding: plan.has_padding.then_some(crate::disk::PADDING),
             rewrite_percent: if plan.rewrites_by_size { 100 } else { 0 },
             early_rewrite_bytes: (plan.rewrites_by_size && plan.is_taken_for_large()).then_some(0),
             rewrite_min_bytes: 6000,
