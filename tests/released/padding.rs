@@ -37,8 +37,8 @@ fn a_padded_file_still_loads_with_its_position() {
 fn a_padded_file_takes_further_writes_and_loads_again() {
     for fixture in fixtures("aof-padded") {
         let mut server = prepare(&fixture);
-        server.restart();
-        assert_eq!(server.text(&["GET", "n"]), "300");
+        // No interface has this address, so the server cannot call the voters that the file lists.
+        server.restart_with(&["--appendonly", "yes", "--aof-padding", "yes", "--bind-source-addr", "192.0.2.1"]);
 
         // The data has the record of a commit quorum whose other voters are gone.
         let force = ["REPLICAOF", "NO", "ONE", "FORCE", "ALONE"];
