@@ -37,7 +37,7 @@ impl Operator {
         let numbers = members(source);
         let free = (0..SHARDS).find(|number| !numbers.contains(number));
         let has_had_one_shard_only = source.primaries.len() == 1;
-        if !source.is_cluster || (has_had_one_shard_only && self.rng.below(4) == 0) {
+        if !source.is_cluster || (has_had_one_shard_only && self.rng.below(2) == 0) {
             seen.note(if source.is_cluster { "undone conversion" } else { "conversion" }, true);
             let down_until_ms = source.now_ms() + [0, 500, 3000][self.rng.below(3) as usize];
             source.convert(down_until_ms);
