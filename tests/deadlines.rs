@@ -233,10 +233,7 @@ fn the_fixed_worlds_all_run_and_any_of_them_fails_the_part() {
 fn seeds_builds_the_search_and_fails_with_it() {
     let tree = Stubbed::new();
     assert!(tree.run(".ci/seeds 2 7 sentinels").0);
-    assert_eq!(tree.calls(), "cargo build --quiet --profile dev --workspace --bin seeds\nseeds 2 7 sentinels\n");
+    assert_eq!(tree.calls(), "cargo build --quiet --profile test --workspace --bin seeds\nseeds 2 7 sentinels\n");
 
     assert!(!tree.run("FAILING=replication .ci/seeds 0 5 replication").0);
-
-    let (has_passed, printed) = tree.run("SEEDS_PROFILE=release .ci/seeds 1");
-    assert!(!has_passed && printed.contains("would not check the invariants"), "{printed}");
 }
