@@ -32,6 +32,9 @@ use crate::stream::history::{History, PsyncDecision, ReplicationId};
 use crate::stream::log::{Log, Needs};
 use alloc::vec::Vec;
 
+/// The buffer of a longer transaction is given back, so that a replica does not keep the memory of its longest one.
+const TRANSACTION_BYTES_KEPT: usize = 64 << 10;
+
 /// The state of a replica's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Data {
@@ -214,6 +217,7 @@ impl Lineage {
         if !self.transaction.is_empty() {
             self.log.push(&self.transaction);
             self.transaction.clear();
+            self.transaction.shrink_to(TRANSACTION_BYTES_KEPT);
         }
         self.log.push(bytes);
     }

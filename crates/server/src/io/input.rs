@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A long argument arrives in many pieces. The buffer grows to at most four times the bytes received, so a client
-//! cannot force an allocation by announcing a length. The last step is exactly the size of the request, so growing
-//! copies a third of the argument in total.
+//! cannot force an allocation by announcing a length. The last step fits the whole request, so growing copies
+//! less than half of the argument in total.
 //!
 //! A client may send a pipeline of hundreds of megabytes while its replies wait, and the server then executes it piece
 //! by piece. The buffer is therefore compacted only when more than half of it is consumed: each byte moves at most
@@ -26,6 +26,11 @@ pub const KEPT_BYTES_MAX: usize = 256 << 10;
 /// The buffer of an unfinished request has the request's size divided by a power of this factor. The smallest such size
 /// that fits is used, so the buffer never exceeds the bytes received by more than this factor.
 const GROWTH: usize = 4;
+
+/// The buffer of a request of this length gets room for the requests that arrive with its end. Growing for them would copy all of it.
+const LONG_REQUEST_BYTES: usize = 4 << 20;
+/// The request's length divided by this is that room. It takes no memory until it is written to.
+const SLACK_DIVISOR: usize = 4;
 
 /// How many bytes are read after a long value: enough for the end of its request, and for the next request up to its value.
 const TAIL_BYTES: usize = 512;
@@ -58,7 +63,7 @@ impl Input {
         let more = self.fill_value(more);
         let len = self.len() + more.len();
         if len < wanted && self.start + len > self.bytes.capacity() {
-            let mut room = wanted;
+            let mut room = if wanted < LONG_REQUEST_BYTES { wanted } else { wanted + wanted / SLACK_DIVISOR };
             while room / GROWTH >= len {
                 room /= GROWTH;
             }
@@ -221,7 +226,9 @@ mod tests {
             let allowed = (input.len() + piece.len()) * GROWTH;
             assert!(capacity <= allowed, "{capacity} for {}", input.len());
         }
-        assert!(capacity <= wanted + piece.len(), "{capacity}");
+        input.extend_towards(wanted, &vec![1; 4 << 20]);
+        assert_eq!(input.capacity(), capacity, "the next requests must not make the buffer move");
+        assert!(capacity <= wanted + wanted / SLACK_DIVISOR, "{capacity}");
         assert!(copied <= wanted / 3 + wanted / 10, "{copied} bytes were copied");
     }
 
