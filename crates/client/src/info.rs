@@ -34,6 +34,11 @@ impl Info {
         self.get(field).parse().unwrap_or(0)
     }
 
+    /// The longest request that the server takes, if it has a `proto-max-request-len`. The section `clients` has this.
+    pub fn request_bytes_max(&self) -> Option<u64> {
+        Some(self.count("request_bytes_max")).filter(|bytes| *bytes > 0)
+    }
+
     /// A field that counts something, or 0.
     pub fn count(&self, field: &str) -> u64 {
         self.get(field).parse().unwrap_or(0)

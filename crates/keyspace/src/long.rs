@@ -26,6 +26,13 @@ impl LongString {
         LongString(Some(form))
     }
 
+    /// A copy of these bytes that belongs to no key.
+    pub fn of(bytes: &[u8]) -> LongString {
+        let mut arriving = crate::Arriving::new(bytes.len(), bytes.len());
+        arriving.extend(bytes);
+        arriving.finish()
+    }
+
     pub(crate) fn form(&self) -> &Form {
         self.0.as_ref().expect("only dropping takes it")
     }

@@ -10,6 +10,7 @@ mod access;
 mod adaptive;
 mod addresses;
 pub mod backlog;
+mod buffers;
 mod cluster;
 mod facts;
 mod file;

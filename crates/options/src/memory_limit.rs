@@ -25,6 +25,11 @@ impl MemoryLimit {
         self.bytes
     }
 
+    /// The memory of the machine or the container, or 0 if that is unknown.
+    pub fn ceiling_bytes(self) -> u64 {
+        self.ceiling_bytes as u64
+    }
+
     /// The percentage, if the limit was given as one.
     pub fn percent(self) -> Option<u8> {
         self.percent

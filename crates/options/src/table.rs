@@ -25,6 +25,8 @@ type Port = Int<0, 65535>;
 type Any = Int<{ i64::MIN }, { i64::MAX }>;
 
 const MB: i64 = 1 << 20;
+/// The default of `lua-memory-limit`.
+pub(crate) const LUA_MEMORY_BYTES: i64 = 512 * MB;
 
 options! {
     /// Whether RDB files end with a checksum, and whether it is verified when one is loaded.
@@ -357,7 +359,7 @@ options! {
     big_read_threshold: Count = Int(20_000), "big-read-threshold", Live, Works(Process), unit "elements", marks [Own];
     /// The memory that the interpreter of scripts may use, and separately that of all function libraries together; `maxmemory` counts neither.
     /// Beyond it a script fails with `not enough memory`.
-    lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(512 * MB), "lua-memory-limit", Live, Works(Scripts), marks [Own, Shared];
+    lua_memory_limit: Bytes<{ 4 * MB }, { 1 << 40 }> = Bytes(LUA_MEMORY_BYTES), "lua-memory-limit", Live, Works(Scripts), marks [Own, Shared];
     /// How long a script or function may run before it is killed; 0 sets no limit. If it has written, a member of a commit
     /// quorum restarts from its append-only file instead, and any other server lets it run on.
     script_time_limit: Count = Int(0), "script-time-limit", Live, Works(Scripts), unit "milliseconds", marks [Own, Shared];
@@ -489,8 +491,8 @@ options! {
     maxmemory: MemoryLimit = MemoryLimit::default(), "maxmemory", Live, Works(Memory), hook MaxMemory, marks [Shared];
     /// How much may wait to be sent to another node before the link is closed. 0 is no limit.
     cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, Works(Cluster), hook Cluster;
-    /// The memory that the buffers of all clients may use together before the largest clients are closed; 0 for no limit. A percentage refers to
-    /// `maxmemory`.
+    /// The memory that the buffers of all clients may use together before the largest clients are closed. A percentage refers to `maxmemory`. With 0,
+    /// they may use a sixth of the machine's memory, and the server slows clients down before it closes any.
     maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients), marks [Shared];
     /// How much input of one client may wait to run, a queued transaction included, before it is closed. It also bounds the writes of one script
     /// that wait for replicas or the append-only file.
@@ -542,6 +544,9 @@ options! {
     active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live, NoEffect(AlwaysInSteps), unit "elements";
     /// The longest argument that a client may send, and the longest string that its commands may build. It does not apply to a primary's stream.
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients), marks [Shared];
+    /// The longest request that a client may send, at least 1 MB. It also bounds one transaction, and the writes of one script. With 0, a `group` allows a sixteenth
+    /// of the machine's memory, and other servers have no such limit.
+    proto_max_request_len: Bytes<0, { i64::MAX }> = Bytes(0), "proto-max-request-len", Live, Works(Clients), marks [Own, Shared];
     /// How far a replica that keeps reading may lag while the log is on the disk, and how much of the stream rewrites keep for `repl-backlog-disk`.
     /// Unless it is set, it is at least a tenth of the append-only file's base.
     repl_backlog_disk_size: Bytes<1, { i64::MAX }> = Bytes(1024 * MB), "repl-backlog-disk-size", Live, Works(Replication), marks [Own];

@@ -1,6 +1,6 @@
 //! Any bytes as requests and as replies: nothing may panic, and what is found may not depend on how the bytes arrive.
 
-use crate::{Args, Limits, RequestParser, Status, parse_value};
+use crate::{Args, Limits, RequestParser, Skipper, Status, parse_value};
 use alloc::vec::Vec;
 
 /// The requests in `data` up to the first error, when it arrives in pieces of `step` bytes.
@@ -65,6 +65,24 @@ fn requests_with_gaps(data: &[u8]) -> Vec<Vec<Vec<u8>>> {
     found
 }
 
+/// A skipper must find the end of a request where the parser does, however its bytes arrive.
+fn check_skipping(data: &[u8]) {
+    let limits = Limits { bulk_bytes_max: 1 << 20, authenticated: true };
+    let parsed = RequestParser::default().parse(data, limits, &mut Vec::new());
+    for step in [1, 7, data.len().max(1)] {
+        let mut skipper = Skipper::default();
+        let mut skipped = 0;
+        for start in (0..data.len()).step_by(step) {
+            let Ok(len) = skipper.skip(&data[skipped..data.len().min(start + step)]) else { break };
+            skipped += len;
+        }
+
+        if let Ok(Status::Complete { len }) = parsed {
+            assert!(skipper.is_done() && skipped == len, "{skipped} of {len} bytes were skipped");
+        }
+    }
+}
+
 /// The entry of the fuzz target `resp`.
 pub fn fuzz_resp(data: &[u8]) {
     let whole = requests(data, usize::MAX / 2);
@@ -72,6 +90,7 @@ pub fn fuzz_resp(data: &[u8]) {
         assert_eq!(requests(data, step), whole, "requests must not depend on how their bytes arrive");
     }
     assert_eq!(requests_with_gaps(data), requests(data, 1), "an argument that is left out must change nothing");
+    check_skipping(data);
     if let Ok(Some((_, len))) = parse_value(data) {
         assert!(len <= data.len());
     }

@@ -17,6 +17,7 @@ pub mod fuzz;
 mod inserts;
 mod reply;
 mod request;
+mod skip;
 mod whole;
 
 pub use base::words::{UnbalancedQuotes, split_args};
@@ -24,4 +25,5 @@ pub use client::{ParseError, Value, encode_command, parse_value};
 pub use inserts::Inserts;
 pub use reply::{Out, Protocol};
 pub use request::{Args, Awaited, Limits, ProtocolError, RequestParser, Span, Status};
+pub use skip::Skipper;
 pub use whole::Arrival;

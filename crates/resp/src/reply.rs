@@ -29,6 +29,8 @@ pub struct Out {
     pub protocol: Protocol,
     /// Bytes to which `buf` may grow.
     max: usize,
+    /// Below this length `buf` takes a further piece, however long that is.
+    uncut: usize,
     /// Something has been left out for want of room.
     is_cut: bool,
 }
@@ -47,7 +49,15 @@ impl Out {
 
     /// An empty output that grows to `max` bytes. What would go beyond is left out, and [`Out::take_cut`] tells of it.
     pub fn with_max(protocol: Protocol, max: usize) -> Self {
-        Self { buf: Vec::new(), inserts: Inserts::default(), protocol, max, is_cut: false }
+        Self { buf: Vec::new(), inserts: Inserts::default(), protocol, max, uncut: 0, is_cut: false }
+    }
+
+    /// Lets the output grow by about `bytes` more, or without a limit for `usize::MAX`. Nothing is left out before it has grown by half of
+    /// that, so a reply that was cut is always a long one.
+    #[inline]
+    pub fn limit_growth(&mut self, bytes: usize) {
+        self.max = self.buf.len().saturating_add(bytes);
+        self.uncut = self.buf.len() + bytes / 2;
     }
 
     /// An output with one encoded reply, of at least four bytes. All but its ends are shared instead of being copied.
@@ -147,7 +157,7 @@ impl Out {
     /// Whether there may be so many bytes more.
     #[inline]
     fn has_room(&mut self, more: usize) -> bool {
-        if self.buf.len() + more > self.max {
+        if self.buf.len() + more > self.max && self.buf.len() >= self.uncut {
             self.is_cut = true;
             return false;
         }

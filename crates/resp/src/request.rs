@@ -147,7 +147,7 @@ impl core::fmt::Display for ProtocolError {
 
 impl core::error::Error for ProtocolError {}
 
-fn error<T>(text: &str) -> Result<T, ProtocolError> {
+pub(crate) fn error<T>(text: &str) -> Result<T, ProtocolError> {
     Err(ProtocolError(text.into()))
 }
 
@@ -190,6 +190,15 @@ impl RequestParser {
     pub fn bytes_done(&self) -> usize {
         let left_out = self.left_out.filter(|span| self.position > span.start as usize);
         if self.in_request() { self.position + left_out.map_or(0, |span| span.len as usize) } else { 0 }
+    }
+
+    /// The length that the unfinished request has at least, according to its headers so far. It is 0 outside a request.
+    #[inline]
+    pub fn announced_len(&self) -> usize {
+        if !self.in_request() {
+            return 0;
+        }
+        self.position + self.awaited_len() + self.left_out.map_or(0, |span| span.len as usize)
     }
 
     /// The announced length of the argument that is being waited for, or 0.
@@ -377,7 +386,12 @@ fn plain_length(buf: &[u8], mark: u8) -> Option<(usize, usize)> {
 /// Reads a decimal length that begins at `start` and ends in CR LF; yields it and the
 /// position after the line, or nothing where the line is unfinished.
 #[inline]
-fn length_line(buf: &[u8], start: usize, too_long: &str, invalid: &str) -> Result<Option<(i64, usize)>, ProtocolError> {
+pub(crate) fn length_line(
+    buf: &[u8],
+    start: usize,
+    too_long: &str,
+    invalid: &str,
+) -> Result<Option<(i64, usize)>, ProtocolError> {
     let Some(at) = memchr(b'\r', &buf[start..]) else {
         return if buf.len() - start > LINE_BYTES_MAX { error(too_long) } else { Ok(None) };
     };

@@ -289,6 +289,8 @@ pub struct Client {
     pub soft_limit_since_ms: Option<i64>,
     /// What it takes of the memory of clients, where that is limited.
     pub counted_bytes: usize,
+    /// What it takes of the budget of all clients.
+    pub waiting: crate::clients::budget::Waiting,
     /// What `maxmemory` leaves out of its buffers.
     pub transit: crate::clients::transit::Share,
     /// Whether the server has been told that `out` holds something.
@@ -369,6 +371,7 @@ impl Client {
             traffic: Traffic::default(),
             soft_limit_since_ms: None,
             counted_bytes: 0,
+            waiting: crate::clients::budget::Waiting::default(),
             transit: crate::clients::transit::Share::default(),
             in_dirty_list: false,
             has_new_message: false,

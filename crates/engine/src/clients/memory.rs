@@ -12,8 +12,10 @@
 //! Replicas and the link to our primary have limits of their own and are not counted. What CLIENT NO-EVICT protects is
 //! counted, but stands in no bucket.
 
-use crate::clients::transit::{Moment, Share, Transit};
-use crate::clients::{Client, ClientFlags, ClientKey, Clients, Watched};
+use crate::clients::action::Action;
+use crate::clients::budget::{Budget, Pressure};
+use crate::clients::transit::{Moment, STALL_MS, Share, Transit};
+use crate::clients::{Class, Client, ClientFlags, ClientKey, Clients, Watched};
 use options::Config;
 use resp::Out;
 use std::collections::BTreeSet;
@@ -23,6 +25,8 @@ const BUCKET_MAX_LOG: u32 = 33;
 const BUCKETS: usize = (BUCKET_MAX_LOG - BUCKET_MIN_LOG + 1) as usize;
 /// A lower limit would leave nobody to talk to.
 const LIMIT_MIN: usize = 128 << 10;
+/// A client gets no time to read if it alone takes the limit divided by this.
+const SPARED_DIVISOR: usize = 4;
 /// What an entry in a table of names costs beside the name.
 const NAME_BYTES: usize = 64;
 
@@ -34,6 +38,7 @@ pub struct ClientMemory {
     maxmemory: usize,
     /// What `maxmemory` leaves out of the clients' buffers.
     pub(crate) transit: Transit,
+    pub(crate) budget: Budget,
     total: usize,
     buckets: [BTreeSet<ClientKey>; BUCKETS],
 }
@@ -100,19 +105,14 @@ impl Client {
 impl Clients {
     /// Takes the limits from the options. Returns whether they have changed: all clients must then be counted again.
     pub(crate) fn apply_memory_limits(&mut self, config: &Config) -> bool {
-        let (given, maxmemory) = (config.maxmemory_clients.0, config.maxmemory.get());
-        let limit = match given {
-            0 => None,
-            bytes @ 1.. => Some(bytes as usize),
-            // A part of a memory that has no bound has none either.
-            _ if maxmemory == 0 => None,
-            percent => Some((maxmemory as f64 * -percent as f64 / 100.0) as usize),
-        };
-        let limit = limit.map(|bytes| bytes.max(LIMIT_MIN));
+        let maxmemory = config.maxmemory.get();
+        let limit = config.given_client_bytes_max().map(|bytes| bytes.max(LIMIT_MIN));
+        self.memory.budget.set_limit(config.client_budget_bytes());
         if (limit, maxmemory as usize) == (self.memory.limit, self.memory.maxmemory) {
             return false;
         }
-        self.memory = ClientMemory { limit, maxmemory: maxmemory as usize, ..ClientMemory::default() };
+        let budget = std::mem::take(&mut self.memory.budget);
+        self.memory = ClientMemory { limit, budget, maxmemory: maxmemory as usize, ..ClientMemory::default() };
         self.memory.transit.set_maxmemory(maxmemory as usize);
         for (_, client) in &mut self.slab {
             client.counted_bytes = 0;
@@ -127,6 +127,38 @@ impl Clients {
         if let Some(client) = self.slab.get_mut(key.0 as usize) {
             self.memory.note_buffers(key, client);
         }
+    }
+
+    /// The budget for the buffers of all clients.
+    #[inline]
+    pub fn budget(&self) -> &Budget {
+        &self.memory.budget
+    }
+
+    /// Counts what waits for a client that does not run.
+    #[inline]
+    pub(crate) fn count_waiting(&mut self, key: ClientKey) {
+        if let Some(client) = self.slab.get_mut(key.0 as usize) {
+            self.memory.budget.count(client);
+        }
+    }
+
+    /// Whether a subscriber may get a further message. A script or a transaction cannot wait for the subscribers to read, so those with the
+    /// longest queues are closed if it publishes more than the budget holds.
+    #[inline]
+    pub(crate) fn admits_message(&mut self, key: ClientKey) -> bool {
+        self.memory.budget.pressure(|| 0) < Pressure::Over || !self.close_if_above_share(key)
+    }
+
+    #[cold]
+    fn close_if_above_share(&mut self, key: ClientKey) -> bool {
+        let share = self.memory.budget.limit() / self.slab.len();
+        let is_above = self[key].waiting.bytes(0) > share;
+        if is_above && !self[key].flags.any(ClientFlags::CLOSING) {
+            self[key].flags.set(ClientFlags::CLOSING, true);
+            self.actions.push_back(Action::CloseForOutput(key));
+        }
+        is_above
     }
 
     /// Measures the buffers that may have changed.
@@ -148,15 +180,23 @@ impl Clients {
         if let Some(client) = self.slab.get_mut(key.0 as usize) {
             self.memory.forget(key, std::mem::take(&mut client.counted_bytes));
             self.memory.transit.forget(client);
+            self.memory.budget.forget(client);
         }
     }
 
-    /// The next client to be closed, while all together take more than they may.
-    pub fn next_evicted(&self) -> Option<ClientKey> {
-        if self.memory.limit.is_none_or(|limit| self.memory.total < limit) {
-            return None;
-        }
-        self.largest_evictable()
+    /// The next client to be closed, while all together take more than they may. A client that has just been given its reply gets a moment
+    /// to read it, and no smaller client is closed in its place.
+    pub fn next_evicted(&self, now_ms: i64) -> Option<ClientKey> {
+        let limit = self.memory.limit.filter(|limit| self.memory.total >= *limit)?;
+        let is_spared = |client: &Client| {
+            client.class() == Class::Normal
+                && client.output_bytes() > 0
+                && now_ms - client.active_ms < STALL_MS
+                && client.counted_bytes < limit / SPARED_DIVISOR
+        };
+
+        let largest = self.memory.buckets.iter().rev().find(|bucket| !bucket.is_empty())?;
+        largest.iter().copied().find(|key| !is_spared(&self[*key]))
     }
 
     /// One of the largest clients that `maxmemory-clients` may close.

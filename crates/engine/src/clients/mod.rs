@@ -5,6 +5,7 @@
 pub mod action;
 pub mod big_reads;
 pub mod blocking;
+pub mod budget;
 mod client;
 pub(crate) mod cursors;
 pub mod long_values;
@@ -193,11 +194,29 @@ impl Clients {
         self.caller().is_some_and(|client| client.flags.any(flags))
     }
 
+    /// Takes the output of a client that is about to run. It cannot grow beyond the ceiling of the budget.
+    #[inline]
+    pub(crate) fn take_output(&mut self, key: ClientKey) -> Out {
+        let mut out = std::mem::take(&mut self[key].out);
+        if self[key].is_in_budget() {
+            out.limit_growth(self.memory.budget.ceiling());
+        }
+        out
+    }
+
     /// The running client's replies go back to it.
     #[inline]
     pub(crate) fn return_output(&mut self, key: ClientKey, out: &mut Out) -> Option<&mut Client> {
         let client = self.slab.get_mut(key.0 as usize)?;
         client.out = std::mem::take(out);
+        client.out.limit_growth(usize::MAX);
+        if client.out.take_cut() {
+            // A part of a reply must never reach the client.
+            client.out.truncate(0);
+            client.flags.set(ClientFlags::CLOSING, true);
+            self.actions.push_back(Action::CloseForOutput(key));
+        }
+        self.memory.budget.count(client);
         self.memory.note_buffers(key, client);
         Some(client)
     }

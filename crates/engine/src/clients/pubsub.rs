@@ -3,10 +3,12 @@
 //! A message is encoded once per protocol version and copied to each subscriber's output.
 //! Shard channels are a name space of their own, which cluster mode routes as it does keys.
 
+use crate::clients::long_values::SHARED_BYTES_MIN;
 use crate::clients::{ClientFlags, ClientKey, Clients};
 use crate::store::Store;
 use base::glob::glob_matches;
 use indexmap::{IndexMap, IndexSet};
+use keyspace::LongString;
 use options::notify::Classes;
 use relay::{CARRIED_BYTES_MAX, ITEM_BYTES_MAX, Subscription, SubscriptionKind};
 use resp::{Out, Protocol};
@@ -252,20 +254,47 @@ impl PubSub {
 
 /// Returns the length of the message, which is the same in both protocols.
 fn deliver(clients: &mut Clients, out: &mut Out, to: &IndexSet<ClientKey>, parts: &[&[u8]]) -> usize {
+    let (payload, head) = parts.split_last().expect("a message has a payload");
+    // A copy for each subscriber could take many times the server's memory in one command.
+    let shared = (to.len() > 1 && payload.len() >= SHARED_BYTES_MIN).then(|| LongString::of(payload));
+
     let mut encoded: [Option<Vec<u8>>; 2] = [None, None];
+    let mut len = 0;
     for &key in to {
+        if !clients.admits_message(key) {
+            continue;
+        }
+
+        let takes_shared = clients[key].takes_shared && key != clients.current;
         let out = clients.messages_of(out, key);
-        let bytes = encoded[usize::from(out.protocol == Protocol::V3)].get_or_insert_with(|| {
-            let mut fresh = Out::new(out.protocol);
-            fresh.push(parts.len());
-            for part in parts {
-                fresh.bulk(part);
-            }
-            fresh.buf
-        });
-        out.raw(bytes);
+        if let Some(shared) = &shared
+            && takes_shared
+        {
+            let start = out.len();
+            begin_message(out, head);
+            out.bulk_shared(payload.len(), shared.share(0..payload.len()));
+            len = out.len() - start;
+        } else {
+            let bytes = encoded[usize::from(out.protocol == Protocol::V3)].get_or_insert_with(|| {
+                let mut fresh = Out::new(out.protocol);
+                begin_message(&mut fresh, head);
+                fresh.bulk(payload);
+                fresh.buf
+            });
+            out.raw(bytes);
+            len = bytes.len();
+        }
+        clients.count_waiting(key);
     }
-    encoded.iter().flatten().next().map_or(0, Vec::len)
+    len
+}
+
+/// Writes all of a message but its payload.
+fn begin_message(out: &mut Out, head: &[&[u8]]) {
+    out.push(head.len() + 1);
+    for part in head {
+        out.bulk(part);
+    }
 }
 
 /// Where the running client's subscriptions are confirmed. It gets confirmations even if it wants no replies.

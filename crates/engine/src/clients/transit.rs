@@ -26,7 +26,7 @@ use slab::Slab;
 use std::collections::BTreeMap;
 
 /// A client that has neither sent nor read anything for this long is holding its buffers.
-const STALL_MS: i64 = 1000;
+pub const STALL_MS: i64 = 1000;
 /// A client that sends for this long without reading is not just writing a pipeline.
 const CLOGGED_MS: i64 = 10_000;
 

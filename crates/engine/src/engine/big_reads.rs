@@ -306,6 +306,8 @@ fn task(core: &Core, command: &'static Command, request: Kept, protocol: Protoco
 fn reply_max(core: &Core) -> Option<(usize, Limit)> {
     let output = Some(core.clients.reply_cap(&core.config)).filter(|bytes| *bytes < usize::MAX);
     let memory = if core.clients.caller_has(ClientFlags::NO_EVICT) { None } else { core.clients.memory.limit };
+    let budget = core.clients.client().is_in_budget().then(|| core.clients.budget().ceiling());
+    let memory = memory.or(budget).filter(|bytes| *bytes < usize::MAX);
     let limits = [output.zip(Some(Limit::Output)), memory.zip(Some(Limit::ClientMemory))];
     limits.into_iter().flatten().min_by_key(|(bytes, _)| *bytes)
 }

@@ -117,6 +117,13 @@ pub struct Engine {
 /// The minimum interval between warnings about HTTP clients.
 const HTTP_WARNING_PERIOD_MS: i64 = 60_000;
 
+/// The error for a request or a transaction above `proto-max-request-len`.
+fn too_long(what: &str, bytes_max: usize) -> Error {
+    Error::new(format!(
+        "ERR The {what} is longer than {bytes_max} bytes (proto-max-request-len). Split it into smaller ones"
+    ))
+}
+
 impl Engine {
     /// An engine with empty databases.
     pub fn new(config: Config, seed: u64, monotonic_ns: fn() -> u64) -> Self {
@@ -371,6 +378,9 @@ impl Engine {
         };
 
         match admission::decide(command.spec.name, command.flags, request_flags, &now) {
+            Verdict::Run | Verdict::Queue if self.core.waits_for_budget(command, request_flags) => {
+                Some(Flow::Postponed)
+            }
             Verdict::Run if self.cluster.waits_for_decoding(&mut self.core, request) => Some(Flow::Postponed),
             Verdict::Run if relayed::waits_for_subscribers(&self.core, command, request_flags) => Some(Flow::Postponed),
             Verdict::Run
@@ -410,6 +420,15 @@ impl Engine {
         }
     }
 
+    /// Answers a request that the server drops unread, because it is longer than `proto-max-request-len`.
+    #[cold]
+    pub fn refuse_long_request(&mut self, key: ClientKey) {
+        self.core.begin(key);
+        self.refuse(None, too_long("request", self.core.config.request_bytes_max()));
+        self.core.end();
+        self.core.clients.note_output(key);
+    }
+
     /// Keeps a command of a transaction until EXEC.
     fn queue(&mut self, command: &'static Command, request_flags: RequestFlags, args: &Args) -> Flow {
         let client = self.core.clients.client_mut();
@@ -418,6 +437,10 @@ impl Engine {
         if bytes as i64 > self.core.config.client_query_buffer_limit.get() {
             let from_primary = client.flags.any(ClientFlags::PRIMARY);
             return self.refuse_endless_transaction(from_primary);
+        }
+        let bytes_max = self.core.config.request_bytes_max();
+        if bytes > bytes_max && !client.flags.any(ClientFlags::PRIMARY | ClientFlags::IMPORT) {
+            return self.refuse(Some(command), too_long("transaction", bytes_max));
         }
 
         client.queued.push(Queued { command, request }, request_flags);

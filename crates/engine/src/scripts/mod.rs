@@ -76,7 +76,7 @@ impl Terms {
     /// The limits that the options give.
     #[inline]
     pub fn new(config: &Config, from_primary: bool, monotonic_ns: fn() -> u64) -> Self {
-        let max = config.lua_memory_limit.get() as usize;
+        let max = config.lua_bytes_max();
         Self { memory_max: if from_primary { max.max(MEMORY_MAX) } else { max }, from_primary, monotonic_ns }
     }
 }

@@ -265,12 +265,10 @@ impl Context<'_> {
         }
     }
 
-    /// Counts the memory of a connection's client, if client memory is being watched.
+    /// Counts the memory of a connection's client.
     #[inline]
     pub fn count_memory(&mut self, id: ConnId) {
-        if self.engine.client_memory().is_watched()
-            && let Some(key) = self.key(id)
-        {
+        if let Some(key) = self.key(id) {
             self.engine.core.count_client_memory(key);
         }
     }

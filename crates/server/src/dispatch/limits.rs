@@ -44,7 +44,7 @@ pub fn close_for_output(cx: &mut Context, id: ConnId) {
 
 /// Closes clients, large ones first, while their total memory exceeds `maxmemory-clients`.
 pub fn evict_clients(cx: &mut Context) {
-    while let Some(key) = cx.engine.clients().next_evicted() {
+    while let Some(key) = cx.engine.clients().next_evicted(cx.engine.core.steady_ms()) {
         evict_client(cx, key);
     }
 }
@@ -53,6 +53,11 @@ pub fn evict_clients(cx: &mut Context) {
 #[cold]
 pub fn evict_client(cx: &mut Context, key: ClientKey) {
     log!(Notice, "Evicting client: {}", cx.engine.core.logged_client_line(key));
+    discard_evicted(cx, key);
+}
+
+/// Closes a client at once to free its buffers, and counts it as evicted.
+pub fn discard_evicted(cx: &mut Context, key: ClientKey) {
     cx.engine.stats_mut().evicted_clients += 1;
     match cx.conn_of(key) {
         Some(id) => cx.discard(id),

@@ -5,12 +5,14 @@
 //! ```
 
 pub mod accept;
+mod budget;
 pub mod busy;
 mod context;
 pub mod dataset;
 pub mod gate;
 pub mod housekeeping;
 mod limits;
+mod long_requests;
 pub mod membership;
 mod pacing;
 pub mod sessions;
@@ -54,6 +56,13 @@ fn first_key<'a>(command: Command, args: &Args<'a>) -> Option<&'a [u8]> {
     args.get(usize::from(command?.first_key))
 }
 
+/// The command that a request names, and the hash of its first key.
+#[inline]
+fn resolve(engine: &Engine, args: &Args) -> (Command, u64) {
+    let command = engine.core.find_plain(args);
+    (command, first_key(command, args).map_or(0, |key| engine.store().keyspace.hash(key)))
+}
+
 /// Starts the I/O threads that `io-threads` asks for. A thread that fails reports to `failed`.
 ///
 /// # Errors
@@ -92,6 +101,7 @@ pub struct Dispatcher {
     earlier_reply_bytes: usize,
     /// The connections whose part of the batch was cut short because of their replies.
     paced: Vec<ConnId>,
+    budget: budget::Enforcer,
     /// Connections that ended while requests of theirs were still to run.
     leaving: BTreeMap<ConnId, Option<io::Error>>,
     /// The connections that are being flushed. The list keeps its memory.
@@ -195,6 +205,8 @@ impl Dispatcher {
                     return;
                 }
             }
+        } else if conn.is_skipping() {
+            return long_requests::skip(cx, id, key, slot);
         } else {
             // `proto-max-bulk-len` does not apply to the primary's stream: a replica accepts what its primary has accepted, up to the
             // length of a whole request.
@@ -202,14 +214,16 @@ impl Dispatcher {
                 if peer == Peer::Primary { i64::from(u32::MAX) } else { engine.config().proto_max_bulk_len.get() };
             let limits = Limits { bulk_bytes_max, authenticated: client.authenticated };
 
+            // One buffer is shorter than any limit.
+            let request_bytes_max =
+                if slot.is_some() { usize::MAX } else { long_requests::bytes_max(engine.config(), client) };
+
             let first_part = self.batch.parts.len();
             let unparsed = slot.map_or(conn.input_len(), |slot| cx.connections.net().data(slot).len());
             let bytes_before = client.traffic.received_bytes.wrapping_sub(unparsed as u64);
-            let resolve = |args: &Args| {
-                let command = engine.core.find_plain(args);
-                (command, first_key(command, args).map_or(0, |key| engine.store().keyspace.hash(key)))
-            };
-            let has_empty_line = cx.connections.parse(id, slot, limits, &mut self.batch, resolve);
+            let has_empty_line = cx
+                .connections
+                .parse(id, slot, limits, request_bytes_max, &mut self.batch, |args| resolve(engine, args));
             self.batch.parts[first_part].bytes_before = bytes_before;
 
             let input_bytes_max = engine.config().client_query_buffer_limit.get() as usize;
@@ -221,7 +235,11 @@ impl Dispatcher {
 
             // Only clients get long values received apart, because the log needs a primary's requests exactly as they came.
             let has_long_value = peer == Peer::Client && cx.connections.awaits_long_value(id);
-            let read = if has_long_value {
+            let may_gather =
+                has_long_value && !long_requests::is_too_long(cx, id, key) && !self.budget.hold_if_long(cx, id);
+            let engine = &*cx.engine;
+            let resolve = |args: &Args| resolve(engine, args);
+            let read = if may_gather {
                 cx.connections.gather(
                     newest,
                     &Rules { limits, input_bytes_max, may_leave_out },
@@ -236,14 +254,14 @@ impl Dispatcher {
                 gate::mark_requests_without_data(engine, cx.connections, &mut self.batch, first_part);
             }
             if has_empty_line && peer == Peer::Replica {
-                cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: client.id, slot: key.0 }));
+                cx.handle(Event::ReplicaAlive(repl::ReplicaId { number: engine.clients()[key].id, slot: key.0 }));
             }
 
             if read > 0 {
                 cx.engine.clients_mut()[key].traffic.received_bytes += read as u64;
                 cx.engine.stats_mut().net_in += read as u64;
             }
-            if (slot.is_some() && !has_long_value) || !cx.engine.client_memory().is_watched() {
+            if slot.is_some() && !has_long_value {
                 return;
             }
         }
@@ -419,7 +437,10 @@ impl Dispatcher {
     /// Keeps the bytes that did not run, answers protocol errors, and marks the connections that have replies.
     pub fn end_batch(&mut self, cx: &mut Context) {
         for part in &self.batch.parts {
-            end_part(cx, part);
+            if let Some(key) = end_part(cx, part) {
+                long_requests::refuse_if_too_long(cx, part.conn, key);
+                self.budget.hold_if_long(cx, part.conn);
+            }
         }
 
         // The script's next slice follows. Its footprints must not make the replies of the last part wait.
@@ -518,6 +539,10 @@ impl Dispatcher {
         for id in self.flushed.drain(..) {
             cx.flush(id);
             cx.count_memory(id);
+        }
+
+        if self.budget.end_round(cx) {
+            self.resume_postponed(cx);
         }
     }
 
@@ -619,16 +644,18 @@ fn is_owed_replies(cx: &Context, id: ConnId) -> bool {
     conn.is_sending() || has_output
 }
 
+/// Returns the client if its connection is left with an unfinished request.
 #[inline]
-fn end_part(cx: &mut Context, part: &Part) {
+fn end_part(cx: &mut Context, part: &Part) -> Option<ClientKey> {
     let now_ms = cx.engine.core.steady_ms();
     let id = part.conn;
-    let Some(conn) = cx.connections.retain_unexecuted(part) else { return };
-    let Some(key) = key_of(conn) else { return };
+    let conn = cx.connections.retain_unexecuted(part)?;
+    let key = key_of(conn)?;
+    let is_in_request = conn.announced_len() > 0;
     let is_over_limit = limits::exceeds_input_limit(cx.engine, conn);
 
     let has_script = part.is_cut() && cx.engine.client_of_script() == Some(key);
-    let Some(client) = cx.engine.clients_mut().get_mut(key) else { return };
+    let client = cx.engine.clients_mut().get_mut(key)?;
     if has_script || client.out.buf.len() < conn.old_output {
         // A suspended script takes the client's earlier replies with it, and puts them back in front of its own reply.
         conn.new_replies += part.answered() + usize::from(std::mem::take(&mut conn.old_output) > 0);
@@ -653,6 +680,7 @@ fn end_part(cx: &mut Context, part: &Part) {
         None if is_over_limit && (!part.has_more() || cx.wait(id).is_some()) => close_for_input(cx, id),
         Some(_) | None => {}
     }
+    is_in_request.then_some(key)
 }
 
 #[cold]

@@ -12,6 +12,7 @@
 use super::context::{Context, key_of};
 use super::limits;
 use crate::io::Conn;
+use engine::clients::budget::Pressure;
 use engine::clients::{Client, ClientKey, OUTPUT_LIMIT_BYTES_MIN};
 use engine::engine::Engine;
 use net::ConnId;
@@ -27,6 +28,8 @@ const BUDGET_BYTES_MAX: usize = 64 << 20;
 const MAXMEMORY_DIVISOR: i64 = 32;
 /// The same for an output limit: the server's own running ahead must not close a client that reads.
 const OUTPUT_LIMIT_DIVISOR: i64 = 4;
+/// `maxmemory-clients` divided by this is the most that the other clients may hold while one client runs ahead freely.
+const OTHERS_DIVISOR: usize = 4;
 
 /// What one round has done for the running client so far.
 #[derive(Clone, Copy, Debug)]
@@ -47,7 +50,7 @@ pub fn may_run_next(engine: &mut Engine, conn: &Conn, turn: Turn) -> bool {
     if !engine.core.client().authenticated || new_bytes >= ROUND_BYTES {
         return false;
     }
-    reply_bytes < BUDGET_BYTES_MIN
+    reply_bytes < BUDGET_BYTES_MIN && engine.core.pressure() == Pressure::Low
         || new_bytes <= turn.request_bytes
         || !must_wait(engine, conn, reply_bytes, conn.input_len().saturating_sub(turn.request_bytes))
 }
@@ -68,15 +71,22 @@ fn must_wait(engine: &Engine, conn: &Conn, reply_bytes: usize, request_bytes: us
     if !client.authenticated {
         return reply_bytes >= UNCHECKED_BYTES;
     }
-    // Requests that the server holds back must not take the client to `client-query-buffer-limit`.
-    let request_bytes_max = reply_bytes.min(engine.config().client_query_buffer_limit.get() as usize / 2);
+    // Requests that the server holds back must not take the client to a limit of its input.
+    let config = engine.config();
+    let input_bytes_max = config.request_bytes_max().min(config.client_query_buffer_limit.get() as usize);
+    let request_bytes_max = reply_bytes.min(input_bytes_max / 2);
     reply_bytes >= budget(engine, client) && request_bytes <= request_bytes_max
 }
 
 /// The bytes of unsent replies up to which all requests of a client that has logged in run.
 fn budget(engine: &Engine, client: &Client) -> usize {
-    // `maxmemory-clients` asks that large clients be closed, so a client has to be able to reach that limit.
-    if engine.client_memory().is_limited() {
+    if engine.core.pressure() > Pressure::Low && client.is_in_budget() {
+        return UNCHECKED_BYTES;
+    }
+    // `maxmemory-clients` asks that a large client be closed, so one client has to be able to reach that limit. The others are slowed down.
+    if let Some(limit) = engine.client_memory().limit
+        && engine.clients().budget().sum().bytes(0) - client.waiting.bytes(0) < limit / OTHERS_DIVISOR
+    {
         return BUDGET_BYTES_MAX;
     }
     let (hard_bytes, soft_bytes) =

@@ -5,7 +5,7 @@ use super::input::Input;
 use super::values::Value;
 use compression::{StreamDecoder, StreamEncoder};
 use net::ConnId;
-use resp::RequestParser;
+use resp::{RequestParser, Skipper};
 
 /// What is on the other end of a connection.
 #[derive(Debug, PartialEq, Eq, Clone, Copy)]
@@ -91,6 +91,10 @@ pub struct Conn {
     pub(super) requests_max: usize,
     /// Bytes received and not run yet; empty unless a request is unfinished or the connection waits.
     pub(super) input: Input,
+    /// Finds the end of a refused request, while its bytes are being dropped.
+    pub(super) skipper: Option<Box<Skipper>>,
+    /// How many bytes of that request have been dropped. They count as not run until the request has ended.
+    pub(super) skipped_bytes: usize,
     /// On a link to a primary that may compress: the bytes that have arrived and are not in `input` yet.
     pub(super) decoder: Option<Box<StreamDecoder>>,
     /// On a replica's connection: compresses its stream.
@@ -107,6 +111,8 @@ pub struct Conn {
     pub(super) spare: Vec<u8>,
     /// The socket is not being read.
     pub(super) is_paused: bool,
+    /// The socket is not being read until the budget of all clients has room, whatever `is_paused` says.
+    pub(super) is_held: bool,
     /// Its requests wait for the output to drain: [`Wait::Output`].
     pub(super) is_output_full: bool,
     /// Close it when everything has been sent.
@@ -166,7 +172,29 @@ impl Conn {
     /// The bytes that were received and not run.
     #[inline]
     pub fn input_len(&self) -> usize {
-        self.input.len_from(0)
+        self.input.len_from(0) + self.skipped_bytes
+    }
+
+    /// The length that its unfinished request has at least, or 0 if it has none.
+    #[inline]
+    pub fn announced_len(&self) -> usize {
+        self.parser.announced_len()
+    }
+
+    /// Whether it is dropping the bytes of a refused request.
+    #[inline]
+    pub fn is_skipping(&self) -> bool {
+        self.skipper.is_some()
+    }
+
+    /// Whether it waits for room in the budget of all clients before it is read again.
+    pub fn is_held(&self) -> bool {
+        self.is_held
+    }
+
+    /// Whether nothing but `is_paused` keeps the socket from being read.
+    pub(super) fn may_read(&self) -> bool {
+        !self.is_held && !self.is_decoder_full()
     }
 
     /// Whether its input has long values that are kept apart from their requests.
@@ -208,7 +236,7 @@ impl Conn {
     /// values.
     #[inline]
     pub fn input_memory(&self) -> (usize, usize, usize) {
-        let len = self.input_len();
+        let len = self.input.len_from(0);
         let arguments = self.parser.bytes_done().min(len);
         (arguments, len - arguments, self.input.capacity() + self.values_capacity())
     }
@@ -260,6 +288,8 @@ impl Table {
             parser: RequestParser::default(),
             requests_max: PART_REQUESTS_MAX,
             input: Input::default(),
+            skipper: None,
+            skipped_bytes: 0,
             decoder: None,
             encoder: None,
             sending: None,
@@ -268,6 +298,7 @@ impl Table {
             sent_much: false,
             spare: Vec::new(),
             is_paused: false,
+            is_held: false,
             is_output_full: false,
             closes_when_sent: false,
             is_touched: false,

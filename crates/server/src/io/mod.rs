@@ -12,6 +12,7 @@ mod compressed;
 mod conn;
 mod gather;
 mod input;
+mod skipping;
 pub mod threads;
 mod values;
 
@@ -39,6 +40,8 @@ const INPUT_HELD_BYTES: usize = 256 << 20;
 pub const UNAUTHENTICATED_INPUT_BYTES: usize = 256 << 10;
 /// A send buffer up to this size is kept for the next send.
 const SPARE_BYTES: usize = 16 << 10;
+/// The longest valid line that gives the length of an argument.
+const HEADER_BYTES_MAX: usize = 24;
 
 /// The end of a connection, which a driver must be told about.
 #[derive(Debug)]
@@ -236,7 +239,16 @@ impl Connections {
     pub fn set_reading(&mut self, id: ConnId, reads: bool) {
         let Some(conn) = self.table.get_mut(id).filter(|conn| conn.is_paused == reads) else { return };
         conn.is_paused = !reads;
-        if reads { self.net.recv(id) } else { self.net.pause(id) }
+        if reads && !conn.is_held { self.net.recv(id) } else { self.net.pause(id) }
+    }
+
+    /// Stops reading a connection for the budget of all clients, or ends that.
+    pub fn hold(&mut self, id: ConnId, is_held: bool) {
+        let Some(conn) = self.table.get_mut(id).filter(|conn| conn.is_held != is_held) else { return };
+        conn.is_held = is_held;
+        if !conn.is_paused {
+            if is_held { self.net.pause(id) } else { self.net.recv(id) }
+        }
     }
 
     /// Shuts down the sending side of a connection, unless a send is under way. Returns whether it did.
@@ -387,26 +399,35 @@ impl Connections {
     }
 
     /// Parses a received buffer, or without one the kept input, into the batch. `resolve` gives each request's command and the hash of its
-    /// first key. Returns whether there was an empty line, which is a replica's sign of life.
+    /// first key. A kept request above `request_bytes_max` stays unfinished, even if all of it has arrived.
+    ///
+    /// Returns whether there was an empty line, which is a replica's sign of life.
     #[inline]
     pub fn parse<C: Copy + 'static>(
         &mut self,
         id: ConnId,
         slot: Option<DataSlot>,
         limits: Limits,
+        request_bytes_max: usize,
         batch: &mut Batch<C>,
         resolve: impl Fn(&Args) -> (C, u64),
     ) -> bool {
         let Some(conn) = self.table.get_mut(id) else { return false };
         let bytes: &[u8] = match slot {
             Some(slot) => self.net.data(slot),
-            None => &conn.input,
+            None => &conn.input[..conn.input.len().min(request_bytes_max.saturating_add(HEADER_BYTES_MAX))],
         };
+        let has_rest = slot.is_none() && bytes.len() < conn.input.len();
 
         conn.in_batch = true;
         let parsed = slot.and_then(|slot| threads::parsed(&self.net, slot, limits));
         let from = parsed.map_or(0, |parsed| batch.add_parsed(&parsed));
-        batch.add_part(id, slot, (bytes, from), (&mut conn.parser, conn.requests_max), limits, resolve)
+        let has_empty_line =
+            batch.add_part(id, slot, (bytes, from), (&mut conn.parser, conn.requests_max), limits, resolve);
+        if has_rest && let Some(part) = batch.parts.last_mut() {
+            part.more |= part.consumed > 0;
+        }
+        has_empty_line
     }
 
     /// The bytes of a part while its batch runs.
@@ -447,7 +468,7 @@ impl Connections {
             }
         } else if conn.is_paused && !part.is_cut() {
             conn.is_paused = false;
-            if !conn.is_decoder_full() {
+            if conn.may_read() {
                 self.net.recv(id);
             }
         }
@@ -479,7 +500,7 @@ impl Connections {
         let is_left_to_round = conn.is_sending() && !conn.input.is_empty() || conn.input.len() > INPUT_PAUSE_BYTES;
         if conn.is_paused && !is_left_to_round {
             conn.is_paused = false;
-            if !conn.is_decoder_full() {
+            if conn.may_read() {
                 self.net.recv(id);
             }
         }

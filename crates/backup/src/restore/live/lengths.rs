@@ -1,4 +1,4 @@
-//! The target's limits on the length of a request: `proto-max-bulk-len` and `client-query-buffer-limit`.
+//! The target's limits on the length of a request: `proto-max-bulk-len`, `proto-max-request-len` and `client-query-buffer-limit`.
 
 use super::batch::STREAM_BYTES_MAX;
 use super::target::Target;
@@ -27,11 +27,18 @@ fn limits_of(target: &mut Target, primary: &Address) -> Result<Option<Lengths>, 
     Ok(limits.map(|(argument, request)| Lengths { argument, request }))
 }
 
+/// The longest request that a primary takes under `proto-max-request-len`, whose default depends on the primary's machine.
+fn request_bytes_max(target: &mut Target, primary: &Address) -> Result<usize, LiveError> {
+    let info = target.ask(primary, |link| link.session.info(&["clients"]))?;
+    Ok(info.request_bytes_max().map_or(usize::MAX, |bytes| bytes as usize))
+}
+
 /// The memory of the largest stream whose payload all primaries take. It is half of their limits, because that memory
 /// is an estimate.
 pub fn stream_bytes_max(target: &mut Target) -> Result<usize, LiveError> {
     let mut bytes_max = STREAM_BYTES_MAX;
     for primary in target.primaries() {
+        bytes_max = bytes_max.min(request_bytes_max(target, &primary.address)? / 2);
         if let Some(limits) = limits_of(target, &primary.address)? {
             bytes_max = bytes_max.min(limits.argument.min(limits.request) / 2);
         }
@@ -46,7 +53,9 @@ impl Lengths {
             return Ok(());
         }
         for primary in target.primaries() {
+            let is_too_long = self.request > request_bytes_max(target, &primary.address)?;
             let too_low = match limits_of(target, &primary.address)? {
+                _ if is_too_long => Some(("proto-max-request-len", self.request)),
                 Some(limits) if self.argument > limits.argument => Some(("proto-max-bulk-len", self.argument)),
                 Some(limits) if self.request > limits.request => Some(("client-query-buffer-limit", self.request)),
                 Some(_) => None,

@@ -65,6 +65,8 @@ conditions! {
     BUSY_WORKERS = 23;
     /// `migration-lock` is set: only `rekindle migrate` may write, or only `rekindle restore` may use the data.
     MIGRATION_LOCK = 24;
+    /// The buffers of all clients have filled their budget, so requests that would add to them wait.
+    FULL_BUFFERS = 26;
 }
 
 impl Conditions {

@@ -68,8 +68,8 @@ impl Core {
 
     /// Resumes the request that was interrupted by [`Core::step_aside`].
     pub(crate) fn step_back(&mut self, mut frame: Frame) {
-        if let Some(client) = self.clients.get_mut(frame.client) {
-            frame.out = std::mem::take(&mut client.out);
+        if self.clients.get(frame.client).is_some() {
+            frame.out = self.clients.take_output(frame.client);
         }
         self.take_up(frame);
     }

@@ -20,7 +20,7 @@ impl Core {
     /// Closes the running client if its output has passed its hard limit, and returns whether it did. Some commands cut their reply
     /// short there, so no later request may run: it could lift the limit, or put that reply into a receipt.
     pub fn close_if_over_output_limit(&mut self) -> bool {
-        let is_over = self.out.len() > self.clients.reply_cap(&self.config);
+        let is_over = self.out.len() > self.clients.reply_cap(&self.config) || self.out.is_cut();
         if is_over {
             self.clients.actions.push_back(Action::CloseForOutput(self.clients.current));
             self.client().flags.set(ClientFlags::CLOSING, true);
@@ -30,7 +30,9 @@ impl Core {
 
     /// Delivers a message to the subscribers on this server, and returns their number.
     pub fn publish(&mut self, channel: &[u8], payload: &[u8]) -> usize {
-        self.pubsub.publish(&mut self.clients, &mut self.out, channel, payload)
+        let receivers = self.pubsub.publish(&mut self.clients, &mut self.out, channel, payload);
+        self.review_budget();
+        receivers
     }
 
     /// Delivers a message on a shard channel, and returns the number of clients that got it.
@@ -40,6 +42,7 @@ impl Core {
             return 0;
         };
         self.count_messages_for_slot(channel, bytes * receivers);
+        self.review_budget();
         receivers
     }
 

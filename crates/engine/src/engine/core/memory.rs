@@ -243,8 +243,17 @@ impl Core {
             + self.blocking.memory_of(key)
     }
 
-    /// Counts a client again, if there is a limit.
+    /// Counts a client's buffers again.
+    #[inline]
     pub fn count_client_memory(&mut self, key: ClientKey) {
+        self.clients.count_waiting(key);
+        self.review_budget();
+        if self.clients.memory.is_watched() {
+            self.count_for_limits(key);
+        }
+    }
+
+    fn count_for_limits(&mut self, key: ClientKey) {
         self.clients.note_buffers(key);
         if self.clients.memory.is_limited()
             && let Some(client) = self.clients.get(key)
@@ -257,12 +266,10 @@ impl Core {
         }
     }
 
-    /// Counts all clients anew, where there is a limit: their state changes also between their requests.
+    /// Counts all clients anew, since their state changes also between their requests.
     pub fn count_all_client_memory(&mut self) {
-        if self.clients.memory.is_watched() {
-            for key in self.clients.keys() {
-                self.count_client_memory(key);
-            }
+        for key in self.clients.keys() {
+            self.count_client_memory(key);
         }
     }
 

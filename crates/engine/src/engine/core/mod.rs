@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 mod blocking;
+mod budget;
 pub(crate) mod client_lines;
 pub(crate) mod clock;
 mod conditions;
@@ -165,9 +166,9 @@ impl Core {
     #[inline]
     pub fn begin(&mut self, key: ClientKey) {
         self.clients.current = key;
+        self.out = self.clients.take_output(key);
         let client = &mut self.clients[key];
         client.active_ms = self.clock.steady_ms;
-        self.out = std::mem::take(&mut client.out);
         self.store.db = client.db;
         self.store.from_primary = client.flags.any(ClientFlags::PRIMARY);
         self.store.no_touch = client.flags.any(ClientFlags::NO_TOUCH);
@@ -181,6 +182,7 @@ impl Core {
         }
         self.clients.current = ClientKey::NONE;
         self.store.from_primary = false;
+        self.review_budget();
     }
 
     /// The running client.

@@ -159,6 +159,13 @@ impl Runs {
     }
 }
 
+/// The most bytes of one script's writes, and the option that sets this limit.
+#[inline]
+fn effects_limit(config: &options::Config) -> (usize, &'static str) {
+    let of_input = (config.client_query_buffer_limit.get() as usize, "client-query-buffer-limit");
+    of_input.min((config.request_bytes_max(), "proto-max-request-len"))
+}
+
 impl Engine {
     /// Runs a script or a function for the running client, with the request's arguments from `first_key` on, `keys` of which are keys.
     pub(crate) fn run_program(
@@ -242,12 +249,7 @@ impl Engine {
             allow_oom: declares(Declared::ALLOW_OOM),
             out_of_memory,
             wrote: false,
-            effects_max: self
-                .core
-                .store
-                .propagation
-                .pending_bytes()
-                .saturating_add(self.core.config.client_query_buffer_limit.get() as usize),
+            effects_max: self.core.store.propagation.pending_bytes().saturating_add(effects_limit(&self.core.config).0),
             routes,
             home,
             began_ns: self.core.clock.tick_ns,
@@ -391,7 +393,8 @@ impl Engine {
             && flags.any(Flags::WRITE | Flags::MAY_REPLICATE)
             && self.core.store.propagation.pending_bytes() > run.effects_max
         {
-            return refuse(Error::fixed("ERR not enough memory: the script's writes exceed client-query-buffer-limit"));
+            let (_, option) = effects_limit(&self.core.config);
+            return refuse(Error::new(format!("ERR not enough memory: the script's writes exceed {option}")));
         }
         // Who has begun to write must be able to end it.
         if obeyed || run.wrote {

@@ -117,6 +117,12 @@ pub(super) fn clients(source: Source, out: &mut Snapshot) {
             Gauge "redis_cluster_connections": "Connections of the cluster bus.";
         "maxclients" => e.config().maxclients.get(),
             Gauge "redis_max_clients": "The most clients that may connect.";
+        "client_budget_bytes" => or_zero(e.clients().budget().limit()),
+            Gauge "rekindle_client_budget_bytes": "The most bytes that may wait in the buffers of all clients.";
+        "client_waiting_bytes" => e.clients().budget().sum().bytes(e.store().meter.only_lent()),
+            Gauge "rekindle_client_waiting_bytes": "The bytes of requests and replies that wait in those buffers.";
+        "request_bytes_max" => or_zero(e.config().request_bytes_max()),
+            Gauge "rekindle_request_max_bytes": "The longest request that a client may send, or 0 for no limit.";
         "client_recent_max_input_buffer" => census.input_max,
             Gauge "redis_client_recent_max_input_buffer_bytes": "The largest input buffer of a client.";
         "client_recent_max_output_buffer" => census.output_max,
@@ -287,4 +293,9 @@ pub(super) fn config(Source { e, .. }: Source, out: &mut Snapshot) {
             });
         }
     }
+}
+
+/// A limit as `INFO` shows it, where 0 stands for none.
+fn or_zero(limit: usize) -> usize {
+    if limit == usize::MAX { 0 } else { limit }
 }

@@ -74,6 +74,8 @@ fn payload_limit(to: &mut Store) -> Result<Option<(u64, &'static str)>, Halt> {
             let bytes = reply.pairs().first().and_then(|(_, value)| text(value).parse().ok());
             limits.extend(bytes.map(|bytes| (bytes, option)));
         }
+        let info = client::Info::of(&shard.call("info", &[b"clients"])?);
+        limits.extend(info.request_bytes_max().map(|bytes| (bytes, "proto-max-request-len")));
     }
     Ok(limits.into_iter().min())
 }

@@ -1,0 +1,189 @@
+//! Keeps the buffers of all clients within their [budget](engine::clients::budget): it first slows clients down, and then closes some.
+//!
+//! The engine postpones requests by itself, and [`super::pacing`] holds pipelines back. This file decides who may send a long request, and
+//! who is closed.
+
+use super::context::Context;
+use crate::io::Wait;
+use crate::os::log::log;
+use engine::clients::budget::Pressure;
+use engine::clients::transit::STALL_MS;
+use engine::clients::{Client, ClientKey, Intake};
+use net::ConnId;
+use std::cmp::Reverse;
+use std::collections::VecDeque;
+
+/// Under pressure, an unfinished request of this length must wait for its turn.
+const LONG_REQUEST_BYTES: usize = 64 << 10;
+/// A sender loses its turn if it sends nothing for this long.
+const SILENCE_MS: i64 = 200;
+/// If the budget stays full for this long, the largest clients are closed even if they make progress.
+const PATIENCE_MS: i64 = 2000;
+/// While the budget is full, the server looks for clients to close at most once in this time, since that walks all clients.
+const SEARCH_PERIOD_MS: i64 = 50;
+
+/// The state of the server's measures.
+#[derive(Debug, Default)]
+pub struct Enforcer {
+    /// The connection that may finish its long request. If all went on at once, none might finish within the budget.
+    sender: Option<ConnId>,
+    /// The connections that are not read until it is their turn, in the order of their arrival.
+    held: VecDeque<ConnId>,
+    full_since_ms: Option<i64>,
+    next_search_ms: i64,
+}
+
+impl Enforcer {
+    /// Stops reading a connection if its unfinished request is long and memory is short. Returns whether the connection is held.
+    pub fn hold_if_long(&mut self, cx: &mut Context, id: ConnId) -> bool {
+        if cx.connections.get(id).is_some_and(|conn| conn.is_held()) {
+            return true;
+        }
+        if cx.engine.core.pressure() == Pressure::Low || self.sender == Some(id) || !sends_long_request(cx, id) {
+            return false;
+        }
+
+        cx.connections.hold(id, true);
+        self.held.push_back(id);
+        true
+    }
+
+    /// Acts on the pressure, after the round's replies have been sent. Returns whether postponed requests may run again.
+    #[inline]
+    pub fn end_round(&mut self, cx: &mut Context) -> bool {
+        let is_at_rest = self.held.is_empty() && self.full_since_ms.is_none() && !cx.engine.core.postpones_for_budget();
+        if is_at_rest && cx.engine.core.pressure() == Pressure::Low {
+            return false;
+        }
+        self.relieve(cx)
+    }
+
+    #[cold]
+    fn relieve(&mut self, cx: &mut Context) -> bool {
+        // Only the completion of a send shows that its memory is free.
+        cx.connections.net_mut().want_completions();
+
+        let now_ms = cx.engine.core.steady_ms();
+        let before = cx.engine.core.pressure();
+        if before >= Pressure::Full {
+            let since_ms = *self.full_since_ms.get_or_insert(now_ms);
+            let is_urgent = before == Pressure::Over || now_ms - since_ms >= PATIENCE_MS;
+            if before == Pressure::Over || now_ms >= self.next_search_ms {
+                self.next_search_ms = now_ms + SEARCH_PERIOD_MS;
+                close_largest(cx, is_urgent);
+            }
+        }
+
+        let pressure = cx.engine.core.pressure();
+        if pressure < Pressure::Full {
+            self.full_since_ms = None;
+        }
+        self.pass_turn(cx, pressure);
+        cx.engine.core.end_postponing_for_budget() || pressure < before
+    }
+
+    fn pass_turn(&mut self, cx: &mut Context, pressure: Pressure) {
+        let now_ms = cx.engine.core.steady_ms();
+        self.held.retain(|id| cx.connections.get(*id).is_some_and(|conn| conn.is_held()));
+        // The server makes these clients wait, so no deadline may run for them.
+        for id in &self.held {
+            if let Some(key) = cx.key(*id) {
+                cx.engine.clients_mut()[key].active_ms = now_ms;
+            }
+        }
+
+        let is_sending = |id| {
+            let is_active = |key| now_ms - cx.engine.clients()[key].active_ms < SILENCE_MS;
+            sends_long_request(cx, id) && cx.key(id).is_some_and(is_active)
+        };
+        if !self.sender.is_some_and(is_sending) {
+            self.sender = None;
+        }
+
+        if pressure == Pressure::Low {
+            for id in self.held.drain(..) {
+                cx.connections.hold(id, false);
+            }
+        } else if pressure == Pressure::High
+            && self.sender.is_none()
+            && let Some(id) = self.held.pop_front()
+        {
+            cx.connections.hold(id, false);
+            self.sender = Some(id);
+        }
+    }
+}
+
+fn sends_long_request(cx: &Context, id: ConnId) -> bool {
+    let Some(conn) = cx.connections.get(id) else { return false };
+    let client = cx.key(id).and_then(|key| cx.engine.clients().get(key));
+    conn.announced_len() >= LONG_REQUEST_BYTES && client.is_some_and(Client::is_in_budget)
+}
+
+/// Closes the largest stalled clients until half of the budget is free. If that `is_urgent`, it goes on with the other clients until the
+/// budget holds.
+fn close_largest(cx: &mut Context, is_urgent: bool) {
+    let limit = cx.engine.clients().budget().limit();
+    let only_lent = cx.engine.store().meter.only_lent();
+    let mut sum = cx.engine.clients().budget().sum().bytes(only_lent);
+
+    let mut holders = Vec::new();
+    for (key, client) in cx.engine.clients().iter() {
+        let bytes = client.waiting.bytes(only_lent);
+        if bytes > 0 {
+            holders.push(Holder { key, bytes, is_stalled: is_stalled(cx, key) });
+        }
+    }
+
+    // A client with less than half of the average is not the cause, even if it is stalled or all larger ones are gone.
+    let bytes_min = sum / holders.len().max(1) / 2;
+    holders.retain(|holder| holder.bytes >= bytes_min && !waits_only_for_commit(cx, holder.key));
+    holders.sort_by_key(|holder| Reverse((holder.is_stalled, holder.bytes)));
+
+    for Holder { key, bytes, is_stalled } in holders {
+        let must_go = if is_stalled { sum > limit / 2 } else { is_urgent && sum > limit };
+        if !must_go {
+            return;
+        }
+
+        sum = sum.saturating_sub(bytes);
+        log!(
+            Warning,
+            "Closing a client that holds {bytes} bytes, because all clients together may hold only {limit} (maxmemory-clients): {}",
+            cx.engine.core.logged_client_line(key)
+        );
+        super::limits::discard_evicted(cx, key);
+    }
+}
+
+struct Holder {
+    key: ClientKey,
+    bytes: usize,
+    is_stalled: bool,
+}
+
+/// Whether a client keeps its bytes waiting itself: it does not read its replies, or does not finish its request or its transaction.
+fn is_stalled(cx: &Context, key: ClientKey) -> bool {
+    let now_ms = cx.engine.core.steady_ms();
+    let client = &cx.engine.clients()[key];
+    let is_silent = now_ms - client.active_ms >= STALL_MS;
+
+    match client.traffic.intake {
+        Intake::Reading => false,
+        Intake::Clogged(since_ms) => is_silent || now_ms - since_ms >= STALL_MS,
+        Intake::Idle => {
+            let waits_for_server = |id| {
+                cx.connections.get(id).is_some_and(|conn| conn.is_held())
+                    || cx.wait(id).is_some_and(|wait| wait.is_unanswered() && wait != Wait::Blocked)
+            };
+            is_silent && (client.traffic.sending_bytes > 0 || !cx.conn_of(key).is_some_and(waits_for_server))
+        }
+    }
+}
+
+/// Whether the commit gate holds all of a client's replies. They leave without the client's help.
+fn waits_only_for_commit(cx: &Context, key: ClientKey) -> bool {
+    cx.engine.core.pressure() < Pressure::Over
+        && cx.membership.sendable(key.0) == Some(0)
+        && cx.engine.clients()[key].traffic.sending_bytes == 0
+}
