@@ -1,10 +1,10 @@
 //! A revocation on one shard is final on all, and the cluster forgets it only when that is safe.
 
-use super::shared::{ON, SEAL, agreed, cluster, has_user};
+use super::shared::{SEAL, agreed, cluster, has_user};
 use crate::support::groups::nodes;
-use crate::support::groups::nodes::{Nodes, node, ok, run, wait_for};
+use crate::support::groups::nodes::{ok, run, wait_for};
 use crate::support::lookups::logs_in;
-use crate::support::{BUS_OFFSET, PATIENCE, Product, Server, wait_until};
+use crate::support::{PATIENCE, Server, wait_until};
 
 /// Waits until the servers keep nothing but their users and options: each name of a deleted user takes more than this.
 #[track_caller]

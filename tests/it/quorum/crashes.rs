@@ -1,8 +1,7 @@
 //! Voters that find the primary's process gone do not wait for their timer.
 
+use crate::support::Server;
 use crate::support::groups::voters::Voters;
-use crate::support::logs::expect_log;
-use crate::support::{Product, Server};
 
 /// No test waits this long.
 const TIMER: [&str; 2] = ["--quorum-failover-after", "600000"];

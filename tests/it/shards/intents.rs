@@ -2,7 +2,7 @@
 
 use crate::support::groups::shards::Shards;
 use crate::support::groups::shop::Running;
-use crate::support::{PATIENCE, program, wait_until};
+use crate::support::{PATIENCE, wait_until};
 use resp::Value;
 use std::{fs, thread};
 
