@@ -24,6 +24,7 @@ pub mod promises;
 pub mod restart_timers;
 pub mod rights;
 pub mod rng;
+pub mod secret_file;
 pub mod shard;
 pub mod site;
 pub mod slots;

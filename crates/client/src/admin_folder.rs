@@ -487,12 +487,7 @@ impl fmt::Display for GroupFile {
 
 /// Reads a secret's file. Blank lines and the spaces around the secret are dropped, since editors add them.
 pub fn parse_secret(bytes: &[u8]) -> Result<String, Problem> {
-    let text = Text::new(bytes);
-    let lines: Vec<&[u8]> = text.lines().map(Line::content).filter(|line| !line.is_empty()).collect();
-    let [line] = lines[..] else { return Err(Problem::NotOneLine) };
-    let secret = str::from_utf8(line).map_err(|_| Problem::NotOneLine)?.trim();
-    let is_text = !secret.is_empty() && !secret.contains(char::is_control);
-    if is_text { Ok(secret.to_owned()) } else { Err(Problem::NotOneLine) }
+    base::secret_file::parse(bytes).map_err(|_| Problem::NotOneLine)
 }
 
 /// Reads a file with one `HOST` or `HOST:PORT` on each line.

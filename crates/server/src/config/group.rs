@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 const LOCAL_FILE: &str = "local.conf";
-const SECRET_BYTES_MAX: usize = 4096;
 /// How long the start waits for the resolver of host names.
 const RESOLVER_WAIT: Duration = Duration::from_secs(2);
 
@@ -97,14 +96,14 @@ pub fn read_secrets(config: &Config) -> Result<Option<Secrets>, GroupError> {
     let folder = std::path::absolute(&given).map_err(|error| GroupError::Secret(given, error))?;
     let read = |name: &str, parse: fn(&str) -> Result<String, &'static str>| {
         let path = folder.join(name);
-        let secret = read_line(&path).and_then(|line| parse(&line).map_err(io::Error::other));
+        let secret = super::logins::read_secret(&path).and_then(|line| parse(&line).map_err(io::Error::other));
         secret.map_err(|error| GroupError::Secret(path, error))
     };
     let secrets = Secrets {
         folder: folder.display().to_string(),
-        server_password: read(files::SERVER_PASSWORD, parse_password)?,
+        server_password: read(files::SERVER_PASSWORD, |line| Ok(line.into()))?,
         admin_hash: read(files::ADMIN_HASH, parse_hash)?,
-        admin_token: read(files::ADMIN_TOKEN, |line| Ok(line.trim().into()))?,
+        admin_token: read(files::ADMIN_TOKEN, |line| Ok(line.into()))?,
     };
     let tls_files =
         [("tls-ca-cert-file", files::AUTHORITY), ("tls-cert-file", files::CERTIFICATE), ("tls-key-file", files::KEY)];
@@ -114,32 +113,6 @@ pub fn read_secrets(config: &Config) -> Result<Option<Secrets>, GroupError> {
         }
     }
     Ok(Some(secrets))
-}
-
-fn read_line(path: &Path) -> io::Result<String> {
-    let bytes = disk::read_regular(path, SECRET_BYTES_MAX as u64 + 1)?;
-    parse_line(&bytes).map(str::to_owned).map_err(io::Error::other)
-}
-
-/// The only line of a file, without what editors add around it.
-fn parse_line(bytes: &[u8]) -> Result<&str, &'static str> {
-    if bytes.len() > SECRET_BYTES_MAX {
-        return Err("it has more than 4096 bytes");
-    }
-    let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
-    let line = text.strip_prefix('\u{feff}').unwrap_or(text).trim_end_matches(['\r', '\n']);
-    if line.trim().is_empty() {
-        Err("it is empty")
-    } else if line.trim().contains(char::is_control) {
-        Err("it must have one line of text")
-    } else {
-        Ok(line)
-    }
-}
-
-/// `masterauth-file` reads the same file, and would count a stray space as part of the password.
-fn parse_password(line: &str) -> Result<String, &'static str> {
-    if line == line.trim() { Ok(line.into()) } else { Err("it has a space before or after the password") }
 }
 
 /// Accepts the output of `sha256sum` too, which has a file name after the hash.
@@ -203,24 +176,6 @@ fn first_here(machines: &[Machine]) -> Lookup {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_secret_is_one_line_as_any_editor_saves_it() {
-        for saved in ["s3cret", "s3cret\n", "s3cret\r\n", "s3cret\n\n", "\u{feff}s3cret\r\n"] {
-            assert_eq!(parse_line(saved.as_bytes()), Ok("s3cret"), "{saved:?}");
-        }
-        for bad in [&b""[..], b" \n", b"a\nb\n", b"s\x003\x00", b"\xff\xfes\x00", &[b'x'; 4097]] {
-            assert!(parse_line(bad).is_err(), "{bad:?}");
-        }
-    }
-
-    #[test]
-    fn a_stray_space_never_becomes_part_of_a_secret() {
-        for saved in ["s3cret \n", " s3cret\n", "s3cret\t\r\n", "s3cret\n  \n"] {
-            let line = parse_line(saved.as_bytes()).unwrap();
-            assert!(line.trim() == "s3cret" && parse_password(line).is_err(), "{saved:?}");
-        }
-    }
 
     #[test]
     fn a_hash_has_64_hexadecimal_digits() {

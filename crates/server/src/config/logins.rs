@@ -3,14 +3,12 @@
 
 use crate::os::file_thread;
 use crate::os::log::log;
+use base::secret_file;
 use options::Config;
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::{fmt, io};
-
-/// The longest password in a file. A client may send little before its login, so a much longer password could not work.
-const PASSWORD_BYTES_MAX: usize = 4096;
-const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// What the earlier reads of each password file have found, by its path.
 static FILES: Mutex<BTreeMap<String, Findings>> = Mutex::new(BTreeMap::new());
@@ -97,7 +95,7 @@ pub fn password_in(path: &str) -> Option<String> {
 }
 
 fn refresh(path: &str) {
-    let outcome = read(path);
+    let outcome = read_secret(path.as_ref());
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
     let known = files.entry(path.to_owned()).or_default();
     match outcome {
@@ -122,19 +120,9 @@ fn refresh(path: &str) {
     }
 }
 
-fn read(path: &str) -> io::Result<String> {
-    // Read five extra bytes for a byte order mark and CR LF, and one more to detect a password that is too long.
-    let mut bytes = datafiles::disk::read_regular(path.as_ref(), PASSWORD_BYTES_MAX as u64 + 6)?;
-    // Editors add line breaks and a byte order mark. Spaces may belong to the password.
-    while bytes.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}
-    if bytes.starts_with(BYTE_ORDER_MARK) {
-        bytes.drain(..BYTE_ORDER_MARK.len());
-    }
-    if bytes.is_empty() {
-        return Err(io::Error::other("it is empty"));
-    }
-    if bytes.len() > PASSWORD_BYTES_MAX {
-        return Err(io::Error::other(format!("it has more than {PASSWORD_BYTES_MAX} bytes")));
-    }
-    String::from_utf8(bytes).map_err(|_| io::Error::other("it is not UTF-8"))
+/// The password, token or hash in a file.
+pub(super) fn read_secret(path: &Path) -> io::Result<String> {
+    // One more byte shows a file that is too long.
+    let bytes = datafiles::disk::read_regular(path, secret_file::BYTES_MAX as u64 + 1)?;
+    secret_file::parse(&bytes).map_err(io::Error::other)
 }
