@@ -66,6 +66,10 @@ fn time_memory_and_flushes_change_keys() {
     gets(&mut server, reader, &[">[\"invalidate\", nil]"]);
     assert_eq!(server.engine.store().tracking.keys(), 0);
 
+    server.run("GET k");
+    server.run_as(writer, "SWAPDB 0 1");
+    gets(&mut server, reader, &[">[\"invalidate\", nil]"]);
+
     server.run_as(writer, "SET big xxxxxxxx");
     server.run("GET big");
     assert!(server.engine.store_mut().evict(b"big"));

@@ -129,9 +129,7 @@ impl Store {
         for key in awaited.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
             self.signal(db, &key);
         }
-        if other.is_none() {
-            self.tracking.touched_all();
-        }
+        self.tracking.touched_all();
         self.news = true;
     }
 
