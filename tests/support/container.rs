@@ -36,6 +36,12 @@ impl Container {
         Some(container)
     }
 
+    /// Changes the limit, as an orchestrator does for a running container.
+    pub fn resize(&self, bytes: u64) {
+        let mut files = ["memory.limit_in_bytes", "memory.max"].map(|name| self.0.join(name)).into_iter();
+        fs::write(files.find(|file| file.exists()).unwrap(), bytes.to_string()).unwrap();
+    }
+
     /// The words before a command that is to run in the container.
     pub fn launcher(&self) -> [String; 4] {
         let processes = self.0.join("cgroup.procs").display().to_string();

@@ -38,6 +38,7 @@ pub use facts::{Form, Hook, Mark, NoEffect, Support, Topic};
 pub use file::{FileError, Include, Place, RelativeDir, SentinelLine, Source, rewrite, rewrite_role, rewrite_users};
 pub use group::{Secrets, voters_for};
 pub use kind::Kind;
+pub use memory_limit::measure_memory_with;
 pub use quorum::QuorumConflict;
 pub use renames::Renames;
 pub use table::{OPTIONS, Options};

@@ -2,6 +2,15 @@
 
 use super::facts::Form;
 use super::values::{Bytes, OptionValue, one, unit_text};
+use std::sync::OnceLock;
+
+static MEASURE: OnceLock<fn() -> u64> = OnceLock::new();
+
+/// Sets how the machine's memory is read whenever a percentage is set. A container's size can change while the server runs, and a replica
+/// gets a shared percentage from its primary's stream, deep inside the engine.
+pub fn measure_memory_with(measure: fn() -> u64) {
+    MEASURE.get_or_init(|| measure);
+}
 
 /// The value of `maxmemory`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,7 +71,7 @@ impl OptionValue for MemoryLimit {
             // 0% is refused, since it could mean no memory as well as no limit.
             let percent = base::num::parse_i64(digits).filter(|percent| (1..=100).contains(percent));
             self.percent = Some(percent.ok_or("a percentage must be a whole number from 1% to 100%")? as u8);
-            self.apply_percent();
+            self.set_ceiling(MEASURE.get().map_or(self.ceiling_bytes(), |measure| measure()));
             return Ok(());
         }
 

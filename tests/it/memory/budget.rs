@@ -191,3 +191,11 @@ fn a_reply_that_the_server_could_not_hold_closes_its_client_without_a_part_of_it
     assert_eq!(client.remaining_bytes().len(), 0);
     confined.assert_alive();
 }
+
+#[test]
+fn a_percentage_that_is_set_after_the_container_has_shrunk_refers_to_the_new_size() {
+    let Some(confined) = Confined::start(&["--maxmemory", "45%"]) else { return };
+    confined.container.resize(100 * MB as u64);
+    confined.client().ok(&["CONFIG", "SET", "maxmemory", "45%"]);
+    assert_eq!([confined.count("maxmemory"), confined.count("client_budget_bytes")], [45 * MB, 17 * MB]);
+}

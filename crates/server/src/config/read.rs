@@ -32,6 +32,7 @@ pub(super) fn read_again(args: &[String], base: &Path) -> Result<Config, String>
 /// Reads all sources, and adds what `group` implies. Relative paths begin at `base`.
 fn read_sources(args: &[String], base: &Path, mut config: Config) -> Result<Config, String> {
     let mut include = |pattern: &str| include(&base.join(pattern).to_string_lossy());
+    options::measure_memory_with(crate::os::memory::ceiling_now);
     config.maxmemory.set_ceiling(crate::os::memory::ceiling());
     read_defaults(&mut config, &mut include)?;
     let mut args = args;
