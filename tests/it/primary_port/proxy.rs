@@ -151,6 +151,8 @@ fn it_starts_while_the_group_is_away_and_serves_when_that_comes() {
     let hasty = Proxy::start(&ports, &["--primary-port-timeout", "300"]);
     let patient = Proxy::start(&ports, &["--primary-port-timeout", "600000"]);
     assert_eq!(get(patient.admin_port, "/readyz").0, 503);
+    // A dashboard here would judge only the proxy itself, and call the group healthy.
+    assert_eq!(["/", "/topology"].map(|path| get(patient.admin_port, path).0), [404; 2]);
 
     let mut waiting = patient.session();
     waiting.send(&["INCR", "n"]);

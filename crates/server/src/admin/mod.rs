@@ -80,6 +80,8 @@ struct Access {
     token: Option<route::Token>,
     tls: Option<tls::Acceptor>,
     hosts: hosts::Hosts,
+    /// A proxy has no view of the group's servers, so its port has no dashboard.
+    is_proxy: bool,
 }
 
 /// What the thread asks the event loop.
@@ -100,6 +102,7 @@ impl Access {
             token: route::Token::new(config.admin_token.get()),
             tls: encryption.acceptor(config),
             hosts: hosts::Hosts(names),
+            is_proxy: config.kind() == options::Kind::Proxy,
         }
     }
 }

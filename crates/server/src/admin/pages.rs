@@ -123,6 +123,10 @@ impl Pages {
             },
             Route::Primary => probe(self.fitness(Probes::primary).await, "primary\n"),
             Route::Replica { max_lag_ms } => probe(self.fitness(|all| all.replica(max_lag_ms)).await, "replica\n"),
+            Route::File(_) | Route::Topology if self.access.borrow().is_proxy => text(
+                StatusCode::NOT_FOUND,
+                "this is a proxy, which serves /metrics, /healthz and /readyz. The dashboard is on each server's admin port\n",
+            ),
             Route::File(file) => for_browser(file.text.into(), file.content_type),
             Route::Topology => match self.picture.get(&self.query_sender) {
                 Some(json) => for_browser(json, "application/json"),
