@@ -633,13 +633,7 @@ impl<T: Item> BTree<T> {
         self.insert(item, &mut ByKey(compare))
     }
 
-    /// Removes the item for whose key `compare` answers `Equal`. Nothing is copied if there is none.
-    pub fn remove_by(&mut self, mut compare: impl FnMut(&T::Key) -> Ordering) -> Option<T> {
-        self.get_by(&mut compare)?;
-        self.remove(&mut ByKey(compare))
-    }
-
-    /// As [`BTree::remove_by`] for an item that is known to be there, which saves looking for it first.
+    /// Removes the item for whose key `compare` answers `Equal`. A shared path is copied even if there is no such item.
     pub fn take_by(&mut self, compare: impl FnMut(&T::Key) -> Ordering) -> Option<T> {
         self.remove(&mut ByKey(compare))
     }

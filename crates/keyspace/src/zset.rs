@@ -413,17 +413,9 @@ impl ZSet {
         }
     }
 
-    /// Removes the member with the lowest score after `take` has seen it.
-    pub fn pop_min<R>(&mut self, take: impl FnOnce(Elem<'_>, f64) -> R) -> Option<R> {
-        self.pop(0, take)
-    }
-
     /// Removes the member with the highest score after `take` has seen it.
     pub fn pop_max<R>(&mut self, take: impl FnOnce(Elem<'_>, f64) -> R) -> Option<R> {
-        self.pop(self.len().checked_sub(1)?, take)
-    }
-
-    fn pop<R>(&mut self, rank: usize, take: impl FnOnce(Elem<'_>, f64) -> R) -> Option<R> {
+        let rank = self.len().checked_sub(1)?;
         let mut take = Some(take);
         let mut result = None;
         self.remove_ranks(rank..rank + 1, |member, score| {

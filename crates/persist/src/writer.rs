@@ -47,8 +47,6 @@ const COMPRESS_MIN: usize = 20;
 const CHEAP_LENS: core::ops::Range<usize> = 512..BUFFER_LEN;
 /// After such a string did not shrink enough, this many are not tried.
 const CHEAP_SKIPS: u32 = 256;
-/// The first version with sets in listpacks.
-pub const VERSION_SET_LISTPACK: u32 = 11;
 /// The first version with expiries of fields.
 pub const VERSION_FIELD_EXPIRY: u32 = 12;
 
@@ -258,16 +256,6 @@ impl<K: Sink> Writer<K> {
     pub fn set_intset(&mut self, meta: &KeyMeta<'_>, intset: &[u8]) -> Result {
         self.head(meta, kind::SET_INTSET)?;
         self.text(intset)
-    }
-
-    /// A set in a listpack. It needs version 11; for older ones use [`Writer::set_begin`].
-    pub fn set_listpack(&mut self, meta: &KeyMeta<'_>, listpack: &[u8]) -> Result {
-        assert!(self.options.version >= VERSION_SET_LISTPACK, "sets in listpacks came with version 11");
-        if has_disputed(listpack) {
-            return self.unpacked_set(meta, listpack);
-        }
-        self.head(meta, kind::SET_LISTPACK)?;
-        self.text(listpack)
     }
 
     /// A list of so many nodes, which [`Writer::list_packed_node`] and [`Writer::list_plain_node`] write.

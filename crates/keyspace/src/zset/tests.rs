@@ -138,11 +138,7 @@ proptest! {
             match step {
                 0..9 => prop_assert_eq!(zset.insert(&member, score, &limits), model.insert(&member, score)),
                 9..11 => prop_assert_eq!(zset.remove(&member), model.remove(&member)),
-                11 => {
-                    let lowest = (!model.0.is_empty()).then(|| model.0.remove(0));
-                    prop_assert_eq!(zset.pop_min(|member, score| (member.to_vec(), score)), lowest);
-                }
-                12 => {
+                11..13 => {
                     prop_assert_eq!(zset.pop_max(|member, score| (member.to_vec(), score)), model.0.pop());
                 }
                 13 => {

@@ -136,9 +136,10 @@ fn contents_of_all_types_load() {
 
 #[test]
 fn packed_values_integers_and_idle_times_load() {
-    let Some(version) = peer_version() else { return };
-    let new = version >= (7, 2);
-    let options = WriterOptions { version: if new { 11 } else { 10 }, ..WriterOptions::default() };
+    if peer_version().is_none() {
+        return;
+    }
+    let options = WriterOptions { version: 10, ..WriterOptions::default() };
     let mut writer = Writer::new(Vec::new(), options).unwrap();
     let mut expected = Contents::default();
     let mut expect = |key: &[u8], value| {
@@ -177,10 +178,6 @@ fn packed_values_integers_and_idle_times_load() {
     writer.list_packed_node(listpack(numbers.iter().map(Vec::as_slice)).as_bytes()).unwrap();
     writer.list_plain_node(b"12345").unwrap();
     expect(b"list", Value::List([numbers, [b"12345".to_vec()].to_vec()].concat()));
-    if new {
-        writer.set_listpack(&meta(b"set"), listpack([&b"x"[..], b"7"].into_iter()).as_bytes()).unwrap();
-        expect(b"set", Value::Set([b"x".to_vec(), b"7".to_vec()].to_vec()));
-    }
     let (bytes, written) = writer.finish().unwrap();
     assert_eq!(written.bytes, bytes.len() as u64);
     assert_eq!(lines(&read(&bytes).unwrap().1), lines(&expected));

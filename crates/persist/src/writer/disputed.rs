@@ -53,15 +53,6 @@ impl<K: Sink> Writer<K> {
         Ok(())
     }
 
-    pub(super) fn unpacked_set(&mut self, meta: &KeyMeta<'_>, listpack: &[u8]) -> Result {
-        let members = parsed(listpack)?;
-        self.set_begin(meta, members.len() as u64)?;
-        for member in &members {
-            self.set_member(member.as_bytes(&mut [0; I64_TEXT_MAX]))?;
-        }
-        Ok(())
-    }
-
     pub(super) fn unpacked_hash(&mut self, meta: &KeyMeta<'_>, listpack: &[u8]) -> Result {
         let pairs = parsed(listpack)?;
         self.hash_begin(meta, pairs.len() as u64 / 2)?;
