@@ -32,7 +32,7 @@ fn restart_with_more(server: &mut Server, more: &[&str]) {
 }
 
 /// Node 2 dies and is removed, and node 3 takes its seat. Returns the shard and the dead node.
-pub fn replace_dead_node() -> (Nodes, Server) {
+fn replace_dead_node() -> (Nodes, Server) {
     let mut nodes =
         one_shard(&[&DURABLE[..], &["--shutdown-on-sigterm", "failover", "--shutdown-timeout", "60"]].concat());
     wait_for(&nodes[0], "SET before v", "OK");
@@ -52,7 +52,7 @@ pub fn replace_dead_node() -> (Nodes, Server) {
 }
 
 /// Restarts each node. A stopping voter would give its seat to any spare.
-pub fn restart_all_beside(nodes: &mut Nodes, removed: &Server) {
+fn restart_all_beside(nodes: &mut Nodes, removed: &Server) {
     for at in 0..3 {
         stop(&mut nodes.all[at]);
         nodes.all[at].restart();

@@ -136,8 +136,6 @@ impl Bystanders {
         assert_eq!(proxy.call("INCRBY private 4711"), Value::Int(4711));
 
         let mut bystanders = Self { clients, proxy, ids: Vec::new(), cursor: String::new() };
-        // Cursors are wide until the primary has seen all members.
-        group.wait(|| bystanders.next_cursor().parse::<i32>().is_ok());
         bystanders.cursor = bystanders.next_cursor();
         bystanders.ids = bystanders.present_ids();
         bystanders

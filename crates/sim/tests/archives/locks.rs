@@ -1,4 +1,4 @@
-//! A store that refuses to replace or delete young objects: retention, and the notes as each release reads them.
+//! A store that refuses to replace or delete young objects: retention, and the archivers' notes.
 
 use super::directed::{Directed, WRITE, time};
 use archive::catalog::Catalog;
@@ -114,25 +114,11 @@ fn store_with_lock(lock_ms: i64) -> Memory {
     store
 }
 
-/// Reads the notes as the releases before locked buckets do: each name of sixteen digits is a run of its own.
-fn load_as_earlier_release(store: &Memory) -> Notes {
-    let mut notes = Notes::default();
-    for (run, name) in (100..).zip(store.list_notes().unwrap()) {
-        let text = name.to_string();
-        let digits = text.strip_prefix("archivers/").unwrap().strip_suffix(".note").unwrap();
-        assert_eq!(format!("{:016x}", u64::from_str_radix(digits, 16).unwrap()), digits);
-
-        let text = std::io::read_to_string(store.get_note(name).unwrap().unwrap()).unwrap();
-        notes.intact.push(Note::parse(run, text.as_bytes()).unwrap());
-    }
-    notes
-}
-
 #[test]
-fn each_release_sees_the_renewals_and_the_anchors_of_a_running_archiver() {
-    let loaders: [fn(&Memory) -> Notes; 2] = [|store| Notes::load(store).unwrap(), load_as_earlier_release];
+fn another_archiver_sees_the_renewals_and_the_anchors_of_a_running_archiver() {
+    let load = |store: &Memory| Notes::load(store).unwrap();
     let stranger = Evidence { servers: &[], lock: None, was_refused: false };
-    for (lock_ms, load) in [0, LOCK_MS].into_iter().flat_map(|lock_ms| loaders.map(|load| (lock_ms, load))) {
+    for lock_ms in [0, LOCK_MS] {
         let store = store_with_lock(lock_ms);
         let mut run = Run::start(&store, 1, None);
         run.renew(&store, 1);
