@@ -56,7 +56,7 @@ impl Patience {
         self.syncs.for_store_ms()
     }
 
-    /// How much longer a server waits for another's state. A rival of an earlier release is silent while it stores its promise.
+    /// How much longer a server waits for another's state. A rival with a slow disk may be storing its promise.
     pub fn for_answer_ms(self) -> i64 {
         let is_measured = self.failures > 0 && self.promise_ms >= Timer::FastCommit.ms();
         let by_promise_ms = if is_measured { capped(self.promise_ms * 3 / 2, Timer::SlowPromise) } else { 0 };

@@ -1,7 +1,7 @@
 //! The calls by which a server finds out whether another server has its ID (rule 36).
 //!
 //! A voter that has only moved is refused too, while its old connection lingers, and its old address may still lead to itself. So each call
-//! is a `PEERS` for a random group. Any release answers that with its state, and the caller recognizes a call that arrives at itself.
+//! is a `PEERS` for a random group. Any server answers that with its state, and the caller recognizes a call that arrives at itself.
 
 use super::peers::{Exchange, Peers};
 use crate::api::HostPort;

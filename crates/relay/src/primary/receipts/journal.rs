@@ -129,7 +129,7 @@ impl Journal {
         let Some(open) = self.open.take() else { return };
         self.note_reply(open, out, replied);
 
-        // A receipt has no field for a gap. So it counts one byte of replies that it does not hold, which every release
+        // A receipt has no field for a gap. So it counts one byte of replies that it does not hold, which the reader
         // takes for a gap.
         if self.has_lost_reply() {
             self.forget_all();
