@@ -277,6 +277,12 @@ impl Client {
         }
     }
 
+    /// All bytes up to the end of the connection, with those that arrived together with the last reply.
+    pub fn remaining_bytes(mut self) -> Vec<u8> {
+        while self.fill().is_ok() {}
+        self.input.split_off(self.at)
+    }
+
     /// Whether the server closes the connection, after replies that are passed over.
     pub fn is_closed(&mut self) -> bool {
         let began = Instant::now();
