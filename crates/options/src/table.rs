@@ -491,8 +491,8 @@ options! {
     maxmemory: MemoryLimit = MemoryLimit::default(), "maxmemory", Live, Works(Memory), hook MaxMemory, marks [Shared];
     /// How much may wait to be sent to another node before the link is closed. 0 is no limit.
     cluster_link_sendbuf_limit: Size = Bytes(0), "cluster-link-sendbuf-limit", Live, Works(Cluster), hook Cluster;
-    /// The memory that the buffers of all clients may use together before the largest clients are closed. A percentage refers to `maxmemory`. With 0,
-    /// they may use a sixth of the machine's memory, and the server slows clients down before it closes any.
+    /// The memory that the buffers of all clients may use together before the largest clients are closed, in bytes or as a percentage of `maxmemory`.
+    /// With 0, they may use a sixth of the machine's memory, and the server slows clients down before it closes any.
     maxmemory_clients: BytesOrPercent = BytesOrPercent(0), "maxmemory-clients", Live, Works(Clients), marks [Shared];
     /// How much input of one client may wait to run, a queued transaction included, before it is closed. It also bounds the writes of one script
     /// that wait for replicas or the append-only file.
@@ -544,7 +544,7 @@ options! {
     active_defrag_max_scan_fields: Int<1, { i64::MAX }> = Int(1000), "active-defrag-max-scan-fields", Live, NoEffect(AlwaysInSteps), unit "elements";
     /// The longest argument that a client may send, and the longest string that its commands may build. It does not apply to a primary's stream.
     proto_max_bulk_len: Bytes<MB, { i64::MAX }> = Bytes(512 * MB), "proto-max-bulk-len", Live, Works(Clients), marks [Shared];
-    /// The longest request that a client may send, at least 1 MB. It also bounds one transaction, and the writes of one script. With 0, a `group` allows a sixteenth
+    /// The most bytes of one request, one transaction or one script's writes; a value below 1 MB counts as 1 MB. With 0, a `group` allows a sixteenth
     /// of the machine's memory, and other servers have no such limit.
     proto_max_request_len: Bytes<0, { i64::MAX }> = Bytes(0), "proto-max-request-len", Live, Works(Clients), marks [Own, Shared];
     /// How far a replica that keeps reading may lag while the log is on the disk, and how much of the stream rewrites keep for `repl-backlog-disk`.

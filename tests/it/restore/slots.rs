@@ -64,7 +64,8 @@ fn only_the_chosen_slots_return_and_no_other_shard_is_read_or_written() {
     backup.start(&backup.folder.file("one"), &["--slots", "3300"]).expect(true, "--replace --slots 3300");
 
     let list = format!("{}/nodes.json", backup.path);
-    std::fs::write(&list, std::fs::read_to_string(&list).unwrap().replace("[0,5460]", "[10,5460]")).unwrap();
+    let compact: String = std::fs::read_to_string(&list).unwrap().split_whitespace().collect();
+    std::fs::write(&list, compact.replace("[0,5460]", "[10,5460]")).unwrap();
     backup.is_refused(port, &["--slots", "0-5460", "--replace"], "lacks the slots 0-9");
     backup.restore(port, &["--slots", "10-5460", "--replace"], "Restored 2 keys");
 }

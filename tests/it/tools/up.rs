@@ -480,7 +480,7 @@ fn its_replicas_answer_reads_on_request_and_the_picture_counts_them() {
         session.call(&["GET", "k"]);
         let picture = crate::support::monitoring::get(page, "/topology").1;
         let mut counts = picture.split(r#""local_reads":"#).skip(1);
-        counts.any(|rest| !rest.starts_with('0')) && picture.contains(r#"{"reason":"command","reads":1}"#)
+        counts.any(|rest| !rest.starts_with('0')) && picture.contains(r#"{"reads":1,"reason":"command"}"#)
     });
     let metrics = crate::support::monitoring::get(page + 2, "/metrics").1;
     assert!(metrics.contains("rekindle_relayed_reads_total{reason=\"command\"} 1\n"), "{metrics}");
