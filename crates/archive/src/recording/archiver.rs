@@ -100,6 +100,8 @@ struct Shard {
     samples: VecDeque<Sample>,
     /// The end of what the store has confirmed.
     stored: Option<Position>,
+    /// The spool's last file before the chain began. Up to that file, segments belong to an earlier chain.
+    last_foreign_file: u64,
     /// The chain's first base, while it waits in the spool.
     spooled_base: Option<Base>,
     /// The time of the last sample that the stream has reached.
@@ -337,8 +339,10 @@ impl Archiver {
         if let Origin::Spooled(draft) = origin {
             self.spool.adopt(draft, Name::Base(*base), bytes, Lane::Shard(shard));
         }
+        let last_file = self.spool.last_file();
         let state = self.shard(shard);
         if origin != Origin::Renewal {
+            state.last_foreign_file = last_file.0;
             assert!(state.recorder.is_none(), "the old chain has ended");
             let timeline =
                 if base.is_timely { Timeline::from_snapshot(base.at_ms.min(now_ms)) } else { Timeline::new(now_ms) };
@@ -518,6 +522,8 @@ impl Archiver {
             (Name::Base(base), stored) if state.spooled_base == Some(base) => {
                 (*stored, state.spooled_base) = (Some(base.position), None);
             }
+            // After a full sync from a server that lags, the earlier chain may have a segment that begins at the new base.
+            (Name::Segment(_), _) if file.0 <= state.last_foreign_file => {}
             (Name::Segment(segment), Some(stored))
                 if segment.first() == *stored
                     || (segment.parent, segment.start) == (Some(stored.id), stored.offset) =>

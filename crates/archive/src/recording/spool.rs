@@ -200,6 +200,11 @@ impl Spool {
         self.push(file, name, bytes, lane);
     }
 
+    /// The file that was begun last. Each later file has a higher number.
+    pub(crate) fn last_file(&self) -> FileId {
+        FileId(self.next_file)
+    }
+
     pub(crate) fn new_file(&mut self) -> FileId {
         self.next_file += 1;
         FileId(self.next_file)

@@ -107,6 +107,12 @@ fn worlds_that_have_found_faults_in_cuts_and_retention_hold() {
     }
 }
 
+/// A full sync ends a chain while its last segment is being uploaded, and the new base lies at that segment's start.
+#[test]
+fn a_late_upload_of_an_ended_chain_does_not_count_for_the_next_one() {
+    World::new(80_002_127).run(&mut Seen::default()).unwrap();
+}
+
 /// Whether some world from the seed `first` on fails when `planted` runs it.
 fn is_found(fault: &dyn std::fmt::Debug, first: u64, planted: impl Fn(&dyn Fn() -> bool) -> bool) -> bool {
     let holds = |seed: u64| matches!(catch_unwind(|| World::fixed(seed).run(&mut Seen::default())), Ok(Ok(())));
