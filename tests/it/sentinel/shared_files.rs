@@ -150,7 +150,6 @@ fn a_role_that_the_operator_chooses_after_a_handover_wins() {
     let Some((mut servers, files)) = pair_after_handover() else { return };
     std::fs::write(&files[0].path, "save ''\nreplicaof 127.0.0.1 1\n").unwrap();
     servers[1].ok(&["REPLICAOF", "127.0.0.1", "2"]);
-    assert!(servers[1].text(&["CONFIG", "REWRITE"]).contains("mounted by itself"));
 
     restart_all(&mut servers);
     assert_eq!(servers.each_ref().map(|server| server.info("master_port")), ["1", "2"]);

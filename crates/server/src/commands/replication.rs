@@ -21,6 +21,19 @@ const STRANGER_LOG_MS: i64 = 60_000;
 
 /// `REPLICAOF host port [FORCE] | NO ONE [FORCE [PREVIEW | ANYWAY | ALONE]]`.
 pub fn replicaof(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
+    change_role(services, e, a)?;
+
+    // The record of an earlier handover must not undo this change at the next start.
+    let role = options::values::ReplicaOf(services.membership.primary().cloned());
+    if e.core.client().is_sentinel() {
+        services.replication.handover.remove_if_outdated(&role);
+    } else {
+        services.replication.handover.update(&role);
+    }
+    Ok(())
+}
+
+fn change_role(services: &mut Services, e: &mut Engine, a: &Args) -> Result {
     let is_forced = a.len() >= 4;
     if e.core.client().flags.any(ClientFlags::REPLICA) {
         return Err(Error::fixed("ERR Command is not valid when client is a replica."));

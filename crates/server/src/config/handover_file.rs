@@ -78,7 +78,7 @@ impl HandoverFile {
         }
     }
 
-    /// Stores a role that the operator has tried to save, so that the file never brings an outdated role back.
+    /// Stores a role that the operator has chosen since the handover, so that the file never brings an outdated role back.
     pub fn update(&mut self, role: &ReplicaOf) {
         if self.is_outdated_by(role) {
             self.record(role);

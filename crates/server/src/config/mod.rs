@@ -25,10 +25,7 @@ use persist::Disk;
 /// Writes the current options into the configuration file, and keeps the handover file consistent with the outcome.
 pub fn rewrite_file(engine: &mut Engine, handover: &mut HandoverFile, purpose: Rewrite) -> Result {
     if let Err(error) = replace_file(engine, purpose) {
-        match purpose {
-            Rewrite::Role => handover.remove_if_outdated(&engine.config().replicaof),
-            Rewrite::Options | Rewrite::AllOptions => handover.update(&engine.config().replicaof),
-        }
+        handover.remove_if_outdated(&engine.config().replicaof);
         return Err(error);
     }
 
