@@ -78,7 +78,7 @@ fn assert_group_outlasts_greedy_clients(container_bytes: usize) {
     let mut modest = proxy.session();
     modest.set_limit(Duration::from_secs(60));
 
-    modest.raw(&encoded(&[b"SET", b"long", &vec![b'v'; container_bytes / 100 * 29]])).unwrap();
+    modest.raw(&encoded(&[b"SET", b"long", &vec![b'v'; 149 * MB]])).unwrap();
     let refusal = text(&modest.reply());
     assert!(refusal.contains(&format!("{request_bytes} bytes (proto-max-request-len)")), "{refusal}");
     modest.ok(&["SET", "modest", "yes"]);

@@ -1,5 +1,6 @@
 //! Statistics of this process from the system and the allocator. They are slow to read, but any thread can read them.
 
+use crate::os::memory::resident_bytes;
 use crate::os::memory::{recent_container_limit, total_memory};
 use keyspace::memory::{Allocator, allocator};
 use std::cell::LazyCell;
@@ -49,16 +50,6 @@ impl Process {
 fn operating_system() -> String {
     let of = |file: &str| datafiles::disk::read_text(format!("/proc/sys/kernel/{file}")).unwrap_or_default();
     format!("{} {} {}", of("ostype").trim(), of("osrelease").trim(), std::env::consts::ARCH)
-}
-
-/// Resident memory of this process, bytes.
-fn resident_bytes() -> u64 {
-    let statm = datafiles::disk::read_text("/proc/self/statm").unwrap_or_default();
-    statm
-        .split(' ')
-        .nth(1)
-        .and_then(|pages| pages.parse::<u64>().ok())
-        .map_or(0, |pages| pages * rustix::param::page_size() as u64)
 }
 
 /// CPU seconds of a process or thread: its user and system time, then the user and system time of its terminated children.

@@ -28,6 +28,16 @@ pub fn total_memory() -> u64 {
     line.and_then(|l| l.trim().trim_end_matches(" kB").parse::<u64>().ok()).map_or(0, |kb| kb * 1024)
 }
 
+/// The resident memory of this process in bytes. It is 0 if the system does not tell.
+pub fn resident_bytes() -> u64 {
+    let statm = datafiles::disk::read_text("/proc/self/statm").unwrap_or_default();
+    statm
+        .split(' ')
+        .nth(1)
+        .and_then(|pages| pages.parse::<u64>().ok())
+        .map_or(0, |pages| pages * rustix::param::page_size() as u64)
+}
+
 /// The lowest memory limit of the process's control groups, bytes.
 pub fn recent_container_limit() -> Option<u64> {
     static LAST: Mutex<Option<(Instant, Option<u64>)>> = Mutex::new(None);

@@ -12,6 +12,7 @@ pub mod launch;
 pub mod log;
 pub mod memory;
 pub mod process;
+pub mod purger;
 pub mod signals;
 pub mod worker;
 
