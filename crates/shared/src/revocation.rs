@@ -225,7 +225,8 @@ impl Table {
         }
 
         if !breaks(Mutant::LaterEditWins) {
-            let (own, other) = (Side { table: self, horizon }, Side { table: &theirs, horizon: sealed_horizon });
+            let own = Side { table: self, horizon };
+            let other = Side { table: &theirs, horizon: sealed_horizon };
             for entry in theirs.iter().filter(|entry| entry.version > 0 && entry.key.is_user()) {
                 let Some(own_entry) = self.get(&entry.key).filter(|own| own.version > 0) else { continue };
                 let sides = [(own, own_entry), (other, entry)];

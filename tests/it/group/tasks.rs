@@ -98,7 +98,8 @@ fn a_group_goes_to_five_and_back_without_its_primary() {
 fn what_would_end_the_majority_or_lose_data_is_refused() {
     let mut shop = Shop::founded(3, PLAIN);
     let [first, second, third] = [0, 1, 2].map(|machine| shop.host(machine));
-    let (loaded, other_group) = (ours(&["--quorum-voters", "3"]), ours(&["--group-name", "mail"]));
+    let loaded = ours(&["--quorum-voters", "3"]);
+    let other_group = ours(&["--group-name", "mail"]);
     let refuse = |shop: &Shop, words: &[&str], cause: &str| {
         shop.run(&[&["group"], words, &["--timeout", "1"]].concat()).expect(1, &[cause]);
     };

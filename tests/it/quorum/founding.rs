@@ -16,7 +16,9 @@ fn assert_founds_nothing(group: &Voters) {
 #[test]
 fn only_the_command_founds_a_group_and_the_waiting_server_logs_it() {
     let mut group = Voters(vec![ours(&Voters::options(&[]))]);
-    (0..2).for_each(|_| group.add(&[]));
+    for _ in 0..2 {
+        group.add(&[]);
+    }
     assert_founds_nothing(&group);
     group.0[0].expect_log("For a new group, send it QUORUM FOUND");
     for server in [&group.0[1], &ours(&[])] {
@@ -56,7 +58,9 @@ fn a_group_that_has_founded_itself_restarts_without_the_option_and_without_a_com
         let text = "quorum-voters 3\nquorum-timeout 60000\nappendonly yes\nquorum-bootstrap yes\n";
         fs::write(&file, text).unwrap();
         let mut group = Voters(vec![Server::start(Product::Ours, &[&file])]);
-        (0..2).for_each(|_| group.add(&options));
+        for _ in 0..2 {
+            group.add(&options);
+        }
         group.settle(3);
         group.0[0].ok(&["SET", "k", "v"]);
         let name = group.0[0].info("quorum_group");
@@ -84,7 +88,9 @@ fn a_rewritten_configuration_remembers_its_group_until_the_group_ends() {
     let file = folder.file("redis.conf");
     fs::write(&file, "quorum-voters 3\nsave \"\"\n").unwrap();
     let mut group = Voters(vec![Server::start(Product::Ours, &[&file])]);
-    (0..2).for_each(|_| group.add(&[]));
+    for _ in 0..2 {
+        group.add(&[]);
+    }
     group.found();
     let name = group.0[0].info("quorum_group");
     for server in &group.0 {
@@ -145,7 +151,9 @@ fn force_anyway_gives_up_the_data_of_a_silent_member() {
     assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE", "NOW"]).contains("wrong number of arguments"));
     assert!(group.0[2].text(&["REPLICAOF", "NO", "ONE", "FORCE", "ANYWAY"]).starts_with("OK but"));
     group.0.drain(..2);
-    (0..2).for_each(|_| group.add(&[]));
+    for _ in 0..2 {
+        group.add(&[]);
+    }
     assert_eq!((group.settle(3), group.0[0].text(&["GET", "k"]).as_str()), (0, "v"));
 }
 

@@ -116,7 +116,9 @@ fn quorum_found_names_the_missing_rights_and_they_can_be_granted_first() {
     let mut group = Voters(vec![ours(&Voters::options(&options))]);
     group.0[0].ok(&["ACL", "SETUSER", "voter", "on", ">pw", "+psync", "+replconf", "+ping"]);
     assert!(group.0[0].text(&["SET", "k", "v"]).starts_with("MASTERDOWN"));
-    (0..2).for_each(|_| group.add(&options));
+    for _ in 0..2 {
+        group.add(&options);
+    }
     group.0[1..].iter().for_each(Server::wait_for_link);
     let found = || group.0[0].text(&["QUORUM", "FOUND"]);
     let reply = found();

@@ -171,7 +171,9 @@ fn sentinels_of_both_products_replace_a_primary_that_has_lost_its_data() {
 #[test]
 fn the_list_grows_shrinks_and_replaces_a_dead_machine() {
     let mut group = Voters::start(&[]);
-    (0..2).for_each(|_| group.add(&[]));
+    for _ in 0..2 {
+        group.add(&[]);
+    }
     group.0[0].ok(&["CONFIG", "SET", "quorum-voters", "5"]);
     group.settle(5);
     group.0[0].ok(&["CONFIG", "SET", "quorum-voters", "3"]);

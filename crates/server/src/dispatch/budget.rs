@@ -120,7 +120,7 @@ fn sends_long_request(cx: &Context, id: ConnId) -> bool {
     conn.announced_len() >= LONG_REQUEST_BYTES && client.is_some_and(Client::is_in_budget)
 }
 
-/// Closes the largest stalled clients until half of the budget is free. If that `is_urgent`, it goes on with the other clients until the
+/// Closes the largest stalled clients until half of the budget is free. With `is_urgent`, it then closes other clients until the
 /// budget holds.
 fn close_largest(cx: &mut Context, is_urgent: bool) {
     let limit = cx.engine.clients().budget().limit();
