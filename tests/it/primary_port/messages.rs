@@ -155,6 +155,41 @@ fn a_crash_closes_a_subscriber_of_keyspace_events_unless_both_primaries_have_the
 }
 
 #[test]
+fn a_subscriber_of_keyspace_events_is_closed_if_a_restart_has_lost_an_event() {
+    let (mut group, proxy) = start(&COMMITS);
+    let mut closed = session_after(&proxy, "PSUBSCRIBE *");
+    let mut bystander = session_after(&proxy, "SUBSCRIBE news");
+
+    // After a restart, only a heartbeat in the stream shows that a later message is recent.
+    group.0[0].ok(&["CONFIG", "SET", "repl-ping-replica-period", "1"]);
+    let offset = group.0[0].number("master_repl_offset");
+    wait_until(PATIENCE, || group.0[0].number("master_repl_offset") > offset);
+
+    // The long message uses up the links' credit, so nothing that follows it reaches the frozen proxy.
+    signals::freeze(proxy.pid());
+    let long = "m".repeat(300_000);
+    let mut writer = group.0[0].client();
+    writer.call(&["PUBLISH", "news", &long]);
+    writer.ok(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]);
+    writer.ok(&["SET", "k", "v"]);
+
+    for server in &mut group.0 {
+        server.kill();
+    }
+    for server in &mut group.0 {
+        server.restart();
+    }
+    wait_until(PATIENCE, || {
+        _ = group.0[0].client().try_call(&["REPLICAOF", "NO", "ONE"]);
+        state(&group.0[0]) == "leading" && group.0[0].text(&["SET", "serves", "yes"]) == "OK"
+    });
+    signals::thaw(proxy.pid());
+
+    assert!(texts(&bystander.reply())[2] == long);
+    assert_cut(&mut closed);
+}
+
+#[test]
 fn a_crash_closes_a_subscriber_unless_both_primaries_commit_all_messages() {
     // The successor gets each of the values in turn, and a message after each.
     for (options, values) in [(&[][..], &["yes"][..]), (&COMMITS, &["no"]), (&COMMITS, &["no", "yes"])] {

@@ -139,7 +139,9 @@ impl<L: Copy> Replays<L> {
         }
 
         let backlog = Joined { inherited: Some(inherited?), own: member.log() };
-        let had_events = engine.events_off_ms() < now_ms - promotion.at_ms + REACH_MS;
+        // This server does not know whether events were on before its own start.
+        let predates_start = heard.offset < self.own_users.started_at;
+        let had_events = predates_start || engine.events_off_ms() < now_ms - promotion.at_ms + REACH_MS;
         let last_shared_change =
             match promotion.messages.last_change_of_user(&backlog, |record| engine.changes_callers_user(record)) {
                 Ok(offset) => offset,
